@@ -40,11 +40,11 @@ const LAYERS: &[(&str, &str)] = &[
 const INNER_LAYERS: &[(&str, &str)] = &[
     (
         "sentinel",
-        "injected_bugs ledger monitor fleet rule replicas failover cluster group hooks drill archives api node",
+        "injected_bugs ledger monitor fleet rule shared_state replicas failover cluster group hooks drill archives api node",
     ),
     (
         "server",
-        "injected_bugs shared metrics context memory supervised replication supervisor persistence durability cluster pipeline blocking migrate script function restore admin engine",
+        "injected_bugs shared metrics context memory supervised replication supervisor persistence durability cluster pipeline blocking migrate script function restore group_state admin engine",
     ),
     ("daemon", "process secrets delivery data_client archive verify drill agent proxy server sentinel"),
 ];

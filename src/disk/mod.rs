@@ -12,6 +12,7 @@ pub(crate) mod map_file;
 pub(crate) mod position_file;
 pub mod raft_log;
 mod role_file;
+pub(crate) mod shared_state_file;
 pub mod snapshot;
 pub(crate) mod staged_file;
 pub mod state_file;

@@ -10,6 +10,7 @@ use super::installation_file::InstallationFile;
 use super::map_file::MapFile;
 use super::position_file::PositionFile;
 use super::role_file::RoleFile;
+use super::shared_state_file::{self, SharedStateFile};
 use super::staged_file::StagedFiles;
 use crate::model::{Address, GroupId};
 use crate::server::supervised::{Record, record};
@@ -53,10 +54,12 @@ impl StateFile {
             && let Some(moved) = file.find_under_another_port(dir)
         {
             // The state file moves last, so that the next start completes an interrupted move.
-            let name = moved.with_extension(INSTALLATION_EXTENSION);
-            if name.exists() {
-                std::fs::rename(&name, file.installation_file().path)
-                    .map_err(|error| format!("{} cannot be renamed: {error}", name.display()))?;
+            for extension in [INSTALLATION_EXTENSION, shared_state_file::EXTENSION] {
+                let name = moved.with_extension(extension);
+                if name.exists() {
+                    std::fs::rename(&name, file.path.with_extension(extension))
+                        .map_err(|error| format!("{} cannot be renamed: {error}", name.display()))?;
+                }
             }
             file.map_file().take_over(&MapFile::beside(&moved))?;
             std::fs::rename(&moved, &file.path)
@@ -74,6 +77,10 @@ impl StateFile {
 
     pub(crate) fn map_file(&self) -> MapFile {
         MapFile::beside(&self.path)
+    }
+
+    pub(crate) fn shared_state_file(&self) -> SharedStateFile {
+        SharedStateFile::beside(&self.path)
     }
 
     pub(crate) fn staged_files(&self) -> StagedFiles {

@@ -8,7 +8,7 @@
 //!
 //! A folder may import only this file and the folders before it: `shared`, `metrics`, `context`, `memory`,
 //! `supervised`, `replication`, `persistence`, `durability`, `cluster`, `pipeline`, `blocking`, `migrate`,
-//! `script`, `function`, `restore`, `admin`, `engine`. Only `engine` sees the whole [`Server`].
+//! `script`, `function`, `restore`, `group_state`, `admin`, `engine`. Only `engine` sees the whole [`Server`].
 
 pub mod admin;
 pub mod blocking;
@@ -18,6 +18,7 @@ mod context;
 mod durability;
 mod engine;
 pub mod function;
+mod group_state;
 mod injected_bugs;
 pub mod memory;
 pub mod metrics;
@@ -86,6 +87,8 @@ pub enum Input {
     MapStored { cluster_id: crate::model::GroupId, layout: u64 },
     /// A result of [`Action::Restore`].
     Restore(restore::job::Event),
+    /// An attempt to execute [`Action::StoreSharedState`] has ended. A failed one is repeated.
+    SharedStateStored { result: Result<(), String> },
 }
 
 /// Passwords reloaded from files; `None` means unchanged. They apply to subsequent logins.
@@ -193,6 +196,8 @@ pub enum Action {
     SnapshotAbandon,
     /// Stage, load or discard the data of a restore in the background.
     Restore(restore::job::Job),
+    /// Write the group's encoded users and settings to their file in the background, or remove the file.
+    StoreSharedState(Option<Bytes>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

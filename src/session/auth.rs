@@ -1,12 +1,16 @@
 //! Authentication. Passwords are compared in constant time, and failed attempts are rate-limited by
 //! [`AuthThrottle`]. `requirepass` is the password of the default user.
 
+use super::SessionId;
+use super::acl::user::{PasswordHash, hash};
 use super::acl::{Acl, User};
 use super::auth_throttle::AuthThrottle;
+use super::login::Login;
 use crate::config::Secret;
 #[doc(hidden)]
 pub use crate::session::compat::in_auth::*;
 use crate::stdx::time::Instant;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 #[derive(Default)]
@@ -18,6 +22,8 @@ pub struct Auth {
     /// Time and source of the last login with an extra password.
     last_extra_login: Option<(Instant, Option<IpAddr>)>,
     throttle: AuthThrottle,
+    /// Only of sessions that have sent a password.
+    pub(super) logins: BTreeMap<SessionId, Login>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +67,16 @@ impl Auth {
         self.acl.default_needs_password()
     }
 
+    /// Whether `login` would succeed if its user were defined as `user`.
+    pub(crate) fn accepts_login(&self, user: &User, login: &Login) -> bool {
+        match &login.password {
+            Some(password) => {
+                user.accepts_hash(password) || accepts_extra(self.extra.as_ref(), user, password)
+            }
+            None => user.enabled && user.no_password,
+        }
+    }
+
     /// Checks credentials from `source`. `None` means loopback, which is never throttled, so that a local
     /// process with a wrong password cannot lock out a sentinel.
     pub fn check(
@@ -75,8 +91,9 @@ impl Auth {
             // An unknown user must take as long as a wrong password.
             let nobody = User::new("");
             let user = std::hint::black_box(known.unwrap_or(&nobody));
+            let password = &hash(password);
             let (is_own, is_extra) =
-                (user.accepts(password), accepts_extra(self.extra.as_ref(), user, password));
+                (user.accepts_hash(password), accepts_extra(self.extra.as_ref(), user, password));
             if is_extra && !is_own {
                 self.last_extra_login = Some((now, source));
             }
@@ -86,8 +103,8 @@ impl Auth {
 }
 
 /// Extra passwords do not unlock a default user that is disabled or has had all passwords removed.
-fn accepts_extra(extra: Option<&User>, user: &User, password: &[u8]) -> bool {
-    let matches = extra.is_some_and(|extra| extra.accepts(password));
+fn accepts_extra(extra: Option<&User>, user: &User, password: &PasswordHash) -> bool {
+    let matches = extra.is_some_and(|extra| extra.accepts_hash(password));
     matches && user.name == "default" && user.enabled && user.has_password()
 }
 

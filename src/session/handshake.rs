@@ -2,6 +2,7 @@
 
 use super::SessionError;
 use super::auth::AuthResult;
+use super::login::Login;
 use super::{Class, Hub, ReplyMode, Session, SessionCommand, SessionRow};
 use crate::resp::command::prelude::*;
 use crate::resp::{Protocol, Writer};
@@ -110,6 +111,7 @@ fn authenticate(
             session.authenticated = true;
             hub.unauthenticated.remove(&session.id);
             session.user = String::from_utf8_lossy(user).into_owned();
+            hub.auth.logins.insert(session.id, Login::new(&session.user, Some(password)));
             session.unlimited_at = 0;
             Ok(())
         }

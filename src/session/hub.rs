@@ -188,6 +188,7 @@ impl Hub {
         self.unauthenticated.remove(&id);
         self.memory.forget(id);
         let session = self.sessions.remove(&id)??;
+        self.end_login(&session);
         self.pubsub.forget(&session);
         self.tracking.forget(id);
         Some(session)

@@ -13,6 +13,7 @@ mod compat;
 pub mod error;
 pub mod handshake;
 pub mod hub;
+pub(crate) mod login;
 pub mod maintenance;
 pub(crate) mod memory;
 pub mod open_batch;

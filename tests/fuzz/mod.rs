@@ -16,11 +16,15 @@ mod messages;
 mod mutate;
 mod restore;
 mod server_stats;
+mod shared_state;
+mod shared_users;
 mod slot_map;
 mod slot_moves;
+mod state_records;
 mod supervision;
 mod targets;
 mod unit_files;
+mod user_lists;
 mod variables;
 mod verify;
 

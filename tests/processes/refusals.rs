@@ -120,7 +120,8 @@ fn failover_fails_until_acl_permission_is_granted() {
 #[test]
 fn acl_errors_are_reported_for_never_supervised_bundled_group() {
     for permission in ["vedette", "info"] {
-        let plan = Fleet::builder();
+        // Shared users would refuse the lockout.
+        let plan = Fleet::builder().directive("share-users", "no");
         let mut fleet = plan.launch();
         // Restart the sentinels with empty directories after revoking the permission.
         fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.kill());

@@ -12,6 +12,7 @@ mod own_settings;
 mod rotation;
 mod secrets;
 mod server_secrets;
+mod shared_users;
 mod slow_handshake;
 mod tls_agent;
 mod tls_fleet;

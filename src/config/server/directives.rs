@@ -566,6 +566,7 @@ const GENERAL: &[Directive] = &[
         |c, w| yes_no(w).map(|v| c.require_supervision = v),
     ),
     super::read_consistency::DIRECTIVE,
+    super::share_users::DIRECTIVE,
     super::installation::INSTALLATION,
     super::installation::RESTORE_FROM,
     start(

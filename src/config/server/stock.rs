@@ -31,6 +31,7 @@ pub struct StockConfig {
     pub oom: OomConfig,
     pub(crate) channels: ChannelConfig,
     pub(crate) defrag: DefragConfig,
+    pub(crate) share_users: super::share_users::ShareUsers,
     /// `disable-thp`: disable transparent huge pages for this process.
     pub huge_pages_disabled: bool,
     /// Passwords on the command line are overwritten (`set-proc-title`).
@@ -64,6 +65,7 @@ impl Default for StockConfig {
             acl_log_max: 128,
             channels_open: false,
             expire_effort: 1,
+            share_users: Default::default(),
             defrag: DefragConfig::default(),
             replica_announced: true,
             source_address: None,

@@ -2,7 +2,7 @@
 
 use super::cluster_links::LinkWorker;
 use super::engine::Engine;
-use super::map_writer::MapWriter;
+use super::file_writer::FileWriter;
 use super::snapshot_writer::SnapshotJob;
 use super::state_writer;
 use crate::daemon::process::clock;
@@ -35,7 +35,8 @@ pub(super) struct Workers {
     pub(super) restore_jobs: Sender<crate::server::restore::job::Job>,
     pub(super) state: state_writer::StateWriter,
     /// `None` outside cluster mode.
-    pub(super) map: Option<MapWriter>,
+    pub(super) map: Option<FileWriter>,
+    pub(super) shared_state: FileWriter,
     pub(super) garbage: Sender<Vec<Garbage>>,
     /// Runs a function on every I/O thread.
     pub(super) on_io_threads: Box<dyn Fn(fn()) + Send>,
@@ -88,6 +89,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
             Action::AclFile { session, order } => {
                 let result = acl_file::execute(workers.aclfile.as_deref(), &order);
                 engine.server.lock().acl_file_done(session, &order, result);
+                engine.wakeup.notify_one();
             }
             Action::Keep { ticket, record } => {
                 let _ = workers.state.send(state_writer::StateWrite { ticket, record });
@@ -102,6 +104,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
                     writer.store(map);
                 }
             }
+            Action::StoreSharedState(state) => workers.shared_state.store(state),
             Action::RoleConfigured(replicaof) => workers.state.set_configured_role(replicaof),
             Action::ForgetReleasedRole => workers.state.forget_released_role(),
             Action::KeepDivergent { report, content } => {

@@ -8,10 +8,10 @@ mod cluster_links;
 pub(crate) mod config_applier;
 pub(crate) mod engine;
 pub(crate) mod file_locks;
+mod file_writer;
 mod installation;
 pub(crate) mod lazy_free;
 pub(crate) mod loading;
-mod map_writer;
 pub(crate) mod migration;
 pub mod passwords;
 pub(crate) mod ports;
@@ -45,7 +45,7 @@ use loading::{Loader, Loading};
 use parking_lot::MutexGuard;
 use ports::{Kind, Ports};
 use slog::{Logger, error, info, warn};
-use start::{build_server, open_state, restore_map, start_workers};
+use start::{build_server, open_state, restore_map, restore_shared_state, start_workers};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tls::Credentials;
@@ -122,6 +122,11 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
         state.group_id().cloned(),
         [port_of(&listeners), port_of(&tls_listeners)],
     )?;
+    if let Some(shared) = state.shared_state_file().read().map_err(ServerError)? {
+        restore_shared_state(&mut server, &mut config, shared, &logger);
+        // The group may have turned the AOF on.
+        claims.take(&config).map_err(|(_, why)| ServerError(why))?;
+    }
     if config.cluster.enabled {
         restore_map(&mut server, &state.map_file(), &logger)?;
     }

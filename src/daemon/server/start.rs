@@ -5,22 +5,24 @@ use super::ServerError;
 use super::actions::Workers;
 use super::cluster_links::LinkWorker;
 use super::engine::Engine;
-use super::map_writer::MapWriter;
+use super::file_writer::FileWriter;
 use super::tls::Credentials;
 use super::{aof_start, lazy_free, migration, snapshot_writer, state_writer};
-use crate::config::server::ServerConfig;
-use crate::daemon::process::machine::{machine_bytes, place_of};
-use crate::daemon::process::{clock, memory_meter};
+use crate::config::server::{ServerConfig, group_settings};
+use crate::daemon::process::machine::{self, machine_bytes, place_of};
+use crate::daemon::process::{clock, logging, memory_meter};
 use crate::daemon::secrets::acl_file;
 use crate::disk::map_file::{MapFile, MapFileError};
 use crate::disk::state_file::StateFile;
+use crate::model::cluster::ClusterMap;
+use crate::model::shared_state::SharedState;
 use crate::model::{GroupId, installation};
 use crate::net::io_threads::IoThreads;
 use crate::net::replica_link::ReplicaLink;
-use crate::server::Server;
 use crate::server::memory::evict::Meter;
 use crate::server::persistence::loading::Progress;
 use crate::server::supervised::Record;
+use crate::server::{Input, Server};
 use slog::{Logger, warn};
 use std::sync::Arc;
 
@@ -91,6 +93,33 @@ pub(super) fn open_state(config: &ServerConfig) -> Result<(StateFile, Option<Rec
     StateFile::open(&config.dir, port, data).map_err(ServerError)
 }
 
+/// Applies the group's users and settings from the last run to the server, to `config` and to the process.
+pub(super) fn restore_shared_state(
+    server: &mut Server,
+    config: &mut ServerConfig,
+    state: SharedState,
+    logger: &Logger,
+) {
+    let own = config.clone();
+    for (name, value) in state.setting_values() {
+        // The server reports a setting that it cannot apply.
+        let _ = group_settings::apply(config, name, value);
+    }
+    server.restore_shared_state(state);
+    if config.clients_max > own.clients_max {
+        machine::raise_descriptor_limit(config, logger);
+        server.limit_clients(config.clients_max);
+    }
+    if config.stock.oom != own.stock.oom
+        && let Err(why) = machine::set_oom_score(&config.stock.oom, config.replicaof.is_some())
+    {
+        warn!(logger, "oom-score-adj: {why}");
+    }
+    if let Some(level) = logging::level_named(&config.loglevel).filter(|_| config.loglevel != own.loglevel) {
+        logging::set_level(level);
+    }
+}
+
 /// Gives the server the slot map of its last run.
 pub(super) fn restore_map(server: &mut Server, file: &MapFile, logger: &Logger) -> Result<(), ServerError> {
     match file.read() {
@@ -131,10 +160,25 @@ pub(super) fn start_workers(
     )
     .map_err(cannot_start("restore"))?;
     let map = config.cluster.enabled.then(|| {
-        let engine = engine.clone();
-        MapWriter::start(state.map_file(), engine.logger.clone(), move |input| engine.send_input(input))
+        let (engine, file) = (engine.clone(), state.map_file());
+        FileWriter::start("slot map", engine.logger.clone(), move |map| {
+            file.store(map)?;
+            if let Some(Ok(map)) = map.map(ClusterMap::decode) {
+                engine.send_input(Input::MapStored { cluster_id: map.id, layout: map.version.layout });
+            }
+            Ok(())
+        })
     });
     let map = map.transpose().map_err(cannot_start("slot map"))?;
+    let shared_state = {
+        let (engine, file) = (engine.clone(), state.shared_state_file());
+        FileWriter::start("shared state", engine.logger.clone(), move |content| {
+            let result = file.store(content);
+            engine.send_input(Input::SharedStateStored { result: result.clone() });
+            result
+        })
+        .map_err(cannot_start("shared state"))?
+    };
     let state = {
         let engine = engine.clone();
         state_writer::StateWriter::start(state, move |input| engine.send_input(input))
@@ -162,6 +206,7 @@ pub(super) fn start_workers(
         restore_jobs,
         state,
         map,
+        shared_state,
         garbage,
         on_io_threads: Box::new(threads.everywhere()),
         aclfile: config.aclfile.as_ref().map(|path| config.dir.join(path)),

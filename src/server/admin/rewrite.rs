@@ -37,8 +37,12 @@ pub(crate) fn effective_config<'a>(cx: &'a Context, role: &Role) -> Cow<'a, Serv
     Cow::Owned(ServerConfig { replicaof: replicaof.cloned(), ..cx.config.clone() })
 }
 
-fn rewritten_text(cx: &Context, role: &Role, text: &str, read: &Reader<'_>) -> Result<String, String> {
-    let config = effective_config(cx, role);
+fn rewritten_text(
+    cx: &Context,
+    config: &ServerConfig,
+    text: &str,
+    read: &Reader<'_>,
+) -> Result<String, String> {
     // Use the effective password, wherever it was set.
     let mut from_file = ServerConfig::said_by(text, read);
     from_file.requirepass.clone_from(&config.requirepass);
@@ -76,15 +80,14 @@ fn rewritten_text(cx: &Context, role: &Role, text: &str, read: &Reader<'_>) -> R
 
 pub(crate) fn rewrite_config(
     cx: &mut Context,
-    role: &Role,
+    config: &ServerConfig,
     applier: &dyn ConfigApplier,
 ) -> Result<(), CommandError> {
-    let edited = applier.edit_file(&|text: &str, read: &Reader<'_>| rewritten_text(cx, role, text, read));
+    let edited = applier.edit_file(&|text: &str, read: &Reader<'_>| rewritten_text(cx, config, text, read));
     match edited {
         Ok(()) => {
             cx.log(Level::Info, "CONFIG REWRITE: the configuration file was updated");
-            let replicaof = effective_config(cx, role).replicaof.clone();
-            cx.actions.push(crate::server::Action::RoleConfigured(replicaof));
+            cx.actions.push(crate::server::Action::RoleConfigured(config.replicaof.clone()));
             Ok(())
         }
         Err(reason) => {

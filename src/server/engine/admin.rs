@@ -1,7 +1,8 @@
 //! The administrative commands, and the configuration changes that reach several components.
 
 use crate::commands::CommandError;
-use crate::config::server::ServerConfig;
+use crate::config::server::{ServerConfig, group_settings};
+use crate::model::shared_state::SharedState;
 use crate::resp::Writer;
 use crate::resp::command::prelude::help;
 use crate::server::admin::config::{self, ConfigApplier};
@@ -35,16 +36,13 @@ pub(crate) const UNSUPPORTED_ROWS: &[ServerRow] = &[
 
 impl Server {
     fn config_command(&mut self, _: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-        let applier = self.config_applier.as_deref();
         match argv[1].to_ascii_lowercase().as_slice() {
             b"get" => {
                 config::get(&rewrite::effective_config(&self.cx, self.replication.role()), &argv[2..], out)
             }
             b"set" if argv.len() % 2 == 1 => return Err(CommandError::Syntax),
             b"set" => {
-                let (is_replica, needs_aof) =
-                    (self.replication.is_replica(), self.commits.syncs_every_write(&self.replication));
-                let next = config::prepare(&mut self.cx, applier, is_replica, needs_aof, &argv[2..])?;
+                let next = self.prepare_config(&argv[2..])?;
                 self.apply_config(now, next);
                 out.ok();
             }
@@ -57,9 +55,13 @@ impl Server {
                 out.ok();
             }
             b"rewrite" => {
-                let applier = applier.filter(|_| self.cx.config.file.is_some());
+                let applier = self.config_applier.as_deref().filter(|_| self.cx.config.file.is_some());
                 let applier = applier.ok_or("ERR The server is running without a config file")?;
-                rewrite::rewrite_config(&mut self.cx, self.replication.role(), applier)?;
+                let is_supervised = self.replication.is_supervised();
+                let running = rewrite::effective_config(&self.cx, self.replication.role()).into_owned();
+                let config = self.group_state.config_to_rewrite(running, is_supervised);
+                rewrite::rewrite_config(&mut self.cx, &config, applier)?;
+                self.group_state.on_config_rewritten(&mut self.cx, config, is_supervised);
                 out.ok();
             }
             b"help" => help::write(out, "config", config::SUBCOMMANDS),
@@ -88,8 +90,58 @@ impl Server {
         self.apply_config(now, next);
     }
 
-    /// Installs a configuration and updates the components that keep copies of its values.
+    /// Applies the users and settings that the last run stored. Call it after defining the server's own users, and
+    /// before loading data.
+    #[doc(hidden)]
+    pub fn restore_shared_state(&mut self, state: SharedState) {
+        self.group_state.restore(&mut self.cx, state);
+        let mut next = self.cx.config.clone();
+        for (name, value) in self.group_state.due_settings(self.cx.started.mono) {
+            let result = group_settings::apply(&mut next, &name, &value);
+            self.group_state.setting_applied(
+                &mut self.cx,
+                &name,
+                result.map(drop).map_err(|why| why.to_string()),
+            );
+        }
+        config::install(&mut self.cx, next);
+        self.replication.config_changed(&self.cx.config);
+        self.memory.config_changed(&mut self.cx);
+    }
+
+    /// Lowers `maxclients` to what the file descriptor limit allows.
+    pub(crate) fn limit_clients(&mut self, clients_max: usize) {
+        (self.cx.config.clients_max, self.cx.hub.settings.clients_max) = (clients_max, clients_max);
+    }
+
+    /// Applies and stores what is due. Eviction is left to the cron, because a reply to a sentinel must not wait
+    /// for the commit of deletions.
+    pub(super) fn apply_group_settings(&mut self, now: Now) {
+        if !self.persistence.is_loading() && !self.scripting.is_busy() {
+            for (name, value) in self.group_state.due_settings(now.mono) {
+                let next = group_settings::find(&name).map_err(|why| why.to_string()).and_then(|_| {
+                    self.prepare_config(&[name.as_bytes(), value.as_bytes()]).map_err(|why| why.to_string())
+                });
+                let result = next.map(|next| self.install_config(now, next));
+                self.group_state.setting_applied(&mut self.cx, &name, result);
+            }
+        }
+        self.group_state.store_if_due(&mut self.cx, self.persistence.aof().is_on());
+    }
+
+    fn prepare_config(&mut self, pairs: &[&[u8]]) -> Result<ServerConfig, CommandError> {
+        let (is_replica, needs_aof) =
+            (self.replication.is_replica(), self.commits.syncs_every_write(&self.replication));
+        config::prepare(&mut self.cx, self.config_applier.as_deref(), is_replica, needs_aof, pairs)
+    }
+
     fn apply_config(&mut self, now: Now, next: ServerConfig) {
+        self.install_config(now, next);
+        self.evict(now);
+    }
+
+    /// Installs a configuration and updates the components that keep copies of its values.
+    fn install_config(&mut self, now: Now, next: ServerConfig) {
         let old = config::install(&mut self.cx, next);
         let config = &self.cx.config;
         self.replication.config_changed(config);
@@ -102,7 +154,9 @@ impl Server {
         self.cx.metrics.trim_command_logs(&self.cx.config);
         self.log_switched(now);
         self.memory.config_changed(&mut self.cx);
-        self.evict(now);
+        if self.cx.config.stock.share_users != old.stock.share_users {
+            self.group_state.apply_users(&mut self.cx);
+        }
     }
 
     fn debug_command(

@@ -3,6 +3,7 @@
 use super::Server;
 use crate::commands::CommandError;
 use crate::resp::spec::{LOADING, NO_AUTH, WRITE};
+use crate::server::group_state::command::is_shared_command;
 use crate::server::pipeline::admit::{self, Candidate, Origin, Rejection, Verdict, refuse_if, refuse_with};
 use crate::server::replication::READ_ONLY;
 use crate::server::shared::table::CommandId;
@@ -115,7 +116,7 @@ impl Server {
         if !self.scripting.is_busy() {
             let is_refused = self.persistence.is_loading()
                 && !candidate.has(LOADING)
-                && !(name == "vedette" && is_map_command(argv));
+                && !(name == "vedette" && (is_map_command(argv) || is_shared_command(argv)));
             return refuse_if(is_refused, "LOADING Redis is loading the dataset in memory");
         }
         let is_allowed = self.is_supervision_command(session, name, argv)

@@ -1,8 +1,9 @@
 //! Opens and closes sessions, and defines the users that they log in as.
 
+use crate::server::group_state::{Change, Peers};
 use crate::server::{Level, Server};
 use crate::session::acl::Order;
-use crate::session::{Outbox, Refusal, SessionId};
+use crate::session::{Outbox, Refusal, Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
 use bytes::Bytes;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -97,20 +98,50 @@ impl Server {
 
     /// Defines the initial users from `user` directives.
     pub fn define_users<'a>(&mut self, lines: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
-        self.cx.hub.auth.acl.define(lines)
+        self.cx.hub.auth.acl.define(lines)?;
+        self.group_state.on_users_in_files(&self.cx, self.replication.is_supervised());
+        Ok(())
     }
 
     pub fn load_users(&mut self, text: &str, file: &str) -> Result<(), String> {
         self.cx.hub.auth.acl.has_file = true;
-        self.cx.hub.auth.acl.load(text, file)
+        self.group_state.reload_users(&mut self.cx, text, file)
     }
 
     /// Completes an ACL LOAD or ACL SAVE after the I/O layer has accessed the file.
     pub fn acl_file_done(&mut self, session: SessionId, order: &Order, result: Result<String, String>) {
-        let reply = match self.cx.hub.acl_file_done(order, result) {
+        let result = match (order, result) {
+            (Order::Load, Ok(text)) if self.shares_users() => {
+                let loaded =
+                    self.cx.hub.auth.acl.parse_file(&text, "aclfile").map_err(|why| format!("ERR {why}"));
+                match loaded.and_then(|users| self.group_state.submit(session, Change::Load(users))) {
+                    // The reply follows the commit.
+                    Ok(()) => return,
+                    refused => refused,
+                }
+            }
+            (_, result) => self.cx.hub.acl_file_done(order, result).inspect(|()| {
+                self.group_state.on_users_in_files(&self.cx, self.replication.is_supervised());
+            }),
+        };
+        let reply = match result {
             Ok(()) => Bytes::from_static(b"+OK\r\n"),
             Err(reason) => Bytes::from(format!("-{}\r\n", reason.replace(['\r', '\n'], " "))),
         };
         self.respond(session, reply);
+    }
+
+    pub(super) fn shares_users(&self) -> bool {
+        let peers = Peers { replication: &self.replication, supervisor: &self.supervisor };
+        self.group_state.shares_users(&self.cx, peers)
+    }
+
+    pub(super) fn submit_acl_change(&mut self, session: &mut Session, change: Change) -> Result<(), String> {
+        self.group_state.submit(session.id, change).map(|()| self.cx.block(session))
+    }
+
+    pub(super) fn advance_acl_changes(&mut self, now: Now) {
+        let peers = Peers { replication: &self.replication, supervisor: &self.supervisor };
+        self.group_state.advance(&mut self.cx, peers, now.mono);
     }
 }

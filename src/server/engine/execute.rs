@@ -4,6 +4,7 @@ use crate::commands::{CommandContext, CommandError};
 use crate::config::server::compatibility::Compatibility;
 use crate::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, SUPERVISOR, WRITE};
 use crate::resp::{Batch, Writer};
+use crate::server::group_state::Change;
 use crate::server::metrics::calls::Call;
 use crate::server::pipeline::admit::{Rejection, unknown};
 use crate::server::pipeline::prefetch;
@@ -270,6 +271,11 @@ impl Server {
         }
         let result = match self.cx.table.entry(id).run {
             Run::Data(handler) => self.call_data(now, session.db, handler, argv, out),
+            Run::Session(_) if Change::is_command(argv) && session.id != 0 && self.shares_users() => {
+                Change::parse(argv)
+                    .and_then(|change| self.submit_acl_change(session, change))
+                    .map_err(CommandError::Text)
+            }
             // The only CLIENT subcommand that needs server state.
             Run::Session(_) if is_unblock(argv) => self.client_unblock(argv, out),
             Run::Session(handler) => {

@@ -53,6 +53,9 @@ pub(super) fn info(
         let named = asked(name) || (*name == "replication" && asked("vedette"));
         if all || named || (defaults && index < DEFAULTS) {
             section(server, now, &mut text);
+            if *name == "replication" {
+                text.field("vedette_shared", server.group_state.report(&server.cx, session));
+            }
         }
     }
     if asked(rotation::SECTION) {

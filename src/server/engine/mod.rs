@@ -38,6 +38,7 @@ pub struct Server {
 
     replication: server::replication::Replicator,
     supervisor: server::supervisor::Supervisor,
+    group_state: server::group_state::GroupState,
 
     persistence: server::persistence::Persistence,
     commits: server::durability::Commits,
@@ -103,6 +104,7 @@ impl Server {
                 self.replication.divergent_kept(&mut self.cx, report, result)
             }
             Input::MapStored { cluster_id, layout } => self.cluster.on_map_stored(cluster_id, layout),
+            Input::SharedStateStored { result } => self.group_state.on_stored(result),
             Input::Restore(event) => self.on_restore_event(now, event),
             Input::Link(event) => self.cluster.on_link_event(&mut self.cx, now, &event),
         }
@@ -135,6 +137,9 @@ impl Server {
     /// together.
     pub(crate) fn end_of_turn(&mut self, now: Now) {
         self.start_committed_migrations(now);
+        if self.group_state.has_requests() {
+            self.advance_acl_changes(now);
+        }
         if self.cx.hub.takes_leave() {
             self.disconnect_clients(now);
         }

@@ -17,6 +17,7 @@ impl Server {
             self.memory.expiry_wakeup(),
             self.memory.defrag().next_wakeup(),
             self.blocking.next_wakeup(),
+            self.group_state.next_wakeup(),
             self.cx.hub.pause.as_ref().map(|pause| pause.next_end()),
             self.replication.next_wakeup(now.mono),
             self.persistence.snapshot().next_wakeup(now.mono),
@@ -51,6 +52,7 @@ impl Server {
         }
         self.cx.hub.end_pause(Some(now.mono));
         self.blocking.expire(&mut self.cx, now);
+        self.apply_group_settings(now);
         self.tick_restore(now);
         self.tick_replication(now);
         self.supervisor.retry_state_write(&mut self.cx, &mut self.replication, now);
@@ -89,6 +91,7 @@ impl Server {
         self.tick_shutdown(now);
         self.consider_save_points(now);
         self.log_cron(now);
+        self.resend_records(now);
         self.cluster.tick_bus(&mut self.cx, now);
         for peer in self.cx.hub.close_over_limit(now.mono) {
             self.cx.log(

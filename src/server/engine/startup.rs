@@ -32,6 +32,7 @@ impl Server {
 
             replication,
             supervisor: Default::default(),
+            group_state: crate::server::group_state::GroupState::new(&cx),
 
             persistence: crate::server::persistence::Persistence::new(now),
             commits: durability::Commits::new(seed),
@@ -66,6 +67,7 @@ impl Server {
         let old = std::mem::replace(&mut self.cx.keyspace, loaded.keyspace);
         self.cx.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
         self.take_functions(&loaded.functions);
+        self.apply_loaded_records(false);
         let is_master = self.drops_expired_at_load();
         self.persistence.rdb_loaded(&self.cx, now, loaded.position, loaded.expired, is_master);
     }
@@ -73,7 +75,7 @@ impl Server {
     /// Options for building a keyspace outside the server: hash seed, limits and layout.
     pub fn hash_seed(&mut self) -> crate::rdb::LoadOptions {
         crate::rdb::LoadOptions {
-            seed: self.cx.rng.u64(..),
+            seed: self.cx.keyspace.seed().secret(),
             limits: self.cx.keyspace.limits(),
             ages: self.cx.keyspace.ages_now(),
             databases: self.cx.keyspace.layout(),
@@ -106,6 +108,7 @@ impl Server {
         let Some(record) = record else { return };
         let (group, epoch) = (record.group.clone(), record.epoch);
         self.restore_supervision(now, record);
+        self.group_state.note_earlier_supervision();
         self.cx.log(
             Level::Warning,
             format!(

@@ -2,11 +2,12 @@
 
 use super::Server;
 use super::roles::stays_connected;
-use crate::commands::CommandResult;
+use crate::commands::{CommandError, CommandResult};
 use crate::model::restore::RestoreId;
 use crate::model::{Epoch, GroupId};
 use crate::resp::Writer;
 use crate::server::admin::memory::empty_bytes;
+use crate::server::group_state::command::{SharedCommand, Verb, is_shared_command};
 use crate::server::restore::{job, upload};
 use crate::server::supervised::commands::{VEDETTE, is_map_command};
 use crate::server::supervised::orders::{Order, Pending};
@@ -34,6 +35,43 @@ impl Server {
             self.become_awaiting(now);
         }
         self.supervisor.persist_order(&mut self.cx, &mut self.replication, session, request);
+        Ok(())
+    }
+
+    fn shared_command(
+        &mut self,
+        session: &mut Session,
+        now: Now,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> CommandResult {
+        let SharedCommand { group, mut group_id, verb } = SharedCommand::parse(argv)?;
+        if matches!(verb, Verb::ShareUsers(_)) && group_id.is_none() {
+            // An operator knows the group by its name only.
+            group_id.clone_from(&self.replication.supervision().group_id);
+        }
+        self.supervisor.check_identity(&self.replication, &group, group_id.as_ref())?;
+        self.supervisor.admit_map(now.mono, session.id)?;
+        match verb {
+            Verb::SetShared(state) => {
+                out.integer(self.group_state.accept(&mut self.cx, state) as i64);
+                self.cx.hub.close_if_forbidden(session);
+                self.apply_group_settings(now);
+            }
+            Verb::GetShared => out.bulk(&self.group_state.state().encode()),
+            Verb::GetRequest => match self.group_state.encoded_request() {
+                Some(request) => out.bulk(&request),
+                None => out.null(),
+            },
+            Verb::EndRequest(id, outcome) => {
+                self.group_state.end_request(&mut self.cx, now.mono, id, outcome);
+                self.cx.hub.close_if_forbidden(session);
+                out.ok();
+            }
+            Verb::ShareUsers(change) => {
+                self.submit_acl_change(session, change).map_err(CommandError::Text)?
+            }
+        }
         Ok(())
     }
 
@@ -146,7 +184,7 @@ impl Server {
         Ok(())
     }
 
-    fn may_extend_stream(&self, now: Now) -> bool {
+    pub(super) fn may_extend_stream(&self, now: Now) -> bool {
         self.replication.is_master() && !self.stream_is_held() && !self.cx.hub.is_paused(now.mono, true)
     }
 
@@ -187,6 +225,9 @@ impl Server {
             job::Event::Loaded(Ok(data)) => {
                 if data.linked_base.is_some() {
                     self.persistence.aof_mut().adopt_base(&self.cx, &self.replication, now);
+                    for record in self.scripting.records() {
+                        self.persistence.aof_mut().feed_record(&self.replication, record, false);
+                    }
                 }
                 self.restore.install(
                     &mut self.cx,
@@ -224,6 +265,9 @@ fn vedette(
     }
     if argv[1].eq_ignore_ascii_case(b"RESTORE") {
         return server.restore_command(session, now, &argv[2..], out);
+    }
+    if is_shared_command(argv) {
+        return server.shared_command(session, now, argv, out);
     }
     if is_map_command(argv) {
         return server.map_command(session, now, argv, out);

@@ -30,6 +30,7 @@ struct Claim {
 #[derive(Debug, Default)]
 pub(crate) struct FleetClaims {
     sessions: BTreeMap<SessionId, Claim>,
+    has_seen_fleet: bool,
 }
 
 impl FleetClaims {
@@ -57,6 +58,7 @@ impl FleetClaims {
     }
 
     fn identify(&mut self, session: SessionId, fleet: &str) {
+        self.has_seen_fleet = true;
         if self.sessions.get(&session).is_none_or(|claim| claim.fleet != fleet) {
             self.sessions.insert(session, Claim { fleet: fleet.to_owned(), until: Instant::ZERO });
         }
@@ -97,6 +99,16 @@ pub(super) fn is_fleet_command(argv: &[&[u8]]) -> bool {
 }
 
 impl Supervisor {
+    /// The connections on which a sentinel has named its fleet.
+    pub(crate) fn fleet_sessions(&self) -> impl Iterator<Item = SessionId> {
+        self.fleets.sessions.keys().copied()
+    }
+
+    /// Whether there has been such a connection since the start.
+    pub(crate) fn has_seen_fleet(&self) -> bool {
+        self.fleets.has_seen_fleet
+    }
+
     /// `VEDETTE FLEET <group> <fleet> <ttl-ms> [GROUPID <id>]` and `VEDETTE TAKEOVER <group> <fleet>`.
     pub(super) fn fleet_command(
         &mut self,

@@ -143,7 +143,7 @@ impl Supervisor {
         Ok(Request::Order(Box::new(request)))
     }
 
-    /// Refuses a slot map from a fleet that this server does not obey.
+    /// Refuses a slot map or shared state from a fleet that this server does not obey.
     pub(crate) fn admit_map(&mut self, now: Instant, session: SessionId) -> Done {
         self.fleets.check_order(now, session)
     }

@@ -165,24 +165,26 @@ impl Hub {
     /// After an ACL change, closes sessions whose user was deleted or whose subscriptions are no longer
     /// allowed.
     pub fn drop_forbidden_listeners(&mut self, running: &mut Session) {
-        let forbidden = |session: &Session| match self.auth.acl.user(&session.user) {
-            None => true,
-            Some(user) => {
-                session
-                    .channels
-                    .iter()
-                    .chain(&session.shard_channels)
-                    .any(|channel| !user.allows_channel(channel, false))
-                    || session.patterns.iter().any(|pattern| !user.allows_channel(pattern, true))
-            }
-        };
-        let to_close: Vec<SessionId> =
-            self.others().filter(|session| forbidden(session)).map(|session| session.id).collect();
-        if forbidden(running) {
+        self.close_if_forbidden(running);
+        self.close_where(|session| self.is_forbidden(session));
+    }
+
+    pub(crate) fn close_if_forbidden(&self, running: &mut Session) {
+        if self.is_forbidden(running) {
             running.outbox.close(Close::AfterFlush);
             running.close = true;
         }
-        self.close_where(|session| to_close.contains(&session.id));
+    }
+
+    /// Whether the session's user was deleted, or may no longer use one of its subscriptions.
+    pub(crate) fn is_forbidden(&self, session: &Session) -> bool {
+        let Some(user) = self.auth.acl.user(&session.user) else { return true };
+        session
+            .channels
+            .iter()
+            .chain(&session.shard_channels)
+            .any(|channel| !user.allows_channel(channel, false))
+            || session.patterns.iter().any(|pattern| !user.allows_channel(pattern, true))
     }
 
     /// Completes ACL LOAD or ACL SAVE after the daemon's file I/O. Returns the result for the client.

@@ -20,6 +20,8 @@ pub use selector::{Denied, Selector};
 use std::collections::BTreeMap;
 pub use user::User;
 
+pub(crate) type UserTable = BTreeMap<String, User>;
+
 /// The term that error messages use for a rule read from a file.
 const RULE_OF_FILE: &str = "rule";
 
@@ -59,7 +61,7 @@ pub enum Order {
 
 #[derive(Debug)]
 pub struct Acl {
-    users: BTreeMap<String, User>,
+    users: UserTable,
     pub log: Log,
     /// Whether there is a file for ACL LOAD and SAVE.
     pub has_file: bool,
@@ -107,6 +109,16 @@ impl Acl {
         self.users.values()
     }
 
+    pub(crate) fn table(&self) -> &UserTable {
+        &self.users
+    }
+
+    /// Adds or replaces a user.
+    pub(crate) fn insert(&mut self, user: User) {
+        self.users.insert(user.name.clone(), user);
+        self.version += 1;
+    }
+
     /// Whether new connections must authenticate: true unless the default user is enabled and has `nopass`.
     pub fn default_needs_password(&self) -> bool {
         !self.users.get("default").is_some_and(|user| user.enabled && user.no_password)
@@ -119,6 +131,11 @@ impl Acl {
 
     /// ACL SETUSER. Applies all rules or none.
     pub fn set_user(&mut self, name: &str, rules: &[Vec<u8>]) -> Result<(), String> {
+        self.edited_user(name, rules, false).map(|user| self.insert(user))
+    }
+
+    /// The result of ACL SETUSER. `is_repeat`: the same command has already run on another server of the group.
+    pub(crate) fn edited_user(&self, name: &str, rules: &[Vec<u8>], is_repeat: bool) -> Result<User, String> {
         check_name(name)?;
         let known = self.users.get(name);
         if known.is_none() && self.users.len() >= USERS_MAX {
@@ -126,10 +143,9 @@ impl Acl {
         }
         let mut user = known.cloned().unwrap_or_else(|| User::new(name));
         user.begin_with_channels(self.channels_open, known.is_none());
-        apply_all(&mut user, rules, "ACL SETUSER modifier")?;
-        self.users.insert(name.to_owned(), user);
-        self.version += 1;
-        Ok(())
+        let apply = if is_repeat { User::apply_again } else { User::apply };
+        apply_all(rules, "ACL SETUSER modifier", |rule| apply(&mut user, rule))?;
+        Ok(user)
     }
 
     /// Deletes a user and returns whether it existed. The default user cannot be deleted.
@@ -154,7 +170,8 @@ impl Acl {
             let mut fresh = User::new(&name);
             fresh.begin_with_channels(self.channels_open, true);
             check_name(&name)?;
-            apply_all(&mut fresh, rules, RULE_OF_FILE).map_err(|why| format!("user '{name}': {why}"))?;
+            apply_all(rules, RULE_OF_FILE, |rule| fresh.apply(rule))
+                .map_err(|why| format!("user '{name}': {why}"))?;
             self.users.insert(name.clone(), fresh);
             seen.push(name);
         }
@@ -165,6 +182,12 @@ impl Acl {
     /// Replaces all users with those of an ACL file. On error nothing changes, and every error is reported
     /// with its line number.
     pub fn load(&mut self, text: &str, file: &str) -> Result<(), String> {
+        self.users = self.parse_file(text, file)?;
+        self.version += 1;
+        Ok(())
+    }
+
+    pub(crate) fn parse_file(&self, text: &str, file: &str) -> Result<UserTable, String> {
         let mut fresh = Acl::beginning_with_channels(self.channels_open);
         let mut errors = Vec::new();
         let mut seen: Vec<String> = Vec::new();
@@ -194,9 +217,7 @@ impl Acl {
         if !errors.is_empty() {
             return Err(errors.join(" "));
         }
-        self.users = fresh.users;
-        self.version += 1;
-        Ok(())
+        Ok(fresh.users)
     }
 
     /// The ACL file contents, as written by ACL SAVE.
@@ -205,16 +226,20 @@ impl Acl {
     }
 }
 
-fn check_name(name: &str) -> Result<(), String> {
+pub(crate) fn check_name(name: &str) -> Result<(), String> {
     if name.is_empty() || name.bytes().any(|byte| byte.is_ascii_whitespace() || byte == 0) {
         return Err("Usernames can't contain spaces or null characters".to_owned());
     }
     Ok(())
 }
 
-fn apply_all(user: &mut User, rules: &[Vec<u8>], what: &str) -> Result<(), String> {
+fn apply_all(
+    rules: &[Vec<u8>],
+    what: &str,
+    mut apply: impl FnMut(&[u8]) -> Result<(), RuleError>,
+) -> Result<(), String> {
     for (index, rule) in merge(rules)?.iter().enumerate() {
-        user.apply(rule).map_err(|error| match error {
+        apply(rule).map_err(|error| match error {
             // Do not quote the rule: it may be a password with a missing `>`, and errors in files are logged.
             RuleError::Syntax if what == RULE_OF_FILE => {
                 format!("rule {} is not valid: {error}; a password begins with >", index + 1)

@@ -303,6 +303,11 @@ impl Selector {
         channels.into_iter().find(refused).map(Denied::Channel)
     }
 
+    /// The argument in a rule such as `+select|0` may contain spaces, which its text cannot express.
+    pub(super) fn has_exact_text(&self) -> bool {
+        self.rules.iter().all(|rule| check_printable(rule.as_bytes()).is_ok())
+    }
+
     pub fn commands_text(&self) -> String {
         let mut text = if self.all_commands { "+@all" } else { "-@all" }.to_owned();
         for rule in &self.rules {

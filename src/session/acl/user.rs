@@ -1,9 +1,11 @@
 //! An ACL user: its enabled flag, passwords and selectors. Passwords are stored only as SHA-256 hashes.
 
 use super::selector::{Denied, Selector};
-use super::{DbContext, RuleError};
+use super::{DbContext, RuleError, catalogue};
 use sha2::{Digest, Sha256};
 use subtle::{Choice, ConstantTimeEq};
+
+pub(crate) type PasswordHash = [u8; 32];
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct User {
@@ -69,15 +71,52 @@ impl User {
         !self.passwords.is_empty()
     }
 
+    pub(crate) fn has_passwords_of(&self, other: &User) -> bool {
+        self.no_password == other.no_password && self.passwords == other.passwords
+    }
+
+    pub(crate) fn copy_passwords(&mut self, other: &User) {
+        self.no_password = other.no_password;
+        self.passwords.clone_from(&other.passwords);
+    }
+
     /// Checks a password in constant time, regardless of which stored password matches.
     pub fn accepts(&self, password: &[u8]) -> bool {
-        let given = hash(password);
-        let fits = self.passwords.iter().fold(Choice::from(0), |found, known| found | known.ct_eq(&given));
+        self.accepts_hash(&hash(password))
+    }
+
+    pub(crate) fn accepts_hash(&self, given: &PasswordHash) -> bool {
+        let fits = self.passwords.iter().fold(Choice::from(0), |found, known| found | known.ct_eq(given));
         (bool::from(fits) || self.no_password) && self.enabled
     }
 
     pub fn is_unlimited(&self) -> bool {
         self.root.is_unlimited() || self.selectors.iter().any(Selector::is_unlimited)
+    }
+
+    /// Whether the user may run a command without keys, named as in a rule: `info` or `client|kill`.
+    pub(crate) fn may_run(&self, command: &str) -> bool {
+        self.is_unlimited() || {
+            let argv: Vec<&[u8]> = command.split('|').map(str::as_bytes).collect();
+            self.denies(catalogue::of_request(&argv), &argv, &[]).is_none()
+        }
+    }
+
+    /// Whether the text of the rules parses back to the same permissions.
+    pub(crate) fn has_exact_text(&self) -> bool {
+        std::iter::once(&self.root).chain(&self.selectors).all(Selector::has_exact_text)
+    }
+
+    /// Like `apply`, for a rule that may have taken effect already.
+    pub(super) fn apply_again(&mut self, rule: &[u8]) -> Result<(), RuleError> {
+        match self.apply(rule) {
+            Err(RuleError::NoSuchPassword | RuleError::AfterAllKeys | RuleError::AfterAllChannels) => {}
+            result => result?,
+        }
+        if self.selectors.split_last().is_some_and(|(last, earlier)| earlier.contains(last)) {
+            self.selectors.pop();
+        }
+        Ok(())
     }
 
     /// Applies one ACL SETUSER rule.
@@ -228,7 +267,7 @@ impl User {
     }
 }
 
-fn hash(password: &[u8]) -> [u8; 32] {
+pub(crate) fn hash(password: &[u8]) -> PasswordHash {
     Sha256::digest(password).into()
 }
 

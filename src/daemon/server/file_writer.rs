@@ -1,9 +1,6 @@
-//! The thread that writes the slot map file. It is separate from the state writer, so that a failover never
-//! waits for a map to reach the disk. Of several queued maps, only the newest is written.
+//! A thread that writes one file: the slot map, or the group's users and settings. It is separate from the state
+//! writer, so that a failover never waits for these files. Of several queued contents, only the newest is written.
 
-use crate::disk::map_file::MapFile;
-use crate::model::cluster::ClusterMap;
-use crate::server::Input;
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use slog::{Logger, error};
@@ -28,29 +25,30 @@ struct Shared {
     changed: Condvar,
 }
 
-pub(super) struct MapWriter(Arc<Shared>);
+pub(super) struct FileWriter(Arc<Shared>);
 
-impl MapWriter {
+impl FileWriter {
+    /// `what` names the content in the log. A failed `write` is repeated.
     pub(super) fn start(
-        file: MapFile,
+        what: &'static str,
         logger: Logger,
-        notify: impl Fn(Input) + Send + 'static,
-    ) -> std::io::Result<MapWriter> {
+        write: impl Fn(Option<&[u8]>) -> Result<(), String> + Send + 'static,
+    ) -> std::io::Result<FileWriter> {
         let shared = Arc::<Shared>::default();
         let for_thread = shared.clone();
         std::thread::Builder::new()
-            .name("slot-map".into())
-            .spawn(move || run(&for_thread, &file, &logger, notify))?;
-        Ok(MapWriter(shared))
+            .name(what.replace(' ', "-"))
+            .spawn(move || run(&for_thread, what, &logger, write))?;
+        Ok(FileWriter(shared))
     }
 
-    pub(super) fn store(&self, map: Option<Bytes>) {
-        self.0.queue.lock().next = Some(map);
+    pub(super) fn store(&self, content: Option<Bytes>) {
+        self.0.queue.lock().next = Some(content);
         self.0.changed.notify_all();
     }
 }
 
-impl Drop for MapWriter {
+impl Drop for FileWriter {
     fn drop(&mut self) {
         let mut queue = self.0.queue.lock();
         queue.is_closed = true;
@@ -59,23 +57,18 @@ impl Drop for MapWriter {
     }
 }
 
-fn run(shared: &Shared, file: &MapFile, logger: &Logger, notify: impl Fn(Input)) {
+fn run(shared: &Shared, what: &str, logger: &Logger, write: impl Fn(Option<&[u8]>) -> Result<(), String>) {
     let mut queue = shared.queue.lock();
     loop {
         shared.changed.wait_while(&mut queue, |queue| queue.next.is_none() && !queue.is_closed);
-        let Some(map) = queue.next.take() else { break };
-        let report = |()| {
-            if let Some(Ok(map)) = map.as_deref().map(ClusterMap::decode) {
-                notify(Input::MapStored { cluster_id: map.id, layout: map.version.layout });
-            }
-        };
-        if let Err(reason) = MutexGuard::unlocked(&mut queue, || file.store(map.as_deref()).map(report)) {
-            error!(logger, "cannot store the slot map: {reason}; the server keeps using it");
+        let Some(content) = queue.next.take() else { break };
+        if let Err(reason) = MutexGuard::unlocked(&mut queue, || write(content.as_deref())) {
+            error!(logger, "cannot store the {what}: {reason}; the server keeps using it");
             if queue.is_closed {
                 break;
             }
             if queue.next.is_none() {
-                queue.next = Some(map);
+                queue.next = Some(content);
                 shared.changed.wait_for(&mut queue, RETRY_DELAY);
             }
         }

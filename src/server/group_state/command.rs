@@ -1,0 +1,57 @@
+//! Parses the VEDETTE subcommands that carry the shared state. They take no epoch, and work in every role.
+
+use super::change::{Change, names_to_delete};
+use crate::commands::CommandError;
+use crate::model::GroupId;
+use crate::model::shared_state::{RequestOutcome, SharedState};
+use crate::server::supervised::commands::number_at;
+
+const SUBCOMMANDS: [&str; 5] = ["SETSHARED", "GETSHARED", "GETREQUEST", "ENDREQUEST", "SHAREUSERS"];
+
+pub(crate) struct SharedCommand {
+    pub(crate) group: String,
+    pub(crate) group_id: Option<GroupId>,
+    pub(crate) verb: Verb,
+}
+
+pub(crate) enum Verb {
+    SetShared(SharedState),
+    GetShared,
+    GetRequest,
+    EndRequest(u64, RequestOutcome),
+    ShareUsers(Change),
+}
+
+pub(crate) fn is_shared_command(argv: &[&[u8]]) -> bool {
+    SUBCOMMANDS.iter().any(|name| argv[1].eq_ignore_ascii_case(name.as_bytes()))
+}
+
+impl SharedCommand {
+    pub(crate) fn parse(argv: &[&[u8]]) -> Result<Self, CommandError> {
+        let arity = || CommandError::Arity("vedette".into());
+        let [_, verb, group, args @ ..] = argv else { return Err(arity()) };
+        let (args, group_id) = match args {
+            [args @ .., keyword, id] if keyword.eq_ignore_ascii_case(b"GROUPID") => {
+                let id = GroupId::parse(&String::from_utf8_lossy(id));
+                (args, Some(id.ok_or("ERR group id must be 32 hex digits")?))
+            }
+            args => (args, None),
+        };
+        let verb = match (verb.to_ascii_uppercase().as_slice(), args) {
+            (b"SETSHARED", [state]) => Verb::SetShared(
+                SharedState::decode(state).map_err(|reason| CommandError::Text(format!("ERR {reason}")))?,
+            ),
+            (b"GETSHARED", []) => Verb::GetShared,
+            (b"GETREQUEST", []) => Verb::GetRequest,
+            (b"ENDREQUEST", [_, outcome]) => Verb::EndRequest(
+                number_at(args, 0)?,
+                RequestOutcome::decode(outcome).ok_or(CommandError::Syntax)?,
+            ),
+            (b"SHAREUSERS", names) => Verb::ShareUsers(Change::Adopt {
+                deleted: names_to_delete(names).map_err(CommandError::Text)?,
+            }),
+            _ => return Err(arity()),
+        };
+        Ok(SharedCommand { group: String::from_utf8_lossy(group).into_owned(), group_id, verb })
+    }
+}

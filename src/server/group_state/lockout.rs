@@ -1,0 +1,60 @@
+//! Refuses an ACL change that would lock out the sentinels or the other servers. Only access that works now is
+//! protected, so a change that repairs a part of it is always allowed.
+
+use super::Peers;
+use super::users::Updates;
+use crate::config::Secret;
+use crate::server::context::Context;
+use crate::server::supervised::commands::VEDETTE;
+use crate::session::SessionId;
+use crate::session::login::Login;
+
+/// The cluster bus and slot moves use the login of replication, and REPLCONF.
+const REPLICATION_COMMANDS: [&str; 3] = ["ping", "replconf", "psync"];
+/// Supervision works without these subcommands.
+const OPTIONAL: [&str; 5] =
+    ["vedette|drill", "vedette|restore", "vedette|shareusers", "vedette|takeover", "vedette|verify"];
+
+/// The error is the reply for the client.
+pub(super) fn check(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Result<(), String> {
+    let login_of = |id: SessionId| cx.hub.session(id).map(|session| cx.hub.login_of(session));
+    let orders = VEDETTE.subcommands.iter().map(|row| row.spec.name).filter(|name| !OPTIONAL.contains(name));
+    let commands: Vec<&str> = ["ping", "info"].into_iter().chain(orders).collect();
+    let mut sentinels = peers.supervisor.fleet_sessions().filter_map(login_of);
+    if let Some(loss) = sentinels.find_map(|login| lost_access(cx, updates, &login, &commands)) {
+        return Err(format!(
+            "ERR this change would lock out the sentinels: {loss}; first change the group's auth-user or \
+             auth-pass, or use `vedette rotate`"
+        ));
+    }
+
+    let password = cx.config.masterauth.as_ref().map(Secret::expose_bytes);
+    let mut servers =
+        vec![Login::new(cx.config.masteruser.as_deref().unwrap_or("default"), password.as_deref())];
+    // The servers of a group normally have the same masterauth, which is more current than the login of an old link.
+    if password.is_none() {
+        let members = &peers.replication.supervision().set;
+        let replicas = peers.replication.replicas().listed().filter(|it| members.contains(&it.address));
+        servers.extend(replicas.filter_map(|replica| login_of(replica.session)));
+    }
+    match servers.iter().find_map(|login| lost_access(cx, updates, login, &REPLICATION_COMMANDS)) {
+        None => Ok(()),
+        Some(loss) => Err(format!(
+            "ERR this change would lock out replication: {loss}; first change masteruser or masterauth on every \
+             server, or use `vedette rotate`"
+        )),
+    }
+}
+
+fn lost_access(cx: &Context, updates: &Updates, login: &Login, commands: &[&str]) -> Option<String> {
+    let (auth, name) = (&cx.hub.auth, &login.user);
+    let old = auth.acl.user(name).filter(|user| auth.accepts_login(user, login))?;
+    let Some(new) = updates.get(name)?.as_ref().filter(|user| user.enabled) else {
+        return Some(format!("the user '{name}' would be deleted or off"));
+    };
+    if !auth.accepts_login(new, login) {
+        return Some(format!("the user '{name}' would no longer accept the login that is in use"));
+    }
+    let lost = commands.iter().find(|command| old.may_run(command) && !new.may_run(command))?;
+    Some(format!("the user '{name}' needs +{lost}"))
+}
