@@ -268,6 +268,7 @@ fn no_request_causes_a_panic() {
                     | Outcome::Drill(_)
                     | Outcome::Cluster(_)
                     | Outcome::Settings(_)
+                    | Outcome::SharedStatus { .. }
                     | Outcome::Shutdown => true,
                 };
                 assert_eq!(out.is_empty(), silent, "{argv:?}: {outcome:?}");

@@ -173,6 +173,7 @@ catalogue! {
     RestoreDone        "+restore-done"                  Warning "the restored data is served";
     RestoreAborted     "+restore-aborted"               Warning "a restore ended with the data unchanged";
     RestoreIncomplete  "+restore-incomplete"            Warning "a restore may have left partial data";
+    SharedState        "+shared-state"                  Notice  "the shared users or settings have changed";
 }
 
 impl EventKind {

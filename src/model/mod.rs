@@ -6,12 +6,15 @@ pub mod alert;
 #[doc(hidden)]
 pub mod archive_status;
 pub(crate) mod auth;
+pub(crate) mod carrier;
 pub mod certificate;
 pub mod cluster;
 pub mod commit_stats;
 mod compat;
 #[doc(hidden)]
 pub mod condition;
+#[doc(hidden)]
+pub mod differences;
 pub mod drill;
 pub mod durability;
 pub mod durability_status;
@@ -42,6 +45,8 @@ pub mod safeguard;
 pub mod server_fault;
 pub mod server_stats;
 pub mod settings;
+#[doc(hidden)]
+pub mod shared_state;
 #[doc(hidden)]
 pub mod software;
 pub mod status;

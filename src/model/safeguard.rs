@@ -39,6 +39,8 @@ pub enum Safeguard {
     AnnouncedName,
     /// No client reaches the data while the shards switch to a restore.
     RestoreHold,
+    /// Users and settings that only the servers have are adopted before the ledger's replace them.
+    AdoptSharedState,
 }
 
 impl Safeguard {

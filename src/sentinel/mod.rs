@@ -13,6 +13,7 @@
 //! | `monitor` | `Monitor` | probes, parsed INFO, server identity, SDOWN and ODOWN, credentials, timers |
 //! | `fleet` | `Leadership`, `Peers`, `Proposals`, `MembershipManager` | the sentinels as a Raft cluster: heartbeats, operator commands, membership, bootstrap |
 //! | `rule` | `GroupView`, `Output` | what a rule reads and writes in the check of one group |
+//! | `shared_state` | `SharedStates` | shared users and settings: commits ACL changes and sends the state to the servers |
 //! | `replicas` | `SyncSetTracker`, `LeaseTracker`, `Reconciler` | upkeep of a healthy group: sync set, leases, discovery, reconfiguration |
 //! | `failover` | `FailoverAttempt` | one failover or switchover, from trigger to switch |
 //! | `cluster` | `Clusters` | cluster mode: sends slot maps, runs slot moves, plans rebalances |
@@ -38,6 +39,7 @@ pub mod monitor;
 mod node;
 mod replicas;
 mod rule;
+mod shared_state;
 
 use crate::config::Secret;
 use crate::config::hooks::HookConfig;

@@ -129,6 +129,32 @@ fn restore_records_keep_their_bytes_and_their_effect() {
     assert_eq!(served[2..], [&["partial"; 7][..], &["pending"; 4], &["restored", ""]].concat());
 }
 
+/// The entries change users twice with one request, change settings, merge an older state, supersede a newer one, and
+/// name an unknown cluster. The other fixture has the result as servers get it and as a snapshot holds it.
+#[test]
+fn shared_state_keeps_its_bytes_and_its_effect() {
+    let (mut ledger, mut events) = (Ledger::default(), Vec::new());
+    for (index, line) in (1..).zip(include_str!("level-8/shared-state.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        events.push(String::from_iter(ledger.apply(index, &entry).into_iter().map(|event| event.payload)));
+        assert_eq!(Ledger::decode(&ledger.encode()).unwrap(), ledger);
+    }
+    assert_eq!(
+        events[2..6],
+        ["orders user ada, user bob", "", "orders setting maxmemory", "orders user eve"]
+    );
+    assert_eq!(events[6..], ["orders replaces the state of another group", ""]);
+    let (sent, stored) = include_str!("level-8/shared-state.jsonl").trim_end().split_once('\n').unwrap();
+    assert_eq!(
+        String::from_utf8(ledger.shared_state(&ledger.groups["orders"]).unwrap().encode()).unwrap(),
+        sent
+    );
+    assert!(String::from_utf8_lossy(&ledger.encode()).contains(&format!(r#""shared":{stored}"#)));
+    ledger.apply(9, &Entry { at_ms: 0, by: 1, decisions: vec![Decision::Remove { group: "orders".into() }] });
+    assert!(!String::from_utf8_lossy(&ledger.encode()).contains(r#""shared":"#));
+}
+
 /// A cluster is adopted with two pending shards. One is abandoned, first by an entry that omits a slot.
 #[test]
 fn lost_shard_records_keep_their_bytes_and_their_effect() {

@@ -131,14 +131,17 @@ fn subcommand_rule_covers_nested_subcommands() {
         "WEBHOOKS ENABLE w",
         "WEBHOOKS REPLAY w",
         "ACKNOWLEDGE *",
+        "SHARED SET g maxmemory 1",
+        "SHARED UNSET g maxmemory",
     ];
-    let by_name = "+@all -sentinel|drill -sentinel|peer -sentinel|webhooks -sentinel|acknowledge";
+    let by_name =
+        "+@all -sentinel|drill -sentinel|peer -sentinel|webhooks -sentinel|acknowledge -sentinel|shared";
     for (rules, reads_denied) in [("+@all -@admin -@dangerous", false), (by_name, true)] {
         let mut wire = user(sentinel.port, rules);
         for words in changes {
             assert!(is_denied(&mut wire, &format!("SENTINEL {words}")), "{words} with {rules}");
         }
-        for words in ["DRILL STATUS", "drill list", "DRILL REPORT 1"] {
+        for words in ["DRILL STATUS", "drill list", "DRILL REPORT 1", "SHARED STATUS g"] {
             assert_eq!(
                 is_denied(&mut wire, &format!("SENTINEL {words}")),
                 reads_denied,

@@ -4,7 +4,7 @@
 use super::facts::ApiSnapshot;
 use super::{
     Outcome, archive, change, cluster, debug, drill, failover, groups, incidents, peers, policy, quoted,
-    restore, scripts, settings, vouch, webhooks,
+    restore, scripts, settings, shared_state, vouch, webhooks,
 };
 use crate::resp::Writer;
 use crate::resp::command::acl;
@@ -386,6 +386,7 @@ const TABLE: &[Row] = &[
             "    Return the replicated settings and how this sentinel's file differs (FILE: only that), as JSON.",
         ],
     ),
+    row(&["SHARED"], AtLeast(4), AdminExcept(&["STATUS"]), shared_state::shared, shared_state::HELP),
     row(
         &["SIMULATE-FAILURE"],
         AtLeast(3),

@@ -14,6 +14,7 @@ mod cluster;
 mod commands;
 mod conditions;
 pub mod debug;
+mod differences;
 mod drill;
 mod durability;
 pub(crate) mod explain;
@@ -31,6 +32,7 @@ mod process;
 mod restore;
 mod scripts;
 pub mod settings;
+mod shared_state;
 mod slow_master;
 pub(crate) mod snapshot;
 pub(crate) mod state_view;
@@ -103,6 +105,8 @@ pub enum Outcome {
     Cluster(ClusterQuery),
     /// One bulk string of JSON about settings, after the configuration file was checked for edits.
     Settings(SettingsQuery),
+    /// One bulk string of JSON about the shared state of this group or cluster, or an error.
+    SharedStatus { name: String },
 }
 
 /// Executes one command of the sentinel port. The session layer has already handled its own commands (HELLO,

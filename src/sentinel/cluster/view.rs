@@ -117,6 +117,16 @@ impl<'a> ClusterView<'a> {
         {
             return Some(obstacle);
         }
+        let held = self.registry.get(&target.master).and_then(|master| master.shared_report());
+        if held
+            .zip(self.ledger.shared_state(target))
+            .is_some_and(|(held, state)| held.revision != state.revision)
+        {
+            return Some(format!(
+                "waiting for the master of '{}' to have the cluster's users and settings",
+                target.name
+            ));
+        }
         if let Some(obstacle) = target.import_obstacle(source) {
             return Some(format!("waiting because {obstacle}"));
         }

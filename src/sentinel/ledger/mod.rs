@@ -34,6 +34,8 @@ pub(crate) mod seal;
 mod sentinel_down;
 mod servers;
 pub mod settings;
+#[doc(hidden)]
+pub mod shared_state;
 mod slow_master;
 mod switch;
 mod verification;
@@ -142,6 +144,8 @@ pub struct Ledger {
     /// Sorted by id.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) archives: Vec<archives::ArchiveRecord>,
+    #[serde(default, skip_serializing_if = "shared_state::SharedRecords::is_empty")]
+    shared: shared_state::SharedRecords,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! This sentinel's own observations of each instance. Not replicated or persisted. Filled by `probe` and
 //! evaluated by `sdown`.
 
+use super::configuration::ServerConfiguration;
 use super::hello::HelloSubscribers;
 use super::info::InstanceInfo;
 use super::known_data::KnownData;
@@ -8,6 +9,7 @@ use super::latency::Latency;
 use super::overload::Overload;
 use super::request::{Request, RequestId};
 use super::servers::{Forks, Ownership};
+use super::shared_state::SharedProgress;
 use super::write_errors::WriteErrors;
 use crate::model::server_fault::ServerFault;
 use crate::model::server_stats::ServerStats;
@@ -86,6 +88,8 @@ pub struct Instance {
     pub loading_since: Option<Instant>,
     /// Time of the first refused or reset connection since the link was last up.
     pub refused_since: Option<Instant>,
+    /// The last connection attempt was refused, so no process runs at the address.
+    pub is_port_closed: bool,
     /// This sentinel closed the link itself, so the disconnect proves nothing.
     pub hanging_up: bool,
     pub facts: Option<InstanceInfo>,
@@ -117,6 +121,8 @@ pub struct Instance {
     /// Consecutive connections that were accepted, but ended before a valid reply.
     pub closed_connections: u8,
     pub write_errors: WriteErrors,
+    pub configuration: ServerConfiguration,
+    pub shared: SharedProgress,
     /// Estimated round-trip time of a request.
     pub latency: Latency,
     /// Probe statistics. Informational only.
@@ -153,6 +159,7 @@ impl Instance {
             login_refused: false,
             loading_since: None,
             refused_since: None,
+            is_port_closed: false,
             hanging_up: false,
             facts: None,
             ownership: Ownership::default(),
@@ -173,6 +180,8 @@ impl Instance {
             dial_failures: 0,
             closed_connections: 0,
             write_errors: WriteErrors::default(),
+            configuration: ServerConfiguration::default(),
+            shared: SharedProgress::new(0, now),
             latency: Latency::default(),
             probe: ProbeStatus::default(),
         }

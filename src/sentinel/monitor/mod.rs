@@ -1,6 +1,8 @@
 //! This sentinel's own view of the data servers: probes, parsed INFO, and the SDOWN and ODOWN verdicts.
 //! Nothing here is replicated. `Monitor` owns the state.
 
+#[doc(hidden)]
+pub mod configuration;
 pub(crate) mod credentials;
 pub(crate) mod disks;
 pub(crate) mod durability;
@@ -20,6 +22,7 @@ pub(crate) mod rejection;
 pub mod request;
 pub(crate) mod sdown;
 pub(crate) mod servers;
+pub(crate) mod shared_state;
 pub(crate) mod situation;
 pub(crate) mod slow_master;
 pub(crate) mod timers;

@@ -3,6 +3,7 @@
 //! Bundled servers understand the `VEDETTE` commands. Stock Redis and Valkey are reconfigured with SLAVEOF,
 //! the name that the documented Redis Sentinel ACL allows, and the result is verified through INFO.
 
+use super::shared_state::SharedRequest;
 use crate::model::cluster::MapVersion;
 use crate::model::restore::RestoreId;
 use crate::model::{Address, Durability, Epoch, GroupId, NodeId, Offset, ReplId};
@@ -155,6 +156,28 @@ pub enum Request {
         epoch: Epoch,
         id: RestoreId,
     },
+    /// Concerns the shared users and settings.
+    Shared {
+        group: String,
+        request: SharedRequest,
+    },
+    /// CONFIG GET. A server that takes only one pattern is asked for all settings instead of `by_name`.
+    ReadSettings {
+        names: Vec<String>,
+        by_name: bool,
+    },
+    /// ACL LIST.
+    ReadUsers,
+    /// Stock: applies a shared setting.
+    SetSetting {
+        name: String,
+        value: String,
+    },
+    /// Stock: a CONFIG SET that validates `pairs`, and then fails on the setting `invalid`.
+    CheckSettings {
+        pairs: Vec<(String, String)>,
+        invalid: &'static str,
+    },
 }
 
 impl Request {
@@ -186,6 +209,8 @@ impl Request {
             Request::Fleet { .. } => return None,
             // The status of the restore reports a server that does not follow them.
             Request::Switch { .. } | Request::EndRestore { .. } => return None,
+            // The status of the shared state reports their errors.
+            Request::Shared { .. } => return None,
             order if order.is_vedette_command() => "vedette",
             _ => return None,
         })
@@ -213,6 +238,7 @@ impl Request {
                 | Request::Map { .. }
                 | Request::GetMap { .. }
                 | Request::Fleet { .. }
+                | Request::Shared { .. }
         )
     }
 
@@ -220,6 +246,7 @@ impl Request {
     pub fn words(&self) -> Vec<Vec<u8>> {
         let args: Vec<String> = match self {
             Request::RelayedLease { argv, .. } => return argv.clone(),
+            Request::Shared { group, request } => return request.words(group),
             Request::Map { group, encoded, .. } => {
                 return vec![
                     b"VEDETTE".to_vec(),
@@ -342,6 +369,23 @@ impl Request {
             Request::Disconnect { subscribers } => {
                 let kind = if *subscribers { "pubsub" } else { "normal" };
                 vec!["CLIENT".into(), "KILL".into(), "TYPE".into(), kind.into()]
+            }
+            Request::ReadSettings { names, by_name: true } => {
+                ["CONFIG".into(), "GET".into()].into_iter().chain(names.iter().cloned()).collect()
+            }
+            Request::ReadSettings { by_name: false, .. } => ["CONFIG", "GET", "*"].map(String::from).into(),
+            Request::ReadUsers => vec!["ACL".into(), "LIST".into()],
+            Request::SetSetting { name, value } => {
+                vec!["CONFIG".into(), "SET".into(), name.clone(), value.clone()]
+            }
+            Request::CheckSettings { pairs, invalid } => {
+                let pairs = pairs.iter().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
+                ["CONFIG", "SET"]
+                    .into_iter()
+                    .chain(pairs)
+                    .chain([*invalid, "dry-run"])
+                    .map(String::from)
+                    .collect()
             }
             Request::ReadMinReplicas => vec!["CONFIG".into(), "GET".into(), "*-replica*".into()],
             Request::SetPingPeriod => {

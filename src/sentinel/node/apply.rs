@@ -149,6 +149,8 @@ impl Sentinel {
                     .restore_members(group)
                     .for_each(|member| self.monitor.wake_group(&member.name, now.mono));
             }
+            let is_leader = self.is_active_leader();
+            self.shared_states.on_applied(now.mono, &self.ledger, decision, is_leader);
             drill::on_applied(&view!(self), decision, replayed, actions);
             if let Decision::Member(MemberDecision::Admit { id, .. }) = decision {
                 // A new id has no peer entry before this point.

@@ -106,6 +106,7 @@ impl Sentinel {
                 command,
                 Command::Failover { .. }
                     | Command::Restore(_)
+                    | Command::Shared(_)
                     | Command::Drill(_)
                     | Command::Cluster(_)
                     | Command::AbandonShard { .. }
@@ -130,6 +131,9 @@ impl Sentinel {
         if let Command::Drill(command) = command
             && self.defer_for_preflight(now, reply_to, command, actions)
         {
+            return;
+        }
+        if self.defer_for_setting_check(now, reply_to, command, actions) {
             return;
         }
         let decisions = match command {

@@ -29,6 +29,7 @@ impl Sentinel {
         }
         self.proposals.role_changed(actions);
         self.clusters.on_role_changed(actions);
+        self.shared_states.on_role_changed();
     }
 
     /// Runs the leader's fleet-wide duties, and expires or forwards waiting client commands.
@@ -58,6 +59,7 @@ impl Sentinel {
         self.commit_job_progress(now, actions);
         self.proposals.answer_accepted(now.mono, self.consensus.applied(), actions);
         self.proposals.expire_forwarded(now.mono, actions);
+        self.finish_setting_checks(now, actions);
         self.retry_queued_commands(now, actions);
         self.answer_failovers(now.mono, actions);
     }

@@ -1,12 +1,14 @@
 //! Runs the check of a group and carries out its result. The rules and their order are in `group`.
 
 use super::Sentinel;
+use super::shared_state::shared_context;
 use crate::config::hooks::HookKind;
 use crate::sentinel::Action;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::replicas::lease::length;
 use crate::sentinel::rule::{CheckResult, Effect, GroupView, LeaderAuthority};
+use crate::sentinel::shared_state::prepare_order;
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeSet;
 
@@ -46,6 +48,7 @@ impl Sentinel {
             now: now.mono,
             wall_ms: now.wall.as_millis(),
             group,
+            shared: self.ledger.shared_state(group),
             registry: self.monitor.registry(),
             peers: &self.peers,
             slow_masters: self.monitor.slow_masters(),
@@ -79,7 +82,10 @@ impl Sentinel {
         for effect in effects {
             match effect {
                 Effect::Send { instance, request } => {
-                    _ = self.monitor.send(now.mono, group, &instance, request, actions)
+                    let mut context = shared_context!(self, now.mono, actions);
+                    if prepare_order(&mut context, group, &instance, &request) {
+                        self.monitor.send(now.mono, group, &instance, request, actions);
+                    }
                 }
                 Effect::Hangup { instance } => self.monitor.hang_up(instance, actions),
                 Effect::PingNow { instance } => self.monitor.ping_now(&instance, now.mono),

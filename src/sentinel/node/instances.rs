@@ -70,6 +70,8 @@ impl Sentinel {
                     self.monitor.measure_master(now, &self.ledger, address);
                 }
                 let verdict_changed = self.monitor.identify_servers(now, &self.ledger, &group, actions);
+                self.monitor.read_configuration(now, &self.ledger, address, actions);
+                self.on_shared_reply(now, address, &asked.request, reply, actions);
                 self.on_cluster_reply(now, address, &asked.request, reply, actions);
                 info_changed || verdict_changed
             }
@@ -77,8 +79,19 @@ impl Sentinel {
                 self.on_cluster_reply(now, address, &asked.request, reply, actions);
                 false
             }
+            Request::Shared { .. } => {
+                self.on_shared_reply(now, address, &asked.request, reply, actions);
+                false
+            }
             // INFO shows which fleet the server obeys, and the progress of a restore.
             Request::Fleet { .. } | Request::Switch { .. } | Request::EndRestore { .. } => false,
+            Request::ReadSettings { .. }
+            | Request::ReadUsers
+            | Request::SetSetting { .. }
+            | Request::CheckSettings { .. } => {
+                self.monitor.on_configuration_reply(now, address, &asked.request, reply);
+                self.setting_checks.on_reply(id, &asked.request, reply)
+            }
             Request::ListClients => {
                 let run_id = &self.local.identity().run_id;
                 self.monitor.note_clients(now, address, reply, &self.ledger, &self.peers, run_id);

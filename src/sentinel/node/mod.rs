@@ -39,7 +39,9 @@ mod problems;
 mod propose;
 mod queries;
 pub mod recovery;
+mod setting_checks;
 mod settings;
+mod shared_state;
 mod start;
 
 use super::archives::Archives;
@@ -60,6 +62,8 @@ use super::ledger::settings::file::FileSettings;
 use super::monitor::Monitor;
 use super::monitor::timers::Timer;
 use super::replicas::release::Releases;
+use super::replicas::setting_checks::SettingChecks;
+use super::shared_state::SharedStates;
 use super::{Action, Input};
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::{self, Consensus};
@@ -93,11 +97,13 @@ pub struct Sentinel {
     groups: BTreeMap<String, Box<GroupRuntime>>,
     guard: FleetGuard,
     releases: Releases,
+    setting_checks: SettingChecks,
     failover_replies: FailoverReplies,
     durability: DurabilityChanges,
     hooks: Hooks,
     drills: DrillCoordinator,
     clusters: Clusters,
+    shared_states: SharedStates,
     archives: Archives,
     problems: Tracker,
     problem_inputs: problems::ProblemInputs,
@@ -155,6 +161,7 @@ impl Sentinel {
             }
             Input::Called { instance, message } => {
                 self.on_cluster_push(now.mono, &instance, &message, actions);
+                self.on_shared_push(now.mono, &instance, &message, actions);
                 self.on_push_message(now.mono, &instance, &message);
             }
             Input::ErrandsProgress(done) => self.hooks.on_job_progress(now.mono, done),
@@ -187,6 +194,7 @@ impl Sentinel {
                     self.check_group(now, &name, actions);
                     self.track_group_problems(now, &name);
                 }
+                None if self.run_shared_states(now, actions) => {}
                 None if self.run_clusters(now, actions) => {}
                 None if self.propose_batch(now, actions) => {}
                 None => break,
@@ -207,8 +215,10 @@ impl Sentinel {
             self.leadership.next_deadline(&self.consensus),
             self.proposals.next_deadline(),
             self.releases.next_deadline(),
+            self.setting_checks.next_deadline(),
             self.durability.replies.next_deadline(),
             self.clusters.next_deadline(),
+            self.shared_states.next_deadline(),
             self.hooks.next_deadline().filter(|_| self.is_active_leader()),
         ];
         deadlines.into_iter().flatten().min()

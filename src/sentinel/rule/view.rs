@@ -3,6 +3,7 @@
 use super::hold::FleetView;
 use crate::config::hooks::HookConfig;
 use crate::model::safeguard::Safeguard;
+use crate::model::shared_state::SharedState;
 use crate::model::{Address, Durability, Epoch, NodeId};
 use crate::sentinel::injected_bugs::InjectedBugs;
 use crate::sentinel::ledger::DURABILITY_LEVEL;
@@ -40,6 +41,8 @@ pub(crate) struct GroupView<'a> {
     pub wall_ms: u64,
     /// The committed state of the group.
     pub group: &'a Group,
+    /// The users and settings of the group, or of its cluster.
+    pub shared: Option<&'a SharedState>,
     /// This sentinel's observations of the instances of all groups.
     pub registry: &'a Registry,
     pub peers: &'a BTreeMap<NodeId, Peer>,

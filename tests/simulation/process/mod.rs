@@ -20,6 +20,7 @@ use replica_link::{DiskLoad, ReplicaLink};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use vedette::model::cluster::ClusterMap;
+use vedette::model::shared_state::SharedState;
 use vedette::model::{Address, GroupId};
 use vedette::rdb::{self, PartEncoder, Position};
 use vedette::resp::{Reply, encode, reply};
@@ -67,6 +68,7 @@ pub enum Effect {
 pub struct Directory {
     state: Option<(Record, Option<GroupId>)>,
     map: Option<Vec<u8>>,
+    shared_state: Option<Vec<u8>>,
     shutdown_position: Option<ShutdownPosition>,
     snapshot: Option<Vec<u8>>,
     previous_snapshot: Option<Vec<u8>>,
@@ -177,6 +179,9 @@ impl Process {
         let (record, group_id) = directory.state.clone().unzip();
         server.restore(now, record);
         server.restore_group_id(group_id.flatten());
+        if let Some(bytes) = &directory.shared_state {
+            server.restore_shared_state(SharedState::decode(bytes).expect("the server stored a valid state"));
+        }
         server.loading_begins(now);
         server.introduce(address.port, 0, 1);
         if let Some(map) = &directory.map {
@@ -426,6 +431,13 @@ impl Process {
                 let map =
                     ClusterMap::decode(self.directory.map.as_ref()?).expect("the server stores a valid map");
                 return Some(Input::MapStored { cluster_id: map.id, layout: map.version.layout });
+            }
+            // The daemon would retry. Without that, more servers restart with an old state.
+            Action::StoreSharedState(_) if self.is_disk_full => {}
+            Action::StoreSharedState(bytes) => self.directory.shared_state = bytes.map(Vec::from),
+            Action::Release { ticket, .. } => {
+                self.directory.state.take_if(|_| disk.is_ok());
+                return Some(Input::Kept { ticket, result: disk });
             }
             Action::ForgetReleasedRole => {}
             Action::SnapshotBegin | Action::BaseBegin => {

@@ -62,6 +62,8 @@ pub(super) trait Source {
     fn drill_json(&mut self, query: DrillQuery) -> Option<Vec<u8>>;
     /// Cluster statuses or a plan as JSON, or the error reply.
     fn cluster_json(&mut self, query: &ClusterQuery) -> Result<Vec<u8>, String>;
+    /// `None` if no group or cluster has this name.
+    fn shared_json(&self, name: &str) -> Option<Vec<u8>>;
 }
 
 /// Time within which a client must authenticate, if authentication is required.

@@ -175,6 +175,10 @@ impl Source for ReplySource<'_> {
         json.map_err(|error| format!("ERR {error}"))
     }
 
+    fn shared_json(&self, name: &str) -> Option<Vec<u8>> {
+        serde_json::to_vec(&self.core.shared_status(name)?).ok()
+    }
+
     fn rotation_info(&self) -> RotationInfo {
         let (config, groups) = (self.core.config(), &self.core.ledger().groups);
         let mut info = RotationInfo {

@@ -12,6 +12,7 @@ use crate::resp::spec::NO_AUTH;
 use crate::sentinel::REMOVED;
 use crate::sentinel::api::{self, ApiSnapshot, Outcome};
 use crate::sentinel::fleet::command::Command;
+use crate::sentinel::ledger::shared_state::no_such_scope;
 use crate::session::{self, Hub, Session, subscribe};
 use crate::stdx::time::Now;
 
@@ -135,6 +136,13 @@ impl Request<'_> {
                 match source.ledger().incidents.get(&id) {
                     Some(incident) => reply.bulk(&serde_json::to_vec(incident).unwrap_or_default()),
                     None => reply.error(Message::NoSuchIncident.template()),
+                }
+                None
+            }
+            Outcome::SharedStatus { name } => {
+                match source.shared_json(&name) {
+                    Some(json) => reply.bulk(&json),
+                    None => reply.error(&no_such_scope(&name)),
                 }
                 None
             }

@@ -8,6 +8,7 @@ use super::Command;
 use super::archive::ArchiveCommand;
 use super::failover_args::FailoverRequest;
 use super::restore::RestoreCommand;
+use super::shared_state::SharedCommand;
 use super::{ClusterCommand, DrillCommand};
 use crate::model::Address;
 use crate::model::verify::VerifyReport;
@@ -58,6 +59,10 @@ impl Command {
             }
             Command::Restore(command) => {
                 args.push("RESTORE".into());
+                args.extend_from_slice(&command.words);
+            }
+            Command::Shared(command) => {
+                args.push("SHARED".into());
                 args.extend_from_slice(&command.words);
             }
             Command::Drill(command) => {
@@ -111,6 +116,7 @@ impl Command {
                 address: if *address == "-" { None } else { Some(address.parse().ok()?) },
             },
             ["RESTORE", args @ ..] => Command::Restore(Box::new(RestoreCommand::parse(args).ok()?)),
+            ["SHARED", args @ ..] => Command::Shared(Box::new(SharedCommand::parse(args).ok()?)),
             ["DRILL", args @ ..] => Command::Drill(DrillCommand::parse(args)?),
             ["CLUSTER", args @ ..] => Command::Cluster(ClusterCommand::parse(args)?),
             args @ ["ABANDON-SHARD", ..] => Command::abandon_shard(args)?.ok()?,
@@ -151,6 +157,7 @@ impl Command {
                 options: options.chunks(2).map(|pair| (pair[0].to_owned(), pair[1].to_owned())).collect(),
             },
             ("RESTORE", args) => Command::Restore(Box::new(RestoreCommand::parse(args).ok()?)),
+            ("SHARED", args) => Command::Shared(Box::new(SharedCommand::parse(args).ok()?)),
             ("DRILL", args) => Command::Drill(DrillCommand::from_client(args).ok()?),
             ("CLUSTER", args) => match Command::abandon_shard(args) {
                 Some(parsed) => parsed.ok()?,

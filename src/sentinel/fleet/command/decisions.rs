@@ -136,6 +136,7 @@ impl Command {
             Command::Cluster(_) | Command::AbandonShard { .. } => {
                 Err("ERR cluster commands are decided by the leader".to_owned())
             }
+            Command::Shared(command) => command.decisions(ledger),
             Command::Peer(command) => command.decisions(ledger),
             Command::Forget { name, replica } => {
                 let group = ledger.group(name).ok_or_else(unknown)?;

@@ -8,6 +8,7 @@ mod decisions;
 mod drill;
 pub mod failover_args;
 pub(crate) mod restore;
+pub(crate) mod shared_state;
 
 use super::membership::PeerCommand;
 use crate::model::{Address, NodeId};
@@ -82,4 +83,5 @@ pub enum Command {
     },
     Restore(Box<restore::RestoreCommand>),
     Archive(archive::ArchiveCommand),
+    Shared(Box<shared_state::SharedCommand>),
 }

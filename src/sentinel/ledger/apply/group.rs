@@ -319,6 +319,7 @@ impl Group {
             | Decision::Shard(_)
             | Decision::Alerts { .. }
             | Decision::Restore { .. }
+            | Decision::Shared { .. }
             | Decision::Archive(_)
             | Decision::Drill(_) => {}
         }

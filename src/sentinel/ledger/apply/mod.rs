@@ -25,6 +25,7 @@ impl Ledger {
         for decision in &entry.decisions {
             let protection = decision.group().and_then(|name| self.group(name)).map(Group::protection);
             self.apply_decision(index, decision, &mut writer);
+            self.update_shared_scopes(decision, &mut writer);
             if matches!(decision, Decision::Restore { .. } | Decision::Shard(_) | Decision::Remove { .. }) {
                 self.finish_restores(&mut writer);
             }
@@ -196,6 +197,7 @@ impl Ledger {
             Decision::Archive(decision) => self.apply_archive(decision),
             Decision::Alerts { opened, ended } => self.apply_alerts(opened, ended, writer),
             Decision::Restore { group, change } => self.apply_restore(epoch, group, change, writer),
+            Decision::Shared { scope, change } => self.apply_shared(scope, change, writer),
             Decision::Drill(decision) => self.apply_drill(decision, writer),
             Decision::Cluster(decision) => self.apply_cluster(decision, writer),
             Decision::Shard(decision) => self.apply_shard(decision, writer),

@@ -41,6 +41,7 @@ impl Ledger {
             [Decision::Cluster(decision)] => self.check_cluster_decision(decision).err(),
             [Decision::Shard(decision)] => self.check_shard_decision(decision).err(),
             [Decision::Restore { group, change }] => self.check_restore(group, change).err(),
+            [Decision::Shared { scope, change }] => self.check_shared_change(scope, change).err(),
             [Decision::Remove { group }] => self.group(group)?.removal_error(),
             _ => None,
         }

@@ -403,6 +403,11 @@ pub enum Decision {
         group: String,
         change: super::restore::RestoreChange,
     },
+    /// Changes the users or settings that the servers of a group or cluster share.
+    Shared {
+        scope: super::shared_state::Scope,
+        change: super::shared_state::SharedChange,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -25,6 +25,7 @@ impl Decision {
             | Decision::ReplicaLost { .. }
             | Decision::SwapAddresses { .. }
             | Decision::Restore { .. }
+            | Decision::Shared { .. }
             | Decision::Verified { .. }
             | Decision::SlowMaster { .. }
             | Decision::UnidentifiedMaster { .. }
@@ -81,6 +82,7 @@ impl Decision {
             | Decision::Webhook { .. }
             | Decision::FeatureLevel { .. }
             | Decision::Shard(_)
+            | Decision::Shared { .. }
             | Decision::Drill(_) => None,
             Decision::Monitor { group, .. }
             | Decision::Set { group, .. }

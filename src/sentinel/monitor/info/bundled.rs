@@ -6,7 +6,8 @@ use crate::model::cluster::ServerReport;
 use crate::model::fsync_stats::FsyncStats;
 use crate::model::info::Info;
 use crate::model::persistence::Persistence;
-use crate::model::{Address, Durability, Epoch, GroupId, Offset, ReplId, restore};
+use crate::model::{Address, Durability, Epoch, GroupId, Offset, ReplId, restore, shared_state};
+use crate::sentinel::monitor::shared_state::parse_report;
 use crate::stdx::time::Duration;
 
 /// Limits the length of an apply error, because it is copied into the log and into events.
@@ -85,6 +86,8 @@ pub struct Bundled {
     /// It knows `VEDETTE SWITCH` and `VEDETTE ENDRESTORE`.
     pub(crate) can_restore: bool,
     pub(crate) restore: Option<Box<restore::ServerReport>>,
+    /// `None` from a release that does not support shared users and settings.
+    pub(crate) shared: Option<Box<shared_state::ServerReport>>,
     /// Set in cluster mode.
     pub(crate) cluster: Option<Box<ServerReport>>,
 }
@@ -136,6 +139,10 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         fleet: info.get("vedette_fleet").map(Into::into),
         can_restore: capable(restore::CAPABILITY),
         restore: info.get("vedette_restore").and_then(|json| serde_json::from_str(json).ok()),
+        shared: info
+            .get("vedette_shared")
+            .filter(|_| capable(shared_state::CAPABILITY))
+            .and_then(parse_report),
         can_release: capable("release"),
         supports_durability: capable("durability"),
         durability: info.get("vedette_durability").and_then(|mode| mode.parse().ok()).unwrap_or_default(),

@@ -17,6 +17,7 @@ impl Monitor {
     pub(crate) fn link_up(&mut self, now: Instant, address: &Address) {
         let Some(instance) = self.registry.get_mut(address) else { return };
         instance.link = Link::Up;
+        instance.is_port_closed = false;
         instance.link_since = now;
         instance.generation += 1;
         instance.probe.connects += 1;
@@ -51,6 +52,7 @@ impl Monitor {
         instance.write_errors.link_down(instance.asked.front().filter(|_| ours).map(|asked| &asked.request));
         instance.discount_idle_time(now);
         instance.link = Link::Down;
+        instance.is_port_closed = why == LinkError::Refused;
         instance.probe.failures += 1;
         instance.link_since = now;
         instance.asked.clear();

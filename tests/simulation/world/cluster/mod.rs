@@ -9,6 +9,7 @@ mod durability;
 mod faults;
 mod processes;
 mod restore;
+mod shared_state;
 mod transport;
 
 use super::{Event, MS, NODE_TICK_US, PROBE_US, World, node_address};

@@ -60,6 +60,8 @@ enum Peer {
     },
     /// A client of a durability world, with its own number of the connection.
     Workload(ConnectionId),
+    /// A client on the server's own host, with the bytes that it has received.
+    Local(Vec<u8>),
 }
 
 #[derive(Default)]
@@ -216,6 +218,27 @@ impl World {
     pub(super) fn query_process(&mut self, node: usize, argv: &[&str]) -> Option<Reply> {
         let now = self.process_now(node);
         self.process_host(node).process.as_mut()?.query(now, argv)
+    }
+
+    /// Like `query_process`, for a command that blocks.
+    pub(super) fn send_local_request(&mut self, node: usize, client: u64, command: &str) {
+        let connection = CLIENT_CONNECTION | client;
+        self.process_host(node).peers.insert(connection, Peer::Local(Vec::new()));
+        self.at_process(node, |process, now| {
+            process.accept(now, connection, ([127, 0, 0, 1], 50_000).into(), false);
+            process.receive(now, connection, format!("{command}\r\n").into_bytes());
+        });
+    }
+
+    /// `None` while the client must wait.
+    pub(super) fn take_local_reply(&mut self, node: usize, client: u64) -> Option<Reply> {
+        let (connection, is_paused) = (CLIENT_CONNECTION | client, self.nodes[node].paused);
+        let Some(Peer::Local(received)) = self.process_host(node).peers.get(&connection) else {
+            return Some(Reply::Error("connection closed".into()));
+        };
+        let reply = parse_replies(received).0.pop().filter(|_| !is_paused)?;
+        self.peer_closed_connection(node, connection);
+        Some(reply)
     }
 
     /// Ends the process, so it is only for the checks at the end of a run.
@@ -387,6 +410,7 @@ impl World {
             Some(&mut Peer::Server(to)) => {
                 self.send_segment(Segment { connection, from, to, content: Content::Data(bytes) });
             }
+            Some(Peer::Local(received)) => received.extend(bytes),
             Some(&mut Peer::Workload(number)) => self.send_to_client(number, Content::Data(bytes)),
             Some(Peer::Sentinel { index, requests, unparsed }) => {
                 unparsed.extend(bytes);
@@ -424,7 +448,7 @@ impl World {
     /// Tells the other end that the process on `node` has closed the connection.
     pub(super) fn close_connection(&mut self, node: usize, connection: ConnectionId) {
         match self.process_host(node).peers.remove(&connection) {
-            None => {}
+            None | Some(Peer::Local(_)) => {}
             Some(Peer::Server(to)) => {
                 self.send_segment(Segment {
                     connection,

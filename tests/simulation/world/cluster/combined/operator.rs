@@ -212,7 +212,7 @@ impl World {
     }
 
     /// All sentinels lose their directories, except that `vedette recover` runs on the survivor, if there is one.
-    pub(super) fn replace_fleet(&mut self, survivor: Option<usize>, down_us: u64) {
+    pub(in crate::simulation::world) fn replace_fleet(&mut self, survivor: Option<usize>, down_us: u64) {
         if self.checkers.failed() {
             return;
         }
@@ -221,11 +221,6 @@ impl World {
         }
         for index in (0..self.sentinels.len()).filter(|index| Some(*index) != survivor) {
             self.wipe(index, AT_ONCE, down_us);
-        }
-        self.combined_mut().discovered.clear();
-        if survivor.is_none() {
-            let orphaned = std::mem::take(&mut self.combined_mut().pager.open);
-            self.checker().counts.increase(Count::OrphanedAlerts, orphaned.len() as u64);
         }
         self.joining.lingering.clear();
         self.joining.survivor = survivor;
@@ -237,6 +232,14 @@ impl World {
         let cluster = self.cluster_mut();
         cluster.checker.counts =
             std::mem::replace(&mut cluster.checker, ClusterChecker::new(&cluster.plan)).counts;
+        if !self.is_combined() {
+            return;
+        }
+        self.combined_mut().discovered.clear();
+        if survivor.is_none() {
+            let orphaned = std::mem::take(&mut self.combined_mut().pager.open);
+            self.checker().counts.increase(Count::OrphanedAlerts, orphaned.len() as u64);
+        }
         let is_mode_in_file = self.combined().plan.mode != Durability::Async;
         let operator = self.operator_state();
         operator.has_replaced_fleet = true;
@@ -263,8 +266,10 @@ impl World {
         let stored = &mut self.sentinels[index].disk.stored;
         *stored = Default::default();
         adapter::persist(stored, plan.persist, &self.plan.shell_bugs);
-        (0..self.group_count()).for_each(|group| self.accept_loss(group, Exemption::Recovery));
-        self.operator_state().loss_accepted_us += down_us;
+        if self.is_combined() {
+            (0..self.group_count()).for_each(|group| self.accept_loss(group, Exemption::Recovery));
+            self.operator_state().loss_accepted_us += down_us;
+        }
         true
     }
 }

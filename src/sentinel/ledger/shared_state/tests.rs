@@ -1,0 +1,130 @@
+//! Tests of conflicts, merges, limits and changes of scope.
+
+use super::record::TOMBSTONES_MAX;
+use super::*;
+use crate::model::cluster::status::RebalanceMode;
+use crate::model::shared_state::SharedUser;
+use crate::model::{Address, GroupId};
+use crate::sentinel::ledger::cluster::{Assignment, Change};
+use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::ledger::{LAST_COPY_LEVEL, decision};
+
+/// The clock stands still, so revisions must grow by themselves.
+fn apply(ledger: &mut Ledger, decision: Decision) {
+    ledger.apply(ledger.applied + 1, &decision::Entry { at_ms: 1000, by: 1, decisions: vec![decision] });
+}
+
+fn with_groups(names: &[&str]) -> Ledger {
+    let mut ledger = Ledger::default();
+    apply(&mut ledger, Decision::FeatureLevel { level: LAST_COPY_LEVEL });
+    for name in names {
+        let (address, settings) = (Address::new(*name, 1), Settings::with_quorum(1));
+        apply(&mut ledger, Decision::Monitor { group: (*name).into(), address, settings, configured: false });
+    }
+    ledger
+}
+
+fn state(ledger: &Ledger, group: &str) -> SharedState {
+    ledger.shared_state(&ledger.groups[group]).cloned().unwrap_or_default()
+}
+
+fn change(ledger: &mut Ledger, group: &str, change: SharedChange) -> Result<(), String> {
+    let scope = ledger.scope_named(group).unwrap();
+    let verdict = ledger.check_shared_change(&scope, &change);
+    apply(ledger, Decision::Shared { scope, change });
+    verdict
+}
+
+fn request(base: u64, users: impl IntoIterator<Item = (String, SharedUser)>) -> SharedChange {
+    let users = users.into_iter().map(|(name, user)| (name, Some(user))).collect();
+    SharedChange::Users(UserRequest { id: base, base, users, adopts: false })
+}
+
+fn set_user(ledger: &mut Ledger, group: &str, name: &str, user: SharedUser) -> Result<(), String> {
+    let base = state(ledger, group).revision;
+    change(ledger, group, request(base, [(name.to_owned(), user)]))
+}
+
+fn rules(bytes: usize) -> SharedUser {
+    SharedUser::Rules("x".repeat(bytes))
+}
+
+fn names(ledger: &Ledger, group: &str) -> Vec<String> {
+    state(ledger, group).users.into_keys().collect()
+}
+
+#[test]
+fn only_changes_of_the_same_user_conflict() {
+    let mut ledger = with_groups(&["a"]);
+    for (name, bytes, is_accepted) in [("ada", 1, true), ("bob", 2, true), ("ada", 3, false)] {
+        assert_eq!(change(&mut ledger, "a", request(0, [(name.into(), rules(bytes))])).is_ok(), is_accepted);
+    }
+    assert_eq!(Vec::from_iter(state(&ledger, "a").user_values()), [("ada", &rules(1)), ("bob", &rules(2))]);
+}
+
+#[test]
+fn a_deleted_user_does_not_return_after_its_tombstone_is_dropped() {
+    let mut ledger = with_groups(&["a"]);
+    set_user(&mut ledger, "a", "ada", rules(1)).unwrap();
+    set_user(&mut ledger, "a", "file", SharedUser::Deleted { in_files: true }).unwrap();
+    let (old, deleted) = (state(&ledger, "a"), SharedUser::Deleted { in_files: false });
+    set_user(&mut ledger, "a", "ada", deleted.clone()).unwrap();
+    let base = state(&ledger, "a").revision;
+    change(&mut ledger, "a", request(base, (0..TOMBSTONES_MAX).map(|n| (n.to_string(), deleted.clone()))))
+        .unwrap();
+    let new = state(&ledger, "a");
+    assert!(new.users.contains_key("file") && !new.users.contains_key("ada"));
+    for order in [[&old, &new], [&new, &old]] {
+        let mut reinstalled = with_groups(&["a"]);
+        for held in order {
+            change(&mut reinstalled, "a", SharedChange::Merge(held.clone())).unwrap();
+        }
+        assert_eq!(state(&reinstalled, "a").users, new.users);
+        assert!(state(&reinstalled, "a").revision > new.revision);
+    }
+}
+
+#[test]
+fn size_limits_refuse_growth_and_allow_deletion() {
+    let groups = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
+    let mut ledger = with_groups(&groups);
+    for group in &groups[..8] {
+        set_user(&mut ledger, group, "ada", rules(BYTES_MAX - 300)).unwrap();
+    }
+    let (scope, largest) = (Scope::Group("a".into()), SharedChange::Merge(state(&ledger, "a")));
+    decision::Entry { at_ms: 1, by: 1, decisions: vec![Decision::Shared { scope, change: largest }] }
+        .encode()
+        .unwrap();
+    assert!(set_user(&mut ledger, "a", "bob", rules(300)).unwrap_err().contains("240 KiB"));
+    assert_eq!(names(&ledger, "a"), ["ada"]);
+    assert!(set_user(&mut ledger, "i", "ada", rules(200_000)).unwrap_err().contains("2 MiB"));
+    set_user(&mut ledger, "a", "ada", SharedUser::Deleted { in_files: false }).unwrap();
+    set_user(&mut ledger, "i", "ada", rules(200_000)).unwrap();
+    assert!(change(&mut ledger, "a", SharedChange::Supersede(u64::MAX)).is_err());
+}
+
+#[test]
+fn a_new_cluster_combines_states_and_a_later_shard_takes_the_result() {
+    let mut ledger = with_groups(&["a", "b", "late"]);
+    for group in ["a", "b", "late"] {
+        set_user(&mut ledger, group, group, rules(1)).unwrap();
+    }
+    let shards =
+        [("a", "0-99"), ("b", "100-16383")].map(|(name, slots)| (name.to_owned(), slots.parse().unwrap()));
+    let id = GroupId::from_bytes([7; 16]);
+    let create = ClusterDecision::Create {
+        cluster: "c".into(),
+        assignment: Assignment { id, version: Default::default(), config_epoch: 0, shards: shards.into() },
+        rebalance: RebalanceMode::Manual,
+        move_rate: 0,
+        configured: false,
+        durability: Default::default(),
+        when_degraded: Default::default(),
+    };
+    apply(&mut ledger, Decision::Cluster(create));
+    let (own, add) =
+        (state(&ledger, "late").revision, Change { add: Some("late".into()), ..Change::default() });
+    apply(&mut ledger, Decision::Cluster(ClusterDecision::Change { cluster: "c".into(), change: add }));
+    assert_eq!(names(&ledger, "late"), ["a", "b"]);
+    assert!(ledger.shared.clusters["c"].includes(own) && ledger.shared.groups.is_empty());
+}

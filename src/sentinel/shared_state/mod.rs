@@ -1,0 +1,262 @@
+//! Keeps the shared users and settings of bundled servers equal to the ledger's. [`SharedStates`] holds only queues
+//! and timers, and schedules nothing while all servers are up to date. See `docs/internals/shared-state.md`.
+//!
+//! | file | job |
+//! |---|---|
+//! | `context` | the ledger, the servers' reports and their links |
+//! | `distribution` | sends the state to servers that are behind |
+//! | `adoption` | takes over changes that a server has and the ledger lacks |
+//! | `requests` | commits and answers the ACL changes of clients |
+//! | `status` | what operators see |
+
+mod adoption;
+mod context;
+mod distribution;
+mod requests;
+mod status;
+
+pub(crate) use context::Context;
+pub(crate) use status::status;
+
+use super::ledger::decision::Decision;
+use super::ledger::shared_state::{Scope, SharedChange};
+use super::ledger::{Group, Ledger};
+use super::monitor::request::Request;
+use super::monitor::shared_state::SharedRequest;
+use super::monitor::timers::Schedule;
+use crate::model::Address;
+use crate::model::safeguard::Safeguard;
+use crate::model::shared_state::{REQUEST_PUSH, SharedState, UserRequest};
+use crate::resp::Reply;
+use crate::stdx::time::{Duration, Instant};
+use context::Member;
+use requests::{OpenRequest, Step};
+use std::collections::BTreeMap;
+
+/// Replies and commits cause a run at once. Polling only notices timeouts and lost servers.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a follower leaves the servers to the leader.
+const FOLLOWER_DELAY: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Default)]
+pub(crate) struct SharedStates {
+    due: Schedule<Scope>,
+    work: BTreeMap<Scope, Work>,
+}
+
+#[derive(Debug, Default)]
+struct Work {
+    /// At most one for each server, oldest first.
+    requests: Vec<OpenRequest>,
+    /// An unknown state, and the server from which it was read.
+    fetched: Option<(Address, SharedState)>,
+    /// The log index of the last proposal. Each change is decided after the previous one was applied.
+    proposed: u64,
+}
+
+/// Called before a group's rules send `order`. Returns false if the order must be dropped; the rules repeat it.
+pub(crate) fn prepare_order(
+    context: &mut Context<'_>,
+    group: &Group,
+    address: &Address,
+    order: &Request,
+) -> bool {
+    let member = Member { group, address };
+    match order {
+        Request::Promote { .. } if adoption::is_pending(context, &Scope::of(group)) => return false,
+        Request::Promote { .. } => distribution::send_state(context, member),
+        Request::Lease { .. } if !context.has_recent_error(member) => {
+            distribution::send_state(context, member)
+        }
+        _ => {}
+    }
+    true
+}
+
+impl SharedStates {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.due.next()
+    }
+
+    pub(crate) fn on_role_changed(&mut self) {
+        self.work.clear();
+    }
+
+    pub(crate) fn on_applied(&mut self, now: Instant, ledger: &Ledger, decision: &Decision, is_leader: bool) {
+        let scope = match decision {
+            Decision::Shared { scope, .. } => Some(scope.clone()),
+            // The cluster may have a new shard.
+            Decision::Cluster(decision) => (decision.cluster().map(|name| Scope::Cluster(name.to_owned())))
+                .filter(|scope| ledger.shared_record(scope).is_some()),
+            _ => None,
+        };
+        if let Some(scope) = scope {
+            self.due.sooner(&scope, if is_leader { now } else { now + FOLLOWER_DELAY });
+        }
+    }
+
+    pub(crate) fn on_push_message(&self, context: &mut Context<'_>, address: &Address, message: &[Reply]) {
+        if message.first().and_then(Reply::as_str) == Some(REQUEST_PUSH)
+            && let Some(member) = context.member(address)
+        {
+            self.fetch_request(context, member);
+        }
+    }
+
+    /// Called after the monitor has recorded a server's INFO.
+    pub(crate) fn on_info(&mut self, context: &mut Context<'_>, address: &Address) {
+        let Some(member) = context.member(address) else { return };
+        let Some(report) = context.instance(member).and_then(|server| server.shared_report()) else { return };
+        let (revision, has_request) = (report.revision, report.request.is_some());
+        context.monitor.note_shared_revision(context.now, address, revision);
+        if has_request {
+            self.fetch_request(context, member);
+        }
+        if revision == context.ledger.shared_state(member.group).map_or(0, |state| state.revision) {
+            return;
+        }
+        if context.leader_since.is_some() {
+            self.due.sooner(&Scope::of(member.group), context.now);
+        } else if !context.has_recent_error(member) {
+            distribution::send_state(context, member);
+        }
+    }
+
+    fn fetch_request(&self, context: &mut Context<'_>, member: Member<'_>) {
+        // During an upgrade, the leader may be of a release that never answers.
+        let is_upgrading = !context.has_feature_level() && context.revision(member) == Some(0);
+        let is_responsible = is_upgrading || (context.leader_since.is_some() && context.is_fresh);
+        let work = self.work.get(&Scope::of(member.group));
+        let is_known = work
+            .is_some_and(|work| work.requests.iter().any(|open| open.address == *member.address))
+            || context.awaits(member, |sent| *sent == SharedRequest::GetRequest);
+        if is_responsible && !is_known && context.revision(member).is_some() {
+            context.send(member, SharedRequest::GetRequest);
+        }
+    }
+
+    pub(crate) fn on_reply(
+        &mut self,
+        context: &mut Context<'_>,
+        address: &Address,
+        request: &SharedRequest,
+        reply: &Reply,
+    ) {
+        let Some(member) = context.member(address) else { return };
+        let (now, scope) = (context.now, Scope::of(member.group));
+        let body = reply.as_str().unwrap_or_default().as_bytes();
+        match request {
+            SharedRequest::SetState(sent) => {
+                match reply
+                    .as_integer()
+                    .and_then(|own| u64::try_from(own).ok())
+                    .filter(|own| *own >= sent.revision)
+                {
+                    Some(revision) => context.monitor.note_shared_revision(now, address, revision),
+                    None => {
+                        // An error may quote the arguments, which hold password hashes.
+                        let error = reply.error().and_then(|text| text.split('{').next());
+                        context.monitor.note_shared_error(
+                            now,
+                            address,
+                            error.unwrap_or("it ignored the shared state"),
+                        );
+                    }
+                }
+                if context.leader_since.is_none() {
+                    return;
+                }
+            }
+            SharedRequest::GetState => match SharedState::decode(body) {
+                Ok(state) => {
+                    context.monitor.note_shared_revision(now, address, state.revision);
+                    self.work.entry(scope.clone()).or_default().fetched = Some((address.clone(), state));
+                }
+                Err(error) => {
+                    context.monitor.note_shared_error(now, address, reply.error().unwrap_or(&error))
+                }
+            },
+            SharedRequest::GetRequest => {
+                let Some(request) = UserRequest::decode(body) else { return };
+                let open = OpenRequest::new(now, address.clone(), request);
+                self.work.entry(scope.clone()).or_default().requests.push(open);
+            }
+            SharedRequest::EndRequest { .. } => return,
+        }
+        self.due.sooner(&scope, now);
+    }
+
+    /// Does the work of one scope that is due. Returns a change to propose.
+    pub(crate) fn run(&mut self, context: &mut Context<'_>) -> Option<(Scope, SharedChange)> {
+        let scope = self.due.pop_due(context.now)?;
+        let mut work = self.work.remove(&scope).unwrap_or_default();
+        if context.leader_since.is_some() {
+            distribution::update_servers(context, &scope);
+        } else if context.has_feature_level() {
+            distribution::poll_servers(context, &scope);
+            return None;
+        }
+        let is_idle = work.proposed <= context.ledger.applied;
+        let adopted = if is_idle && context.may_propose() { work.adopt(context, &scope) } else { None };
+        let requested = work.advance_requests(context, &scope, is_idle && adopted.is_none());
+        let change = adopted.or(requested);
+        if !is_idle || change.is_some() || !work.requests.is_empty() || adoption::is_pending(context, &scope)
+        {
+            self.due.sooner(&scope, context.now + POLL_INTERVAL);
+            self.work.insert(scope.clone(), work);
+        }
+        Some((scope, change?))
+    }
+
+    pub(crate) fn proposed(&mut self, scope: &Scope, index: u64) {
+        if let Some(work) = self.work.get_mut(scope) {
+            work.proposed = index;
+        }
+    }
+}
+
+impl Work {
+    fn adopt(&mut self, context: &mut Context<'_>, scope: &Scope) -> Option<SharedChange> {
+        if let Some((address, state)) = self.fetched.take()
+            && let Some(member) = context.member(&address).filter(|member| Scope::of(member.group) == *scope)
+            && context.unknown_revision(member) == Some(state.revision)
+        {
+            if !Safeguard::AdoptSharedState.is_enabled() {
+                return Some(SharedChange::Supersede(state.revision));
+            }
+            match adoption::change_for(context, member, state) {
+                Ok(change) => return Some(change),
+                Err(error) => context.monitor.note_shared_error(context.now, &address, &error),
+            }
+        }
+        adoption::read_unknown_states(context, scope);
+        None
+    }
+
+    fn advance_requests(
+        &mut self,
+        context: &mut Context<'_>,
+        scope: &Scope,
+        is_idle: bool,
+    ) -> Option<SharedChange> {
+        let mut change = None;
+        self.requests.retain_mut(|open| {
+            let address = open.address.clone();
+            let Some(origin) = context.member(&address).filter(|member| Scope::of(member.group) == *scope)
+            else {
+                return false;
+            };
+            match open.next_step(context, scope, origin, is_idle && change.is_none()) {
+                Step::Wait => {}
+                Step::Propose(next) => change = Some(next),
+                Step::End(outcome) => {
+                    distribution::send_state(context, origin);
+                    context.send(origin, SharedRequest::EndRequest { id: open.request.id, outcome });
+                    return false;
+                }
+            }
+            true
+        });
+        change
+    }
+}

@@ -1,0 +1,157 @@
+//! Decides the ACL changes that servers ask for. A server keeps its request until it has an answer, so a new leader
+//! continues where the old one stopped.
+
+use super::adoption;
+use super::context::{Context, Member, members};
+use crate::model::Address;
+use crate::model::shared_state::{RequestOutcome, Revision, UserRequest, UserSharing};
+use crate::sentinel::ledger::shared_state::{Scope, SharedChange};
+use crate::sentinel::monitor::sdown;
+use crate::stdx::time::{Duration, Instant};
+use std::collections::BTreeSet;
+
+/// Shorter than the server's own timeout, so that the client learns the reason.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub(super) struct OpenRequest {
+    pub address: Address,
+    pub request: UserRequest,
+    since: Instant,
+    committed: Option<Revision>,
+}
+
+pub(super) enum Step {
+    Wait,
+    Propose(SharedChange),
+    End(RequestOutcome),
+}
+
+impl OpenRequest {
+    pub(super) fn new(now: Instant, address: Address, request: UserRequest) -> Self {
+        OpenRequest { address, request, since: now, committed: None }
+    }
+
+    /// `is_idle`: no other change of the scope is being committed.
+    pub(super) fn next_step(
+        &mut self,
+        context: &Context<'_>,
+        scope: &Scope,
+        origin: Member<'_>,
+        is_idle: bool,
+    ) -> Step {
+        let is_overdue = context.now.since(self.since) >= WAIT_MAX;
+        let wait =
+            |error: String| if is_overdue { Step::End(RequestOutcome::Failed(error)) } else { Step::Wait };
+        let record = context.ledger.shared_record(scope);
+        if context.is_fresh && self.committed.is_none() {
+            self.committed = record.and_then(|record| record.revision_with(&self.request));
+        }
+        if let Some(revision) = self.committed {
+            let is_awaited = |member: &Member<'_>| {
+                let is_required = member.address == origin.address || may_serve_writes(context, *member);
+                lacks(context, *member, revision)
+                    && (is_required || (!is_overdue && is_responsive(context, *member)))
+            };
+            return match members(context.ledger, scope).find(is_awaited) {
+                None => Step::End(RequestOutcome::Applied),
+                Some(Member { address, .. }) => wait(format!(
+                    "TRYAGAIN the change is committed, but {address} has not applied it yet; see `vedette status`"
+                )),
+            };
+        }
+        let lacks_quorum = context.has_feature_level() && !context.is_fresh;
+        if lacks_quorum || !is_idle || adoption::is_pending(context, scope) {
+            return wait(
+                "TRYAGAIN the sentinels did not commit the change in time, and may still do so; see `vedette status`"
+                    .to_owned(),
+            );
+        }
+        if context.unknown_revision(origin).is_none()
+            && let Some(reason) = self.reason_not_to_share(context, scope)
+        {
+            return Step::End(match self.request.adopts {
+                true => RequestOutcome::Failed(format!("ERR users cannot be shared, because {reason}")),
+                false => RequestOutcome::Local(reason),
+            });
+        }
+        if !context.may_propose()
+            || context.unknown_revision(origin).is_some()
+            || context.awaits_cluster(origin)
+        {
+            return wait(
+                "TRYAGAIN the sentinels have not adopted this server's users or its cluster yet; see `vedette status`"
+                    .to_owned(),
+            );
+        }
+        if record.is_some_and(|record| record.conflicts_with(&self.request)) {
+            // With an old state, the server would only repeat the request.
+            return match context.has_recent_error(origin) {
+                true => wait(
+                    "TRYAGAIN this server lacks the group's latest users; see `vedette status`".to_owned(),
+                ),
+                false => Step::End(RequestOutcome::Conflict),
+            };
+        }
+        let change = SharedChange::Users(self.request.clone());
+        match context.ledger.check_shared_change(scope, &change) {
+            Ok(()) => Step::Propose(change),
+            Err(error) => Step::End(RequestOutcome::Failed(error)),
+        }
+    }
+
+    /// Once a group shares users, it always does.
+    fn reason_not_to_share(&self, context: &Context<'_>, scope: &Scope) -> Option<String> {
+        if !context.has_feature_level() {
+            return Some(
+                "the feature level is too low; upgrade every sentinel, then run `vedette upgrade confirm`"
+                    .to_owned(),
+            );
+        }
+        let state = context.ledger.shared_record(scope).map(|record| &record.state);
+        if state.is_some_and(|state| !state.users.is_empty() || state.compacted > 0) {
+            return None;
+        }
+        if let Some(member) = members(context.ledger, scope).find(|member| is_unsupported(context, *member)) {
+            return Some(format!("{} is a stock server or an earlier release", member.address));
+        }
+        let reports: Vec<_> = members(context.ledger, scope)
+            .filter_map(|member| context.instance(member)?.shared_report())
+            .filter(|report| report.sharing != UserSharing::No)
+            .collect();
+        let must_be_equal =
+            !self.request.adopts && reports.iter().any(|it| it.sharing == UserSharing::IfEqual);
+        let digests: BTreeSet<_> = reports.iter().map(|report| &report.users_digest).collect();
+        (must_be_equal && digests.len() > 1).then(|| {
+            format!(
+                "the servers have different users; run vedette config adopt {} --from HOST:PORT",
+                scope.name()
+            )
+        })
+    }
+}
+
+fn is_unsupported(context: &Context<'_>, member: Member<'_>) -> bool {
+    let info = context.instance(member).and_then(|server| server.current());
+    info.is_some_and(|info| info.bundled.as_ref().is_none_or(|bundled| bundled.shared.is_none()))
+}
+
+fn lacks(context: &Context<'_>, member: Member<'_>, revision: Revision) -> bool {
+    let has_it = context.revision(member) >= Some(revision) && context.unknown_revision(member).is_none();
+    !has_it && !is_unsupported(context, member)
+}
+
+/// A silent master may still serve, and during a failover any server may have been promoted. A stopped server gets
+/// the state before its next role.
+fn may_serve_writes(context: &Context<'_>, member: Member<'_>) -> bool {
+    (*member.address == member.group.master || member.group.failing_over())
+        && context.instance(member).is_some_and(|server| !server.is_port_closed)
+}
+
+fn is_responsive(context: &Context<'_>, member: Member<'_>) -> bool {
+    context.instance(member).is_some_and(|server| {
+        server.may_answer()
+            && server.shared.error.is_none()
+            && !sdown::suspect(server, member.group, context.now)
+    })
+}
