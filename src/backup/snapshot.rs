@@ -1,6 +1,7 @@
 //! Verifies or copies one RDB file while it streams. Memory use is proportional to its largest key.
 
 use super::error::BackupError;
+use crate::model::carrier::RDB_FIELD;
 use crate::model::cluster::{SlotSet, key_slot};
 use crate::rdb::{Item, RdbError, Reader};
 use crc_fast::{CrcAlgorithm, Digest};
@@ -134,8 +135,11 @@ pub fn copy_snapshot(
 ) -> Result<Snapshot, BackupError> {
     let (mut digest, mut bytes) = (Digest::new(CrcAlgorithm::Crc64Redis), CHECKSUM_BYTES as u64);
     let snapshot = scan(from, slots, |item, raw| {
-        if matches!(item, Some(Item::Entry(_))) {
-            on_key();
+        match item {
+            Some(Item::Entry(_)) => on_key(),
+            // State records belong to the running group, and include its secret hash seed.
+            Some(Item::Aux { name, .. }) if name == RDB_FIELD => return Ok(()),
+            _ => {}
         }
         digest.update(raw);
         bytes += raw.len() as u64;

@@ -26,6 +26,7 @@ pub(crate) mod notify;
 mod object;
 pub mod rebuild;
 mod scan;
+mod scan_cursor;
 mod serialize;
 mod set_algebra;
 mod sets;

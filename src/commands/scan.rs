@@ -1,12 +1,14 @@
 //! KEYS, SCAN, HSCAN, SSCAN and ZSCAN.
 
 use super::args::{ScanOptions, Scanned, cursor};
+use super::scan_cursor::ScanCursor;
 use super::{CommandContext, CommandResult, DataRow};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::stdx::number::format_f64;
 use crate::stdx::{glob, short_double};
 use crate::store::SmallBytes;
+use std::ops::Deref;
 
 fn keys(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let now_ms = ctx.now_ms();
@@ -28,11 +30,11 @@ fn keys(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
 }
 
 fn scan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let from = cursor(argv[1], reply.has_latest_forms())?;
+    let from = ScanCursor::new(cursor(argv[1], reply.has_latest_forms())?, ctx.keyspace.scan_tag());
     let options = ScanOptions::parse(&argv[2..], Scanned::Keys, reply.has_latest_forms())?;
     let now_ms = ctx.now_ms();
     let (mut found, mut expired): (Vec<SmallBytes>, Vec<SmallBytes>) = (Vec::new(), Vec::new());
-    let next = ctx.keyspace.scan(ctx.db, from, options.count, |entry| {
+    let next = ctx.keyspace.scan(ctx.db, from.table_cursor(), options.count, |entry| {
         if entry.is_expired(now_ms) {
             expired.push(SmallBytes::new(entry.key()));
         } else if options.matches(entry.key())
@@ -44,31 +46,25 @@ fn scan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
     for key in expired {
         ctx.peek(&key);
     }
-    write_page_header(reply, next, found.len());
-    found.iter().for_each(|key| reply.bulk(key));
+    write_page(reply, from.reply(next, &found));
     Ok(())
 }
 
-/// Writes the header of a SCAN reply: the next cursor and the number of elements.
-fn write_page_header(reply: &mut Writer<'_>, next: u64, elements: usize) {
+fn write_page(reply: &mut Writer<'_>, (next, elements): (u64, &[impl Deref<Target = [u8]>])) {
     reply.array(2);
-    reply.bulk(next.to_string().as_bytes());
-    reply.array(elements);
-}
-
-fn write_page(reply: &mut Writer<'_>, next: u64, elements: &[Vec<u8>]) {
-    write_page_header(reply, next, elements.len());
+    reply.bulk(itoa::Buffer::new().format(next).as_bytes());
+    reply.array(elements.len());
     elements.iter().for_each(|element| reply.bulk(element));
 }
 
 fn hscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let from = cursor(argv[2], reply.has_latest_forms())?;
+    let from = ScanCursor::new(cursor(argv[2], reply.has_latest_forms())?, ctx.keyspace.scan_tag());
     let mut elements = Vec::new();
     let next = match ctx.read_fields(argv[1], &[])? {
         None => 0,
         Some(hash) => {
             let options = ScanOptions::parse(&argv[3..], Scanned::Hash, reply.has_latest_forms())?;
-            hash.scan(from, options.count, |name, value| {
+            hash.scan(from.table_cursor(), options.count, |name, value| {
                 if options.matches(name) {
                     elements.push(name.to_vec());
                     elements.extend((!options.names_only).then(|| value.to_vec()));
@@ -76,25 +72,25 @@ fn hscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
             })
         }
     };
-    write_page(reply, next, &elements);
+    write_page(reply, from.reply(next, &elements));
     Ok(())
 }
 
 fn sscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let from = cursor(argv[2], reply.has_latest_forms())?;
+    let from = ScanCursor::new(cursor(argv[2], reply.has_latest_forms())?, ctx.keyspace.scan_tag());
     let mut elements = Vec::new();
     let next = match ctx.read_set(argv[1])? {
         None => 0,
         Some(set) => {
             let options = ScanOptions::parse(&argv[3..], Scanned::Set, reply.has_latest_forms())?;
-            set.scan(from, options.count, |member| {
+            set.scan(from.table_cursor(), options.count, |member| {
                 if options.matches(member) {
                     elements.push(member.to_vec());
                 }
             })
         }
     };
-    write_page(reply, next, &elements);
+    write_page(reply, from.reply(next, &elements));
     Ok(())
 }
 
@@ -102,7 +98,7 @@ fn sscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
 const WHOLE_MAX: f64 = (i64::MAX / 2) as f64;
 
 fn zscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let from = cursor(argv[2], reply.has_latest_forms())?;
+    let from = ScanCursor::new(cursor(argv[2], reply.has_latest_forms())?, ctx.keyspace.scan_tag());
     let mut elements = Vec::new();
     let next = match ctx.read_zset(argv[1])? {
         None => 0,
@@ -116,7 +112,7 @@ fn zscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
                 false if is_packed && reply.has_latest_forms() => short_double::format(score),
                 false => format_f64(score),
             };
-            zset.scan(from, options.count, |entry| {
+            zset.scan(from.table_cursor(), options.count, |entry| {
                 if options.matches(&entry.member) {
                     elements.push(entry.member.to_vec());
                     elements.extend((!options.names_only).then(|| shown(entry.score).into_bytes()));
@@ -124,7 +120,7 @@ fn zscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
             })
         }
     };
-    write_page(reply, next, &elements);
+    write_page(reply, from.reply(next, &elements));
     Ok(())
 }
 

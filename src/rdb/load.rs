@@ -8,6 +8,7 @@ use super::value::{self, Decoded};
 use super::version::Version;
 use super::write::Position;
 use super::{SkippedModules, expiring_hash, module, opcode};
+use crate::model::carrier::{RDB_FIELD, StateRecord};
 use crate::store::access::AccessClock;
 use crate::store::table::AHEAD_MAX;
 use crate::store::{DATABASES, Hash, HashSeed, Keyspace, Limits, List, Set, Str, Value, ZSet};
@@ -34,7 +35,7 @@ impl Loaded {
 /// Settings for the keyspace that a snapshot is loaded into.
 #[derive(Clone, Copy, Debug)]
 pub struct LoadOptions {
-    /// Hash table seed.
+    /// Hash table seed, unless the snapshot has one.
     pub seed: u64,
     /// Size limits for the compact encodings.
     pub limits: Limits,
@@ -93,7 +94,7 @@ pub(crate) fn load_noting_modules(
     expire_before_ms: Option<u64>,
     skipped: &mut SkippedModules,
 ) -> Result<(Loaded, u64), RdbError> {
-    read_snapshot(options.empty_keyspace(), from, options, expire_before_ms, |_, _, _| true, skipped)
+    read_snapshot(None, from, options, expire_before_ms, |_, _, _| true, skipped)
 }
 
 /// Adds the snapshot's keys to `keyspace`, replacing those that exist. `visit` sees each one first, with its database.
@@ -108,7 +109,7 @@ pub(crate) fn load_into(
         visit(keyspace, db, entry);
         true
     };
-    read_snapshot(keyspace, from, options, None, keeps, &mut SkippedModules::default())
+    read_snapshot(Some(keyspace), from, options, None, keeps, &mut SkippedModules::default())
 }
 
 /// Fails whenever [`load`] would, but keeps no keys.
@@ -117,12 +118,12 @@ pub(crate) fn verify(
     options: LoadOptions,
     skipped: &mut SkippedModules,
 ) -> Result<Loaded, RdbError> {
-    read_snapshot(options.empty_keyspace(), from, options, None, |_, _, _| false, skipped)
-        .map(|(loaded, _)| loaded)
+    read_snapshot(None, from, options, None, |_, _, _| false, skipped).map(|(loaded, _)| loaded)
 }
 
+/// With a `base`, the snapshot is a backup, whose state records must not replace those of the group.
 fn read_snapshot(
-    mut keyspace: Keyspace,
+    base: Option<Keyspace>,
     from: impl Read,
     options: LoadOptions,
     expire_before_ms: Option<u64>,
@@ -132,12 +133,21 @@ fn read_snapshot(
     let LoadOptions { ages, accepts_newer_versions, .. } = options;
     let mut reader = Reader::with_check(from, VersionCheck::relaxed_if(accepts_newer_versions))?;
     let (mut expired, mut pending) = (0, Vec::with_capacity(AHEAD_MAX));
+    let (takes_records, mut records) = (base.is_none(), Vec::new());
+    let mut keyspace = base.unwrap_or_else(|| options.empty_keyspace());
     let mut functions = Vec::new();
     let mut position = PositionFields::default();
     loop {
         let item = reader.next_item()?;
         skipped.note(&item);
         match item {
+            Item::Aux { name, value } if takes_records && name == RDB_FIELD => {
+                if let Some(StateRecord::ScanOrder(order)) = StateRecord::parse(&value) {
+                    insert_batch(&mut keyspace, &mut pending);
+                    keyspace.reconcile_scan_order(order);
+                }
+                records.push(value);
+            }
             Item::Aux { name, value } => position.note(&name, &value),
             Item::Entry(mut entry) => {
                 if let Some(now_ms) = expire_before_ms.filter(|_| position.replid.is_none()) {
@@ -171,6 +181,7 @@ fn read_snapshot(
         }
     }
     insert_batch(&mut keyspace, &mut pending);
+    keyspace.loaded_records = records;
     let position = position.finish();
     Ok((Loaded { keyspace, position, expired, functions }, reader.offset()))
 }

@@ -9,6 +9,7 @@ use super::primitive::put_length;
 use super::queue::Queue;
 use super::{opcode, stream};
 use crate::model::Offset;
+use crate::model::carrier::{RDB_FIELD, StateRecord};
 use crate::stdx::lzf::Compressor;
 use crate::store::access::KeyUsage;
 use crate::store::cow::Retained;
@@ -168,6 +169,17 @@ impl RdbWriter {
             db: None,
             dialect,
         }
+    }
+
+    /// Adds state records, which precede the keys.
+    #[must_use]
+    pub(crate) fn with_records<'a>(mut self, records: impl IntoIterator<Item = StateRecord<'a>>) -> Self {
+        for record in records {
+            self.queue.front.push(opcode::AUX);
+            self.queue.front.put_string(RDB_FIELD);
+            self.queue.front.put_string(&record.encode());
+        }
+        self
     }
 
     /// Adds the function libraries, which precede the keys.

@@ -12,6 +12,7 @@ use std::sync::Arc;
 pub struct HashSeed(Arc<SeedState>);
 
 struct SeedState {
+    secret: u64,
     shared: SharedSeed,
     own: u64,
     limits: SharedLimits,
@@ -22,7 +23,12 @@ impl HashSeed {
         // Two values from one, so that neither gives away the other.
         let own = (seed ^ 0x9e37_79b9_7f4a_7c15).wrapping_mul(0xbf58_476d_1ce4_e5b9).rotate_left(29);
         let shared = SharedSeed::from_u64(seed);
-        HashSeed(Arc::new(SeedState { shared, own, limits: SharedLimits::default() }))
+        HashSeed(Arc::new(SeedState { secret: seed, shared, own, limits: SharedLimits::default() }))
+    }
+
+    /// The argument of [`HashSeed::new`]. It must not appear in a reply or a log.
+    pub(crate) fn secret(&self) -> u64 {
+        self.0.secret
     }
 
     /// The compact encoding limits of this keyspace.

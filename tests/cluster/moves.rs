@@ -3,6 +3,7 @@
 use super::mock_sentinel::{MockCluster, await_blocked, key_in_slot, moved, report};
 use crate::modern::streams;
 use crate::replication::offset;
+use crate::support::scan::{self, Scan};
 use crate::support::{Process, Wire, eventually};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -415,6 +416,21 @@ fn failover_of_the_target_deletes_the_partial_import() {
 }
 
 #[test]
+fn scans_continue_on_the_target_of_a_move() {
+    let mut cluster = start(1, &[]);
+    let (mut source, prefix) =
+        (cluster.master(0).connect(), format!("{{{}}}", tags()[0].trim_matches(['{', '}'])));
+    scan::fill(&mut source, &prefix);
+    let mut scans = scan::COMMANDS.map(|command| Scan::new(command, &prefix));
+    scans.iter_mut().for_each(|scan| scan.step(&mut source));
+    begin(&mut cluster);
+    commit(&mut cluster);
+    for scan in scans {
+        scan.finish(&mut [cluster.master(1).connect()]);
+    }
+}
+
+#[test]
 fn scripts_functions_and_script_effects_move() {
     let mut cluster = start(1, &[]);
     let library = |name: &str, result: u32| {
@@ -453,6 +469,8 @@ fn scripts_functions_and_script_effects_move() {
     for server in &cluster.shards[1] {
         let results = ["early", "shared", "late"].map(|name| run(server, &format!("FCALL_RO {name} 0")));
         assert_eq!(results, [1, 2, 4].map(Reply::Integer));
+        let results = [&early, &late].map(|sha| run(server, &format!("EVALSHA {} 0", sha.as_str().unwrap())));
+        assert_eq!(results, [3, 5].map(Reply::Integer));
     }
     // Scripts from EVAL move too, and only they can be evicted afterwards.
     let mut target = cluster.master(1).connect();

@@ -32,6 +32,18 @@ fn a_write_waits_for_the_required_members_of_this_epoch() {
 }
 
 #[test]
+fn changes_of_the_script_cache_wait_for_their_commit() {
+    let mut master = Master::start("sync", &[]);
+    let mut clients = [master.connect(), master.connect(), master.connect()];
+    master.execute(&mut clients[0], &["SCRIPT", "LOAD", "return 1"]);
+    master.execute(&mut clients[1], &["SCRIPT", "LOAD", "return 1"]);
+    master.execute(&mut clients[2], &["SCRIPT", "FLUSH"]);
+    assert_silent(&mut clients);
+    master.commit();
+    clients.iter_mut().for_each(|client| assert_eq!(client.next().unwrap().error(), None));
+}
+
+#[test]
 fn nothing_shows_a_write_before_its_commit() {
     let mut master = Master::start("sync", &["--notify-keyspace-events", "KEA"]);
     master.write("MSET other 1 k 0");

@@ -14,6 +14,7 @@ mod operator_control;
 mod release;
 mod restart;
 mod resync;
+mod scripts_and_scans;
 mod state_file;
 mod supervised;
 mod sync;

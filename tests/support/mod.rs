@@ -13,6 +13,7 @@ pub(crate) mod peak;
 mod peer;
 mod ports;
 mod read_some;
+pub(crate) mod scan;
 pub mod wire;
 
 pub(crate) use certificates::{Authority, Pair};

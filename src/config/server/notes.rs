@@ -9,7 +9,7 @@ const PINNING: &str = "use systemd's CPUAffinity or taskset";
 
 /// Ignored directives whose absence an operator would notice, each with what happens instead or the remedy.
 const CONSEQUENCES: &[(&str, &str)] = &[
-    ("hash-seed", "a SCAN cursor is valid only on the server that returned it"),
+    ("hash-seed", "replicas take their master's secret seed, so SCAN cursors already carry over"),
     ("server_cpulist", PINNING),
     ("bio_cpulist", PINNING),
     ("aof_rewrite_cpulist", PINNING),

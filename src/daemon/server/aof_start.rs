@@ -10,6 +10,7 @@ use crate::disk::aof::manifest::Manifest;
 use crate::disk::aof::read::{Cause, Consumer, Fault, read};
 use crate::disk::aof::repair::{repair, truncate};
 use crate::disk::aof::{BaseKind, Folder, Log, ManifestError};
+use crate::model::carrier::StateRecord;
 use crate::rdb::{Position, RdbError, RdbWriteOptions, RdbWriter};
 use crate::server::persistence::aof::replay::{Replay, ReplayFault};
 use crate::stdx::time::Now;
@@ -127,7 +128,9 @@ fn create(loader: &Loader, folder: &Folder) -> Result<Opened, LoadError> {
     } else if !config.aof.rdb_preamble {
         folder.begin(BaseKind::Commands, |path| std::fs::write(path, b""))
     } else {
-        let empty = RdbWriter::base(RdbWriteOptions::default(), None, now.wall.as_millis() / 1000).finish();
+        let order = StateRecord::ScanOrder(engine.server.lock().keyspace().scan_order());
+        let writer = RdbWriter::base(RdbWriteOptions::default(), None, now.wall.as_millis() / 1000);
+        let empty = writer.with_records([order]).finish();
         folder.begin(BaseKind::Snapshot, |path| std::fs::write(path, empty))
     };
     let manifest = manifest.map_err(unusable)?;

@@ -5,7 +5,7 @@ use super::manifest::Manifest;
 use super::read::{Consumer, Fault, read};
 use crate::rdb::{Item, Position, PositionFields, RdbError, Reader};
 use crate::server::persistence::aof::Aof;
-use crate::server::persistence::aof::replay::{Replay, ReplayFault, validate};
+use crate::server::persistence::aof::replay::{Replay, ReplayFault, Resolved, validate};
 use crate::server::shared::table::Table;
 use crate::stdx::time::Now;
 use std::fs::File;
@@ -58,7 +58,10 @@ impl Consumer for Checker {
 
     fn commands(&mut self, replay: &mut Replay, chunk: &[u8]) -> Result<(), ReplayFault> {
         replay.feed(chunk, self.aof.checksum_mut(), |replay, at, argv| {
-            validate(&self.table, false, at, argv).map(|_| replay.count_command())
+            if !matches!(validate(&self.table, false, at, argv)?, Resolved::StateRecord) {
+                replay.count_command();
+            }
+            Ok(())
         })
     }
 }

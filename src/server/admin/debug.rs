@@ -194,7 +194,7 @@ fn protocol(name: &[u8], out: &mut Writer<'_>) -> Done {
 
 /// DEBUG RELOAD: round-trips every value through the RDB encoding.
 pub(crate) fn reloaded(cx: &mut Context) -> Result<Keyspace, CommandError> {
-    let mut fresh = Keyspace::with_layout(cx.rng.u64(..), cx.keyspace.layout());
+    let mut fresh = Keyspace::with_layout(cx.keyspace.seed().secret(), cx.keyspace.layout());
     fresh.set_limits(cx.keyspace.limits());
     for db in cx.keyspace.occupied() {
         for entry in cx.keyspace.iter(db) {

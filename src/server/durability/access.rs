@@ -267,6 +267,19 @@ impl Access<'_> {
             .or_else(|| self.commits.is_refusing().then(|| WRITE_REFUSED.into()))
     }
 
+    /// The error for SCRIPT LOAD or SCRIPT FLUSH on a former master, where the client expects it to reach the group.
+    pub(crate) fn refuse_local_change(&self, session: &Session) -> Option<CommandError> {
+        let replication = self.replication;
+        let is_sync = !replication.supervision().durability.is_async();
+        let is_refused = match replication.is_awaiting_role() {
+            true => is_sync || replication.was_switchover_planned(),
+            false => {
+                is_sync && replication.is_replica() && replication.is_misdirected(&self.cx.config, session)
+            }
+        };
+        is_refused.then(|| if self.cx.config.cluster.enabled { NO_ROLE } else { NOT_MASTER }.into())
+    }
+
     /// The error for a client's read whose reply could be stale, or could never be sent.
     #[inline]
     pub(crate) fn refuse_unsafe_read(

@@ -1,6 +1,7 @@
 //! The calls of the link to the master: applies its stream and installs its snapshots.
 
 use super::Server;
+use crate::model::carrier::StateRecord;
 use crate::model::cluster::SlotSet;
 use crate::model::restore::RestoreId;
 use crate::model::{Address, Offset, ReplId};
@@ -12,7 +13,7 @@ use crate::server::replication::apply::{Applied, Progress, check_outcome, resolv
 use crate::server::replication::disk_load::SyncOptions;
 use crate::server::replication::foreign::ClusterRecord;
 use crate::server::replication::handshake::{Fault, HandshakeParams, Membership};
-use crate::server::replication::restore_marker::{needs_no_data, parse_confirmation, parse_marker};
+use crate::server::replication::restore_marker::{needs_no_data, parse_marker};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
 use crate::server::shared::table::CommandId;
 use crate::server::{Action, Level};
@@ -139,9 +140,12 @@ impl Server {
                 progress.note_replconf(argv);
                 self.apply_cluster_replconf(argv);
             } else if name.eq_ignore_ascii_case(b"ping") {
-                self.apply_verify_marker(now, argv);
-                if let Some(id) = parse_confirmation(argv) {
-                    self.restore.confirm(&self.cx, &mut self.persistence, now.mono, id);
+                match argv.get(1).and_then(|argument| StateRecord::parse(argument)) {
+                    Some(StateRecord::Restored(id)) => {
+                        self.restore.confirm(&self.cx, &mut self.persistence, now.mono, id)
+                    }
+                    Some(record) => self.apply_record(record, true),
+                    None => self.apply_verify_marker(now, argv),
                 }
             } else if let Some(record) = ClusterRecord::parse(argv) {
                 self.apply_cluster_record(record);
@@ -167,6 +171,37 @@ impl Server {
             )?;
         }
         Ok(Some(id))
+    }
+
+    /// Applies a record from the master or a data file. A script that fails is skipped, because clients can recover
+    /// from NOSCRIPT.
+    pub(super) fn apply_record(&mut self, record: StateRecord<'_>, should_log: bool) {
+        let has_changed = match record {
+            StateRecord::ScanOrder(order) => self.cx.keyspace.reconcile_scan_order(order),
+            _ => self.scripting.apply(&mut self.cx, record).unwrap_or_else(|_| {
+                // The error may quote the script.
+                let message = "a replicated or stored script does not compile and is skipped; SCRIPT LOAD on this server shows why";
+                self.cx.log(Level::Warning, message);
+                false
+            }),
+        };
+        if has_changed && should_log {
+            self.log_record(record);
+        }
+    }
+
+    /// Replaces the script cache with that of a newly installed snapshot, unless it has no records, like that of a
+    /// stock server. While a script is suspended, this waits for its end.
+    pub(super) fn apply_loaded_records(&mut self, should_log: bool) {
+        if self.scripting.is_busy() || self.cx.keyspace.loaded_records.is_empty() {
+            return;
+        }
+        self.apply_record(StateRecord::ScriptsFlushed, should_log);
+        for bytes in std::mem::take(&mut self.cx.keyspace.loaded_records) {
+            if let Some(record) = StateRecord::parse(&bytes) {
+                self.apply_record(record, should_log);
+            }
+        }
     }
 
     pub(crate) fn apply_cluster_record(&mut self, record: ClusterRecord) {
@@ -303,6 +338,7 @@ LinkFault::Stale })?;
         self.verification.interrupt(&mut self.cx.keyspace, "a full sync replaced the data set");
         self.replication.replace_data(&mut self.cx, data, replid, offset, self.persistence.aof().is_on());
         self.restore.on_full_sync();
+        self.apply_loaded_records(false);
         // The AOF on disk describes the old data set.
         self.invalidate_aof(now);
         self.touch_databases(&Vec::from_iter(0..self.cx.keyspace.databases()));

@@ -1,6 +1,7 @@
 //! Runs the commands by which keys move between servers: those of a slot import, and those of MIGRATE.
 
 use crate::commands::{CommandContext, CommandError};
+use crate::model::carrier::StateRecord;
 use crate::model::cluster::{SlotSet, key_slot};
 use crate::resp::{Protocol, Writer};
 use crate::server::cluster::moves::apply::{self, ImportMemory, ImportedCommand};
@@ -152,9 +153,16 @@ impl Server {
                 Record::Nothing => {}
                 Record::Barrier { needs_snapshot } => self.begin_import_barrier(import, now, needs_snapshot),
                 Record::Script { text, is_evictable } => {
-                    self.load_script(text, is_evictable).map_err(|error| {
+                    self.load_script(now, text, is_evictable).map_err(|error| {
                         Failure::transient(format!("the target cannot load a script: {error}"))
                     })?;
+                }
+                Record::ScanOrder(source) => {
+                    if self.cx.keyspace.reconcile_scan_order(source) {
+                        let own = StateRecord::ScanOrder(self.cx.keyspace.scan_order().without_seed());
+                        self.log_record(own);
+                        self.replicate_record(now, 0, own);
+                    }
                 }
                 Record::Library(text) => self.import_library(import, text)?,
                 Record::Command(command) => self.import_command(now, &command, &argv, &mut reply)?,

@@ -4,6 +4,7 @@
 use super::Server;
 use crate::commands::CommandError;
 use crate::model::Offset;
+use crate::model::carrier::StateRecord;
 use crate::model::verify::Marker;
 use crate::resp::Writer;
 use crate::server::admin::verify::{self, Request};
@@ -12,9 +13,10 @@ use crate::server::persistence::aof::queue::Queue;
 use crate::server::persistence::aof::rewrite::BGREWRITEAOF;
 use crate::server::persistence::aof::waits::{WAITAOF, WaitRequest};
 use crate::server::persistence::snapshot::{BGSAVE, LASTSAVE, Requester, SAVE};
+use crate::server::script::Scripting;
 use crate::server::{Level, ServerRow};
 use crate::stdx::time::Now;
-use crate::store::SliceSize;
+use crate::store::{Keyspace, SliceSize};
 use std::sync::Arc;
 
 type Done = Result<(), CommandError>;
@@ -50,6 +52,14 @@ pub(crate) const SNAPSHOT_ROWS: &[ServerRow] = &[
     }),
 ];
 
+/// What a snapshot holds besides keys and function libraries.
+pub(super) fn state_records<'a>(
+    keyspace: &Keyspace,
+    scripting: &'a Scripting,
+) -> impl Iterator<Item = StateRecord<'a>> + use<'a> {
+    std::iter::once(StateRecord::ScanOrder(keyspace.scan_order())).chain(scripting.records())
+}
+
 impl Server {
     pub(super) fn begin_save(&mut self, now: Now, requester: Requester) -> Done {
         if self.replication.is_loading() {
@@ -58,7 +68,15 @@ impl Server {
         self.replication.check_files_intact()?;
         self.verification.interrupt(&mut self.cx.keyspace, "a snapshot interrupted the scan");
         let position = self.replication.position();
-        self.persistence.begin_save(&mut self.cx, now, position, self.functions.texts(), requester)?;
+        let records = state_records(&self.cx.keyspace, &self.scripting);
+        self.persistence.begin_save(
+            &mut self.cx,
+            now,
+            position,
+            self.functions.texts(),
+            records,
+            requester,
+        )?;
         self.log_policy_changed();
         self.blocking.stirred = true;
         Ok(())
@@ -200,7 +218,9 @@ impl Server {
 
     fn begin_rewrite(&mut self, now: Now) -> bool {
         let (libraries, is_busy) = (self.functions.texts(), self.scripting.is_busy());
-        let began = self.persistence.begin_rewrite(&mut self.cx, &self.replication, now, libraries, is_busy);
+        let records = state_records(&self.cx.keyspace, &self.scripting);
+        let began =
+            self.persistence.begin_rewrite(&mut self.cx, &self.replication, now, libraries, records, is_busy);
         if began {
             self.log_policy_changed();
             self.blocking.stirred = true;

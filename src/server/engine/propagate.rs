@@ -6,9 +6,11 @@ use crate::commands::effects::Note;
 use crate::commands::notify::{Event, Events, ExecutedWrite};
 use crate::commands::{Effects, Propagate};
 use crate::config::server::notify::{self, GENERIC, MISSED, NEW};
+use crate::model::carrier::StateRecord;
 use crate::resp::Argv;
 use crate::server::pipeline::capture::{Captured, TO_AOF, TO_REPLICAS};
 use crate::server::pipeline::notify::publish_event;
+use crate::stdx::time::Now;
 use crate::store::keyspace::ExpiredFields;
 
 impl Server {
@@ -125,6 +127,41 @@ impl Server {
 
     pub(crate) fn feed_replicas(&mut self, db: usize, argv: &[&[u8]]) {
         self.propagation.feed_replicas(&mut self.replication, db, argv);
+    }
+
+    /// Makes a change outside the keyspace reach the data files.
+    pub(super) fn log_record(&mut self, record: StateRecord<'_>) {
+        self.cx.metrics.stats.dirty += u64::from(record.is_write() && self.replication.stream().is_active());
+        self.persistence.aof_mut().feed_record(&self.replication, record, self.propagation.in_exec);
+    }
+
+    /// Sends a change outside the keyspace to the replicas. The reply of a write waits only for a synchronous commit,
+    /// because an asynchronous master also serves read-only scripts without its lease or its disk.
+    pub(super) fn replicate_record(&mut self, now: Now, db: usize, record: StateRecord<'_>) {
+        if !self.replication.sends_records() {
+            return;
+        }
+        if record.is_write() && (self.commits.is_active() || !self.replication.lacks_lease(now.mono)) {
+            let argv: [&[u8]; 2] = [b"PING", &record.encode()];
+            if self.commits.is_active() {
+                self.propagation.writes += 1;
+                self.commits.note_write(&self.cx, &argv);
+            }
+            self.feed_replicas(db, &argv);
+        } else if self.may_extend_stream(now) {
+            self.replication.feed_record(record);
+        } else {
+            self.scripting.begin_resend();
+        }
+    }
+
+    /// Repeats the state for replicas that may have missed records.
+    pub(super) fn resend_records(&mut self, now: Now) {
+        if self.scripting.is_resending() && self.replication.sends_records() && self.may_extend_stream(now) {
+            self.replication
+                .feed_record(StateRecord::ScanOrder(self.cx.keyspace.scan_order().without_seed()));
+            self.scripting.step_resend(|record| self.replication.feed_record(record));
+        }
     }
 
     pub(crate) fn begin_exec(&mut self) {

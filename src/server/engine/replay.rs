@@ -1,6 +1,7 @@
 //! The loading phase at startup, and running the commands of the AOF.
 
 use super::Server;
+use crate::model::carrier::StateRecord;
 use crate::rdb::{Loaded, Position};
 use crate::resp::Writer;
 use crate::server::persistence::aof::replay::{Replay, ReplayFault, Resolved, resolve};
@@ -103,6 +104,11 @@ impl Server {
     ) -> Result<(), ReplayFault> {
         match resolve(&self.cx, at, argv)? {
             Resolved::Cluster(record) => self.apply_cluster_record(record),
+            Resolved::StateRecord => {
+                if let Some(record) = StateRecord::parse(argv[1]) {
+                    self.apply_record(record, false);
+                }
+            }
             Resolved::Command(id) => {
                 let (session, mut reply) = (replay.session(), Vec::new());
                 let mut out = Writer::new(&mut reply, session.protocol);

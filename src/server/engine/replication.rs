@@ -1,6 +1,7 @@
 //! The replication commands, and the steps of replication that involve other components.
 
 use super::Server;
+use super::persistence::state_records;
 use super::roles::stays_connected;
 use crate::commands::{CommandError, CommandResult};
 use crate::resp::Writer;
@@ -10,6 +11,7 @@ use crate::server::replication::commands::{
     PSYNC, REPLCONF, REPLICAOF, ROLE, ReplicaOf, Resync, SLAVEOF, SYNC, WAIT,
 };
 use crate::server::replication::failover::{FAILOVER, FailoverStep};
+use crate::server::script::eval::changes_cache;
 use crate::session::Session;
 use crate::stdx::number::parse_i64;
 use crate::stdx::time::{Instant, Now};
@@ -28,7 +30,13 @@ impl Server {
 
     fn serve_sync(&mut self, session: &mut Session, now: Now, wanted: Option<(&str, u64)>) -> CommandResult {
         match self.replication.attach_replica(&mut self.cx, session, now, wanted)? {
-            Resync::Partial => self.cluster.repeat_slots_record(),
+            Resync::Partial => {
+                self.cluster.repeat_slots_record();
+                // The replica may have run an earlier release, which skips state records.
+                if self.replication.takes_records(session.id) {
+                    self.scripting.begin_resend();
+                }
+            }
             Resync::Full => self.advance_full_sync(now),
             Resync::WithoutKeys(holds) => {
                 self.replication.serve_keyless_snapshot(
@@ -58,7 +66,8 @@ impl Server {
         }
         if self.replication.is_full_sync_due(now) && !self.replication.is_loading() {
             self.verification.interrupt(&mut self.cx.keyspace, "a full sync interrupted the scan");
-            if self.replication.start_full_sync(&mut self.cx, now, self.functions.texts()) {
+            let records = state_records(&self.cx.keyspace, &self.scripting);
+            if self.replication.start_full_sync(&mut self.cx, now, self.functions.texts(), records) {
                 self.cluster.repeat_slots_record();
             }
         }
@@ -97,6 +106,7 @@ impl Server {
                     .iter()
                     .any(|name| arg.eq_ignore_ascii_case(name.as_bytes()))
             }),
+            "script" => self.commits.is_active() && changes_cache(argv),
             _ if spec.has(RUNS_SCRIPT) => self.flags_of_request(spec, argv) & MAY_REPLICATE != 0,
             _ => spec.has(WRITE),
         }

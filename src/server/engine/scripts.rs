@@ -2,6 +2,7 @@
 
 use super::Server;
 use crate::commands::CommandError;
+use crate::model::carrier::StateRecord;
 use crate::rdb::VersionCheck;
 use crate::resp::spec::{CommandSpec, Flags, MAY_REPLICATE, READONLY, STALE, WRITE};
 use crate::resp::{Argv, Protocol, Writer};
@@ -11,9 +12,9 @@ use crate::server::pipeline::capture::{Capture, Captured, TO_AOF, TO_REPLICAS};
 use crate::server::pipeline::transaction::PendingExec;
 use crate::server::replication::READ_ONLY;
 use crate::server::script::channel::{ScriptRequest, ScriptResponse};
-use crate::server::script::eval::{EVAL, EVAL_RO, EVALSHA, EVALSHA_RO, SCRIPT};
+use crate::server::script::eval::{EVAL, EVAL_RO, EVALSHA, EVALSHA_RO, SCRIPT, changes_cache};
 use crate::server::script::machine::{Outcome, Step};
-use crate::server::script::{self, Kind, Machine, Run, ScriptCall, shebang};
+use crate::server::script::{self, CacheChange, Kind, Machine, Run, ScriptCall, shebang};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::{Instant, Now};
 use bytes::Bytes;
@@ -41,9 +42,9 @@ fn eval<const IS_READ_ONLY: bool>(
 ) -> Done {
     // A master or an AOF that replicates scripts verbatim may follow EVAL with EVALSHA, and cannot retry.
     let is_evictable = !s.is_replayed(c);
-    let (call, has_changed) = s.scripting.eval(&mut s.cx, argv, IS_READ_ONLY, is_evictable)?;
-    if has_changed {
-        s.cluster.on_script_cached(argv[1], is_evictable);
+    let (call, change) = s.scripting.eval(&mut s.cx, argv, IS_READ_ONLY, is_evictable)?;
+    if change.is_new && is_evictable {
+        s.propagate_cache_change(now, c.db, &change);
     }
     s.run_script(c, now, call, out)
 }
@@ -59,9 +60,16 @@ fn evalsha<const IS_READ_ONLY: bool>(
     s.run_script(c, now, call, out)
 }
 
-fn script(s: &mut Server, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
-    if s.scripting.command(&mut s.cx, argv, out)? {
-        s.cluster.on_script_cached(argv[2], false);
+fn script(s: &mut Server, c: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+    let is_replayed = s.is_replayed(c);
+    if !is_replayed
+        && changes_cache(argv)
+        && let Some(refusal) = s.cache_change_refusal(now, c)
+    {
+        return Err(refusal);
+    }
+    if let Some(change) = s.scripting.command(&mut s.cx, argv, out)?.filter(|_| !is_replayed) {
+        s.propagate_cache_change(now, c.db, &change);
     }
     Ok(())
 }
@@ -109,12 +117,37 @@ impl Server {
     }
 
     /// Caches a script from another shard.
-    pub(crate) fn load_script(&mut self, text: &[u8], is_evictable: bool) -> Done {
-        let (_, has_changed) = self.scripting.load(&mut self.cx, text, is_evictable)?;
-        if has_changed {
-            self.cluster.on_script_cached(text, is_evictable);
+    pub(crate) fn load_script(&mut self, now: Now, text: &[u8], is_evictable: bool) -> Done {
+        let (_, change) = self.scripting.load(&mut self.cx, text, is_evictable)?;
+        if change.is_new {
+            self.propagate_cache_change(now, 0, &change);
         }
         Ok(())
+    }
+
+    fn cache_change_refusal(&self, now: Now, session: &Session) -> Option<CommandError> {
+        match self.commits.is_active() {
+            true => self.disk_write_refusal().or_else(|| self.access().refuse_write(now)),
+            false => self.access().refuse_local_change(session),
+        }
+    }
+
+    /// Replicas also get a change that is not new here, because this server may have made it as a replica.
+    fn propagate_cache_change(&mut self, now: Now, db: usize, change: &CacheChange<'_>) {
+        // Scripts are accepted while the disk fails, so their records could fill the AOF's queue without limit.
+        let should_log =
+            (change.is_new || self.commits.is_active()) && self.persistence.aof().refuse_write().is_none();
+        // Evictions go first, or a replica with a full cache would choose by itself.
+        let evictions = change.evicted.iter().map(|digest| StateRecord::ScriptEvicted { digest });
+        for record in evictions.chain([change.record]) {
+            if should_log {
+                self.log_record(record);
+            }
+            self.replicate_record(now, db, record);
+        }
+        if let (true, StateRecord::Script { text, is_evictable }) = (change.is_new, change.record) {
+            self.cluster.on_script_cached(text, is_evictable);
+        }
     }
 
     /// Loads a library that another shard has accepted, and propagates it.
@@ -132,6 +165,10 @@ impl Server {
             "eval" | "eval_ro" => shebang::parse(arg).ok().map(|(flags, _)| flags),
             "evalsha" | "evalsha_ro" => self.scripting.flags_of(arg),
             "fcall" | "fcall_ro" => self.functions.flags_of(arg),
+            // A switchover's pause holds it, so that the successor has every acknowledged script.
+            "script" if changes_cache(argv) && self.replication.sends_records() => {
+                return spec.flags | MAY_REPLICATE;
+            }
             _ => None,
         };
         let Some(declared) = declared.filter(|declared| !declared.compatible) else { return spec.flags };
@@ -369,6 +406,7 @@ impl Server {
                 return true;
             }
         }
+        self.apply_loaded_records(true);
         self.serve_ready(now);
         let gated = (wrote || self.commits.is_active()).then(|| self.persistence.hold(&self.cx));
         self.cx.unblock(caller, Bytes::from(reply), gated);

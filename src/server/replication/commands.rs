@@ -160,6 +160,8 @@ impl Replicator {
                     replica.takes_eof_mark |= value.eq_ignore_ascii_case(b"eof");
                     replica.takes_new_id |= value.eq_ignore_ascii_case(b"psync2");
                     replica.takes_restore_marker |= value == super::restore_marker::CAPABILITY.as_bytes();
+                    replica.takes_records |= value == super::records::CAPABILITY.as_bytes();
+                    self.master.sends_records |= replica.takes_records;
                     let named = ChannelProtocol::enabled(cx.config.stock.channels)
                         .find(|protocol| value.eq_ignore_ascii_case(protocol.capability().as_bytes()));
                     replica.channel_options.protocol = replica.channel_options.protocol.or(named);

@@ -49,7 +49,7 @@ impl Replicator {
         offset: Offset,
         has_aof: bool,
     ) {
-        let empty = Keyspace::with_layout(cx.rng.u64(..), cx.keyspace.layout());
+        let empty = Keyspace::with_layout(cx.keyspace.seed().secret(), cx.keyspace.layout());
         self.replace_data(cx, empty, replid.clone(), offset, has_aof);
         self.replica.is_loading = true;
         cx.log(

@@ -9,6 +9,7 @@ use super::replica::{Phase, Replica, WithoutKeys};
 use super::{Replicator, Role};
 use crate::commands::CommandError;
 use crate::model::Address;
+use crate::model::carrier::StateRecord;
 use crate::rdb::{RdbWriteOptions, RdbWriter};
 use crate::server::Level;
 use crate::server::context::Context;
@@ -104,6 +105,7 @@ impl Replicator {
         cx: &mut Context,
         now: Now,
         functions: impl Iterator<Item = &'a [u8]>,
+        records: impl Iterator<Item = StateRecord<'a>>,
     ) -> bool {
         // Flush first: bytes already produced precede the snapshot's offset.
         self.flush(now);
@@ -116,7 +118,7 @@ impl Replicator {
         let Some(dialect) = self.state.replicas.next_dialect(needs) else { return false };
         let (position, created_s) = (self.position(), now.wall.as_millis() / 1000);
         let writer = RdbWriter::with_dialect(dialect, sync_rdb_options(cx), position.as_ref(), created_s);
-        let writer = writer.with_functions(functions);
+        let writer = writer.with_records(records).with_functions(functions);
         cx.keyspace.begin_snapshot(Box::new(writer));
         let mark = new_eof_mark(cx);
         let transit = self.state.image_transit.clone();

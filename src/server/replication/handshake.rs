@@ -338,7 +338,7 @@ impl Handshake {
         let node = self.cluster_node_id.as_ref().map(|id| format!("{CLUSTER_NODE_CAPABILITY}{id}"));
         let rdb = format!("{RDB_VERSION_CAPABILITY}{}", crate::rdb::VERSION_READ_MAX);
         let mut command = vec!["REPLCONF", "capa", "eof", "capa", "psync2", "capa", &rdb];
-        command.extend(["capa", super::restore_marker::CAPABILITY]);
+        command.extend(["capa", super::restore_marker::CAPABILITY, "capa", super::records::CAPABILITY]);
         command.extend(node.iter().flat_map(|node| ["capa", node]));
         command.extend(self.channel_protocols.iter().flat_map(|protocol| ["capa", protocol.capability()]));
         send_command(&command)

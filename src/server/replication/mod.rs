@@ -30,6 +30,7 @@ mod isolation;
 mod lease_request;
 pub mod presence;
 pub mod rdb_transfer;
+mod records;
 mod recovery;
 pub mod replica;
 pub mod replicas;
@@ -108,6 +109,8 @@ struct MasterSide {
     /// Since when this master has had no replicas.
     no_replicas_since: Option<Instant>,
     next_ping: Instant,
+    /// A replica has asked for state records. It may return, so this is never reset.
+    sends_records: bool,
     /// When this server last gave up the master role, if that was a planned switchover.
     switched_over_at: Option<Instant>,
 }

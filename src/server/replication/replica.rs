@@ -85,6 +85,7 @@ pub struct Replica {
     pub takes_eof_mark: bool,
     pub takes_new_id: bool,
     pub(super) takes_restore_marker: bool,
+    pub(super) takes_records: bool,
     /// Used SYNC instead of PSYNC, so no `+FULLRESYNC` line precedes its snapshot.
     pub is_of_old: bool,
     /// Wants only a snapshot (`REPLCONF rdb-only`), after which the connection is closed.
@@ -150,6 +151,7 @@ impl Replica {
             takes_eof_mark: false,
             takes_new_id: false,
             takes_restore_marker: false,
+            takes_records: false,
             is_of_old: false,
             reads_image_only: false,
             without_keys: None,

@@ -2,23 +2,15 @@
 //! data set changes. A replica that does not know it could skip it and keep the old data, so it never gets one.
 
 use super::Replicator;
+use crate::model::carrier::StateRecord;
 use crate::model::restore::RestoreId;
 use crate::server::context::Context;
 
 pub(super) const CAPABILITY: &str = "vedette-restore";
-/// The argument of a PING, followed by the ID. It tells replicas that missed the marker that their data follows it.
-const CONFIRMATION: &str = "vedette-restored:";
-
-fn parse_id(word: &[u8]) -> Option<RestoreId> {
-    std::str::from_utf8(word).ok()?.parse().ok()
-}
 
 pub(crate) fn parse_marker(argv: &[&[u8]]) -> Option<RestoreId> {
-    if let [b"VEDETTE", b"RESTORED", id] = argv { parse_id(id) } else { None }
-}
-
-pub(crate) fn parse_confirmation(ping: &[&[u8]]) -> Option<RestoreId> {
-    parse_id(ping.get(1)?.strip_prefix(CONFIRMATION.as_bytes())?)
+    let [b"VEDETTE", b"RESTORED", id] = argv else { return None };
+    std::str::from_utf8(id).ok()?.parse().ok()
 }
 
 /// A replica applies these during the load, so that it stays in the sync set.
@@ -47,6 +39,6 @@ impl Replicator {
     }
 
     pub(crate) fn feed_restore_confirmation(&mut self, id: RestoreId) {
-        self.state.stream.control(&[b"PING", format!("{CONFIRMATION}{id}").as_bytes()]);
+        self.feed_record(StateRecord::Restored(id));
     }
 }

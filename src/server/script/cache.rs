@@ -19,7 +19,7 @@ pub struct Program {
     pub(super) function: RegistryKey,
     pub flags: shebang::Flags,
     pub text_bytes: usize,
-    /// For SCRIPT SHOW, and for slot moves, which copy the cache.
+    /// For SCRIPT SHOW, and for copies of the cache.
     pub(super) source: Box<[u8]>,
     /// The key in `Lru::digests`. `None` if the script cannot be evicted.
     last_use: Option<u64>,
@@ -86,20 +86,30 @@ impl Machine {
         Some(program)
     }
 
-    /// Evicts scripts until the cache is within its limits, and returns their number.
-    pub(super) fn evict_scripts(&mut self) -> u64 {
-        let mut count = 0;
+    /// Evicts scripts until the cache is within its limits, and returns their digests.
+    pub(super) fn evict_scripts(&mut self) -> Vec<Box<str>> {
+        let mut evicted = Vec::new();
         while self.lru.is_over_limit()
             && let Some((_, digest)) = self.lru.digests.pop_first()
-            && let Some(program) = self.programs.remove(&digest)
         {
-            self.lru.source_bytes -= program.text_bytes;
-            self.source_bytes -= program.text_bytes;
-            // Dropping the key would keep the function alive. This fails only for a key of another Lua state.
-            let _ = self.world().lua.remove_registry_value(program.function);
-            count += 1;
+            self.evict(&digest);
+            evicted.push(digest);
         }
-        count
+        evicted
+    }
+
+    /// Returns false if the script is not cached or cannot be evicted.
+    pub(super) fn evict(&mut self, digest: &str) -> bool {
+        let Some(last_use) = self.programs.get(digest).and_then(|program| program.last_use) else {
+            return false;
+        };
+        let Some(program) = self.programs.remove(digest) else { return false };
+        self.lru.digests.remove(&last_use);
+        self.lru.source_bytes -= program.text_bytes;
+        self.source_bytes -= program.text_bytes;
+        // Dropping the key would keep the function alive. This fails only for a key of another Lua state.
+        let _ = self.world().lua.remove_registry_value(program.function);
+        true
     }
 
     fn compile_program(&self, text: &[u8]) -> Result<Program, CommandError> {

@@ -3,9 +3,10 @@
 use super::cache::Program;
 use super::invoke::{Callee, Invocation};
 use super::run::{Kind, ScriptCall};
-use super::{Scripting, shebang};
+use super::{CacheChange, Scripting, shebang};
 use crate::commands::CommandError;
 use crate::config::server::compatibility::Compatibility;
+use crate::model::carrier::StateRecord;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::server::context::Context;
@@ -20,30 +21,31 @@ const NO_SCRIPT_TEXT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 const DIGEST_BYTES: usize = 40;
 
 impl Scripting {
-    /// Compiles and caches a script. Returns its digest, and whether the cache has changed.
-    pub(crate) fn load(
+    /// Compiles and caches a script, and returns its digest.
+    pub(crate) fn load<'a>(
         &mut self,
         cx: &mut Context,
-        text: &[u8],
+        text: &'a [u8],
         is_evictable: bool,
-    ) -> Result<(String, bool), CommandError> {
+    ) -> Result<(String, CacheChange<'a>), CommandError> {
         let (machine, digest) = (self.machine(cx.config.compatibility)?, sha1::hex(text));
-        let has_changed = machine.cache(&digest, text, is_evictable)?;
-        cx.metrics.stats.evicted_scripts += machine.evict_scripts();
-        Ok((digest, has_changed))
+        let is_new = machine.cache(&digest, text, is_evictable)?;
+        let evicted = machine.evict_scripts();
+        cx.metrics.stats.evicted_scripts += evicted.len() as u64;
+        Ok((digest, CacheChange { record: StateRecord::Script { text, is_evictable }, is_new, evicted }))
     }
 
-    /// Prepares EVAL or EVAL_RO. Also returns whether the cache has changed.
+    /// Prepares EVAL or EVAL_RO.
     pub(crate) fn eval<'a>(
         &mut self,
         cx: &mut Context,
         argv: Args<'a>,
         read_only: bool,
         is_evictable: bool,
-    ) -> Result<(ScriptCall<'a>, bool), CommandError> {
+    ) -> Result<(ScriptCall<'a>, CacheChange<'a>), CommandError> {
         split_keys(argv)?;
-        let (digest, has_changed) = self.load(cx, argv[1], is_evictable)?;
-        Ok((self.cached_call(cx.config.compatibility, &digest, argv, read_only)?, has_changed))
+        let (digest, change) = self.load(cx, argv[1], is_evictable)?;
+        Ok((self.cached_call(cx.config.compatibility, &digest, argv, read_only)?, change))
     }
 
     /// Prepares EVALSHA or EVALSHA_RO.
@@ -88,21 +90,26 @@ pub fn split_keys<'a>(argv: &'a [&'a [u8]]) -> Result<(Args<'a>, Args<'a>), Comm
     Ok(argv[3..].split_at(count))
 }
 
+/// Whether this request to SCRIPT is LOAD or FLUSH.
+pub(crate) fn changes_cache(argv: &[&[u8]]) -> bool {
+    argv.get(1).is_some_and(|name| name.eq_ignore_ascii_case(b"load") || name.eq_ignore_ascii_case(b"flush"))
+}
+
 impl Scripting {
-    /// SCRIPT. Returns whether SCRIPT LOAD has changed the cache.
-    pub(crate) fn command(
+    /// SCRIPT.
+    pub(crate) fn command<'a>(
         &mut self,
         cx: &mut Context,
-        argv: &[&[u8]],
+        argv: &[&'a [u8]],
         out: &mut Writer<'_>,
-    ) -> Result<bool, CommandError> {
+    ) -> Result<Option<CacheChange<'a>>, CommandError> {
         let arity = |name: &str| Err(CommandError::Arity(format!("script|{name}")));
         match argv[1].to_ascii_lowercase().as_slice() {
             b"load" if argv.len() != 3 => return arity("load"),
             b"load" => {
-                let (digest, has_changed) = self.load(cx, argv[2], false)?;
+                let (digest, change) = self.load(cx, argv[2], false)?;
                 out.bulk(digest.as_bytes());
-                return Ok(has_changed);
+                return Ok(Some(change));
             }
             b"exists" if argv.len() < 3 => return arity("exists"),
             b"exists" => {
@@ -119,8 +126,13 @@ impl Scripting {
                 if argv.len() > 3 || !how {
                     return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
                 }
-                self.flush_cache();
+                let is_new = self.flush_cache();
                 out.ok();
+                return Ok(Some(CacheChange {
+                    record: StateRecord::ScriptsFlushed,
+                    is_new,
+                    evicted: Vec::new(),
+                }));
             }
             b"show" if argv.len() != 3 => return arity("show"),
             b"show" => out.bulk(&self.program(argv[2]).ok_or("NOSCRIPT No matching script.")?.source),
@@ -137,7 +149,7 @@ impl Scripting {
             b"help" if argv.len() == 2 => help::write(out, "script", SUBCOMMANDS),
             _ => return Err(unknown_subcommand("script", argv).into()),
         }
-        Ok(false)
+        Ok(None)
     }
 
     pub(crate) fn flags_of(&self, digest: &[u8]) -> Option<shebang::Flags> {
@@ -157,7 +169,10 @@ impl Scripting {
         digest: &'a str,
     ) -> impl Iterator<Item = (&'a str, &'a [u8], bool)> {
         let range = (Bound::Excluded(digest), Bound::Unbounded);
-        let programs = self.machine.iter().flat_map(move |machine| machine.programs.range::<str, _>(range));
+        // A suspended script holds the machine, and an AOF rewrite can begin meanwhile.
+        let lent = self.suspended.iter().filter(|run| matches!(run.kind, Kind::Eval)).map(|run| &run.machine);
+        let programs =
+            self.machine.iter().chain(lent).flat_map(move |machine| machine.programs.range::<str, _>(range));
         programs.map(|(digest, program)| (&**digest, &*program.source, program.is_evictable()))
     }
 

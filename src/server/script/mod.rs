@@ -19,6 +19,7 @@ mod invoke;
 pub mod lua;
 pub mod machine;
 mod random;
+mod records;
 mod run;
 mod sandbox;
 pub mod shebang;
@@ -30,6 +31,7 @@ pub(crate) use calls::find_command;
 use exchange::Exchange;
 pub(crate) use invoke::{CALLBACKS, Callee, Invocation};
 pub use machine::Machine;
+pub(crate) use records::CacheChange;
 pub use run::{Kind, Run};
 pub(crate) use run::{ScriptCall, log};
 pub(crate) use sandbox::build_for;
@@ -64,6 +66,7 @@ pub struct Scripting {
     /// Allocations of the last run, which the next one reuses.
     spare_name: String,
     spare_effects: Vec<capture::Captured>,
+    resend: Option<records::Resend>,
 }
 
 impl Default for Scripting {
@@ -79,6 +82,7 @@ impl Default for Scripting {
             random_state: random::START,
             spare_name: String::new(),
             spare_effects: Vec::new(),
+            resend: None,
         }
     }
 }
@@ -127,11 +131,11 @@ impl Scripting {
         copy
     }
 
-    /// Drops all cached scripts. The `math.random` sequence continues, as in Redis.
-    fn flush_cache(&mut self) {
-        if let Some(machine) = self.machine.take() {
-            self.random_state = machine.world().chance.get();
-        }
+    /// Drops all cached scripts, and returns whether there were any. The `math.random` sequence continues, as in Redis.
+    fn flush_cache(&mut self) -> bool {
+        let Some(machine) = self.machine.take() else { return false };
+        self.random_state = machine.world().chance.get();
+        !machine.programs.is_empty()
     }
 
     /// The machine for EVAL, created on first use.

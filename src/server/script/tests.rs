@@ -10,8 +10,8 @@ use crate::server::context::Context;
 fn script_requests_its_command_and_returns_the_reply() {
     let (mut scripting, mut cx) = (Scripting::default(), Context::for_test());
     let argv: [&[u8]; 4] = [b"EVAL", b"return redis.call('incr', KEYS[1]) + 1", b"1", b"a"];
-    let (call, is_new) = scripting.eval(&mut cx, &argv, false, true).unwrap();
-    assert!(is_new);
+    let (call, change) = scripting.eval(&mut cx, &argv, false, true).unwrap();
+    assert!(change.is_new);
     let session = scripting.take_session(&detached_session()).unwrap();
     let (mut run, step) = scripting.start(cx.started, session, call, Protocol::Resp2, None, false);
     let Step::Asks(ScriptRequest::Call(mut exchange)) = step else { panic!("no command") };

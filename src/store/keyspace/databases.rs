@@ -148,12 +148,15 @@ impl Keyspace {
     /// sync. A running snapshot continues with the old data, and hidden slots stay hidden.
     pub fn replace_data(&mut self, other: Keyspace) {
         debug_assert_eq!(self.layout(), other.layout());
-        let Keyspace { dbs, opened, seed, slot_counts, mut garbage, .. } = other;
+        let Keyspace { dbs, opened, seed, scan_tag, loaded_records, slot_counts, mut garbage, .. } = other;
         self.replace_slot_counts(slot_counts);
         let old = std::mem::replace(&mut self.dbs, dbs);
         self.opened = opened;
         seed.limits().set(self.limits());
-        self.seed = seed;
+        if seed.secret() != self.seed.secret() {
+            self.scan_tag = scan_tag;
+        }
+        (self.seed, self.loaded_records) = (seed, loaded_records);
         self.loaded_s = self.clock_s;
         self.garbage.append(&mut garbage);
         for (db, old) in old.into_iter().enumerate() {

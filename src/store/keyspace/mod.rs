@@ -13,6 +13,7 @@ mod expiry;
 mod field_expiry;
 mod format_needs;
 mod record_expiry;
+mod scan_order;
 mod slot_copy;
 mod slots;
 mod snapshot;
@@ -108,6 +109,10 @@ pub struct Keyspace {
     /// be thousands.
     opened: BTreeSet<usize>,
     seed: HashSeed,
+    scan_tag: u16,
+    /// The encoded state records of the snapshot that this data came from, until the server takes them. The released
+    /// type `rdb::Loaded` has no field for them.
+    pub(crate) loaded_records: Vec<Vec<u8>>,
     /// Set in cluster mode.
     slot_counts: Option<SlotCounts>,
     pub(super) hidden: Hidden,
@@ -147,6 +152,7 @@ impl Keyspace {
     /// Creates a keyspace with `databases` databases, at least 1.
     pub fn with_databases(seed: u64, databases: usize) -> Self {
         let chance = Rng::with_seed(seed);
+        let scan_tag = scan_order::initial_tag(seed);
         let seed = HashSeed::new(seed);
         let dbs = (0..databases.max(1))
             .map(|db| Db {
@@ -161,6 +167,8 @@ impl Keyspace {
             dbs,
             opened: BTreeSet::new(),
             seed,
+            scan_tag,
+            loaded_records: Vec::new(),
             slot_counts: None,
             hidden: Hidden::default(),
             slot_copy: None,
@@ -186,6 +194,9 @@ impl Keyspace {
         (self.tracking, self.tells_uses) = (old.tracking, old.tells_uses);
         self.tracks_changes_only = old.tracks_changes_only;
         self.lazy = old.lazy;
+        if self.seed.secret() == old.seed.secret() {
+            self.scan_tag = old.scan_tag;
+        }
         self.counters = old.counters.clone();
         self.set_limits(old.limits());
         (self.clock_s, self.loaded_s) = (now_s, now_s);

@@ -24,6 +24,7 @@ use smallvec::SmallVec;
 pub use crate::store::compat::in_table::*;
 pub use cow::CowEntry;
 pub use prefetch::AHEAD_MAX;
+pub(crate) use scan::{CURSOR_BITS, SHORT_CURSOR_BITS};
 pub(super) use slots::{KeyDirectory, positions_of, slot_at};
 
 /// Maximum entries per segment, set by the capacity of its index.

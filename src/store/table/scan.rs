@@ -2,14 +2,16 @@
 //!
 //! An entry's position in hash order never changes, even when segments split. A page ends at a position with
 //! as few leading bits as possible, and the cursor is those bits reversed, as in Redis. Cursors therefore
-//! stay about as large as the table's length, so clients that store them as a double (node-redis, Lua) or an
-//! `int` lose no precision.
+//! stay about as large as the table's length, which leaves room for the tag of the scan order.
 
 use super::{Directory, Keyed, PREFIX_BITS, PREFIX_MASK, SegmentMark, Table};
 
-/// Maximum cursor width, because Lua formats numbers with 14 digits. Entries whose positions differ only in
-/// later bits are returned in one page, which a secret seed rules out in practice.
-const CURSOR_BITS: u32 = 46;
+/// Maximum cursor width. Entries whose positions differ only in later bits are returned in one page.
+pub(crate) const CURSOR_BITS: u32 = 29;
+/// The width within segments up to [`SHORT_DEPTH_MAX`]. With its tag, such a cursor fits a client's `int`.
+pub(crate) const SHORT_CURSOR_BITS: u32 = 20;
+/// Reached at about 10 million entries, of which 10 then share a short cursor.
+const SHORT_DEPTH_MAX: u32 = 15;
 
 /// Extra entries allowed per page, so that it can end at a position with few leading bits.
 const PAGE_EXCESS_MAX: usize = 3;
@@ -24,9 +26,9 @@ fn reversed(place: u64) -> u64 {
 
 /// Returns the position with the fewest leading bits that is after `last` and, if cursor precision allows,
 /// not after `next`.
-fn boundary(last: u64, next: u64) -> u64 {
+fn boundary(last: u64, next: u64, cursor_bits: u32) -> u64 {
     let coarsest = (last ^ next).checked_ilog2().unwrap_or(0);
-    let finest = PREFIX_BITS - CURSOR_BITS;
+    let finest = PREFIX_BITS - cursor_bits;
     if coarsest >= finest { next >> coarsest << coarsest } else { ((last >> finest) + 1) << finest }
 }
 
@@ -82,18 +84,21 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
             let place_of = |key: &[u8]| self.directory.position(self.seed.hash(key), key);
             let places = segment.iter().map(|entry| (place_of(entry.key()), entry));
             found.extend(places.filter(|&(place, _)| place >= from && skip(place) == place));
-            if found.len() > left {
+            if found.len() > left && segment.depth <= CURSOR_BITS {
                 found.sort_unstable_by_key(|&(place, _)| place);
                 let next = found.get(left + PAGE_EXCESS_MAX).map_or(end, |&(place, _)| place);
-                let until = boundary(found[left - 1].0, next);
+                let bits = if segment.depth <= SHORT_DEPTH_MAX { SHORT_CURSOR_BITS } else { CURSOR_BITS };
+                let until = boundary(found[left - 1].0, next, bits);
                 found.iter().take_while(|&&(place, _)| place < until).for_each(|&(_, entry)| visit(entry));
                 return reversed(until);
             }
             found.iter().for_each(|&(_, entry)| visit(entry));
-            left -= found.len();
+            left = left.saturating_sub(found.len());
             skipped += segment.len() - found.len();
             from = end;
-            if left == 0 || from > PREFIX_MASK || skipped > count.saturating_add(PAGE_SKIPPED_MAX) {
+            let is_full = left == 0 || skipped > count.saturating_add(PAGE_SKIPPED_MAX);
+            // A segment that is deeper than a cursor is wide may end between two cursors.
+            if from > PREFIX_MASK || (is_full && reversed(from) < 1 << CURSOR_BITS) {
                 return reversed(from);
             }
         }
@@ -142,7 +147,8 @@ mod tests {
                     seen.insert(key.clone());
                     visited += 1;
                 });
-                prop_assert!(visited <= count + PAGE_EXCESS_MAX, "{} for {}", visited, count);
+                // A few more entries may share the last cursor.
+                prop_assert!(visited <= count + PAGE_EXCESS_MAX + 4, "{} for {}", visited, count);
                 prop_assert!(visited >= count || cursor == 0, "{} for {}", visited, count);
                 prop_assert_eq!(through_a_double(cursor), cursor);
                 if cursor == 0 {
@@ -166,9 +172,9 @@ mod tests {
         #[test]
         fn a_page_ends_between_its_last_entry_and_the_next(last in 0..=PREFIX_MASK, gap in 0..=PREFIX_MASK, bits in 0..57u32) {
             let next = (last + (gap >> bits)).min(PREFIX_MASK + 1);
-            let until = boundary(last, next);
+            let until = boundary(last, next, CURSOR_BITS);
             prop_assert!(last < until);
-            prop_assert!(until <= next || last >> 11 == next >> 11);
+            prop_assert!(until <= next || (last ^ next) >> (PREFIX_BITS - CURSOR_BITS) == 0);
             prop_assert!(reversed(until) < 1 << CURSOR_BITS);
             prop_assert_eq!(reversed(reversed(until)), until & PREFIX_MASK);
             prop_assert_eq!(through_a_double(reversed(until)), reversed(until));
@@ -176,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn cursors_fit_a_c_int() {
+    fn cursors_are_short() {
         for seed in 0..5 {
             let mut table: Table<SmallBytes> = Table::new(HashSeed::new(seed));
             (0..20_000).for_each(|n| drop(table.insert(key(n))));
@@ -184,7 +190,7 @@ mod tests {
                 let (mut cursor, mut visited) = (0, 0);
                 loop {
                     cursor = table.scan(cursor, count, |_| visited += 1);
-                    assert!(cursor < 1 << 31, "{cursor}");
+                    assert!(cursor < 1 << SHORT_CURSOR_BITS, "{cursor}");
                     if cursor == 0 {
                         break;
                     }

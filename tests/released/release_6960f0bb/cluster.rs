@@ -121,6 +121,10 @@ fn a_source_sends_the_commands_that_the_released_target_accepted() {
     let commands = |bytes: &[u8]| {
         let mut commands = std::collections::BTreeSet::new();
         for mut command in parse_resp(bytes).iter().map(to_json) {
+            // The released target loads a state record as a script that is only a comment.
+            if command[0] == "SCRIPT" && command[2].as_str().unwrap().starts_with("--record ") {
+                continue;
+            }
             if command[0] == "RESTORE" {
                 command[3].take();
             }

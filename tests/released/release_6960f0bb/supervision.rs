@@ -115,10 +115,10 @@ fn a_replica_syncs_from_the_released_master() {
             Some("listening-port") => expected[2] = json!(replica.port.to_string()),
             Some("vedette-group") => expected[4] = json!(info(&replica)["run_id"]),
             // The release ignores capabilities that it does not know.
-            Some("capa") => expected
-                .as_array_mut()
-                .unwrap()
-                .extend(["capa", "vedette-restore", "capa", "rdb-channel-repl"].map(|word| json!(word))),
+            Some("capa") => expected.as_array_mut().unwrap().extend(
+                ["capa", "vedette-restore", "capa", "vedette-records", "capa", "rdb-channel-repl"]
+                    .map(|word| json!(word)),
+            ),
             _ => {}
         }
         assert_eq!(to_json(&read_resp(&mut link)), expected);

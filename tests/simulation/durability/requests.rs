@@ -11,6 +11,7 @@ const BLOCK_SECONDS: &str = "0.08";
 const CALL_SCRIPT: &str = "return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))";
 const RELEASE_SCRIPT: &str =
     "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
+pub const SCRIPTS: [&str; 2] = [CALL_SCRIPT, RELEASE_SCRIPT];
 /// The errors that a fault can cause. Any other one is a fault of the server or of the workload.
 const EXPECTED_ERRORS: [&str; 10] = [
     "MOVED",

@@ -7,6 +7,7 @@ use super::protocol::{
     self, BARRIER, CHUNK_BYTES, Failure, KEEPALIVE, RESPONSE_BYTES_MAX, Response, SAVING, SEAL,
 };
 use super::send_queue::SendQueue;
+use crate::model::carrier::StateRecord;
 use crate::model::cluster::{ExportPhase, ExportReport, MoveAttempt, Slot};
 use crate::model::{Address, GroupId};
 use crate::resp::reply;
@@ -326,7 +327,7 @@ impl Export {
             State::Connecting { send_at: Some(at) } if at <= now => {
                 self.send_handshake(cx, link_ids, now, hold)
             }
-            State::Scripts { .. } if self.queue.has_room_for_copy() => self.queue_scripts(input),
+            State::Scripts { .. } if self.queue.has_room_for_copy() => self.queue_scripts(cx, input),
             State::Copying if self.next_slice_at(hold).is_some_and(|at| at <= now) => {
                 self.copy.step(now, self.attempt.rate, &mut cx.keyspace, &mut self.queue);
             }
@@ -404,7 +405,7 @@ impl Export {
     }
 
     /// Libraries go first, so that a conflict ends the attempt before any key is copied.
-    fn queue_scripts(&mut self, input: &mut ExportInput<'_, '_>) {
+    fn queue_scripts(&mut self, cx: &Context, input: &mut ExportInput<'_, '_>) {
         self.queue_libraries(input);
         let (mut bytes, mut next) = (0, State::Copying);
         for (digest, text, is_evictable) in &mut input.scripts {
@@ -413,6 +414,10 @@ impl Export {
                 next = State::Scripts { after: digest.to_owned() };
                 break;
             }
+        }
+        if matches!(next, State::Copying) {
+            let order = StateRecord::ScanOrder(cx.keyspace.scan_order().without_seed());
+            self.queue.push_script(&[protocol::RECORD_PREFIX, &order.encode()].concat(), false);
         }
         self.state = next;
     }

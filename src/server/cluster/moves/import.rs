@@ -3,9 +3,11 @@
 
 use super::apply::{ImportMemory, ImportedCommand};
 use super::protocol::{
-    BARRIER, CHUNK_BYTES, EVICTABLE_SCRIPT, Failure, KEEPALIVE, Response, SAVING, SEAL, WINDOW_BYTES,
+    BARRIER, CHUNK_BYTES, EVICTABLE_SCRIPT, Failure, KEEPALIVE, RECORD_PREFIX, Response, SAVING, SEAL,
+    WINDOW_BYTES,
 };
 use super::save::{Save, SaveProgress};
+use crate::model::carrier::{ScanOrder, StateRecord};
 use crate::model::cluster::{MoveAttempt, SlotSet};
 use crate::model::{GroupId, Offset};
 use crate::resp::{Batch, Limits, Parser};
@@ -53,6 +55,7 @@ pub(crate) enum Record<'a> {
     Nothing,
     Barrier { needs_snapshot: bool },
     Script { text: &'a [u8], is_evictable: bool },
+    ScanOrder(ScanOrder),
     Library(&'a [u8]),
     Command(ImportedCommand),
 }
@@ -278,7 +281,12 @@ impl Import {
                 Record::Nothing
             }
             [b"SCRIPT", b"LOAD", text] => {
-                Record::Script { text, is_evictable: std::mem::take(&mut self.is_next_script_evictable) }
+                let is_evictable = std::mem::take(&mut self.is_next_script_evictable);
+                match text.strip_prefix(RECORD_PREFIX).and_then(StateRecord::parse) {
+                    // A client could have loaded this text, and must not be able to choose the seed.
+                    Some(StateRecord::ScanOrder(order)) => Record::ScanOrder(order.without_seed()),
+                    _ => Record::Script { text, is_evictable },
+                }
             }
             [b"FUNCTION", b"LOAD", text] => Record::Library(text),
             _ => {

@@ -23,6 +23,8 @@ pub(super) const KEEPALIVE: &str = "PING";
 /// In the stream, `SCRIPT LOAD` of this text says that the next script came from EVAL. Earlier releases reject
 /// unknown commands, but load this as an empty script.
 pub(super) const EVICTABLE_SCRIPT: &[u8] = b"-- vedette: the next script is evictable";
+/// In the stream, `SCRIPT LOAD` of this prefix and a state record of one line. Earlier releases see a Lua comment.
+pub(super) const RECORD_PREFIX: &[u8] = b"--record ";
 /// `REPLCONF vedette-stored-layout CLUSTER <cluster-id>`: asks for the layout version in the slot map file. With
 /// this number of arguments, earlier releases answer with a syntax error and register no replica.
 pub(super) const STORED_LAYOUT: &str = "vedette-stored-layout";

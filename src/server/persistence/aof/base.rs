@@ -6,6 +6,7 @@
 
 use super::checksum::Checksum;
 use crate::commands::rebuild::CommandSink;
+use crate::model::carrier::StateRecord;
 use crate::rdb::{Part, Position, RdbWriter};
 use crate::resp::encode;
 use crate::store::access::KeyUsage;
@@ -89,7 +90,16 @@ pub struct CommandWriter {
 
 impl CommandWriter {
     pub fn new<'a>(position: Option<Position>, libraries: impl Iterator<Item = &'a [u8]>) -> Self {
+        CommandWriter::with_records(position, libraries, std::iter::empty())
+    }
+
+    pub(super) fn with_records<'a>(
+        position: Option<Position>,
+        libraries: impl Iterator<Item = &'a [u8]>,
+        records: impl Iterator<Item = StateRecord<'a>>,
+    ) -> Self {
         let mut out = Vec::new();
+        records.for_each(|record| super::records::write(&mut out, record));
         for text in libraries {
             encode::command(&mut out, &[&b"FUNCTION"[..], b"LOAD", text]);
         }

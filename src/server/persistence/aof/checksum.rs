@@ -1,6 +1,6 @@
 //! The running checksum that ties each replication offset in the AOF to all data before it.
 //!
-//! It covers the commands and `#G`, and starts from the position of the base file. `#C:<hex>` precedes `#P`, so a
+//! It covers the commands, `#G` and `#R`, and starts from the position of the base file. `#C:<hex>` precedes `#P`, so a
 //! torn tail leaves an earlier pair that still matches. `#S:<hex>` restarts it where a rewrite began, because the
 //! loader reaches that point either through the new base file or through the files that it replaces.
 //!

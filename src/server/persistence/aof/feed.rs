@@ -8,11 +8,12 @@
 //!
 //! A supervised server starts each such turn with `#B:<bytes>`, the length up to the end of `#P`. The loader
 //! drops a turn that a power failure cut short, so the data set always has an offset. `checksum` describes
-//! `#C` and `#S`.
+//! `#C` and `#S`, and `records` describes `#R`.
 
 use super::checksum::{Checksum, NO_BASE};
-use super::{Aof, State};
+use super::{Aof, State, records};
 use crate::model::Offset;
+use crate::model::carrier::StateRecord;
 use crate::resp::encode;
 use crate::server::Action;
 use crate::server::context::Context;
@@ -67,15 +68,36 @@ impl Aof {
         if std::mem::take(&mut self.has_gap) {
             self.line(format_args!("#G"));
         }
-        if in_exec && !self.multi_written {
-            self.multi_written = true;
-            self.put(&[b"MULTI"]);
-        }
+        self.open_multi(in_exec);
         if self.selected != Some(db) {
             self.put(&[b"SELECT", itoa::Buffer::new().format(db).as_bytes()]);
             self.selected = Some(db);
         }
         self.put(argv);
+    }
+
+    #[inline]
+    fn open_multi(&mut self, in_exec: bool) {
+        if in_exec && !self.multi_written {
+            self.multi_written = true;
+            self.put(&[b"MULTI"]);
+        }
+    }
+
+    pub(crate) fn feed_record(&mut self, replication: &Replicator, record: StateRecord<'_>, in_exec: bool) {
+        if self.is_appending() && records::is_logged(replication, record) {
+            self.open_multi(in_exec);
+            self.put_record(record);
+        }
+    }
+
+    /// Returns the encoded size.
+    fn put_record(&mut self, record: StateRecord<'_>) -> usize {
+        let from = self.pending.len();
+        records::write(&mut self.pending, record);
+        let added = self.pending.len() - from;
+        self.fed += added as u64;
+        added
     }
 
     /// Records that some of the following writes are excluded from the AOF.
@@ -132,6 +154,11 @@ impl Aof {
             let seed = self.next_seed.take_if(|seed| has_position || *seed != NO_BASE);
             if let Some(seed) = seed {
                 self.checksum = Checksum::seeded(seed);
+            }
+            if has_position && self.replid.is_none() {
+                // The base file may lack the scan order. A loader can take it only before the first key.
+                let added = self.put_record(StateRecord::ScanOrder(cx.keyspace.scan_order()));
+                self.pending.rotate_right(added);
             }
             self.checksum.update(&self.pending);
             if let Some(seed) = seed {

@@ -12,6 +12,7 @@ mod checksum;
 mod disk_monitor;
 pub mod feed;
 pub mod queue;
+mod records;
 pub mod replay;
 pub mod report;
 pub mod rewrite;

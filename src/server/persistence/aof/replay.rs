@@ -11,6 +11,7 @@
 
 use super::Aof;
 use super::checksum::{Checksum, Verifier};
+use super::records::{self, RecordReader};
 use crate::model::ReplId;
 use crate::rdb::Position;
 use crate::resp::{Argv, Limits, Parser};
@@ -93,6 +94,7 @@ pub struct Replay {
     has_gaps: bool,
     failed: u64,
     verifier: Verifier,
+    records: RecordReader,
 }
 
 impl Replay {
@@ -115,6 +117,7 @@ impl Replay {
             has_gaps: false,
             failed: 0,
             verifier: Verifier::default(),
+            records: RecordReader::default(),
         }
     }
 
@@ -329,6 +332,10 @@ impl Replay {
                             }
                             self.annotation(line, at, at + end as u64 + 1);
                             self.used += end + 1;
+                            if let Some(part) = line.strip_prefix(records::PREFIX.as_bytes()) {
+                                self.verifier.checksum.update(&rest[..=end]);
+                                self.record_part(at, part, run)?;
+                            }
                         }
                         None if head.len() == LINE_BYTES_MAX => {
                             return Err(damaged("unterminated annotation line"));
@@ -356,6 +363,12 @@ impl Replay {
             }
         }
         Ok(())
+    }
+
+    /// A complete record takes the path of a command, so that it is part of its transaction.
+    fn record_part(&mut self, at: u64, part: &[u8], run: &mut impl RunCommand) -> Result<(), ReplayFault> {
+        let Some(record) = self.records.push(part) else { return Ok(()) };
+        self.command(at, &[records::PREFIX.as_bytes(), &record], run)
     }
 
     fn command(&mut self, at: u64, argv: &[&[u8]], run: &mut impl RunCommand) -> Result<(), ReplayFault> {
@@ -424,6 +437,8 @@ fn name(argv: &[&[u8]]) -> String {
 pub(crate) enum Resolved {
     Command(CommandId),
     Cluster(ClusterRecord),
+    /// The second argument is an encoded state record.
+    StateRecord,
 }
 
 fn find_command(table: &Table, is_hidden: bool, at: u64, argv: &[&[u8]]) -> Result<CommandId, ReplayFault> {
@@ -444,6 +459,9 @@ pub(crate) fn validate(
     at: u64,
     argv: &[&[u8]],
 ) -> Result<Resolved, ReplayFault> {
+    if argv.len() == 2 && argv[0] == records::PREFIX.as_bytes() {
+        return Ok(Resolved::StateRecord);
+    }
     let id = find_command(table, is_hidden, at, argv)?;
     let Entry { spec, run, .. } = table.entry(id);
     let (spec, run) = (*spec, *run);

@@ -8,6 +8,7 @@ use super::base::{CommandWriter, FileWriter};
 use super::checksum::{NO_BASE, seed_of};
 use super::{Aof, State};
 use crate::config::server::aof::AofConfig;
+use crate::model::carrier::StateRecord;
 use crate::rdb::{Dialect, RdbWriter};
 use crate::resp::command::prelude::*;
 use crate::server::Level;
@@ -197,6 +198,7 @@ impl Persistence {
         replication: &Replicator,
         now: Now,
         libraries: impl Iterator<Item = &'a [u8]>,
+        records: impl Iterator<Item = StateRecord<'a>>,
         is_script_busy: bool,
     ) -> bool {
         if replication.has_damaged_files() || replication.is_loading() {
@@ -217,9 +219,10 @@ impl Persistence {
                 position.as_ref(),
                 created_s,
             );
-            FileWriter::Image(Box::new(writer.with_functions(libraries)))
+            FileWriter::Image(Box::new(writer.with_records(records).with_functions(libraries)))
         } else {
-            let commands = CommandWriter::new(position, libraries);
+            let records = records.filter(|&record| super::records::is_logged(replication, record));
+            let commands = CommandWriter::with_records(position, libraries, records);
             let time_s = cx.config.aof.timestamps.then(|| now.wall.as_millis() / 1000);
             FileWriter::Commands(Box::new(commands.with_timestamp(time_s)))
         };

@@ -12,6 +12,7 @@ mod requested;
 use super::aof::base::FileWriter;
 use super::{Persistence, rdb_write_options};
 use crate::commands::CommandError;
+use crate::model::carrier::StateRecord;
 use crate::rdb::{Dialect, PART_BYTES, Position, RdbWriter};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
@@ -181,20 +182,22 @@ impl Running {
 }
 
 impl Persistence {
-    /// Starts a snapshot of the keyspace and the function `libraries`.
+    /// Starts a snapshot of the keyspace, the function `libraries` and the state `records`.
     pub(crate) fn begin_save<'a>(
         &mut self,
         cx: &mut Context,
         now: Now,
         position: Option<Position>,
         libraries: impl Iterator<Item = &'a [u8]>,
+        records: impl Iterator<Item = StateRecord<'a>>,
         requester: Requester,
     ) -> Done {
         let created_s = now.wall.as_millis() / 1000;
         let dialect = Dialect::oldest_for(cx.keyspace.format_needs());
         let writer =
             RdbWriter::with_dialect(dialect, rdb_write_options(&cx.config), position.as_ref(), created_s);
-        let sink = Box::new(FileWriter::Image(Box::new(writer.with_functions(libraries))));
+        let sink =
+            Box::new(FileWriter::Image(Box::new(writer.with_records(records).with_functions(libraries))));
         let snapshot = &mut self.snapshot;
         if snapshot.running.as_ref().is_some_and(|running| running.is_base) {
             return Err("ERR Background append only file rewriting in progress: can't save right now. Use BGSAVE SCHEDULE in order to schedule a BGSAVE whenever possible.".into());
@@ -459,7 +462,9 @@ mod tests {
             let mut cx = Context::for_test();
             let now = cx.started;
             let mut persistence = Persistence::new(now);
-            persistence.begin_save(&mut cx, now, None, std::iter::empty(), requester).unwrap();
+            persistence
+                .begin_save(&mut cx, now, None, std::iter::empty(), std::iter::empty(), requester)
+                .unwrap();
             assert_eq!(persistence.snapshot_ended(&mut cx, now, Err("disk full".into()), false), None);
             assert_eq!(persistence.disk_write_refusal(&cx.config, false).is_some(), is_failing);
             assert!(persistence.due_save(&cx, now).is_none());

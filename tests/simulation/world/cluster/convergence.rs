@@ -2,12 +2,15 @@
 //! their own INFO and not by what the sentinels report about them.
 
 use crate::simulation::cluster::{CLUSTER, group_name};
+use crate::simulation::durability::requests::SCRIPTS;
 use crate::simulation::schedule::Who;
 use crate::simulation::world::World;
 use vedette::model::Address;
 use vedette::model::cluster::ServerReport;
 use vedette::model::info::Info;
+use vedette::resp::Reply;
 use vedette::sentinel::ledger::Group;
+use vedette::stdx::sha1;
 
 impl World {
     fn committed_group(&self, group: usize) -> Option<&Group> {
@@ -44,9 +47,9 @@ impl World {
         let name = group_name(group);
         let committed = self.committed_group(group).ok_or(format!("{name} is not in the ledger"))?;
         let master = committed.master.clone();
-        if self.node_at(&master).is_none() {
+        let Some(master_node) = self.node_at(&master) else {
             return Err(format!("no server is at {master}, the master of {name}"));
-        }
+        };
         let checker = &self.cluster().checker;
         // After a sentinel's disk has lost synced entries, the checker's map may be from a discarded log.
         let is_checked = checker.shard(group).is_some() && !self.checkers.may_give_up();
@@ -63,6 +66,11 @@ impl World {
             if address != master && !follows(&info, &master) {
                 return Err(format!("{address} does not follow {master}"));
             }
+            if self.has_workload()
+                && SCRIPTS.iter().any(|it| self.has_script(master_node, it) && !self.has_script(node, it))
+            {
+                return Err(format!("{address} lacks a script that {master} has cached"));
+            }
             let report = info.get("vedette_cluster").and_then(ServerReport::decode);
             let has = report.filter(|report| report.confirmed).map(|report| report.version);
             if version.is_some() && has != version {
@@ -70,6 +78,11 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    fn has_script(&mut self, node: usize, text: &str) -> bool {
+        let reply = self.query_process(node, &["SCRIPT", "EXISTS", &sha1::hex(text.as_bytes())]);
+        reply.is_some_and(|reply| reply.as_array().is_some_and(|flags| flags == [Reply::Integer(1)]))
     }
 
     /// An operator may have removed a server from its group while it was down.
