@@ -5,6 +5,7 @@ use crate::model::archive_status::ArchiveStatus;
 use crate::model::certificate::{CertificateFile, ServerCertificate};
 use crate::model::cluster::status::ClusterStatus;
 use crate::model::condition::MissingCondition;
+use crate::model::differences::Differences;
 use crate::model::drill::DrillsStatus;
 use crate::model::durability_status::DurabilityStatus;
 use crate::model::event::{Event, EventKind};
@@ -203,6 +204,8 @@ pub struct GroupStatus {
     /// The running or last restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<super::restore::RestoreStatus>,
+    #[serde(default, skip_serializing_if = "Differences::is_empty")]
+    pub differences: Differences,
 }
 
 impl GroupStatus {

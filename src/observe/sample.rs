@@ -83,6 +83,7 @@ pub(crate) fn group(name: &str, subnet: &str) -> GroupStatus {
         missing_conditions: Vec::new(),
         abandoned: false,
         restore: None,
+        differences: Default::default(),
     }
 }
 

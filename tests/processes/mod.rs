@@ -6,6 +6,7 @@ mod bootstrap;
 mod clients;
 mod configuration_errors;
 mod copies;
+mod data_settings;
 mod discovery;
 mod dropin;
 mod failover;

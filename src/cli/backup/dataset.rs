@@ -9,7 +9,7 @@ use crate::model::status::{GroupStatus, InstanceStatus, Status};
 
 pub(in crate::cli) struct Dataset {
     pub(in crate::cli) name: String,
-    pub(super) cluster: Option<ClusterStatus>,
+    pub(in crate::cli) cluster: Option<ClusterStatus>,
     pub(in crate::cli) shards: Vec<Shard>,
 }
 

@@ -358,6 +358,7 @@ pub(in crate::cli) mod tests {
                 missing_conditions: Vec::new(),
                 abandoned: false,
                 restore: None,
+                differences: Default::default(),
             }],
             ..Status::default()
         }

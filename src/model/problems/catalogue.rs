@@ -111,8 +111,8 @@ pub const KINDS: &[Kind] = &[
     kind(
         "out-of-memory",
         Critical,
-        "Raise maxmemory on every server. Deleting keys or a maxmemory-policy that evicts also helps, but \
-         loses data.",
+        "Raise maxmemory on every server, with vedette config set. Deleting keys or a maxmemory-policy that evicts \
+         also helps, but loses data.",
     ),
     kind("writes-paused", Critical, "Unless the pause is intended, send it CLIENT UNPAUSE."),
     kind(
@@ -150,6 +150,18 @@ pub const KINDS: &[Kind] = &[
         "Fix the cause, which `vedette incidents {}` shows, then run `vedette acknowledge {}`.",
     ),
     kind("maintenance", Notice, "When the work is done, run `vedette resume {}`."),
+    // Users and data settings
+    kind(
+        "users-differ",
+        Notice,
+        "Make them equal with ACL SETUSER or ACL DELUSER on each server, and in its files.",
+    ),
+    kind("settings-differ", Notice, "Set one value for all servers with vedette config set."),
+    kind(
+        "shared-state-not-applied",
+        Warning,
+        "Remove that cause, and repeat the change if the problem stays.",
+    ),
     // Restores
     kind("restoring", Warning, "Wait for the restore to finish."),
     kind("restore-stalled", Critical, "Remove that cause; the restore then finishes by itself."),

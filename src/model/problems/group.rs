@@ -2,7 +2,7 @@
 //! condition is left out if another problem already explains it.
 
 use super::text::sentence;
-use super::{Problem, Severity, fleet, replicas};
+use super::{Problem, Severity, differences, fleet, replicas};
 use crate::model::Address;
 use crate::model::condition::{IDENTICAL_DATA, MissingCondition, SUPERVISED_CLUSTER};
 use crate::model::message::Message;
@@ -59,6 +59,10 @@ pub(crate) fn of_group(group: &GroupStatus, context: GroupContext<'_>) -> Vec<Pr
     }
     found.extend(group.restore.as_ref().and_then(|restore| super::restore::of_restore(&group.name, restore)));
     found.extend(policy(group));
+    if !found.iter().any(Problem::is_outage) {
+        let owner = context.cluster.unwrap_or(&group.name);
+        found.extend(differences::problems(&group.name, owner, &group.differences));
+    }
     let complete = |problem: Problem| {
         // An operator expects reduced protection during maintenance, but may not know of an outage.
         let is_expected = group.policy.paused.is_some() && problem.severity == Severity::Warning;

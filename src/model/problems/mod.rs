@@ -4,6 +4,7 @@
 mod archive;
 pub mod catalogue;
 mod cluster;
+mod differences;
 mod fleet;
 mod group;
 mod replicas;

@@ -155,6 +155,7 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
         missing_conditions: missing_conditions(state, group, now),
         abandoned,
         restore: group.restore_status().cloned(),
+        differences: super::differences::of_group(state.node.ledger, state.registry, group, now),
     }
 }
 

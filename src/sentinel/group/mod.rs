@@ -152,6 +152,7 @@ impl GroupRuntime {
             discovery::discover_replicas(view, out, &leader.lease, configured);
             leader.sync_set.tick(view, out, &leader.lease, &self.master_sample);
             leader.min_replicas.tick(view, out);
+            leader.stock_settings.tick(view, out);
             leader.reconciler.tick(view, out, &mut leader.corrections, leader.failover.phase_since());
             self.preferred_handover.tick(view, out, verdict);
             expiry::forget_absent_replicas(view, out, configured);

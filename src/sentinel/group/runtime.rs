@@ -29,6 +29,7 @@ use crate::sentinel::replicas::reconcile::Reconciler;
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::replicas::retired::RetiredWatcher;
 use crate::sentinel::replicas::script_kill::ScriptKiller;
+use crate::sentinel::replicas::stock_settings::StockSettings;
 use crate::sentinel::replicas::sync_set::SyncSetTracker;
 use crate::sentinel::rule::Corrections;
 use crate::stdx::time::{Duration, Instant};
@@ -74,6 +75,7 @@ pub(super) struct LeaderState {
     pub lease: LeaseTracker,
     pub sync_set: SyncSetTracker,
     pub min_replicas: MinReplicasManager,
+    pub stock_settings: StockSettings,
     pub reconciler: Reconciler,
     pub retired: RetiredWatcher,
     pub restore: RestoreDriver,
@@ -95,6 +97,7 @@ impl LeaderState {
             lease,
             sync_set: SyncSetTracker::default(),
             min_replicas: MinReplicasManager::default(),
+            stock_settings: StockSettings::default(),
             reconciler: Reconciler::default(),
             retired: RetiredWatcher::default(),
             restore: RestoreDriver::default(),

@@ -12,6 +12,7 @@
 //! | `foreign_data`, `rogue_master` | servers whose data must not be overwritten |
 //! | `retired` | old masters that run again after they have left the group |
 //! | `refusals/` | commands that a server refuses |
+//! | `stock_settings`, `setting_checks` | applies shared settings to stock servers; lets them validate a change |
 //! | `script_kill` | kills a script that blocks a server |
 //! | `release` | ends the supervision of a removed group's servers |
 
@@ -33,4 +34,6 @@ pub(crate) mod reset;
 pub(crate) mod retired;
 pub(crate) mod rogue_master;
 pub(crate) mod script_kill;
+pub(crate) mod setting_checks;
+pub(crate) mod stock_settings;
 pub(crate) mod sync_set;

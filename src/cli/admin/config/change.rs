@@ -75,7 +75,8 @@ pub(super) fn not_replicated(key: &str) -> String {
     format!(
         "{key} is not a replicated setting. The other keys of sentinel.yaml are per sentinel: edit each \
          sentinel's file, and restart the sentinels one at a time. The replicated settings are\n  \
-         of a group: {}\n  of a cluster: {}\n  of the fleet: {}",
+         of a group: {}\n  of a cluster: {}\n  of the fleet: {}\n  \
+         of the data servers, with vedette config set NAME: those of CONFIG SET, such as maxmemory",
         group_setting_keys().collect::<Vec<_>>().join(", "),
         CLUSTER_KEYS.join(", "),
         FLEET_KEYS.join(", ")

@@ -1,7 +1,9 @@
 //! `vedette config`: shows and changes the replicated settings, and compares them with configuration files.
 
+mod adopt;
 mod apply;
 pub(super) mod change;
+mod data;
 mod durability;
 pub(in crate::cli) mod fetch;
 pub(in crate::cli) mod set;
@@ -40,6 +42,9 @@ enum Action {
         file: Option<PathBuf>,
     },
     /// Change replicated settings of a group, a cluster or the fleet
+    ///
+    /// A setting of the data servers, such as maxmemory, applies to all present and future servers of the group or
+    /// cluster, and overrides their files.
     #[command(override_usage = "vedette config set [OPTIONS] [GROUP | CLUSTER] KEY VALUE [KEY VALUE ...]")]
     Set {
         /// The group or cluster (omitted for settings of the fleet), then keys and values
@@ -52,6 +57,16 @@ enum Action {
         #[arg(long, value_enum)]
         scope: Option<set::NamedScope>,
     },
+    /// Stop sharing settings of the data servers, so that each server's own file applies again
+    Unset {
+        /// The group or cluster
+        name: String,
+        /// Settings such as maxmemory
+        #[arg(required = true, value_name = "KEY")]
+        keys: Vec<String>,
+    },
+    /// Give all bundled servers of a group or cluster the ACL users of one of them
+    Adopt(adopt::Options),
     /// Commit the values of a configuration file, and add its groups that are not monitored
     ///
     /// It never changes the address of a master and never removes a group.
@@ -76,6 +91,8 @@ pub(in crate::cli) fn run(ConfigOptions { action, json, to }: &ConfigOptions) ->
         Action::Set { words, auth_pass_file, scope } => {
             set::run(session, words, *scope, auth_pass_file.as_deref(), *json)
         }
+        Action::Unset { name, keys } => data::unset(session, name, keys, *json),
+        Action::Adopt(options) => adopt::run(session, options, to, *json),
         Action::Apply { file, dry_run, restore_removed } => {
             let options =
                 apply::Options { dry_run: *dry_run, restore_removed: *restore_removed, json: *json };

@@ -1,10 +1,12 @@
 //! `vedette config set`: changes replicated settings, and says which files now differ from them.
 
 use super::change::{self, Assignment, CLUSTER_KEYS, Change, FLEET_KEYS};
+use super::data;
 use super::fetch::{Comparison, File};
 use crate::cli::cluster::session::{Session, list};
 use crate::cli::{Failure, print_result};
 use crate::config::clusters::parse_rate;
+use crate::config::server::group_settings;
 use crate::daemon::sentinel::group_setting_keys;
 use crate::model::settings::{Difference, Scope, SettingValues, displayed};
 use std::path::Path;
@@ -22,6 +24,15 @@ pub(in crate::cli) fn run(
     password_file: Option<&Path>,
     json: bool,
 ) -> Result<(), Failure> {
+    if let [name, pairs @ ..] = words
+        && pairs.len() % 2 == 0
+        && pairs.iter().step_by(2).any(|key| data::is_data_key(key))
+    {
+        return match password_file {
+            Some(_) => Err(data::needs_own_command("--auth-pass-file")),
+            None => data::set(session, name, pairs, named_scope, json),
+        };
+    }
     let (mut scope, name, mut assignments) = parse(words, named_scope)?;
     match password_file {
         Some(file) if scope == Scope::Group => assignments.push(change::password_assignment(file)?),
@@ -146,7 +157,7 @@ fn other_assignment(scope: Scope, key: String, value: &str) -> Result<Assignment
         (_, key) => {
             let is_replicated = |key: &str| {
                 let mut keys = group_setting_keys().chain(CLUSTER_KEYS).chain(FLEET_KEYS);
-                keys.any(|known| known == key)
+                keys.any(|known| known == key) || group_settings::find(key).is_ok()
             };
             let is_misplaced = is_replicated(key) || is_replicated(value);
             return Err(if is_misplaced {

@@ -15,7 +15,7 @@ fn compare(session: &Session, file: Option<&Path>) -> Result<Comparison, Failure
 }
 
 pub(super) fn show(
-    session: &Session,
+    session: &mut Session,
     name: Option<&str>,
     file: Option<&Path>,
     json: bool,
@@ -65,10 +65,13 @@ pub(super) fn show(
         }
         text.push_str(&format!("{}\n", render::indent(&table)));
     }
+    let (shared, shared_text) = super::data::show(session, name)?;
+    text.push_str(&shared_text);
     text.push_str(&unmonitored(&comparison));
     text.push_str(&lines(&comparison.notes()));
     let result = serde_json::json!({
         "replicated": replicated,
+        "shared": shared,
         "lowered_quorums": comparison.settings.lowered_quorums,
         "files": reports(&comparison),
         "errors": comparison.errors,
