@@ -11,6 +11,7 @@ use crate::simulation::{SECOND, outcome, report};
 use vedette::model::Durability;
 use vedette::model::safeguard::Safeguard;
 use vedette::resp::Reply;
+use vedette::sentinel::Command;
 use vedette::stdx::Rng;
 
 const STEP_US: u64 = 50 * MS;
@@ -293,7 +294,7 @@ fn lose_ledger(seed: u64, shards: usize, loss: LedgerLoss) -> Result<(), String>
             assert!(run.world.newest_ledger().unwrap().group(GROUP).is_none());
             run.world.checkers.forget_epochs();
             let master = run.world.nodes[0].node.address.clone();
-            run.operate(&format!("SENTINEL MONITOR {GROUP} {} {} 1", master.host, master.port));
+            run.world.propose(1, 1, &Command::Monitor { name: GROUP.into(), address: master, quorum: 1 });
             run.wait("supervision", |run| run.is_serving_master(0));
             run.converge(3);
         }
