@@ -197,8 +197,8 @@ impl Run {
     fn set(&mut self, name: &'static str) {
         let change = Change::Set(name);
         self.wait("new setting", |run| {
-            let is_done =
-                (0..run.first_servers()).all(|node| run.read(node).is_none_or(|state| change.is_in(&state)));
+            let states = Vec::from_iter((0..run.first_servers()).filter_map(|node| run.read(node)));
+            let is_done = !states.is_empty() && states.iter().all(|state| change.is_in(state));
             if !is_done && run.rng.u32(..4) == 0 {
                 run.operate(&change.command());
             }
@@ -353,4 +353,13 @@ fn a_stopped_shard_blocks_no_change_and_gets_it_before_it_serves() {
     let was_stopped = !run.world.nodes[1].node.alive;
     passed(run.finish());
     assert!(was_stopped);
+}
+
+#[test]
+fn a_restarted_server_shares_a_change_that_precedes_the_first_sentinel() {
+    let mut run = Run::start(0, 0, 2, Durability::Async);
+    run.inject(Kind::Kill, Who::Node(1), 100, 0);
+    run.inject(Kind::Isolate, Who::Node(1), 1000, 0);
+    run.commit(1, Change::Grant(0));
+    passed(run.finish());
 }
