@@ -135,9 +135,10 @@ impl GroupState {
             cx.hub.session(*id).is_some_and(Session::is_named_sentinel)
                 && !peers.supervisor.fleet_sessions().any(|known| known == *id)
         };
-        self.state.revision > 0
-            || (peers.supervisor.has_seen_fleet()
-                && !peers.replication.supervision().supervisors.iter().any(is_old_sentinel))
+        // Until the first order after a restart, the release of the sentinels is unknown, so a change must wait.
+        let supervision = peers.replication.supervision();
+        let may_answer = peers.supervisor.has_seen_fleet() || supervision.last_order_at == Instant::ZERO;
+        self.state.revision > 0 || (may_answer && !supervision.supervisors.iter().any(is_old_sentinel))
     }
 
     /// Queues a change. Its client must be blocked until the reply.
