@@ -87,6 +87,10 @@ dir: /var/lib/vedette/sentinel-1
 # Groups and clusters that must have an archive, so that an archiver that never starts is a problem too.
 #expect-archives: [mymaster]
 
+# Holds the feature level until `vedette upgrade confirm`; see docs/operations.md#upgrading.
+# Set it on every sentinel.
+#feature-level-max: 7
+
 # Secret with which sentinels authenticate each other. It must be the same on all of them, and is
 # required if any peer is not on loopback. The systemd unit copies /etc/credstore/vedette.cluster-secret
 # (owner root, mode 0600) to the path below, in which 1 is the unit's instance.

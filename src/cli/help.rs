@@ -5,11 +5,14 @@ use clap::Command;
 pub(super) const WIDTH_MAX: usize = 100;
 
 const GROUPS: [(&str, &[&str]); 8] = [
-    ("Set up", &["up", "init", "check"]),
+    ("Set up", &["up", "init", "host", "check"]),
     ("Run a daemon", &["sentinel", "server", "agent", "proxy"]),
     ("Inspect", &["status", "watch", "explain", "incidents", "incident", "health", "verify"]),
     ("Control failovers", &["failover", "pause", "resume", "acknowledge", "drill"]),
-    ("Administer", &["config", "group", "replica", "peer", "cluster", "webhooks", "rotate", "certs"]),
+    (
+        "Administer",
+        &["config", "group", "replica", "peer", "cluster", "webhooks", "rotate", "certs", "upgrade"],
+    ),
     ("Back up and recover", &["backup", "archive", "restore", "check-aof", "recover"]),
     ("Migrate from Redis or Valkey", &["import", "migrate"]),
     ("Use in scripts", &["lock"]),

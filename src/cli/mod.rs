@@ -21,6 +21,7 @@ mod help;
 mod init;
 mod inspect;
 mod interrupt;
+mod kubernetes;
 mod lock;
 mod man;
 mod migrate;
@@ -79,6 +80,11 @@ enum Command {
     Init(init::InitOptions),
     /// Issue or renew the hosts' TLS certificates, and create a CA if there is none
     Certs(init::certs::CertsOptions),
+    /// Add, replace or remove a host of a fleet that `vedette init` installed
+    ///
+    /// Run it with sudo on a host of the fleet, next to the folder that `vedette init` wrote. On another machine it uses
+    /// the settings and secrets in that folder, which lack later edits and rotations.
+    Host(init::hosts::HostOptions),
     /// Run a data server, configured by a redis.conf or by directives on the command line
     ///
     /// FILE is a redis.conf, or `-` for standard input. Directives are those of Redis: --port 6379 --bind 127.0.0.1 --dir DIR --save "" --replicaof "HOST PORT"
@@ -209,6 +215,8 @@ enum Command {
     /// Run each step on every host before the next step. A step changes only this host, and waits until all daemons
     /// are ready for it.
     Rotate(rotate::RotateOptions),
+    /// Hold the feature level so that an upgrade can be undone, then confirm the upgrade
+    Upgrade(admin::upgrade::UpgradeOptions),
     /// Run a failover drill on a temporary or live fleet and print a scorecard
     Drill(drill::DrillOptions),
     /// Run a command while holding a lock on a majority of independent servers; like flock(1), for many machines
@@ -253,6 +261,9 @@ enum Command {
     /// It checks the format, the command names and the checksums, without running the commands. The exit status is 0
     /// if the file is valid or was repaired, and otherwise 1.
     CheckAof(check_aof::CheckAofOptions),
+    /// Internal: what the Helm chart runs in its pods.
+    #[command(hide = true)]
+    Kubernetes(Box<kubernetes::KubernetesOptions>),
     /// Print shell completions
     #[command(hide = true)]
     Completions { shell: clap_complete::Shell },
@@ -324,9 +335,11 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Up(options) => up::run(&options),
         Command::Init(options) => init::run(&options),
         Command::Certs(options) => init::certs::run(&options),
+        Command::Host(options) => init::hosts::run(&options),
         Command::Server { args } => daemons::server(&cli.process, &args),
         Command::Sentinel { options } => daemons::sentinel(&cli.process, &options),
         Command::Peer { action } => admin::peer::run(&action),
+        Command::Upgrade(options) => admin::upgrade::run(&options),
         Command::Config(options) => admin::config::run(&options),
         Command::Group(options) => admin::group::run(&options),
         Command::Replica { action } => admin::replica::run(&action),
@@ -359,6 +372,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         }
         Command::Check(options) => config::check::run(&options),
         Command::CheckAof(options) => check_aof::run(&options),
+        Command::Kubernetes(options) => kubernetes::run(*options),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "vedette", &mut script);

@@ -107,6 +107,9 @@ pub struct SentinelConfig {
     /// Groups and clusters that are unhealthy until an archiver has reported for them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expect_archives: Vec<String>,
+    /// As leader, this sentinel raises the feature level above this one only when an operator confirms it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feature_level_max: Option<u16>,
     /// Required if any peer is not on loopback.
     #[serde(default)]
     pub cluster_secret_file: Option<PathBuf>,

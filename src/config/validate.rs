@@ -6,6 +6,7 @@ use super::bind::Bind;
 use super::sentinel::{MasterConfig, SentinelConfig};
 use super::{limits, webhook};
 use crate::model::installation;
+use crate::model::upgrade::FIRST_LEVEL;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns all validation errors, in file order.
@@ -28,6 +29,12 @@ pub fn validate(config: &SentinelConfig) -> Vec<ConfigError> {
         errors.push(ConfigError::key(
             "expect-archives",
             format!("{name:?} is not listed in `masters` or `clusters`"),
+        ));
+    }
+    if config.feature_level_max.is_some_and(|level| level < FIRST_LEVEL) {
+        errors.push(ConfigError::key(
+            "feature-level-max",
+            format!("must be at least {FIRST_LEVEL}; use the level that `vedette upgrade status` shows"),
         ));
     }
     if config.auth_user.is_some() && config.auth_pass_file.is_none() {

@@ -41,6 +41,9 @@ pub struct Status {
     /// The newest log version that the fleet uses; 0 from a sentinel that does not report it.
     #[serde(default)]
     pub feature_level: u16,
+    /// The feature level does not rise until an operator confirms the upgrade.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub feature_level_held: bool,
     #[serde(default)]
     pub commits: CommitStatus,
     /// All possible situation names, for metrics.

@@ -133,6 +133,7 @@ pub(crate) fn healthy() -> Status {
         version: "0.1.0".into(),
         cluster_id: "c-5b1d42e7".into(),
         feature_level: 6,
+        feature_level_held: false,
         node: 1,
         run_id: "aa".into(),
         uptime_ms: 3 * 86_400_000 + 7_300_000,

@@ -4,7 +4,7 @@ use super::world::World;
 use vedette::model::{Address, Durability};
 use vedette::sentinel::Command;
 use vedette::sentinel::ledger::decision::LOG_VERSION;
-use vedette::sentinel::ledger::{BASE_LEVEL, IDENTITY_LEVEL};
+use vedette::sentinel::ledger::{BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL};
 
 fn levels(world: &World) -> Vec<u16> {
     world.sentinels.values().map(|sentinel| sentinel.ledger().feature_level()).collect()
@@ -68,4 +68,112 @@ fn durability_waits_for_its_feature_level() {
     world.run(3000);
     let group = world.sentinels[&1].ledger().group("m").unwrap();
     assert_eq!((group.durability_in_force(), group.settings.parallel_syncs), (Durability::Sync, 2));
+}
+
+/// A fleet at the level of release 6960f0bb, with a setting in its files that needs the next level.
+fn fleet_before_upgrade() -> World {
+    let mut world = World::new(3, 2, true, "safe\n    switchover-when-slow: no", 1, 0);
+    world.versions.extend([1, 2, 3].map(|id| (id, DURABILITY_LEVEL)));
+    world.restart_fleet(&[1, 2, 3]);
+    world.run(3000);
+    assert_eq!(levels(&world), [DURABILITY_LEVEL; 3]);
+    world
+}
+
+fn upgrade(world: &mut World, id: u64) {
+    world.versions.remove(&id);
+    world.sentinels.remove(&id);
+    world.start_sentinel(id);
+    world.run(2000);
+}
+
+fn parse(line: &str) -> Command {
+    Command::from_client(&Vec::from_iter(line.split(' ').map(str::as_bytes))).unwrap()
+}
+
+#[track_caller]
+fn assert_reply(world: &mut World, command: &Command, expected: &str) {
+    world.transcript.clear();
+    world.command(command);
+    world.run(300);
+    assert!(world.transcript.join("\n").contains(expected), "{:?}", world.transcript);
+}
+
+#[track_caller]
+fn assert_level(world: &World, level: u16, held: bool) {
+    for status in world.sentinels.keys().map(|id| world.status(*id)) {
+        assert_eq!((status.feature_level, status.feature_level_held), (level, held));
+        let problems = vedette::model::problems::of(&status);
+        assert_eq!(problems.iter().any(|it| it.kind == "upgrade-held" && !it.fails_status()), held);
+    }
+}
+
+#[test]
+fn hold_survives_restarts_and_elections_until_it_is_confirmed() {
+    let world = &mut fleet_before_upgrade();
+    let confirm = parse("SENTINEL upgrade confirm");
+    assert_reply(world, &parse("SENTINEL UPGRADE HOLD"), "answer +OK");
+    upgrade(world, 1);
+    assert_reply(world, &confirm, "still runs an older version");
+    upgrade(world, 2);
+    upgrade(world, 3);
+    assert_level(world, DURABILITY_LEVEL, true);
+
+    let leader = world.leader();
+    world.stop_leader();
+    world.kill(&Address::new("127.0.0.1", 6379));
+    world.run(5000);
+    assert_ne!(world.group_status().master.address.port, 6379);
+    world.restart_fleet(&Vec::from_iter((1..=3).filter(|id| *id != leader)));
+    world.run(3000);
+    assert_reply(world, &confirm, &format!("sentinel {leader} is not connected"));
+    world.start_sentinel(leader);
+    world.run(3000);
+
+    let timer = Command::Configure { options: vec![("script-retry-delay".into(), "100".into())] };
+    for command in
+        [&parse("SENTINEL SET m switchover-when-slow no"), &parse("SENTINEL RETIRE m 127.0.0.1:1"), &timer]
+    {
+        assert_reply(world, command, "vedette upgrade confirm");
+    }
+    assert_level(world, DURABILITY_LEVEL, true);
+
+    for _ in 0..2 {
+        assert_reply(world, &confirm, "answer +OK");
+        assert_level(world, LOG_VERSION, false);
+    }
+    assert!(!world.sentinels[&1].ledger().group("m").unwrap().settings.switchover_when_slow);
+    assert_reply(world, &timer, "answer +OK");
+}
+
+#[test]
+fn level_does_not_rise_while_a_hold_is_being_committed() {
+    let world = &mut fleet_before_upgrade();
+    world.versions.clear();
+    world.restart_fleet(&[1, 2]);
+    world.run(3000);
+    // With the follower set aside, the leader receives the command and cannot commit it yet.
+    let follower = world.sentinels.remove_entry(&(3 - world.leader()));
+    world.command(&parse("SENTINEL UPGRADE HOLD"));
+    world.sentinels.extend(follower);
+    assert_level(world, DURABILITY_LEVEL, false);
+    upgrade(world, 3);
+    assert_level(world, DURABILITY_LEVEL, true);
+}
+
+#[test]
+fn configured_limit_holds_until_it_is_confirmed_or_removed() {
+    for is_confirmed in [true, false] {
+        let world = &mut World::new(3, 2, true, "safe\nfeature-level-max: 7", 1, 0);
+        world.run(3000);
+        assert_level(world, DURABILITY_LEVEL, true);
+        if is_confirmed {
+            assert_reply(world, &Command::ConfirmUpgrade, "answer +OK");
+        } else {
+            world.configs.values_mut().for_each(|config| config.feature_level_max = None);
+        }
+        world.restart_fleet(&[1, 2, 3]);
+        world.run(3000);
+        assert_level(world, LOG_VERSION, false);
+    }
 }

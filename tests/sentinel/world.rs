@@ -39,7 +39,7 @@ pub struct World {
     blind: BTreeSet<(u64, Address)>,
     /// Offset applied to every wall clock.
     wall_off_ms: i64,
-    configs: BTreeMap<u64, SentinelConfig>,
+    pub configs: BTreeMap<u64, SentinelConfig>,
     /// The log version that a sentinel reports, where it is not the current one.
     pub versions: BTreeMap<u64, u16>,
     disks: BTreeMap<u64, Stored>,

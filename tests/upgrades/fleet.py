@@ -96,7 +96,10 @@ class Fleet:
         raise CheckFailed(f"timed out waiting for {description} (last error: {last_error})")
 
     def master(self, group, sentinel=None):
-        reply = (sentinel or self.sentinels[0]).call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", group)
+        if sentinel is None:
+            # On a busy machine, a sentinel may briefly lack quorum contact at any time.
+            return self.wait_for(f"the master of {group}", lambda: self.master(group, self.sentinels[0]))
+        reply = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", group)
         if reply is None:
             raise ErrorReply("no master is known")
         return next(server for server in self.servers if server.port == int(reply[1]))

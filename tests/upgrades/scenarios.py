@@ -31,14 +31,17 @@ class Upgrade:
         try:
             self.set_up()
             self.steps()
-            self.verify_level_rises()
-            self.crash_master()
+            self.conclude()
             for writer in self.writers:
                 writer.finish()
         finally:
             for writer in self.writers:
                 writer.stopping.set()
             self.fleet.kill_all()
+
+    def conclude(self):
+        self.verify_level_rises()
+        self.crash_master()
 
     def sentinels_running(self, binary):
         return [sentinel for sentinel in self.fleet.sentinels if sentinel.binary == binary]
@@ -151,16 +154,38 @@ class Upgrade:
                 return
         raise CheckFailed(f"none of 3 failovers ran under {label} leader")
 
-    def upgrade(self, node):
-        print(f"  upgrade {node.name}")
+    def label(self, binary):
+        return "old" if binary == self.old else "new"
+
+    def restart(self, node, binary):
+        print(f"  restart {node.name} with the {self.label(binary)} version")
         node.stop()
-        node.start(self.new)
+        node.start(binary)
         self.verify()
 
-    def command(self, *arguments):
+    def upgrade(self, node):
+        self.restart(node, self.new)
+
+    def stop_all(self):
+        fleet = self.fleet
+        masters = [fleet.master(group) for group in fleet.groups]
+        for node in [*fleet.sentinels, *masters, *(server for server in fleet.servers if server not in masters)]:
+            node.stop()
+
+    def restart_all(self, binary):
+        print(f"  stop everything, start the {self.label(binary)} version")
+        self.stop_all()
+        self.fleet.start_all(binary)
+        self.verify()
+
+    def cli(self, *arguments, status=0):
         command = [self.new, *arguments, "--sentinel", f"{HOST}:{self.fleet.sentinels[0].port}"]
         result = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_SECONDS, check=False)
-        check(result.returncode == 0, f"vedette {arguments[0]} failed: {result.stdout}{result.stderr}")
+        check(result.returncode == status, f"vedette {arguments}: {result.returncode}: {result.stdout}{result.stderr}")
+        return result
+
+    def command(self, *arguments):
+        self.cli(*arguments)
         self.verify()
 
     def upgrade_sentinels(self, exercise):
@@ -177,13 +202,16 @@ class Upgrade:
         return [node for node in self.fleet.groups[group] if node is not master and node.binary == self.old]
 
     def upgrade_servers(self, group):
+        self.restart_servers(group, self.new)
+
+    def restart_servers(self, group, binary):
         master = self.fleet.master(group)
-        for replica in self.old_replicas(group):
-            self.upgrade(replica)
+        for replica in [node for node in self.fleet.groups[group] if node is not master and node.binary != binary]:
+            self.restart(replica, binary)
         print(f"  switch over from {master.name}")
         self.command("failover", group)
         check(self.fleet.master(group) is not master, "the switchover did not move the master")
-        self.upgrade(master)
+        self.restart(master, binary)
 
 
 class Rolling(Upgrade):
@@ -197,12 +225,7 @@ class Rolling(Upgrade):
 
 class Restart(Upgrade):
     def steps(self):
-        fleet, master = self.fleet, self.fleet.master(GROUP)
-        print("  stop everything, start the new version")
-        for node in [*fleet.sentinels, master, *(server for server in fleet.servers if server is not master)]:
-            node.stop()
-        fleet.start_all(self.new)
-        self.verify()
+        self.restart_all(self.new)
 
 
 class RollingSync(Upgrade):
@@ -254,4 +277,4 @@ class RollingCluster(Upgrade):
         check(writer.group() == target, f"{source} still owns the slots")
 
     def describe(self, group):
-        return f"{group} ({'old' if self.fleet.master(group).binary == self.old else 'new'})"
+        return f"{group} ({self.label(self.fleet.master(group).binary)})"

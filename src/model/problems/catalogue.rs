@@ -42,6 +42,11 @@ pub const KINDS: &[Kind] = &[
     ),
     kind("failovers-held", Warning, "Check the network, then run `vedette acknowledge --fleet`."),
     kind("config-file", Notice, "Correct the file."),
+    kind(
+        "upgrade-held",
+        Notice,
+        "Once every sentinel is upgraded and you no longer need to downgrade, run `vedette upgrade confirm`.",
+    ),
     kind("webhook-disabled", Warning, "Correct its URL, and run `vedette webhooks enable {}`."),
     kind(
         "webhook-failing",

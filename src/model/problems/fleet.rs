@@ -28,6 +28,13 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
             format!("All automatic failovers have been on hold: {}.", held.reason),
         )
     }));
+    found.extend(status.feature_level_held.then(|| {
+        let evidence = format!(
+            "The feature level is held at {}, so features and protections of higher levels are off.",
+            status.feature_level
+        );
+        Problem::new("upgrade-held", "", evidence)
+    }));
     found.extend(status.webhooks.iter().filter_map(webhook));
     found.extend(status.archives.iter().flat_map(|archive| of_archive(archive, status.time_ms)));
     for file in status.certificates.iter().filter(|file| file.validity.is_renewal_due(status.time_ms)) {

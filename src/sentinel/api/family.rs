@@ -397,6 +397,13 @@ const TABLE: &[Row] = &[
         ],
     ),
     row(
+        &["UPGRADE"],
+        Exactly(3),
+        Admin,
+        peers::upgrade,
+        &["UPGRADE HOLD|CONFIRM", "    Hold the feature level, or end the hold and raise the level."],
+    ),
+    row(
         &["VERIFIED"],
         Exactly(4),
         Admin,

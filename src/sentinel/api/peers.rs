@@ -1,4 +1,4 @@
-//! SENTINEL PEERS and SENTINEL PEER: list and change the committed membership.
+//! SENTINEL PEERS, PEER and UPGRADE: list and change the committed membership and its feature level.
 
 use super::family::Call;
 use super::{Outcome, quoted};
@@ -124,5 +124,12 @@ pub(super) fn change(call: &mut Call<'_, '_>) -> Outcome {
             call.error(&format!("ERR '{}' is not a valid id and address. {}", shown.join(" "), &USAGE[4..]))
         }
         None => call.error(USAGE),
+    }
+}
+
+pub(super) fn upgrade(call: &mut Call<'_, '_>) -> Outcome {
+    match Command::from_client(call.argv) {
+        Some(command) => Outcome::Submit { command, count: None },
+        None => call.error("ERR syntax error: expected SENTINEL UPGRADE HOLD or SENTINEL UPGRADE CONFIRM"),
     }
 }

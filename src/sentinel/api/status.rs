@@ -9,6 +9,7 @@ use crate::model::status::{FailoverStatus, GroupStatus, InstanceStatus, PeerStat
 use crate::model::{Address, RunId};
 use crate::sentinel::drill;
 use crate::sentinel::failover::modified_master;
+use crate::sentinel::fleet::feature_level;
 use crate::sentinel::hooks::webhooks;
 use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::ledger::settings::group::mode_name;
@@ -54,6 +55,7 @@ pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
         raft_leader: node.consensus.leader(),
         raft_applied: node.consensus.applied(),
         feature_level: node.ledger.feature_level(),
+        feature_level_held: feature_level::is_held(node),
         commits: state.commits.status(),
         situations: Situation::NAMES,
         fresh: node.is_fresh(mono),

@@ -80,7 +80,9 @@ impl Archives {
         if !node.is_fresh(now) && self.contact_since(now).is_none() {
             Some("NOQUORUM This sentinel has no contact with the majority; report to another one")
         } else if node.ledger.feature_level() < LAST_COPY_LEVEL {
-            Some("ERR archives cannot be monitored yet; upgrade every sentinel")
+            Some(
+                "ERR archives cannot be monitored yet; upgrade every sentinel, then run `vedette upgrade confirm`",
+            )
         } else if !node.ledger.has_group_or_cluster(&id.name) {
             Some("ERR No such group or cluster")
         } else if !self.has_room_for(id) {

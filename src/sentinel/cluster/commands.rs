@@ -11,6 +11,7 @@ use crate::config::clusters::{ClusterConfig, DEFAULT_MOVE_RATE};
 use crate::model::cluster::status::{Plan, PlannedMove, PlannedShard, RebalanceMode};
 use crate::model::cluster::{ClusterMap, MapVersion, MoveAttempt, SlotSet};
 use crate::model::message::Message;
+use crate::model::upgrade::RAISE_LEVEL;
 use crate::model::{Durability, GroupId, WhenDegraded};
 use crate::sentinel::fleet::command::{ClusterCommand, ClusterOperation};
 use crate::sentinel::ledger::cluster::{
@@ -126,7 +127,7 @@ impl<'a> Commands<'a> {
         let (view, ledger) = (self.view, self.view.ledger);
         if ledger.feature_level() < IDENTITY_LEVEL {
             return Err(format!(
-                "TRYAGAIN clusters need feature level {IDENTITY_LEVEL}; start or upgrade every sentinel of the fleet"
+                "TRYAGAIN clusters need feature level {IDENTITY_LEVEL}; start or {RAISE_LEVEL}"
             ));
         }
         ledger.check_new_cluster(name)?;
@@ -137,7 +138,7 @@ impl<'a> Commands<'a> {
             config.map(|config| (config.durability, config.when_degraded)).unwrap_or_default();
         if ledger.feature_level() < DURABILITY_LEVEL && config.is_some_and(ClusterConfig::uses_durability) {
             return Err(format!(
-                "TRYAGAIN durability needs feature level {DURABILITY_LEVEL}; start or upgrade every sentinel of the fleet"
+                "TRYAGAIN durability needs feature level {DURABILITY_LEVEL}; start or {RAISE_LEVEL}"
             ));
         }
         let decision = |assignment| ClusterDecision::Create {

@@ -1,22 +1,64 @@
 //! Decides when the leader raises the feature level: once every member of the fleet, learners included, has
 //! reported support in its handshake. A disconnected member blocks the raise until it reconnects or is
-//! removed.
+//! removed. A hold blocks it until an operator confirms the upgrade.
 
+use super::view::NodeView;
 use crate::model::NodeId;
-use crate::sentinel::ledger::Ledger;
+use crate::model::upgrade::HOLD_TIMER;
 use crate::sentinel::ledger::decision::{Decision, LOG_VERSION};
-use crate::sentinel::monitor::peer_reports::Peer;
-use std::collections::BTreeMap;
+use crate::sentinel::ledger::settings::fleet::FleetSettings;
 
-/// The decision that raises the level, if all members support a higher one. `others` lists all members except
-/// the leader.
-pub(crate) fn raise(
-    ledger: &Ledger,
-    others: impl Iterator<Item = NodeId>,
-    peers: &BTreeMap<NodeId, Peer>,
-) -> Option<Decision> {
-    // A member that is down may return with an older binary, so only a live connection counts.
-    let supported = |id| peers.get(&id).filter(|peer| peer.connected).map_or(0, |peer| peer.log_version);
-    let level = others.map(supported).fold(LOG_VERSION, u16::min);
-    (level > ledger.feature_level()).then_some(Decision::FeatureLevel { level })
+/// Whether a command or this sentinel's configuration keeps the level from rising.
+pub(crate) fn is_held(node: &NodeView<'_>) -> bool {
+    let is_limit = |max: u16| max.max(node.ledger.feature_level()) < LOG_VERSION;
+    node.ledger.fleet.holds_feature_level() || node.config.feature_level_max.is_some_and(is_limit)
+}
+
+/// The decision that raises the level as far as the members and the configuration allow.
+pub(crate) fn raise(node: &NodeView<'_>) -> Option<Decision> {
+    let current = node.ledger.feature_level();
+    let allowed = node.config.feature_level_max.map_or(LOG_VERSION, |max| max.min(LOG_VERSION));
+    if current >= allowed || node.ledger.fleet.holds_feature_level() {
+        return None;
+    }
+    let level = log_versions(node).map(|(_, version)| version.unwrap_or(0)).fold(allowed, u16::min);
+    (level > current).then_some(Decision::FeatureLevel { level })
+}
+
+/// The raise that an operator's confirmation causes, or the error reply. A fleet of mixed versions keeps its
+/// hold, because the level would otherwise rise at some later restart.
+pub(crate) fn confirmed_raise(node: &NodeView<'_>) -> Result<Option<Decision>, String> {
+    let rises = node.ledger.feature_level() < LOG_VERSION;
+    if !rises && !is_held(node) {
+        return Ok(None);
+    }
+    match log_versions(node).find(|(_, version)| *version != Some(LOG_VERSION)) {
+        None => Ok(rises.then_some(Decision::FeatureLevel { level: LOG_VERSION })),
+        // It may be reconnecting after its upgrade.
+        Some((id, None)) => Err(format!(
+            "TRYAGAIN sentinel {id} is not connected, so its version is unknown; start it, or run \
+             `vedette peer remove {id}`"
+        )),
+        Some((id, Some(version))) => {
+            let older = if version < LOG_VERSION { id } else { node.config.id };
+            Err(format!("ERR sentinel {older} still runs an older version; upgrade it first"))
+        }
+    }
+}
+
+/// The decision that ends a committed hold.
+pub(crate) fn release(node: &NodeView<'_>) -> Option<Decision> {
+    node.ledger.fleet.holds_feature_level().then(|| {
+        let default = FleetSettings::default().script_retry_delay_ms;
+        Decision::Configure { options: vec![(HOLD_TIMER.to_owned(), default.to_string())] }
+    })
+}
+
+/// The log version of each other member. One that is down may return with an older binary, so only a live
+/// connection counts.
+fn log_versions(node: &NodeView<'_>) -> impl Iterator<Item = (NodeId, Option<u16>)> {
+    let members = node.consensus.members().ids().into_iter();
+    let others =
+        members.chain(node.ledger.membership.members.keys().copied()).filter(|id| *id != node.config.id);
+    others.map(|id| (id, node.peers.get(&id).filter(|peer| peer.connected).map(|peer| peer.log_version)))
 }

@@ -5,9 +5,10 @@
 //! gated on this level. Only a log entry raises it, and it never decreases.
 
 use super::Ledger;
+use crate::model::upgrade::{FIRST_LEVEL, NEWEST_LEVEL};
 
 /// The level of a ledger that never committed one: the log version of the first release.
-pub const BASE_LEVEL: u16 = 5;
+pub const BASE_LEVEL: u16 = FIRST_LEVEL;
 /// Adds group IDs, server records, a sync quorum based on live replicas, failovers that do not count towards
 /// the failover limit, passwords sealed with AES-SIV, and clusters.
 pub const IDENTITY_LEVEL: u16 = 6;
@@ -15,6 +16,9 @@ pub const IDENTITY_LEVEL: u16 = 6;
 pub const DURABILITY_LEVEL: u16 = 7;
 /// Adds the records that protect the last copy of a write (P15), and scheduled verification.
 pub(crate) const LAST_COPY_LEVEL: u16 = 8;
+
+// The command line cannot import the ledger, so it has its own constant.
+const _: () = assert!(super::decision::LOG_VERSION == NEWEST_LEVEL);
 
 impl Ledger {
     pub fn feature_level(&self) -> u16 {

@@ -8,6 +8,7 @@ use super::webhooks::WEBHOOKS_MAX;
 use super::{GROUPS_MAX, IDENTITY_LEVEL, Ledger, REPLICAS_MAX};
 use crate::config::limits;
 use crate::config::sentinel::MasterConfig;
+use crate::model::upgrade::RAISE_LEVEL;
 use std::collections::BTreeMap;
 
 /// The group limit of log version 5.
@@ -31,7 +32,7 @@ impl Ledger {
     pub(crate) fn capacity_error(&self) -> Option<String> {
         let max = groups_max(self.feature_level());
         let remedy = if max < GROUPS_MAX {
-            format!("upgrade every sentinel to raise the limit to {GROUPS_MAX}")
+            format!("to raise the limit to {GROUPS_MAX}, {RAISE_LEVEL}")
         } else {
             "remove a group with vedette group remove, or use another fleet of sentinels".to_owned()
         };

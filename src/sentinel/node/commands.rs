@@ -3,6 +3,7 @@
 use super::Sentinel;
 use crate::model::NodeId;
 use crate::sentinel::fleet::command::archive::ArchiveCommand;
+use crate::sentinel::fleet::leadership::takeover;
 use crate::sentinel::fleet::membership::{PeerCommand, majority_loss_error};
 use crate::sentinel::fleet::proposals::{QueuedCommand, REMOVED, ReplyTo};
 use crate::sentinel::fleet::secrets::seal_command;
@@ -113,6 +114,9 @@ impl Sentinel {
         {
             return reply_to.answer(Some(OBSERVING), actions);
         }
+        if *command == Command::ConfirmUpgrade {
+            return self.confirm_upgrade(now, reply_to, actions);
+        }
         if let Command::Peer(change) = command
             && let Some(error) = majority_loss_error(&view!(self), change)
         {
@@ -170,6 +174,21 @@ impl Sentinel {
         let Command::Restore(command) = command else { return None };
         let mut groups = self.ledger.restore_members(&command.committed_group(&self.ledger)?.name);
         groups.find_map(|group| commit_obstacle(group, self.monitor.registry()))
+    }
+
+    /// A raise imports postponed settings, which may need several entries. The reply follows the last one.
+    fn confirm_upgrade(&mut self, now: Now, reply_to: ReplyTo, actions: &mut Vec<Action>) {
+        let mut entries = match takeover::confirm_upgrade(&view!(self)) {
+            Ok(decisions) => takeover::split_into_entries(decisions),
+            Err(error) => return reply_to.answer(Some(&error), actions),
+        };
+        let Some(last) = entries.pop() else { return reply_to.answer(None, actions) };
+        for entry in entries {
+            if let Err(error) = self.propose(now, entry, actions) {
+                return reply_to.answer(Some(&error), actions);
+            }
+        }
+        self.propose_for_client(now, reply_to, last, actions);
     }
 
     /// Proposes one entry. The client is answered when it is applied or refused.

@@ -4,6 +4,7 @@
 
 use crate::model::Address;
 use crate::model::event::EventKind;
+use crate::model::upgrade::RAISE_LEVEL;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
 use crate::sentinel::monitor::info::Bundled;
@@ -65,7 +66,7 @@ pub(crate) fn forget_error(
         )
     } else if group.unheard.contains(replica) && ledger.feature_level() < LAST_COPY_LEVEL {
         format!(
-            "ERR {replica} may still follow an old master after a forced failover; start it, or upgrade every sentinel"
+            "ERR {replica} may still follow an old master after a forced failover; start it, or {RAISE_LEVEL}"
         )
     } else {
         return None;

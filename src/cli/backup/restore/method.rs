@@ -75,7 +75,10 @@ fn is_denied(server: &mut Connection, command: &[&str]) -> Result<bool, String> 
 
 fn why_not_recorded(session: &Session, status: &Status, name: &str) -> Result<Option<&'static str>, String> {
     if status.feature_level < FEATURE_LEVEL {
-        return Ok(Some("not all sentinels are known to run this version"));
+        return Ok(Some(match status.feature_level_held {
+            true => "the feature level is held until `vedette upgrade confirm`",
+            false => "not all sentinels are known to run this version",
+        }));
     } else if status.observing {
         return Ok(Some("the sentinels only observe"));
     }

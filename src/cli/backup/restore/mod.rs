@@ -117,7 +117,9 @@ impl Job {
     fn open(options: &RestoreOptions, moment: Option<Moment>) -> Result<Self, Failure> {
         let access = options.access.load(&options.sentinel)?;
         let mut session = Session::open(&options.sentinel, None, Interrupt::default())?;
-        let (status, _) = session.poll(LEVEL_WAIT, |status| status.feature_level >= method::FEATURE_LEVEL)?;
+        let (status, _) = session.poll(LEVEL_WAIT, |status| {
+            status.feature_level >= method::FEATURE_LEVEL || status.feature_level_held
+        })?;
         let dataset = Dataset::find(&status, Some(&options.name))?;
         let method =
             Method::choose(&session, &status, &dataset, &access, !options.no_save).map_err(unchanged)?;

@@ -61,7 +61,7 @@ impl Sentinels {
     pub(super) fn check(&mut self, cluster: &str, shards: &[NewShard]) -> Result<usize, String> {
         let status = self.status()?;
         if status.feature_level < CLUSTER_FEATURE_LEVEL {
-            return Err("the sentinels do not support clusters yet; upgrade all of them".to_owned());
+            return Err("the sentinels do not support clusters yet; upgrade all of them, then run `vedette upgrade confirm`".to_owned());
         }
         if status.clusters.iter().any(|known| known.name == cluster) {
             return Err(format!("a cluster named '{cluster}' already exists; choose another --name"));

@@ -10,6 +10,7 @@ use super::failover_args::FailoverRequest;
 use super::restore::RestoreCommand;
 use super::{ClusterCommand, DrillCommand};
 use crate::model::Address;
+use crate::model::upgrade::{HOLD_TIMER, HOLD_TIMER_MS};
 use crate::model::verify::VerifyReport;
 use crate::sentinel::fleet::membership::PeerCommand;
 use crate::sentinel::ledger::decision::WebhookRequest;
@@ -51,6 +52,7 @@ impl Command {
                 args.extend(["OWN".to_owned(), node.to_string(), address]);
                 args.extend(options.iter().flat_map(|(name, value)| [name.clone(), value.clone()]));
             }
+            Command::ConfirmUpgrade => args.extend(["UPGRADE".into(), "CONFIRM".into()]),
             Command::Policy(command) => args.extend(command.words()),
             Command::Webhook { name, wish } => {
                 args.extend(["WEBHOOKS".into()]);
@@ -97,6 +99,7 @@ impl Command {
                 name: (*name).to_owned(),
                 options: options.chunks(2).map(|pair| (pair[0].to_owned(), pair[1].to_owned())).collect(),
             },
+            ["UPGRADE", verb] => upgrade(verb)?,
             ["REMOVE", name] => Command::Remove { name: (*name).to_owned() },
             ["FAILOVER", name, options @ ..] => {
                 let options: Vec<&[u8]> = options.iter().map(|word| word.as_bytes()).collect();
@@ -156,6 +159,7 @@ impl Command {
                 Some(parsed) => parsed.ok()?,
                 None => Command::Cluster(ClusterCommand::without_dry_run(args)?),
             },
+            ("UPGRADE", [verb]) => upgrade(verb)?,
             ("REMOVE", [name]) => Command::Remove { name: (*name).to_owned() },
             ("PEER", args) => Command::Peer(PeerCommand::parse(args)?),
             ("FORGET", [name, replica]) => {
@@ -176,6 +180,17 @@ impl Command {
             }
             _ => Command::Policy(PolicyCommand::from_client(&args[1..]).ok()?),
         })
+    }
+}
+
+/// `HOLD` or `CONFIRM`. A hold becomes a command that a leader of any release accepts.
+fn upgrade(verb: &str) -> Option<Command> {
+    match verb.to_ascii_uppercase().as_str() {
+        "HOLD" => {
+            Some(Command::Configure { options: vec![(HOLD_TIMER.to_owned(), HOLD_TIMER_MS.to_string())] })
+        }
+        "CONFIRM" => Some(Command::ConfirmUpgrade),
+        _ => None,
     }
 }
 
@@ -236,6 +251,7 @@ mod tests {
                 },
             },
             Command::Failover { name: "m".into(), wish: FailoverRequest::Cancel },
+            Command::ConfirmUpgrade,
             Command::Reset { pattern: "*".into() },
             Command::Forget { name: "m".into(), replica: Address::new("::1", 7) },
             Command::Retire { name: "m".into(), address: Address::new("::1", 7) },

@@ -9,6 +9,7 @@ use crate::config::limits::NAME_BYTES_MAX;
 use crate::model::Address;
 use crate::model::event::EventKind;
 use crate::model::message::Message;
+use crate::model::upgrade::{HOLD_TIMER, RAISE_LEVEL};
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::settings::group::{SWITCHOVER_WHEN_SLOW, Settings, is_durability_key};
 use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, LAST_COPY_LEVEL, Ledger, RetiredChange};
@@ -107,8 +108,14 @@ impl Command {
                 if trial == ledger.fleet {
                     return Ok(Vec::new());
                 }
+                if ledger.fleet.holds_feature_level() && !trial.holds_feature_level() {
+                    return Err(format!(
+                        "ERR '{HOLD_TIMER}' cannot change while the feature level is held; {RAISE_LEVEL}"
+                    ));
+                }
                 Ok(vec![Decision::Configure { options: options.clone() }])
             }
+            Command::ConfirmUpgrade => Err("ERR upgrades are confirmed by the leader".to_owned()),
             Command::Own { node, options, address } => {
                 let known = ledger.own.get(node).cloned().unwrap_or_default();
                 let mut trial = known.clone();
@@ -164,7 +171,7 @@ impl Command {
             Command::Verified { name, report } => {
                 let group = ledger.group(name).ok_or_else(unknown)?;
                 if ledger.feature_level() < LAST_COPY_LEVEL {
-                    return Err("ERR verifications cannot be recorded yet; upgrade every sentinel".to_owned());
+                    return Err(format!("ERR verifications cannot be recorded yet; {RAISE_LEVEL}"));
                 }
                 if report.epoch != group.epoch {
                     return Err(format!("ERR the master of '{name}' has changed; verify it again"));
@@ -174,9 +181,7 @@ impl Command {
             Command::Retire { name, address } => {
                 let group = ledger.group(name).ok_or_else(unknown)?.name.clone();
                 if ledger.feature_level() < LAST_COPY_LEVEL {
-                    return Err(
-                        "ERR retired addresses cannot be watched yet; upgrade every sentinel".to_owned()
-                    );
+                    return Err(format!("ERR retired addresses cannot be watched yet; {RAISE_LEVEL}"));
                 }
                 if let Some(owner) = ledger.group_of(address) {
                     return Err(format!(

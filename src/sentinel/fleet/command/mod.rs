@@ -49,6 +49,8 @@ pub enum Command {
         options: Vec<(String, String)>,
         address: Option<Address>,
     },
+    /// Ends a hold of the feature level, and raises the level.
+    ConfirmUpgrade,
     /// Maintenance and holds.
     Policy(PolicyCommand),
     /// A request for the sentinel that delivers the webhook.

@@ -1,5 +1,6 @@
 //! The `SENTINEL RESTORE` subcommands that change the record of a restore.
 
+use crate::model::upgrade::RAISE_LEVEL;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::restore::{RestoreChange, Step};
 use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
@@ -71,7 +72,7 @@ impl RestoreCommand {
 
     pub(super) fn decisions(&self, ledger: &Ledger) -> Result<Vec<Decision>, String> {
         if ledger.feature_level() < LAST_COPY_LEVEL {
-            return Err("ERR restores cannot be recorded yet; upgrade every sentinel".to_owned());
+            return Err(format!("ERR restores cannot be recorded yet; {RAISE_LEVEL}"));
         }
         let group = self.group(ledger)?.name.clone();
         ledger.check_restore(&group, &self.change)?;

@@ -4,7 +4,8 @@
 use crate::sentinel::fleet::feature_level;
 use crate::sentinel::fleet::membership::voter_decision;
 use crate::sentinel::fleet::view::NodeView;
-use crate::sentinel::ledger::decision::{Decision, ENTRY_BYTES_MAX, LOG_VERSION};
+use crate::sentinel::ledger::decision::{Decision, ENTRY_BYTES_MAX};
+use crate::sentinel::ledger::settings::file::FileSettings;
 use crate::sentinel::ledger::settings::file_durability::FileDurability;
 use crate::sentinel::ledger::settings::fleet::{BLAST_RADIUS, LONGEST_LEASE, RESOLVE_HOSTNAMES};
 use crate::sentinel::ledger::settings::group::{DURABILITY, SWITCHOVER_WHEN_SLOW, Settings, WHEN_DEGRADED};
@@ -30,7 +31,7 @@ pub(crate) fn first_decisions(node: &NodeView<'_>) -> Vec<Decision> {
         let members = initial_voters.map(|peer| (peer.id, peer.address.clone())).collect();
         decisions.push(Decision::Member(MemberDecision::Founded { members }));
     }
-    decisions.extend(import_file(node, higher_feature_level(node)));
+    decisions.extend(import_file(node, feature_level::raise(node)));
     decisions.extend(voter_decision(
         node.ledger,
         node.config.id,
@@ -63,9 +64,15 @@ pub(crate) fn first_decisions(node: &NodeView<'_>) -> Vec<Decision> {
 
 /// The decisions that raise the feature level, if it can rise now.
 pub(crate) fn raise_feature_level(node: &NodeView<'_>) -> Option<Vec<Decision>> {
-    let raise = higher_feature_level(node)?;
-    // With nothing in flight, an earlier proposal of this is either applied or lost.
+    let raise = feature_level::raise(node)?;
+    // With nothing in flight, an earlier proposal of this, or of a hold, is either applied or lost.
     (node.consensus.applied() == node.consensus.last_index()).then(|| import_file(node, Some(raise)))
+}
+
+/// The decisions of `SENTINEL UPGRADE CONFIRM`, or the error reply.
+pub(crate) fn confirm_upgrade(node: &NodeView<'_>) -> Result<Vec<Decision>, String> {
+    let raised = feature_level::confirmed_raise(node)?.map(|raise| import_file(node, Some(raise)));
+    Ok(feature_level::release(node).into_iter().chain(raised.unwrap_or_default()).collect())
 }
 
 /// The `raise` of the feature level, followed by everything in the configuration file that the level allows.
@@ -137,15 +144,6 @@ fn earlier_overrides(node: &NodeView<'_>) -> Vec<Decision> {
     marks.collect()
 }
 
-fn higher_feature_level(node: &NodeView<'_>) -> Option<Decision> {
-    if node.ledger.feature_level() >= LOG_VERSION {
-        return None;
-    }
-    let members = node.consensus.members().ids().into_iter();
-    let others = members.chain(node.ledger.membership.members.keys().copied());
-    feature_level::raise(node.ledger, others.filter(|id| *id != node.config.id), node.peers)
-}
-
 /// Imports the configured groups that fit into the ledger at this level. Each name is imported only once,
 /// so a file never overrides runtime changes.
 fn configured_groups(node: &NodeView<'_>, level: u16) -> Vec<Decision> {
@@ -180,10 +178,12 @@ fn configured_groups(node: &NodeView<'_>, level: u16) -> Vec<Decision> {
 
 /// Groups whose committed settings differ from this sentinel's file, each with the differences.
 pub(crate) fn differences_from_file(node: &NodeView<'_>) -> Vec<(String, String)> {
-    let masters = node.config.masters.iter();
+    let (file, masters) = (FileSettings::new(node.config), node.config.masters.iter());
     let unlike = masters.filter_map(|master| {
         let settings = &node.ledger.group(&master.name)?.settings;
-        Some((master.name.clone(), settings.unlike(&Settings::from_config(master)).join(", ")))
+        let mut in_file = Settings::from_config(master);
+        in_file.quorum = file.quorum(&master.name, &in_file, node.ledger);
+        Some((master.name.clone(), settings.unlike(&in_file).join(", ")))
     });
     unlike.filter(|(_, differences)| !differences.is_empty()).collect()
 }

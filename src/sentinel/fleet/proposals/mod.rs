@@ -10,6 +10,7 @@ use super::view::NodeView;
 use crate::consensus::ProposeError;
 use crate::model::NodeId;
 use crate::model::message::Message;
+use crate::model::upgrade::RAISE_LEVEL;
 use crate::resp::{Protocol, Writer};
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::{BadEntry, Decision, Entry};
@@ -69,7 +70,7 @@ pub(crate) fn check_feature_level(ledger: &Ledger, decisions: &[Decision]) -> Re
         let needed = decision.feature_level();
         if needed > level {
             return Err(format!(
-                "ERR this needs feature level {needed} and the fleet is at {level}: upgrade every sentinel"
+                "ERR this needs feature level {needed} and the fleet is at {level}: {RAISE_LEVEL}"
             ));
         }
     }

@@ -2,6 +2,7 @@
 //! so all sentinels use the same timers. Per-node settings (address, secrets) stay in each node's file.
 
 use crate::config::sentinel::defaults;
+use crate::model::upgrade::HOLD_TIMER_MS;
 use crate::stdx::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -101,6 +102,11 @@ impl FleetSettings {
         let ms = value.parse().ok().filter(|ms| (1..=TIMER_MS_MAX).contains(ms))?;
         (timer.set)(self, ms);
         Some(())
+    }
+
+    /// See [`crate::model::upgrade`] for why a timer stores this.
+    pub(crate) fn holds_feature_level(&self) -> bool {
+        self.script_retry_delay_ms == HOLD_TIMER_MS
     }
 
     pub fn info_period(&self) -> Duration {

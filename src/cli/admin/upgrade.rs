@@ -1,0 +1,215 @@
+//! `vedette upgrade`: holds the feature level so that an upgrade can be undone, and confirms the upgrade.
+//!
+//! `hold` and `status` also work while the sentinels still run an earlier release.
+
+use crate::cli::cluster::session::{Sent, Session};
+use crate::cli::interrupt::Interrupt;
+use crate::cli::output::render;
+use crate::cli::{Failure, SentinelOptions, print_result};
+use crate::model::status::Status;
+use crate::model::upgrade::{FIRST_LEVEL, HOLD_TIMER, HOLD_TIMER_MS, NEWEST_LEVEL, RAISE_LEVEL};
+use crate::model::{Address, NodeId};
+use crate::resp::Reply;
+use serde::Serialize;
+use std::time::{Duration, Instant};
+
+/// The version of both releases that have no `SENTINEL UPGRADE`.
+const LEGACY_VERSION: &str = "0.1.0";
+/// How long a follower may take to apply a committed entry.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(clap::Args)]
+pub(in crate::cli) struct UpgradeOptions {
+    #[command(subcommand)]
+    action: Action,
+    /// Print the result as JSON
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(flatten, next_help_heading = "Connection options")]
+    to: SentinelOptions,
+}
+
+#[derive(clap::Subcommand)]
+enum Action {
+    /// Keep the current feature level; run this once, before the sentinels are upgraded
+    Hold,
+    /// Show the feature level, whether it is held, and the version of each process
+    Status,
+    /// End the hold and raise the feature level; after this, no downgrade is possible
+    Confirm,
+}
+
+#[derive(Serialize)]
+struct Report {
+    feature_level: u16,
+    /// The highest level of this program, which the sentinels may not run yet.
+    supported_level: u16,
+    held: bool,
+    sentinels: Vec<SentinelVersion>,
+    servers: Vec<ServerVersion>,
+}
+
+#[derive(Serialize)]
+struct SentinelVersion {
+    id: NodeId,
+    address: Address,
+    reachable: bool,
+    version: Option<String>,
+}
+
+#[derive(Serialize)]
+struct ServerVersion {
+    group: String,
+    role: &'static str,
+    address: Address,
+    reachable: bool,
+    version: Option<String>,
+}
+
+pub(in crate::cli) fn run(options: &UpgradeOptions) -> Result<(), Failure> {
+    let mut session = Session::open(&options.to, None, Interrupt::default())?;
+    let report = match options.action {
+        Action::Hold => hold(&mut session)?,
+        Action::Status => Report::fetch(&mut session)?,
+        Action::Confirm => {
+            session.request(&["SENTINEL", "UPGRADE", "CONFIRM"])?;
+            wait_until_applied(&mut session, false)?
+        }
+    };
+    let table = if matches!(options.action, Action::Status) { report.table() } else { String::new() };
+    print_result(options.json, &report, report.summary() + &table)
+}
+
+fn hold(session: &mut Session) -> Result<Report, Failure> {
+    let before = session.status()?;
+    // The session may move on to any sentinel.
+    if before.peer_versions.values().chain([&before.version]).any(|version| version == LEGACY_VERSION) {
+        session.request(&["SENTINEL", "DEBUG", HOLD_TIMER, &HOLD_TIMER_MS.to_string()])?;
+    } else {
+        session.request(&["SENTINEL", "UPGRADE", "HOLD"])?;
+    }
+    let report = wait_until_applied(session, true)?;
+    if report.feature_level > level_of(&before) {
+        return Err(Failure::new(format!(
+            "the feature level rose to {} before the hold took effect, so this upgrade cannot be undone; end the \
+             hold with `vedette upgrade confirm`",
+            report.feature_level
+        )));
+    }
+    Ok(report)
+}
+
+fn wait_until_applied(session: &mut Session, held: bool) -> Result<Report, Failure> {
+    let since = Instant::now();
+    loop {
+        let report = Report::fetch(session)?;
+        if report.held == held {
+            return Ok(report);
+        }
+        if since.elapsed() > APPLY_TIMEOUT {
+            return Err(Failure::new(format!(
+                "the change was committed, but the sentinel at {} does not show it; see `vedette upgrade status`",
+                session.address()
+            )));
+        }
+        session.pause(since)?;
+    }
+}
+
+/// The first release reports no level.
+fn level_of(status: &Status) -> u16 {
+    status.feature_level.max(FIRST_LEVEL)
+}
+
+/// An earlier release stores a hold without reporting it in its status.
+fn has_hold_timer(session: &mut Session) -> Result<bool, Failure> {
+    let timers = match session.send(&["SENTINEL", "DEBUG"].map(str::to_owned)) {
+        Sent::Accepted(reply) => reply,
+        Sent::Retry(failure) | Sent::Unknown(failure) | Sent::Refused(failure) => return Err(failure),
+    };
+    let words: Vec<&str> = timers.as_array().unwrap_or_default().iter().filter_map(Reply::as_str).collect();
+    Ok(words
+        .windows(2)
+        .any(|pair| pair[0].eq_ignore_ascii_case(HOLD_TIMER) && pair[1].parse() == Ok(HOLD_TIMER_MS)))
+}
+
+impl Report {
+    fn fetch(session: &mut Session) -> Result<Self, Failure> {
+        let status = session.status()?;
+        let held =
+            status.feature_level_held || (status.version == LEGACY_VERSION && has_hold_timer(session)?);
+        let peers = status.peers.iter().filter(|peer| peer.id != status.node);
+        let mut sentinels: Vec<SentinelVersion> = peers
+            .map(|peer| (peer.id, &peer.address, peer.connected))
+            .chain([(status.node, session.address(), true)])
+            .map(|(id, address, reachable)| SentinelVersion {
+                id,
+                address: address.clone(),
+                reachable,
+                version: status.sentinel_version(id).map(str::to_owned),
+            })
+            .collect();
+        sentinels.sort_by_key(|sentinel| sentinel.id);
+        let mut servers = Vec::new();
+        for group in &status.groups {
+            let replicas = group.replicas.iter().map(|replica| ("replica", replica));
+            servers.extend([("master", &group.master)].into_iter().chain(replicas).map(|(role, server)| {
+                ServerVersion {
+                    group: group.name.clone(),
+                    role,
+                    address: server.address.clone(),
+                    reachable: server.reachable,
+                    version: server
+                        .stats
+                        .as_ref()
+                        .and_then(|stats| Some(stats.software.as_ref()?.to_string())),
+                }
+            }));
+        }
+        Ok(Report {
+            feature_level: level_of(&status),
+            supported_level: NEWEST_LEVEL,
+            held,
+            sentinels,
+            servers,
+        })
+    }
+
+    fn summary(&self) -> String {
+        let Report { feature_level: level, supported_level: supported, .. } = self;
+        match (self.held, level < supported) {
+            (true, true) => format!(
+                "The feature level is held at {level}, so the upgrade can be undone.\n\
+                 To raise it to {supported} for good, {RAISE_LEVEL}.\n"
+            ),
+            (true, false) => format!(
+                "The feature level is held at {level}, so the next upgrade can be undone. Releases with a lower \
+                 level can no longer run.\nTo end the hold, run `vedette upgrade confirm`.\n"
+            ),
+            (false, true) => format!(
+                "The feature level is {level}. It rises to {supported} as soon as every sentinel is upgraded.\n\
+                 To be able to downgrade after that, first run `vedette upgrade hold`.\n"
+            ),
+            (false, false) => {
+                format!(
+                    "The feature level is {level}, and is not held. Releases with a lower level can no longer run.\n"
+                )
+            }
+        }
+    }
+
+    fn table(&self) -> String {
+        let mut table = render::table(&["process", "address", "link", "version"]);
+        let mut add = |name: String, address: &Address, reachable: bool, version: Option<&str>| {
+            let link = if reachable { "up" } else { "down" };
+            table.add_row([name.as_str(), &address.to_string(), link, version.unwrap_or("unknown")]);
+        };
+        for SentinelVersion { id, address, reachable, version } in &self.sentinels {
+            add(format!("sentinel {id}"), address, *reachable, version.as_deref());
+        }
+        for ServerVersion { group, role, address, reachable, version } in &self.servers {
+            add(format!("{role} of {group}"), address, *reachable, version.as_deref());
+        }
+        format!("\n{}", render::indent(&table))
+    }
+}
