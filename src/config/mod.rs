@@ -23,6 +23,7 @@ mod observe;
 pub mod policy;
 pub mod renames;
 pub mod secret;
+pub(crate) mod secret_warnings;
 pub mod sentinel;
 pub mod sentinel_conf;
 pub mod server;

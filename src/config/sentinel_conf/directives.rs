@@ -6,7 +6,7 @@
 use super::{ConfParser, Group};
 use crate::config::bind::Bind;
 use crate::config::server::directives::is_secret;
-use crate::config::{ConfigError, Secret, conf_line};
+use crate::config::{ConfigError, Secret, conf_line, secret_warnings};
 use crate::model::Address;
 use crate::stdx::byte_text;
 
@@ -85,6 +85,9 @@ impl ConfParser {
             }
             "requirepass" => self.secrets.requirepass = None,
             "user" if args.len() >= 2 || (args.len() == 1 && !args[0].is_empty()) => {
+                // Later checks see only the hashes.
+                let subject = format!("{}: user: a password", self.place());
+                self.notes.extend(secret_warnings::of_user(&subject, args.iter().map(String::as_str)));
                 self.users.push(hash_passwords(&args));
             }
             "user" => self.refuse(&name, "expected a name and rules"),

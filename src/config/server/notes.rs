@@ -3,6 +3,7 @@
 
 use super::directives::STRING_BYTES_MAX;
 use super::{ServerConfig, ignored};
+use crate::config::secret_warnings;
 use crate::config::tls_rules::Versions;
 
 const PINNING: &str = "use systemd's CPUAffinity or taskset";
@@ -34,6 +35,7 @@ impl ServerConfig {
             .map(|(name, consequence)| format!("{name} has no effect: {consequence}"))
             .collect();
         warnings.extend_from_slice(self.environment.warnings());
+        warnings.extend(secret_warnings::of_server(self).iter().map(ToString::to_string));
         let mut warn_if = |applies: bool, text: &str| warnings.extend(applies.then(|| text.to_owned()));
         warn_if(self.lacks_bind(), NO_BIND);
         warn_if(

@@ -1,9 +1,11 @@
 //! Reads and writes the `aclfile` of a server or sentinel. Does not parse the rules.
 
 use crate::config::conf_line::BYTE_ORDER_MARK;
+use crate::config::secret_warnings::{self, Layout};
 use crate::disk::{atomic_file, text_file};
 use crate::session::acl::Order;
 use crate::stdx::byte_text;
+use slog::{Logger, warn};
 use std::path::Path;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -21,11 +23,20 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
     Ok(byte_text::encode(&bytes).trim_start_matches(BYTE_ORDER_MARK).to_owned())
 }
 
+/// Like [`read`], and logs the passwords that look like mistakes.
+pub(crate) fn read_checked(path: &Path, logger: &Logger) -> Result<String, String> {
+    let text = read(path)?;
+    for warning in secret_warnings::of_file(path, &text, Layout::Acl) {
+        warn!(logger, "aclfile: {warning}");
+    }
+    Ok(text)
+}
+
 /// Executes ACL LOAD or ACL SAVE. Blocks on disk I/O, which is acceptable because both are rare and small.
-pub(crate) fn execute(path: Option<&Path>, order: &Order) -> Result<String, String> {
+pub(crate) fn execute(path: Option<&Path>, order: &Order, logger: &Logger) -> Result<String, String> {
     let path = path.ok_or("no aclfile is configured")?;
     match order {
-        Order::Load => read(path),
+        Order::Load => read_checked(path, logger),
         Order::Save { text } => atomic_file::replace(path, text.as_bytes())
             .map(|()| String::new())
             .map_err(|error| format!("cannot write {}: {error}", path.display())),

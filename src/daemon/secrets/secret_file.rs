@@ -1,9 +1,10 @@
-//! Reads a secret or a list of passwords from a file. A file that every user can read is accepted with a
-//! warning.
+//! Reads a secret or a list of passwords from a file. A file that every user can read, or whose content looks
+//! like a mistake, is accepted with a warning.
 //!
 //! Errors name the setting and the path, and never include the file's content.
 
 use crate::config::Secret;
+use crate::config::secret_warnings::{self, Layout};
 use crate::stdx::byte_text;
 use slog::{Logger, warn};
 use std::io::Read;
@@ -45,13 +46,13 @@ pub(crate) fn read(key: &str, path: &Path, logger: &Logger) -> Result<Secret, St
 
 /// Reads a password for AUTH, which may hold any bytes.
 pub(crate) fn read_password(key: &str, path: &Path, logger: &Logger) -> Result<Secret, String> {
-    Secret::from_file_text(&read_text(key, path, logger)?)
+    Secret::from_file_text(&read_text(key, path, Layout::Single, logger)?)
         .ok_or_else(|| format!("{key}: {} is empty; write the secret into it", path.display()))
 }
 
 /// Reads one password per line. Blank lines are skipped.
 pub(crate) fn read_password_list(key: &str, path: &Path, logger: &Logger) -> Result<PasswordList, String> {
-    let mut text = read_text(key, path, logger)?;
+    let mut text = read_text(key, path, Layout::OnePerLine, logger)?;
     // A variable cannot be half written.
     if crate::disk::variable::read(path).is_some() {
         text.push('\n');
@@ -62,7 +63,7 @@ pub(crate) fn read_password_list(key: &str, path: &Path, logger: &Logger) -> Res
     Ok(PasswordList { passwords: lines.split('\n').filter_map(Secret::from_file_text).collect(), incomplete })
 }
 
-fn read_text(key: &str, path: &Path, logger: &Logger) -> Result<String, String> {
+fn read_text(key: &str, path: &Path, layout: Layout, logger: &Logger) -> Result<String, String> {
     let shown = path.display();
     let failed = |error: std::io::Error| format!("{key}: cannot read {shown}: {error}");
     let file = crate::disk::variable::open(path).map_err(failed)?;
@@ -76,7 +77,11 @@ fn read_text(key: &str, path: &Path, logger: &Logger) -> Result<String, String> 
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(format!("{key}: {shown} is longer than {FILE_BYTES_MAX} bytes; is it the right file?"));
     }
-    Ok(byte_text::encode(&bytes))
+    let text = byte_text::encode(&bytes);
+    for warning in secret_warnings::of_file(path, &text, layout) {
+        warn!(logger, "{key}: {warning}");
+    }
+    Ok(text)
 }
 
 #[cfg(test)]

@@ -86,7 +86,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
             }
             Action::Crash => machine::crash(logger),
             Action::AclFile { session, order } => {
-                let result = acl_file::execute(workers.aclfile.as_deref(), &order);
+                let result = acl_file::execute(workers.aclfile.as_deref(), &order, logger);
                 engine.server.lock().acl_file_done(session, &order, result);
             }
             Action::Keep { ticket, record } => {

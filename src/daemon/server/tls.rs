@@ -68,6 +68,10 @@ impl Credentials {
     /// Reads the files and stores their passwords in `config`.
     pub(crate) fn read(config: &mut ServerConfig, logger: &Logger) -> Result<Self, String> {
         let secrets = SecretFiles::read_into(config, logger)?;
+        if let Some(path) = &config.aclfile {
+            // An unreadable file is reported when the users are loaded.
+            let _ = acl_file::read_checked(&config.dir.join(path), logger);
+        }
         let tls = Tls::read(config, logger)?;
         Ok(Credentials { inner: Mutex::new(Inner { secrets, tls }), logger: logger.clone() })
     }
@@ -173,7 +177,7 @@ impl Credentials {
 }
 
 fn load_users(engine: &Engine, path: &std::path::Path, log: &Logger) {
-    let loaded = acl_file::read(path)
+    let loaded = acl_file::read_checked(path, log)
         .and_then(|text| engine.server.lock().load_users(&text, &path.display().to_string()));
     match loaded {
         Ok(()) => info!(log, "loaded the users from aclfile"),

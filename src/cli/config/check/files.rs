@@ -6,6 +6,8 @@
 use super::report::Report;
 use super::unit::{Source, Unit};
 use crate::config::Secret;
+use crate::config::conf_line::BYTE_ORDER_MARK;
+use crate::config::secret_warnings::{self, Layout};
 use crate::disk::variable;
 use crate::stdx::byte_text;
 use std::fs::{self, File};
@@ -16,12 +18,15 @@ use std::path::{Path, PathBuf};
 const SYSTEMD_CREDENTIALS_DIR: &str = "/run/credentials/";
 const SECRET_BYTES_MAX: u64 = 4096;
 const TLS_BYTES_MAX: u64 = 4 << 20;
+const ACL_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A text file, with its size limit in bytes.
     Text(u64),
     Secret,
+    PasswordList,
+    Acl,
     /// A file, or a directory of them.
     Ca,
     Program,
@@ -29,14 +34,13 @@ pub(super) enum Kind {
 
 impl Kind {
     pub(super) const PEM: Kind = Kind::Text(TLS_BYTES_MAX);
-    pub(super) const ACL: Kind = Kind::Text(16 << 20);
-    pub(super) const PASSWORD_LIST: Kind = Kind::Text(SECRET_BYTES_MAX);
 
     /// The same limits as the daemon's readers have.
     fn bytes_max(self) -> u64 {
         match self {
             Kind::Text(bytes) => bytes,
-            Kind::Secret => SECRET_BYTES_MAX,
+            Kind::Secret | Kind::PasswordList => SECRET_BYTES_MAX,
+            Kind::Acl => ACL_BYTES_MAX,
             Kind::Ca => TLS_BYTES_MAX,
             Kind::Program => u64::MAX,
         }
@@ -54,6 +58,7 @@ pub(super) fn check(
 ) -> bool {
     let Some(path) = path else { return true };
     if let Some(value) = variable::read(path) {
+        warn_about_secrets(report, key, path, kind, value.as_deref().unwrap_or_default());
         let is_usable = value.is_ok_and(|bytes| kind != Kind::Secret || is_secret(&bytes));
         if !is_usable {
             report.error(
@@ -77,7 +82,7 @@ pub(super) fn check(
         None => {}
     }
     let shown = path.display();
-    match inspect(path, kind) {
+    match inspect(report, key, path, kind) {
         Ok(None) => return true,
         Ok(Some(why)) => report.error(key, format!("{shown} {why}")),
         Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -98,7 +103,7 @@ pub(super) fn check(
 }
 
 /// Describes why the file is unusable. The text is printed after its path.
-fn inspect(path: &Path, kind: Kind) -> std::io::Result<Option<String>> {
+fn inspect(report: &mut Report, key: &str, path: &Path, kind: Kind) -> std::io::Result<Option<String>> {
     let metadata = fs::metadata(path)?;
     if metadata.is_dir() {
         return Ok((kind != Kind::Ca).then(|| "is a directory; specify a file".to_owned()));
@@ -112,9 +117,23 @@ fn inspect(path: &Path, kind: Kind) -> std::io::Result<Option<String>> {
         return Ok(Some(format!("is larger than the limit of {bytes_max} bytes; is it the right file?")));
     }
     let mut bytes = Vec::new();
-    File::open(path)?.take(SECRET_BYTES_MAX).read_to_end(&mut bytes)?;
+    File::open(path)?.take(bytes_max).read_to_end(&mut bytes)?;
+    warn_about_secrets(report, key, path, kind, &bytes);
     let is_empty = kind == Kind::Secret && !is_secret(&bytes);
     Ok(is_empty.then(|| "is empty; write the secret into it".to_owned()))
+}
+
+fn warn_about_secrets(report: &mut Report, key: &str, path: &Path, kind: Kind, bytes: &[u8]) {
+    let text = byte_text::encode(bytes);
+    let (text, layout) = match kind {
+        Kind::Secret => (text.as_str(), Layout::Single),
+        Kind::PasswordList => (text.as_str(), Layout::OnePerLine),
+        Kind::Acl => (text.trim_start_matches(BYTE_ORDER_MARK), Layout::Acl),
+        Kind::Text(_) | Kind::Ca | Kind::Program => return,
+    };
+    for warning in secret_warnings::of_file(path, text, layout) {
+        report.warning(key, warning);
+    }
 }
 
 fn is_secret(bytes: &[u8]) -> bool {

@@ -12,6 +12,7 @@ use crate::cli::daemons::SentinelStart;
 use crate::cli::{Cli, Command};
 use crate::config::bind::Bind;
 use crate::config::hooks::HooksConfig;
+use crate::config::secret_warnings;
 use crate::config::sentinel::SentinelConfig;
 use crate::config::sentinel_conf::Fleet;
 use crate::config::tls::{AuthClients, VerifyName};
@@ -70,6 +71,9 @@ pub(super) fn check(input: &Input<'_>, report: &mut Report, logins: &mut Logins)
         }
     );
     files::check_dir(report, input.unit, "dir", &config.dir, true);
+    for warning in secret_warnings::of_sentinel(&config) {
+        report.warning(&warning.key, warning.message);
+    }
     check_own_files(input.unit, &mut config, report);
     check_group_files(input.unit, &mut config, report);
     check_webhooks(input.unit, &mut config, report);
@@ -127,10 +131,10 @@ fn check_own_files(unit: Option<&Unit>, config: &mut SentinelConfig, report: &mu
     for (key, path, kind) in [
         ("cluster-secret-file", &mut config.cluster_secret_file, Kind::Secret),
         ("requirepass-file", &mut config.requirepass_file, Kind::Secret),
-        ("requirepass-extra-file", &mut config.requirepass_extra_file, Kind::PASSWORD_LIST),
+        ("requirepass-extra-file", &mut config.requirepass_extra_file, Kind::PasswordList),
         ("sentinel-pass-file", &mut config.sentinel_pass_file, Kind::Secret),
         ("auth-pass-file", &mut config.auth_pass_file, Kind::Secret),
-        ("aclfile", &mut config.aclfile, Kind::ACL),
+        ("aclfile", &mut config.aclfile, Kind::Acl),
     ] {
         files::check(report, unit, key, path.as_mut(), kind);
     }

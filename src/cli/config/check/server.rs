@@ -7,6 +7,7 @@ use super::unit::{Source, Unit};
 use super::{Input, Logins, certificates};
 use crate::cli::config::{check_startup, load};
 use crate::config::bind::Bind;
+use crate::config::secret_warnings;
 use crate::config::server::{ConfigError, ConfigFile, ServerConfig};
 use crate::config::tls::{AuthClients, VerifyName};
 use crate::daemon::server;
@@ -72,6 +73,12 @@ pub(super) fn check(input: &Input<'_>, report: &mut Report, logins: &mut Logins)
     };
     report.summary = "a data server".to_owned();
     report.notes.extend(config.warnings().into_iter().chain(config.ignored_directives()));
+    // The configuration's other warnings are only notes here.
+    for warning in secret_warnings::of_server(&config) {
+        let note = warning.to_string();
+        report.notes.retain(|known| *known != note);
+        report.warning(&warning.key, warning.message);
+    }
     check_dirs(input, &config, report);
     let requires_password = check_passwords(input.unit, &mut config, report);
     check_tls(input.unit, &mut config, report);
@@ -134,13 +141,13 @@ fn check_dirs(input: &Input<'_>, config: &ServerConfig, report: &mut Report) {
 fn check_passwords(unit: Option<&Unit>, config: &mut ServerConfig, report: &mut Report) -> Option<bool> {
     for (key, path, kind) in [
         ("requirepass-file", &mut config.requirepass_file, Kind::Secret),
-        ("requirepass-extra-file", &mut config.requirepass_extra_file, Kind::PASSWORD_LIST),
+        ("requirepass-extra-file", &mut config.requirepass_extra_file, Kind::PasswordList),
         ("masterauth-file", &mut config.masterauth_file, Kind::Secret),
     ] {
         files::check(report, unit, key, path.as_mut(), kind);
     }
     let mut aclfile = config.aclfile.take().map(|path| config.dir.join(path));
-    let has_users = files::check(report, unit, "aclfile", aclfile.as_mut(), Kind::ACL);
+    let has_users = files::check(report, unit, "aclfile", aclfile.as_mut(), Kind::Acl);
     config.aclfile = aclfile.filter(|_| has_users).and_then(|path| std::path::absolute(path).ok());
     match server::check(config) {
         Ok(is_required) => has_users.then_some(is_required || config.requirepass_file.is_some()),

@@ -116,7 +116,7 @@ impl Shell {
                     acl::Order::Save { .. } if config.observe => {
                         Err("this sentinel only observes and does not write its aclfile".to_owned())
                     }
-                    _ => acl_file::execute(config.aclfile.as_deref(), &order),
+                    _ => acl_file::execute(config.aclfile.as_deref(), &order, &self.logger),
                 };
                 let text = match (&order, &result) {
                     (acl::Order::Save { text }, Ok(_)) | (acl::Order::Load, Ok(text)) => Some(text.clone()),

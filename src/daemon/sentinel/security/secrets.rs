@@ -3,6 +3,7 @@
 
 use crate::config::Secret;
 use crate::config::http_users::HttpUser;
+use crate::config::secret_warnings;
 use crate::config::sentinel::SentinelConfig;
 use crate::daemon::delivery::alert_sender::WebhookSecrets;
 use crate::daemon::process::clock;
@@ -37,6 +38,9 @@ pub(crate) struct Secrets {
 
 impl Secrets {
     pub(crate) fn read(config: &SentinelConfig, logger: &Logger) -> Result<Self, String> {
+        for warning in secret_warnings::of_sentinel(config) {
+            warn!(logger, "{warning}");
+        }
         let optional = |key: &str, path: &Option<std::path::PathBuf>| {
             path.as_deref().map(|path| read_password(key, path, logger)).transpose()
         };
@@ -80,7 +84,7 @@ impl Secrets {
             });
             webhooks.insert(webhook.name.clone(), secrets?);
         }
-        let users = config.aclfile.as_deref().map(acl_file::read);
+        let users = config.aclfile.as_deref().map(|path| acl_file::read_checked(path, logger));
         let extra = config.requirepass_extra_file.as_deref();
         let extra = extra.map(|path| read_password_list("requirepass-extra-file", path, logger));
         let requirepass_extra = extra.transpose()?.unwrap_or_default();
