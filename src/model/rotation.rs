@@ -4,6 +4,7 @@
 use super::info::{Info, InfoWriter};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 /// The name of the section. `INFO all` omits it, because it lists client addresses.
@@ -37,6 +38,12 @@ pub(crate) struct RotationInfo {
     pub(crate) extra_passwords: Vec<String>,
     /// The passwords with which this daemon logs in to data servers as the default user.
     pub(crate) login_passwords: Vec<String>,
+    /// A sentinel's entry of `login_passwords` for each group. Empty if it logs in as another user, or not at all.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) group_logins: BTreeMap<String, String>,
+    /// The groups for which a sentinel's file turns TLS off or names another CA.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) groups_with_own_tls: Vec<String>,
     /// The last login with an extra password since the main password changed.
     pub(crate) last_extra_login: Option<LastUse>,
 }
@@ -61,12 +68,21 @@ impl RotationInfo {
         self.last_plaintext_connection = both.min_by_key(|last| last.seconds_ago);
     }
 
-    /// Other users than the default one have passwords of their own, which a rotation does not change.
-    pub(crate) fn add_login(&mut self, user: Option<&str>, password: &[u8]) {
-        let fingerprint = fingerprint(password);
-        if user.is_none_or(|user| user == "default") && !self.login_passwords.contains(&fingerprint) {
-            self.login_passwords.push(fingerprint);
+    /// Returns the fingerprint, unless the login is that of another user than the default one. Such users have
+    /// passwords of their own, which a rotation does not change.
+    pub(crate) fn add_login(&mut self, user: Option<&str>, password: &[u8]) -> Option<String> {
+        let fingerprint = user.is_none_or(|user| user == "default").then(|| fingerprint(password))?;
+        if !self.login_passwords.contains(&fingerprint) {
+            self.login_passwords.push(fingerprint.clone());
         }
+        Some(fingerprint)
+    }
+
+    /// Removes the passwords that are used only for these groups.
+    pub(crate) fn forget_logins(&mut self, groups: &BTreeSet<String>) {
+        let removed = BTreeSet::from_iter(groups.iter().filter_map(|group| self.group_logins.remove(group)));
+        let remaining = BTreeSet::from_iter(self.group_logins.values());
+        self.login_passwords.retain(|login| !removed.contains(login) || remaining.contains(login));
     }
 
     pub(crate) fn write(&self, out: &mut InfoWriter) {
@@ -79,6 +95,13 @@ impl RotationInfo {
             .field("passwords", self.passwords.join(" "))
             .field("extra_passwords", self.extra_passwords.join(" "))
             .field("login_passwords", self.login_passwords.join(" "));
+        let logins =
+            Vec::from_iter(self.group_logins.iter().map(|(group, login)| format!("{group}={login}")));
+        for (name, list) in [("group_logins", &logins), ("groups_with_own_tls", &self.groups_with_own_tls)] {
+            if !list.is_empty() {
+                out.field(name, list.join(" "));
+            }
+        }
         let uses = [
             ("last_plaintext_connection", &self.last_plaintext_connection),
             ("last_extra_login", &self.last_extra_login),
@@ -113,6 +136,11 @@ impl RotationInfo {
             passwords: list("passwords"),
             extra_passwords: list("extra_passwords"),
             login_passwords: list("login_passwords"),
+            group_logins: (list("group_logins").iter())
+                .filter_map(|entry| entry.rsplit_once('='))
+                .map(|(group, login)| (group.to_owned(), login.to_owned()))
+                .collect(),
+            groups_with_own_tls: list("groups_with_own_tls"),
             last_extra_login: last_use("last_extra_login"),
         })
     }

@@ -33,6 +33,7 @@ impl Hub {
             info.extra_passwords = fingerprints(self.auth.extra_passwords());
         } else {
             info.login_passwords.clear();
+            info.group_logins.clear();
         }
     }
 }

@@ -10,6 +10,8 @@ mod moved_name;
 mod one;
 mod own_settings;
 mod rotation;
+mod rotation_scope;
+mod secret_warnings;
 mod secrets;
 mod server_secrets;
 mod slow_handshake;

@@ -11,7 +11,7 @@ use crate::support::{
 use std::fs;
 use std::path::{Path, PathBuf};
 
-fn server(dir: &Path, name: &str, port: u16, directives: &str) -> Daemon {
+pub(super) fn server(dir: &Path, name: &str, port: u16, directives: &str) -> Daemon {
     let home = dir.join(name);
     fs::create_dir_all(&home).unwrap();
     let config = dir.join(format!("{name}.conf"));
@@ -27,27 +27,27 @@ fn server(dir: &Path, name: &str, port: u16, directives: &str) -> Daemon {
     process
 }
 
-fn await_reply(process: &Daemon) {
+pub(super) fn await_reply(process: &Daemon) {
     let answers = || Wire::try_connect(process.port).and_then(|mut wire| wire.try_ask(&["PING"])).is_some();
     eventually_with_logs("it answers", || process.log(), answers);
 }
 
-fn ask(wire: &mut Wire, line: &str) -> String {
+pub(super) fn ask(wire: &mut Wire, line: &str) -> String {
     flat(&wire.ask(&line.split(' ').collect::<Vec<_>>()))
 }
 
-fn accepts(process: &Daemon, password: &str) -> bool {
+pub(super) fn accepts(process: &Daemon, password: &str) -> bool {
     ask(&mut Wire::connect(process.port), &format!("AUTH {password}")) == "OK"
 }
 
-fn login(process: &Daemon, password: &str) -> Wire {
+pub(super) fn login(process: &Daemon, password: &str) -> Wire {
     let mut wire = Wire::connect(process.port);
     assert_eq!(ask(&mut wire, &format!("AUTH {password}")), "OK");
     wire
 }
 
 /// Writes the file and waits until the process has logged `expected` once more.
-fn reload(process: &Daemon, file: &Path, text: &str, expected: &str) {
+pub(super) fn reload(process: &Daemon, file: &Path, text: &str, expected: &str) {
     let before = process.log().matches(expected).count();
     fs::write(file, text).unwrap();
     hangup(process);
@@ -144,7 +144,7 @@ fn extra_passwords_are_never_saved_and_survive_acl_load() {
     assert!(!accepts(&process, "new-secret"), "a user without passwords stays locked");
 }
 
-fn tls_directives(ca: &Authority, own: &Pair, port: u16) -> String {
+pub(super) fn tls_directives(ca: &Authority, own: &Pair, port: u16) -> String {
     let [certificate, key, ca] = [&own.certificate, &own.key, &ca.ca].map(|path| path.display());
     format!(
         "port 0 tls-port {port} tls-cert-file {certificate} tls-key-file {key} tls-ca-cert-file {ca} \

@@ -4,10 +4,11 @@
 //! edits only this host's files, and only after every daemon of the fleet has completed the step before it.
 
 mod certificates;
-mod config_text;
+pub(super) mod config_text;
 mod fleet;
 mod host;
 mod passwords;
+mod scope;
 mod status;
 mod tls;
 
@@ -15,6 +16,7 @@ use super::transfer::access::ServerAccessOptions;
 use super::{Failure, SentinelOptions, print, print_json};
 use fleet::{Daemon, Fleet, Kind};
 use host::Host;
+use scope::{Scope, Subject};
 use serde::Serialize;
 use std::io::Write;
 use std::path::PathBuf;
@@ -35,6 +37,9 @@ pub(super) struct RotateOptions {
     /// Take the step without checking the fleet, for example while a host is down
     #[arg(long, global = true)]
     force: bool,
+    /// Accept a certificate that lacks this name of the installed one; may be repeated
+    #[arg(long, global = true, value_delimiter = ',', value_name = "NAME")]
+    drop_name: Vec<String>,
     /// Print the result as JSON
     #[arg(long, global = true)]
     json: bool,
@@ -69,8 +74,11 @@ enum Action {
 struct Context {
     host: Host,
     fleet: Fleet,
+    scope: Scope,
     /// How long to wait for the fleet. `None` skips the checks.
     timeout: Option<Duration>,
+    /// Names that a new certificate may lack.
+    dropped_names: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -88,7 +96,7 @@ impl Outcome {
 }
 
 impl Context {
-    /// Waits until every daemon answers through `fleet` and `objection` finds nothing wrong with it.
+    /// Waits until every daemon in the scope answers through `fleet` and `objection` finds nothing wrong with it.
     fn require(
         &self,
         fleet: &Fleet,
@@ -99,13 +107,17 @@ impl Context {
         let started = Instant::now();
         let mut is_announced = false;
         loop {
-            let survey = fleet.survey(&self.fleet.members()?);
-            let mut problems = survey.problems;
-            for daemon in &survey.daemons {
+            let mut survey = fleet.survey(&self.fleet.members()?, &self.scope);
+            let mut problems = std::mem::take(&mut survey.problems);
+            for daemon in &mut survey.daemons {
+                daemon.info.forget_logins(&survey.skipped_groups);
                 problems
                     .extend(objection(daemon).map(|why| format!("{} {} {why}", daemon.kind, daemon.address)));
             }
             if problems.is_empty() {
+                if let Some(note) = survey.skipped_note() {
+                    let _ = writeln!(std::io::stderr(), "{note}");
+                }
                 return Ok(());
             }
             if started.elapsed() >= timeout {
@@ -126,9 +138,17 @@ impl Context {
 pub(super) fn run(options: &RotateOptions) -> Result<(), Failure> {
     let fleet = |servers: &ServerAccessOptions| Fleet::new(&options.to, servers);
     let context = || -> Result<Context, Failure> {
+        let host = Host::open(&options.config_dir)?;
+        let subject = match options.action {
+            Action::DataPassword(_) => Subject::DataPassword,
+            Action::SentinelPassword(_) => Subject::SentinelPassword,
+            _ => Subject::Tls,
+        };
         Ok(Context {
-            host: Host::open(&options.config_dir)?,
+            scope: Scope { subject, data_passwords: passwords::data_fingerprints(&host) },
+            host,
             fleet: fleet(&ServerAccessOptions::default())?,
+            dropped_names: options.drop_name.clone(),
             timeout: (!options.force).then(|| Duration::from_secs(options.timeout.into())),
         })
     };

@@ -4,6 +4,7 @@
 use super::fleet::{Daemon, Kind};
 use super::{Context, Outcome, host};
 use crate::cli::Failure;
+use crate::cli::connection::warn_about_password;
 use crate::config::Secret;
 use crate::model::rotation::fingerprint;
 use std::path::{Path, PathBuf};
@@ -135,6 +136,13 @@ impl Rotation<'_> {
     }
 }
 
+/// The data passwords of this host. Steps that do not change them also work without these files.
+pub(super) fn data_fingerprints(host: &host::Host) -> Vec<String> {
+    let texts = ["secrets/data.pass", "secrets/data.extra"].map(|name| host.read(name).unwrap_or_default());
+    let passwords = texts.iter().flat_map(|text| text.lines()).filter_map(Secret::from_file_text);
+    passwords.map(|password| fingerprint_of(&password)).collect()
+}
+
 fn fingerprint_of(password: &Secret) -> String {
     fingerprint(&password.expose_bytes())
 }
@@ -143,7 +151,9 @@ fn read_password(path: &Path) -> Result<Secret, Failure> {
     let is_valid = |password: &Secret| {
         password.expose_bytes().len() <= PASSWORD_BYTES_MAX && !password.expose().contains(['\r', '\n'])
     };
-    Secret::from_file_text(&host::read(path)?).filter(is_valid).ok_or_else(|| {
+    let text = host::read(path)?;
+    warn_about_password(path, &text);
+    Secret::from_file_text(&text).filter(is_valid).ok_or_else(|| {
         Failure::usage(format!(
             "{} must hold one line: a password of 1 to {PASSWORD_BYTES_MAX} bytes",
             path.display()

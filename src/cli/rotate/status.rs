@@ -1,6 +1,7 @@
 //! `vedette rotate status`: one row per daemon, then the clients that still use plaintext or an extra password.
 
 use super::fleet::{Daemon, Fleet};
+use super::scope::{Scope, Subject};
 use crate::cli::output::render;
 use crate::cli::{Failure, print, print_json};
 
@@ -9,7 +10,8 @@ const COLUMNS: [&str; 7] =
 
 /// Exits with status 1 if a daemon cannot be asked.
 pub(super) fn run(fleet: &Fleet, json: bool) -> Result<(), Failure> {
-    let survey = fleet.survey(&fleet.members()?);
+    let scope = Scope { subject: Subject::Status, data_passwords: Vec::from_iter(fleet.server_login()) };
+    let survey = fleet.survey(&fleet.members()?, &scope);
     if json {
         print_json(&survey)?;
     } else {
@@ -18,6 +20,7 @@ pub(super) fn run(fleet: &Fleet, json: bool) -> Result<(), Failure> {
             table.add_row(row(daemon));
         }
         let mut notes: Vec<String> = survey.daemons.iter().flat_map(old_clients).collect();
+        notes.extend(survey.skipped_note());
         notes.extend(survey.problems.iter().cloned());
         let notes: String = notes.iter().map(|note| format!("{note}\n")).collect();
         print(format!(

@@ -177,15 +177,25 @@ impl Source for ReplySource<'_> {
 
     fn rotation_info(&self) -> RotationInfo {
         let (config, groups) = (self.core.config(), &self.core.ledger().groups);
+        let own_tls = config.masters.iter().filter(|master| {
+            let has_own_ca =
+                master.tls_ca_cert_file.is_some() && master.tls_ca_cert_file != config.tls_ca_cert_file;
+            master.tls == Some(false) || has_own_ca
+        });
+        let own_tls: Vec<String> = own_tls.map(|master| master.name.clone()).collect();
         let mut info = RotationInfo {
             accepts_tls: config.tls_port != 0,
             accepts_plaintext: config.port != 0 || config.tls_allow_plaintext,
             connects_with_tls: config.tls_peers
-                && groups.keys().all(|name| config.tls_to_group(name).is_some()),
+                && groups.keys().all(|name| config.tls_to_group(name).is_some() || own_tls.contains(name)),
+            groups_with_own_tls: own_tls,
             ..RotationInfo::default()
         };
-        for auth in groups.keys().filter_map(|name| self.core.auth_of(name)) {
-            info.add_login(auth.user.as_deref(), &byte_text::decode(&auth.password));
+        for name in groups.keys() {
+            let auth = self.core.auth_of(name);
+            let login = auth
+                .and_then(|auth| info.add_login(auth.user.as_deref(), &byte_text::decode(&auth.password)));
+            info.group_logins.insert(name.clone(), login.unwrap_or_default());
         }
         self.cache.http_plaintext.add_to(&mut info);
         info

@@ -1,0 +1,115 @@
+//! `vedette rotate` in a fleet whose groups have different passwords.
+
+use super::rotation::{accepts, ask, await_reply, login, server, tls_directives};
+use super::tls_server::hangup;
+use crate::support::fleet::Daemon;
+use crate::support::{Authority, eventually, free_ports, vedette};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+#[track_caller]
+fn rotate(dir: &Path, line: &str, status: i32) -> String {
+    let mut command = Command::new(vedette());
+    command.current_dir(dir).env("VEDETTE_CLI_CONFIG", dir.join("cli.yaml"));
+    let output = command.args(["rotate", "--config-dir", "."]).args(line.split(' ')).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(status), "{line}: {text}");
+    text
+}
+
+#[test]
+fn step_checks_only_the_groups_that_use_the_secret() {
+    let temporary = tempfile::tempdir().unwrap();
+    let (dir, ports) = (temporary.path(), free_ports(5));
+    let write = |name: &str, text: &str| {
+        let path = dir.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, text).unwrap();
+        path.display().to_string()
+    };
+    let (data, extra) = (write("secrets/data.pass", "old\n"), write("secrets/data.extra", ""));
+    let (own, admin) = (write("own.pass", "own\n"), write("secrets/sentinel.pass", "admin\n"));
+    let admin_extra = write("secrets/sentinel.extra", "");
+    write("new.pass", "new\n");
+    write(
+        "cli.yaml",
+        &format!(
+            "sentinels: [\"127.0.0.1:{}\"]\npassword-file: {admin}\nserver-password-file: {data}\n",
+            ports[0]
+        ),
+    );
+    let ca = Authority::new(dir, "ca");
+    let pair = ca.issue("host");
+    for (name, source) in [("ca.crt", &ca.ca), ("host.crt", &pair.certificate), ("host.key", &pair.key)] {
+        write(&format!("tls/{name}"), &fs::read_to_string(source).unwrap());
+    }
+
+    let user = "user watcher on >own ~* &* +@all\n";
+    let as_user = format!(", auth-user: watcher, auth-pass-file: {own}");
+    // The name, the server's directives, and the sentinel's login.
+    let groups = [
+        ("main", format!("requirepass-file {data}\nrequirepass-extra-file {extra}\n"), String::new()),
+        ("shared", format!("requirepass old\n{user}"), as_user.clone()),
+        ("own", "requirepass own\n".to_owned(), format!(", auth-pass-file: {own}")),
+        ("own-user", format!("requirepass own\n{user}"), format!("{as_user}, tls: no")),
+    ];
+    let mut text = format!(
+        "requirepass-file: {admin}\nrequirepass-extra-file: {admin_extra}\nauth-pass-file: {data}\nmasters:\n"
+    );
+    let mut servers = Vec::new();
+    for ((name, directives, login), port) in groups.iter().zip(&ports[1..]) {
+        servers.push(server(dir, name, *port, directives));
+        text += &format!("  - {{ name: {name}, quorum: 1, address: \"127.0.0.1:{port}\"{login} }}\n");
+    }
+    let tls = tls_directives(&ca, &pair, ports[0]);
+    text.extend(Vec::from_iter(tls.split(' ')).chunks(2).map(|setting| setting.join(": ") + "\n"));
+    text += &format!(
+        "id: 1\ndir: {}/raft\npeers: [{{ id: 1, address: \"127.0.0.1:{}\" }}]\n",
+        dir.display(),
+        ports[0]
+    );
+    let args = vec!["sentinel".to_owned(), write("sentinel-1.yaml", &text)];
+    let sentinel =
+        Daemon::new("sentinel".into(), ports[0], vedette(), args, dir.join("sentinel.log")).started();
+    await_reply(&sentinel);
+    let mut operator = login(&sentinel, "admin");
+    eventually("the groups are imported", || ask(&mut operator, "INFO rotation").contains("own-user="));
+    let names =
+        |text: &str, index: usize| text.contains(&format!("server 127.0.0.1:{}", servers[index].port));
+
+    // A group that shares the password is checked even if the sentinel logs in to it as another user.
+    rotate(dir, "data-password add new.pass", 0);
+    hangup(&servers[0]);
+    let refusal = rotate(dir, "data-password use --timeout 0", 1);
+    assert!(names(&refusal, 1) && !names(&refusal, 2) && !names(&refusal, 3), "{refusal}");
+    assert_eq!(ask(&mut login(&servers[1], "old"), "ACL SETUSER default >new"), "OK");
+    for step in ["use", "finish"] {
+        assert!(rotate(dir, &format!("data-password {step}"), 0).contains("not asked: own, own-user."));
+        [&servers[0], &sentinel].into_iter().for_each(hangup);
+    }
+    eventually("the old password is refused", || !accepts(&servers[0], "old"));
+    assert!(accepts(&servers[0], "new"));
+    assert_eq!(ask(&mut login(&servers[2], "own"), "ACL LOG"), "", "it was sent another group's password");
+    assert!(rotate(dir, "status", 0).contains("not asked: own, own-user."));
+    rotate(dir, "status --server-password-file secrets/sentinel.pass", 1);
+
+    // A group with its own password still depends on the certificates, unless it has its own TLS settings.
+    let enable_tls = |index: usize, password: &str, ca: &Authority| {
+        let directives = tls_directives(ca, &ca.issue(&format!("server-{index}")), servers[index].port);
+        assert_eq!(ask(&mut login(&servers[index], password), &format!("CONFIG SET {directives}")), "OK");
+    };
+    enable_tls(0, "new", &ca);
+    enable_tls(1, "new", &ca);
+    enable_tls(2, "own", &Authority::new(dir, "other-ca"));
+    let refusal = rotate(dir, "certificate tls --timeout 0", 1);
+    assert!(names(&refusal, 2) && !names(&refusal, 3), "{refusal}");
+    enable_tls(2, "own", &ca);
+    rotate(dir, "certificate tls", 0);
+
+    drop(servers);
+    for step in ["add new.pass", "use", "finish"] {
+        rotate(dir, &format!("sentinel-password {step}"), 0);
+        hangup(&sentinel);
+    }
+}
