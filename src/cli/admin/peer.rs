@@ -2,10 +2,10 @@
 //! completes.
 
 use crate::cli::connection::client::Client;
+use crate::cli::connection::peers::{Peer, peers};
 use crate::cli::{Failure, SentinelOptions, print, print_result};
 use crate::model::message::Message;
 use crate::model::{Address, NodeId};
-use crate::resp::Reply;
 use clap::Subcommand;
 use std::time::{Duration, Instant};
 
@@ -73,19 +73,6 @@ pub(in crate::cli) struct ChangeOptions {
     /// Print the resulting membership as JSON
     #[arg(long)]
     json: bool,
-}
-
-/// One line of SENTINEL PEERS.
-#[derive(serde::Serialize)]
-struct Peer {
-    id: NodeId,
-    address: String,
-    state: String,
-    leader: bool,
-    connected: bool,
-    /// Newest log version that the peer can read, or 0 if unknown.
-    log_version: u16,
-    version: Option<String>,
 }
 
 pub(in crate::cli) fn run(action: &PeerAction) -> Result<(), Failure> {
@@ -216,33 +203,10 @@ fn table(peers: &[Peer]) -> String {
         text.push_str(&format!(
             "{:<6} {:<24} {state:<9} {link:<5} {}{}\n",
             peer.id,
-            peer.address,
+            peer.address.to_string(),
             peer.version.as_deref().unwrap_or("unknown"),
             if is_older { ", older version" } else { "" }
         ));
     }
     text
-}
-
-fn peers(client: &mut Client) -> Result<Vec<Peer>, Failure> {
-    let reply = client.call(&["SENTINEL", "PEERS"])?;
-    let maps = reply.as_array().unwrap_or_default();
-    Ok(maps.iter().filter_map(peer).collect())
-}
-
-fn peer(map: &Reply) -> Option<Peer> {
-    let items = map.as_array()?;
-    let field = |name: &str| {
-        let at = items.iter().step_by(2).position(|key| key.as_str() == Some(name))?;
-        items.get(at * 2 + 1)?.as_str()
-    };
-    Some(Peer {
-        id: field("id")?.parse().ok()?,
-        address: field("address")?.to_owned(),
-        state: field("state")?.to_owned(),
-        leader: field("leader") == Some("yes"),
-        connected: field("connected") == Some("yes"),
-        log_version: field("log-version").and_then(|version| version.parse().ok()).unwrap_or(0),
-        version: None,
-    })
 }

@@ -56,7 +56,9 @@ impl Session {
         let mut target = options.resolve()?;
         let mut client = Client::connect_any(&target)?;
         target.set_current(client.address());
-        target.learn_peers(&client.status()?);
+        let status = client.status()?;
+        target.update_members(&mut client, &status);
+        target.learn_peers(&status);
         Ok(Session { target, client: Some(client), applied: 0, started, timeout, interrupt })
     }
 

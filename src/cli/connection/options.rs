@@ -1,6 +1,8 @@
 //! The connection options of operator commands, and their combination with `cli.yaml`.
 
+use super::client::Client;
 use super::defaults::{self, Defaults, readable};
+use super::peers::peers;
 use super::transport::TlsOptions;
 use crate::cli::Failure;
 use crate::config::cli::CliConfig;
@@ -12,7 +14,7 @@ const DEFAULT_PORT: u16 = 26379;
 
 /// Connection options of operator commands. They are global so that they are also accepted after a
 /// subcommand.
-#[derive(clap::Args, Clone, Debug)]
+#[derive(clap::Args, Clone, Debug, Default)]
 pub(in crate::cli) struct SentinelOptions {
     /// Sentinels of the fleet, tried in order [default: those in /etc/vedette/cli.yaml, or 127.0.0.1:26379]
     #[arg(
@@ -32,6 +34,9 @@ pub(in crate::cli) struct SentinelOptions {
     user: Option<String>,
     #[command(flatten)]
     tls: TlsOptions,
+    /// Takes the place of this machine's `cli.yaml`.
+    #[arg(skip)]
+    config: Option<Box<CliConfig>>,
 }
 
 /// A fleet's sentinels and the credentials for them.
@@ -44,9 +49,21 @@ pub(in crate::cli) struct Target {
     pub(in crate::cli) tls: TlsOptions,
     /// Why an existing `cli.yaml` was not used.
     pub(super) skipped_defaults: Option<String>,
+    /// `sentinels` is the list in `cli.yaml`, which is not updated when hosts join or leave.
+    is_from_file: bool,
 }
 
 impl SentinelOptions {
+    pub(in crate::cli) fn from_config(config: CliConfig) -> Self {
+        SentinelOptions { config: Some(Box::new(config)), ..SentinelOptions::default() }
+    }
+
+    fn load_defaults(&self) -> Result<Defaults, Failure> {
+        self.config
+            .clone()
+            .map_or_else(|| defaults::load(&self.sentinel), |config| Ok(Defaults::Found(config)))
+    }
+
     /// Fills in what flags and variables leave open from `cli.yaml`.
     pub(in crate::cli) fn resolve(&self) -> Result<Target, Failure> {
         let mut target = Target {
@@ -55,8 +72,9 @@ impl SentinelOptions {
             password_file: self.password_file.clone(),
             tls: self.tls.clone(),
             skipped_defaults: None,
+            is_from_file: false,
         };
-        match defaults::load(&self.sentinel)? {
+        match self.load_defaults()? {
             Defaults::Absent => {}
             Defaults::Skipped(reason) => target.skipped_defaults = Some(reason),
             Defaults::Found(file) => {
@@ -67,6 +85,7 @@ impl SentinelOptions {
                 target.user = target.user.or(file.user);
                 if target.sentinels.is_empty() {
                     target.sentinels = file.sentinels;
+                    target.is_from_file = true;
                 }
             }
         }
@@ -78,7 +97,7 @@ impl SentinelOptions {
 
     /// The contents of `cli.yaml`, if it applies to these sentinels.
     pub(in crate::cli) fn defaults(&self) -> Result<Option<CliConfig>, Failure> {
-        Ok(match defaults::load(&self.sentinel)? {
+        Ok(match self.load_defaults()? {
             Defaults::Found(file) => Some(*file),
             Defaults::Absent | Defaults::Skipped(_) => None,
         })
@@ -98,6 +117,19 @@ impl Target {
 
     pub(in crate::cli) fn advance(&mut self) {
         self.sentinels.rotate_left(1);
+    }
+
+    /// Replaces the list from `cli.yaml` with the current members. A list that reaches them under other addresses, as
+    /// through a tunnel, is kept.
+    pub(in crate::cli) fn update_members(&mut self, client: &mut Client, status: &Status) {
+        if !self.is_from_file || !status.fresh {
+            return;
+        }
+        let members = Vec::from_iter(peers(client).unwrap_or_default().into_iter().map(|peer| peer.address));
+        if members.contains(client.address()) {
+            self.sentinels = members;
+            self.set_current(client.address());
+        }
     }
 
     /// Appends the other sentinels of the fleet, so that a command outlasts those that it was given.

@@ -6,8 +6,10 @@ use crate::cli::output::{render, summary, wrap};
 use crate::cli::{Failure, SentinelOptions, print, print_json};
 
 pub(in crate::cli) fn run(options: &SentinelOptions, json: bool, verbose: bool) -> Result<(), Failure> {
-    let target = options.resolve()?;
-    let mut status = Client::connect_any(&target)?.status()?;
+    let mut target = options.resolve()?;
+    let mut client = Client::connect_any(&target)?;
+    let mut status = client.status()?;
+    target.update_members(&mut client, &status);
     refresh_file_reports(&target, &mut status);
     crate::model::problems::refresh(&mut status);
     if json {

@@ -34,7 +34,7 @@ impl Sentinel {
             lowered_quorums: lowered.map(|group| (group.name.clone(), group.settings.quorum)).collect(),
             removed_groups: removed.cloned().collect(),
             file: self.file_report(now),
-            file_values: self.file.values(),
+            file_values: self.file.values_for(&self.ledger),
         }
     }
 

@@ -27,6 +27,7 @@ const LIST_AGE_MAX: Duration = Duration::from_secs(30);
 const SILENCE_MIN: Duration = Duration::from_secs(30);
 /// How long a replaced address stays monitored, in case its server is only slow to return.
 const REPLACED_KEPT_FOR: Duration = Duration::from_secs(600);
+const NEVER_ANSWERED: &str = "nothing answers at this address from the configuration file";
 
 /// Whether this replica's node id now answers at another address of the group, so its directory has
 /// moved.
@@ -54,9 +55,28 @@ fn is_kept_permanently(configured: &[Address], replica: &Address) -> bool {
     !replica.is_ip() && configured.contains(replica)
 }
 
+/// Whether this address from the configuration file was tried while all servers were down, and all of them have since
+/// returned elsewhere. The file then names a host that has left.
+fn is_outdated_address(view: &GroupView, configured: &[Address], replica: &Address) -> bool {
+    let is_unused = |address: &Address| {
+        view.group.servers.get(address).is_some_and(|record| record.replaced && record.run_id.is_none())
+            && view.registry.get(address).is_some_and(|instance| !instance.ever_valid)
+    };
+    view.group.bundled
+        && configured.contains(replica)
+        && is_unused(replica)
+        && view.group.absence(replica).is_some_and(|absence| absence.covered)
+        && view.group.down.contains(replica)
+        && view.group.replicas.iter().all(|other| is_unused(other) || view.info(other).is_some())
+        && is_unlisted(view, replica)
+}
+
 /// Why this address no longer belongs to the group, if so.
 fn obsolete_reason(view: &GroupView, configured: &[Address], replica: &Address) -> Option<&'static str> {
     let instance = view.registry.get(replica)?;
+    if is_outdated_address(view, configured, replica) {
+        return Some(NEVER_ANSWERED);
+    }
     if view.group.in_open_set(replica) || is_kept_permanently(configured, replica) {
         return None;
     }
@@ -93,7 +113,7 @@ fn obsolete_reason(view: &GroupView, configured: &[Address], replica: &Address) 
             && configured.contains(replica)
             && !configured.contains(&view.group.master) =>
         {
-            "nothing answers at this address from the configuration file"
+            NEVER_ANSWERED
         }
         _ => return None,
     };

@@ -21,8 +21,13 @@ impl PeerLinks {
         tasks.spawn(async move {
             let (mut identity, secret) = (shared.identity.lock().clone(), shared.secret.lock().clone());
             identity.id = one_shot::id_of_asker(identity.id);
-            let reply =
-                one_shot::request_join(&address, &shared.transport, &identity, &secret, &request).await;
+            let transport = &shared.transport;
+            let mut reply = one_shot::request_join(&address, transport, &identity, &secret, &request).await;
+            // All configured peers may have been replaced since the file was written, but their successors dial this node.
+            let member = shared.last_member.lock().clone().filter(|_| reply.is_none() && request.empty_log);
+            if let Some(member) = member {
+                reply = one_shot::request_join(&member, transport, &identity, &secret, &request).await;
+            }
             shared.join_targets.lock().remove(&address);
             let _ = shared.events.send(LinkEvent::JoinReplied { address, reply }).await;
         });

@@ -30,6 +30,9 @@ impl Shared {
         let known = self.peers.lock().contains_key(&peer.id);
         let of_our_fleet = !ours.is_empty() && ours == peer.cluster;
         let joining = self.is_joining.load(Ordering::Relaxed) && ours.is_empty();
+        if ours.is_empty() && !peer.cluster.is_empty() && !known && peer.address.is_some() {
+            self.last_member.lock().clone_from(&peer.address);
+        }
         if !(known || of_our_fleet || joining) {
             // Run the daemon's check first, so that a removed peer gets the more specific refusal.
             (self.check)(peer)?;

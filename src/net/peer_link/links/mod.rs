@@ -111,6 +111,8 @@ struct Shared {
     is_joining: AtomicBool,
     /// Addresses with a join request under way.
     join_targets: Mutex<BTreeSet<Address>>,
+    /// The address of the last fleet member that connected while this node had no fleet.
+    last_member: Mutex<Option<Address>>,
     /// Ends the retry delay after a refusal, because the admission check may now give a different result.
     redial: Notify,
     statement: Mutex<Vec<u8>>,
@@ -145,6 +147,7 @@ impl PeerLinks {
             peers: Mutex::default(),
             is_joining: AtomicBool::new(!join.is_empty()),
             join_targets: Mutex::default(),
+            last_member: Mutex::default(),
             redial: Notify::new(),
             statement: Mutex::new(statement),
             check,

@@ -9,6 +9,7 @@ use crate::model::cluster::status::RebalanceMode;
 use crate::model::settings::{FileReport, GroupValues, RENAME_COMMAND, SettingValues, Values};
 use crate::model::{Address, Durability, NodeId, WhenDegraded};
 use crate::sentinel::ledger::{Group, Ledger};
+use crate::stdx::tally::majority;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
@@ -23,6 +24,8 @@ pub(crate) struct FileSettings {
     fleet: Values,
     groups: BTreeMap<String, (Address, Settings)>,
     clusters: BTreeMap<String, Values>,
+    /// The number of voters when the file was written, or 0 if it does not list them.
+    voters: usize,
     durability: FileDurability,
     restart_keys: Vec<String>,
     invalid: bool,
@@ -50,6 +53,7 @@ impl FileSettings {
             fleet: fleet_values(Some(config.blast_radius_percent), Some(config.resolve_hostnames)),
             groups: groups.collect(),
             clusters: clusters.collect(),
+            voters: if config.peers.is_empty() { config.join.len() } else { config.peers.len() },
             durability: FileDurability::new(config),
             restart_keys: Vec::new(),
             invalid: false,
@@ -73,13 +77,33 @@ impl FileSettings {
     }
 
     pub(crate) fn values(&self) -> SettingValues {
-        self.values_of(self.groups.keys())
+        self.values_of(self.groups.keys(), None)
     }
 
-    fn values_of<'a>(&self, names: impl Iterator<Item = &'a String>) -> SettingValues {
+    /// The values to compare with this ledger.
+    pub(crate) fn values_for(&self, ledger: &Ledger) -> SettingValues {
+        self.values_of(self.groups.keys(), Some(ledger))
+    }
+
+    /// A majority of the file's voters equals a majority of the current ones, so that adding or removing hosts does
+    /// not require an edit on each of the others.
+    pub(crate) fn quorum(&self, name: &str, in_file: &Settings, ledger: &Ledger) -> usize {
+        let current = majority(ledger.membership.voters().count());
+        let are_majorities = self.voters > 1
+            && in_file.quorum == majority(self.voters)
+            && ledger.group(name).is_some_and(|group| group.configured_quorum() == current);
+        if are_majorities { current } else { in_file.quorum }
+    }
+
+    fn values_of<'a>(
+        &self,
+        names: impl Iterator<Item = &'a String>,
+        ledger: Option<&Ledger>,
+    ) -> SettingValues {
         let groups = names.filter_map(|name| {
             let (address, settings) = self.groups.get(name)?;
-            Some((name.clone(), group_values(address, settings)))
+            let quorum = ledger.map_or(settings.quorum, |ledger| self.quorum(name, settings, ledger));
+            Some((name.clone(), group_values(address, &Settings { quorum, ..settings.clone() })))
         });
         SettingValues { fleet: self.fleet.clone(), groups: groups.collect(), clusters: self.clusters.clone() }
     }
@@ -96,12 +120,13 @@ impl FileSettings {
         };
         let Some(ledger) = ledger else { return report };
         let mut differing = self.groups.iter().filter_map(|(name, (_, in_file))| {
-            ledger.group(name).is_none_or(|group| !matches_file(group, in_file)).then_some(name)
+            let quorum = self.quorum(name, in_file, ledger);
+            ledger.group(name).is_none_or(|group| !matches_file(group, in_file, quorum)).then_some(name)
         });
         let names: Vec<&String> = differing.by_ref().take(GROUPS_REPORTED_MAX).collect();
         report.truncated = differing.next().is_some();
         let replicated = replicated_values(ledger, names.iter().filter_map(|name| ledger.group(name)));
-        report.differences = replicated.differences_from(&self.values_of(names.into_iter()));
+        report.differences = replicated.differences_from(&self.values_of(names.into_iter(), Some(ledger)));
         report
     }
 }
@@ -127,16 +152,16 @@ pub(crate) fn replicated_values<'a>(
     }
 }
 
-fn matches_file(group: &Group, in_file: &Settings) -> bool {
+fn matches_file(group: &Group, in_file: &Settings, quorum: usize) -> bool {
     let comparable = Settings {
-        quorum: group.configured_quorum(),
+        quorum: in_file.quorum,
         auth_user: None,
         sealed_pass: None,
         notification_script: None,
         client_reconfig_script: None,
         ..group.settings.clone()
     };
-    comparable == *in_file
+    group.configured_quorum() == quorum && comparable == *in_file
 }
 
 fn group_values(address: &Address, settings: &Settings) -> GroupValues {
