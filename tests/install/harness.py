@@ -173,11 +173,14 @@ class Fleet:
     """A context manager that boots the hosts, and prints their journals if the scenario fails.
 
     The binary is /mnt/shared/vedette on every host, and also /usr/bin/vedette unless `binary` is false.
+    `machines` are the `hosts` and `spare` further ones, which `install` leaves alone.
     """
 
-    def __init__(self, count=3, binary=True):
+    def __init__(self, count=3, binary=True, spare=0):
         self._count = count
         self._binary = binary
+        self._spare = spare
+        self.machines = []
         self.hosts = []
 
     def __enter__(self):
@@ -192,10 +195,11 @@ class Fleet:
             self.shared.chmod(0o755)
             (self.shared / "units").mkdir()
             shutil.copy(os.environ["VEDETTE_BIN"], self.shared / "vedette")
-            for number in range(1, self._count + 1):
-                self.hosts.append(Host(number, self.shared))
-            for host in self.hosts:
-                host._connect(self.hosts)
+            for number in range(1, self._count + self._spare + 1):
+                self.machines.append(Host(number, self.shared))
+            self.hosts = self.machines[: self._count]
+            for host in self.machines:
+                host._connect(self.machines)
                 if self._binary:
                     host.install_binary()
         except BaseException:
@@ -205,23 +209,23 @@ class Fleet:
 
     def __exit__(self, kind, error, traceback):
         try:
-            for host in self.hosts if error else []:
+            for host in self.machines if error else []:
                 print(f"--- journal of {host.name}\n{host.journal()}")
         finally:
             self._stop()
 
     def _stop(self):
-        for host in self.hosts:
+        for host in self.machines:
             host._stop()
         shutil.rmtree(self.shared)
 
-    def install(self, options="", names=None):
+    def install(self, options="", names=None, program="vedette"):
         """Runs `vedette init OPTIONS` on the first host, installs each folder, and waits for `vedette status`.
 
         The first host keeps ~/vedette-fleet, and every host gets its own folder as ~/NAME.
         """
         names = names or [host.address for host in self.hosts]
-        self.hosts[0].run(f"vedette init --hosts {','.join(names)} {options}", quiet=True)
+        self.hosts[0].run(f"{program} init --hosts {','.join(names)} {options}", quiet=True)
         for host, name in zip(self.hosts, names):
             shutil.copytree(self.hosts[0].home / "vedette-fleet" / name, host.home / name)
             host.run(f"./{name}/install", quiet=True)

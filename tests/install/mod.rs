@@ -228,6 +228,46 @@ fn renewed_certificates_pass_strict_verification_under_the_first_ca() {
 }
 
 #[test]
+fn certificates_keep_their_names_until_one_is_dropped() {
+    let workspace = Workspace::new();
+    workspace.succeed(&["init", "--hosts", "a,b,c", "--tls", "--alt-name", "all", "--alt-name", "b=fd00::9"]);
+    let renew = |flags: &[&str]| {
+        let summary = workspace.json(&[&["certs", "--hosts", "a,b"], flags].concat());
+        [0, 1].map(|index| {
+            serde_json::from_value::<Vec<String>>(summary["hosts"][index]["names"].clone()).unwrap().join(" ")
+        })
+    };
+    let names = ["a all localhost 127.0.0.1 ::1", "b all fd00::9 localhost 127.0.0.1 ::1"];
+    assert_eq!(renew(&[]), names);
+    fs::remove_dir_all(workspace.path("ca")).unwrap();
+    assert_eq!(renew(&[]), names);
+    assert_eq!(renew(&["--drop-name", "a=all"]), ["a localhost 127.0.0.1 ::1", names[1]]);
+    workspace.assert_refused(&["certs", "--hosts", "a", "--drop-name", "b=all"], "not in --hosts");
+}
+
+#[test]
+fn new_servers_use_the_latest_reply_forms() {
+    let workspace = Workspace::new();
+    workspace.succeed(&["init", "--hosts", HOSTS]);
+    assert!(workspace.read("fd00::3/server-6379.conf").contains("\nredis-compatibility latest\n"));
+}
+
+#[test]
+fn host_commands_refuse_invalid_input_before_they_connect() {
+    let workspace = Workspace::new();
+    for (line, reason) in [
+        ("add localhost", "loopback"),
+        ("replace a ca", "reserved"),
+        ("add ../a", "expected a host name"),
+        ("add a", "name that folder with --dir"),
+        ("remove a", "name that folder with --dir"),
+    ] {
+        let line = format!("host {line} --config-dir absent");
+        workspace.assert_refused(&Vec::from_iter(line.split(' ')), reason);
+    }
+}
+
+#[test]
 fn certs_creates_a_ca_but_never_replaces_a_damaged_one() {
     let (workspace, other) = (Workspace::new(), Workspace::new());
     let args = ["certs", "--hosts", HOSTS];

@@ -21,7 +21,8 @@ class ReplyError(Exception):
 
 class Connection:
     def __init__(self, address, password, ca):
-        self.socket = socket.create_connection(address, timeout=20)
+        # Only the hosts have the names in /etc/hosts.
+        self.socket = socket.create_connection((address[0].replace("host", "10.0.0."), address[1]), timeout=20)
         if ca:
             self.socket = ssl.create_default_context(cadata=ca).wrap_socket(self.socket, server_hostname=address[0])
         self._file = self.socket.makefile("rb")

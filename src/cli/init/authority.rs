@@ -78,12 +78,12 @@ impl Authority {
     pub(super) fn issue(
         &self,
         host: &Host,
-        alt_names: &[&Host],
+        alt_names: &[String],
         days: u32,
         folder: &mut Folder,
     ) -> Result<Vec<String>, Failure> {
         let mut names = vec![host.to_string()];
-        for name in alt_names.iter().map(|name| name.as_str()).chain(["localhost", "127.0.0.1", "::1"]) {
+        for name in alt_names.iter().map(String::as_str).chain(["localhost", "127.0.0.1", "::1"]) {
             if !names.iter().any(|known| known == name) {
                 names.push(name.to_owned());
             }
@@ -158,7 +158,7 @@ pub(super) fn in_days(days: u32) -> Duration {
     Duration::from_secs(UnixTime::now().as_secs()) + DAY * days
 }
 
-fn read(path: &Path) -> Result<Option<String>, Failure> {
+pub(super) fn read(path: &Path) -> Result<Option<String>, Failure> {
     let bytes = atomic_file::read(path, FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
     Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))

@@ -5,9 +5,10 @@ use super::authority::{self, Authority};
 use super::folder::Folder;
 use super::host::{self, Host};
 use crate::cli::{Failure, print, print_json};
+use crate::net::tls::alt_names;
 use serde_json::json;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The longest validity that Apple's systems accept from a private CA. Their browsers open the status page.
 const DEFAULT_DAYS: u32 = 824;
@@ -23,6 +24,9 @@ pub(in crate::cli) struct CertsOptions {
     dir: PathBuf,
     #[command(flatten)]
     certificates: CertificateOptions,
+    /// A name of the previous certificate of HOST, or of every host, that is not kept; may be repeated
+    #[arg(long, value_name = "[HOST=]NAME", value_parser = parse_alt_name)]
+    drop_name: Vec<AltName>,
     /// Print the files, names and expiry as JSON
     #[arg(long)]
     json: bool,
@@ -52,6 +56,25 @@ fn parse_alt_name(text: &str) -> Result<AltName, &'static str> {
     })
 }
 
+/// The names among `flags` that apply to `host`.
+fn names_for(flags: &[AltName], host: &Host) -> Vec<String> {
+    let own = flags.iter().filter(|alt| alt.host.as_ref().is_none_or(|only| only == host));
+    own.map(|alt| alt.name.to_string()).collect()
+}
+
+fn check_hosts(flag: &str, values: &[AltName], hosts: &[Host]) -> Result<(), Failure> {
+    match values.iter().filter_map(|alt| alt.host.as_ref()).find(|host| !hosts.contains(host)) {
+        Some(unknown) => Err(Failure::usage(format!("{flag} refers to {unknown}, which is not in --hosts"))),
+        None => Ok(()),
+    }
+}
+
+/// The names in the certificate that the fleet's folder has for `host`, if it has one.
+pub(super) fn issued_names(dir: &Path, host: &str) -> Result<Vec<String>, Failure> {
+    let pem = authority::read(&dir.join(host).join("tls/host.crt"))?;
+    Ok(alt_names(pem.unwrap_or_default().as_bytes()))
+}
+
 impl CertificateOptions {
     pub(super) fn is_given(&self) -> bool {
         self.days.is_some() || !self.alt_name.is_empty()
@@ -61,20 +84,17 @@ impl CertificateOptions {
         self.days.unwrap_or(DEFAULT_DAYS)
     }
 
-    /// Adds each host's TLS files to `folder`. Returns the names in each certificate.
+    /// Adds each host's TLS files to `folder`, with the names of `kept` and of the flags. Returns the names in each certificate.
     pub(super) fn issue(
         &self,
         authority: &Authority,
         hosts: &[Host],
+        kept: impl Fn(&Host) -> Result<Vec<String>, Failure>,
         folder: &mut Folder,
     ) -> Result<Vec<Vec<String>>, Failure> {
-        let mut named = self.alt_name.iter().filter_map(|alt| alt.host.as_ref());
-        if let Some(unknown) = named.find(|host| !hosts.contains(host)) {
-            return Err(Failure::usage(format!("--alt-name refers to {unknown}, which is not in --hosts")));
-        }
+        check_hosts("--alt-name", &self.alt_name, hosts)?;
         let issue = |host: &Host| {
-            let own = self.alt_name.iter().filter(|alt| alt.host.as_ref().is_none_or(|only| only == host));
-            let names: Vec<&Host> = own.map(|alt| &alt.name).collect();
+            let names = [kept(host)?, names_for(&self.alt_name, host)].concat();
             authority.issue(host, &names, self.days(), folder)
         };
         hosts.iter().map(issue).collect()
@@ -96,7 +116,14 @@ pub(in crate::cli) fn run(options: &CertsOptions) -> Result<(), Failure> {
             "{ca_file} expires within {days} days; lower --days, or move its folder away to create a new CA"
         )));
     }
-    let names = options.certificates.issue(&authority, &options.hosts, &mut folder)?;
+    check_hosts("--drop-name", &options.drop_name, &options.hosts)?;
+    let kept = |host: &Host| {
+        let (mut names, dropped) =
+            (issued_names(&options.dir, host.as_str())?, names_for(&options.drop_name, host));
+        names.retain(|name| !dropped.contains(name));
+        Ok(names)
+    };
+    let names = options.certificates.issue(&authority, &options.hosts, kept, &mut folder)?;
     folder.write(&options.dir)?;
     if ca_created {
         // A wrong --dir also ends here, and copying such certificates to a TLS fleet would break it.

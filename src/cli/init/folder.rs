@@ -2,14 +2,16 @@
 
 use crate::cli::Failure;
 use crate::disk::atomic_file;
-use std::fs::DirBuilder;
+use crate::stdx::byte_text;
+use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, lchown};
 use std::path::Path;
 
 struct File {
     /// Relative to the folder.
     path: String,
+    /// In the form of `stdx::byte_text`, because a copied password need not be UTF-8.
     text: String,
     mode: u32,
 }
@@ -37,11 +39,34 @@ impl Folder {
             })
         })
     }
+
+    /// Writes files that are all below `name`. An earlier folder of that name may have other ids and ports, so it is
+    /// renamed to `NAME.~N~`.
+    pub(super) fn replace_subfolder(&self, dir: &Path, name: &str) -> Result<(), Failure> {
+        let path = dir.join(name);
+        let failed = |error: io::Error| Failure::new(format!("cannot write {}: {error}", path.display()));
+        if path.exists() {
+            let mut number = 1;
+            while dir.join(format!("{name}.~{number}~")).exists() {
+                number += 1;
+            }
+            fs::rename(&path, dir.join(format!("{name}.~{number}~"))).map_err(failed)?;
+        }
+        self.write(dir)?;
+        // Under sudo, the folder's owner must still be able to copy the files.
+        let owner = fs::metadata(dir).map_err(failed)?;
+        if rustix::process::geteuid().is_root() {
+            for created in self.files.iter().flat_map(|file| Path::new(&file.path).ancestors()) {
+                lchown(dir.join(created), Some(owner.uid()), Some(owner.gid())).map_err(failed)?;
+            }
+        }
+        Ok(())
+    }
 }
 
 fn write_file(path: &Path, file: &File) -> io::Result<()> {
     if let Some(parent) = path.parent() {
         DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
     }
-    atomic_file::replace_with_mode(path, file.text.as_bytes(), file.mode)?
+    atomic_file::replace_with_mode(path, &byte_text::decode(&file.text), file.mode)?
 }

@@ -7,17 +7,17 @@ use crate::model::Address;
 use crate::model::durability::{Durability, WhenDegraded};
 use serde::Serialize;
 
-const HOSTS_MIN: usize = 3;
+pub(super) const HOSTS_MIN: usize = 3;
 /// Further voters would slow every commit, and seven already tolerate three failures.
 const VOTERS_MAX: usize = 7;
 /// `VOTERS_MAX` plus the 16 non-voters that a fleet accepts.
-const HOSTS_MAX: usize = 23;
+pub(super) const HOSTS_MAX: usize = 23;
 pub(super) const SHARDS_MAX: i64 = 64;
 /// With three servers, a shard can still replicate each write after it loses one.
-const SERVERS_PER_SHARD: usize = 3;
+pub(super) const SERVERS_PER_SHARD: usize = 3;
 const FIRST_DATA_PORT: u16 = 6379;
-const SENTINEL_PORT: u16 = 26379;
-const HTTP_PORT: u16 = 26380;
+pub(super) const SENTINEL_PORT: u16 = 26379;
+pub(super) const HTTP_PORT: u16 = 26380;
 
 /// The templates read these fields by name.
 #[derive(Serialize)]
@@ -82,8 +82,7 @@ impl Layout {
             None => vec![GroupLayout::new(name.to_owned(), FIRST_DATA_PORT, hosts.iter().collect(), 0)],
             Some(shards) => place_shards(hosts, shards),
         };
-        // An even number of voters tolerates no more failures than the odd number below it.
-        let voters = (hosts.len() - usize::from(hosts.len().is_multiple_of(2))).min(VOTERS_MAX);
+        let voters = voter_count(hosts.len());
         let hosts = (1..).zip(hosts).map(|(id, host)| HostLayout::new(host, id, id <= voters, &groups));
         Ok(Layout {
             name: name.to_owned(),
@@ -108,6 +107,11 @@ impl Layout {
         }
         Layout { archive, ..self }
     }
+}
+
+/// An even number of voters tolerates no more failures than the odd number below it.
+pub(super) fn voter_count(hosts: usize) -> usize {
+    hosts.saturating_sub(usize::from(hosts.is_multiple_of(2))).min(VOTERS_MAX)
 }
 
 fn check_hosts(hosts: &[Host]) -> Result<(), String> {

@@ -1,12 +1,13 @@
-//! `vedette init` and `vedette certs`: write the files that each host of a fleet needs.
+//! `vedette init`, `certs` and `host`: write the files that each host of a fleet needs.
 //!
-//! Neither command contacts a host. The generated `install` script does the work there.
+//! No command logs in to a host. The generated `install` script does the work there.
 
 mod archive;
 mod authority;
 pub(super) mod certs;
 mod folder;
 mod host;
+pub(super) mod hosts;
 mod layout;
 mod templates;
 
@@ -74,7 +75,7 @@ pub(super) fn run(options: &InitOptions) -> Result<(), Failure> {
     folder.add(".gitignore", "# This folder contains secrets.\n*\n");
     if options.tls {
         let authority = Authority::generate(&mut folder)?;
-        options.certificates.issue(&authority, &options.hosts, &mut folder)?;
+        options.certificates.issue(&authority, &options.hosts, |_| Ok(Vec::new()), &mut folder)?;
     }
     for name in SECRETS {
         let secret = random_secret()?;
@@ -113,7 +114,7 @@ fn refuse_existing(dir: &Path) -> Result<(), Failure> {
         Ok(true) => Ok(()),
         Ok(false) => Err(Failure::usage(format!(
             "{shown} is not empty, and may hold the secrets of a running fleet; choose another --dir, or \
-             remove it first. To renew certificates, use `vedette certs`"
+             remove it first. To change its hosts, use `vedette host`, and to renew certificates, `vedette certs`"
         ))),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(Failure::usage(format!("cannot use {shown}: {error}; choose another --dir"))),

@@ -1,12 +1,14 @@
-//! Renders the files in `templates/`. They see the layout as `fleet`, and their own host and server as `host`
+//! Renders the files in `templates/`. The configuration files see the layout as `fleet`, and their own host and server as `host`
 //! and `server`.
 
-use super::layout::{HostLayout, Layout};
+use super::layout::{HostLayout, Layout, SENTINEL_PORT};
 use crate::cli::Failure;
+use crate::model::NodeId;
 use crate::stdx::text::shell_word;
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::Serde;
 use minijinja::{AutoEscape, Environment, UndefinedBehavior};
+use serde::Serialize;
 use serde_json::json;
 use std::path::Path;
 
@@ -14,6 +16,39 @@ const UNITS: [(&str, &str); 2] = [
     ("vedette-sentinel@.service", include_str!("../../../systemd/vedette-sentinel@.service")),
     ("vedette-server@.service", include_str!("../../../systemd/vedette-server@.service")),
 ];
+
+#[derive(Serialize)]
+pub(super) struct Archiver {
+    /// The group or cluster.
+    pub(super) name: String,
+    /// The path of a `file://` URL.
+    pub(super) directory: Option<String>,
+    /// The file in the host's folder that has the object store's keys, if any are needed.
+    pub(super) credentials: String,
+}
+
+/// The variables of a host's `install` script.
+#[derive(Serialize)]
+pub(super) struct InstallScript {
+    pub(super) host: String,
+    pub(super) id: NodeId,
+    pub(super) all_hosts: Vec<String>,
+    pub(super) units: Vec<String>,
+    pub(super) archives: Vec<Archiver>,
+    /// Files for `/etc/vedette` that the script might not find by their names.
+    pub(super) further_files: Vec<String>,
+    /// The arguments of `vedette host join`. Empty for a new fleet.
+    pub(super) join: Vec<String>,
+}
+
+impl InstallScript {
+    pub(super) fn render(&self) -> Result<String, Failure> {
+        render(
+            include_str!("templates/install.sh"),
+            &json!({ "script": self, "sentinel_port": SENTINEL_PORT }),
+        )
+    }
+}
 
 /// The configuration files and units of one host, each with its path in the host's folder.
 pub(super) fn configuration(layout: &Layout, host: &HostLayout) -> Result<Vec<(String, String)>, Failure> {
@@ -27,33 +62,65 @@ pub(super) fn configuration(layout: &Layout, host: &HostLayout) -> Result<Vec<(S
         let text = render(include_str!("templates/server.conf.j2"), &context)?;
         files.push((format!("server-{}.conf", server.port), text));
     }
-    for (name, unit) in UNITS {
-        files.push((format!("systemd/{name}"), unit.to_owned()));
-        files.push((format!("systemd/{name}.d/group.conf"), include_str!("templates/group.conf").to_owned()));
-    }
-    if let Some(archive) = &layout.archive {
-        let (name, unit) = (&layout.name, include_str!("../../../systemd/vedette-archive@.service"));
-        files.push(("systemd/vedette-archive@.service".to_owned(), unit.to_owned()));
+    let archiver = archiver(layout);
+    if let Some(Archiver { name, directory, credentials }) = &archiver {
         files.push((
             format!("archive-{name}.env"),
             render(include_str!("templates/archive.env.j2"), &context)?,
         ));
-        let (path, template) = match archive.directory {
-            Some(_) => (
-                format!("systemd/vedette-archive@{name}.service.d/directory.conf"),
-                include_str!("templates/archive-directory.conf.j2"),
-            ),
-            None => {
-                ("secrets/archive.credentials".to_owned(), include_str!("templates/archive.credentials.j2"))
-            }
-        };
-        files.push((path, render(template, &context)?));
+        if directory.is_none() {
+            files.push((
+                credentials.clone(),
+                render(include_str!("templates/archive.credentials.j2"), &context)?,
+            ));
+        }
+    }
+    files.extend(units(archiver.as_slice())?);
+    Ok(files)
+}
+
+fn archiver(layout: &Layout) -> Option<Archiver> {
+    layout.archive.as_ref().map(|archive| Archiver {
+        name: layout.name.clone(),
+        directory: archive.directory.clone(),
+        credentials: "secrets/archive.credentials".to_owned(),
+    })
+}
+
+/// The units and their drop-ins, each with its path in the host's folder.
+pub(super) fn units(archivers: &[Archiver]) -> Result<Vec<(String, String)>, Failure> {
+    let mut files = Vec::new();
+    for (name, unit) in UNITS {
+        files.push((format!("systemd/{name}"), unit.to_owned()));
+        files.push((format!("systemd/{name}.d/group.conf"), include_str!("templates/group.conf").to_owned()));
+    }
+    if !archivers.is_empty() {
+        let unit = include_str!("../../../systemd/vedette-archive@.service");
+        files.push(("systemd/vedette-archive@.service".to_owned(), unit.to_owned()));
+    }
+    for archiver in archivers.iter().filter(|archiver| archiver.directory.is_some()) {
+        let text = render(include_str!("templates/archive-directory.conf.j2"), &json!(archiver))?;
+        files.push((format!("systemd/vedette-archive@{}.service.d/directory.conf", archiver.name), text));
     }
     Ok(files)
 }
 
 pub(super) fn install_script(layout: &Layout, host: &HostLayout) -> Result<String, Failure> {
-    render(include_str!("templates/install.sh"), &json!({ "fleet": layout, "host": host }))
+    let script = InstallScript {
+        host: host.host.clone(),
+        id: host.id as NodeId,
+        all_hosts: layout.hosts.iter().map(|host| host.host.clone()).collect(),
+        units: host.units.clone(),
+        archives: Vec::from_iter(archiver(layout)),
+        further_files: Vec::new(),
+        join: Vec::new(),
+    };
+    script.render()
+}
+
+/// What `vedette host add` and `replace` print. `new` is their JSON result.
+pub(super) fn host_instructions(new: &serde_json::Value, dir: &Path) -> Result<String, Failure> {
+    render(include_str!("templates/host-instructions.txt.j2"), &json!({ "new": new, "dir": shell_path(dir) }))
 }
 
 /// What `vedette init` prints.
@@ -77,5 +144,6 @@ fn render(template: &str, context: &serde_json::Value) -> Result<String, Failure
     environment.set_syntax(syntax);
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     environment.set_auto_escape_callback(|_| AutoEscape::None);
+    environment.add_filter("in_single_quotes", |text: String| text.replace('\'', r"'\''"));
     environment.render_str(template, Serde(context)).map_err(failed)
 }

@@ -4,10 +4,12 @@ use super::config_text::{ConfigText, Syntax};
 use super::{Context, Outcome, host};
 use crate::cli::Failure;
 use crate::config::tls_rules::TlsRules;
-use crate::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, ServerPems};
+use crate::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, ServerPems, alt_names};
+use crate::stdx::text::shell_word;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Runtime;
 
 pub(super) const CA: &str = "tls/ca.crt";
 pub(super) const CERTIFICATE: &str = "tls/host.crt";
@@ -78,7 +80,32 @@ impl Pems {
                 ))
             })?;
         }
+        pems.refuse_lost_names(context, dir, &runtime)?;
         Ok(pems)
+    }
+
+    /// Applications may verify any name of the installed certificate, and no daemon would notice its loss.
+    fn refuse_lost_names(&self, context: &Context, dir: &Path, runtime: &Runtime) -> Result<(), Failure> {
+        if !context.host.path(CERTIFICATE).exists() {
+            return Ok(());
+        }
+        let listed = alt_names(self.certificate.as_bytes());
+        let mut lost = alt_names(context.host.read(CERTIFICATE)?.as_bytes());
+        lost.retain(|name| {
+            !listed.iter().chain(&context.dropped_names).any(|other| other.eq_ignore_ascii_case(name))
+        });
+        // A wildcard may cover the name.
+        lost.retain(|name| runtime.block_on(self.try_handshake(name)).is_err());
+        if lost.is_empty() {
+            return Ok(());
+        }
+        let names = lost.join(",").escape_debug().to_string();
+        Err(Failure::usage(format!(
+            "the certificate in {} lacks names of the installed one, so clients that verify them would fail: \
+             {names}; issue it again with `vedette certs --alt-name NAME`, or add --drop-name {}",
+            dir.display(),
+            shell_word(&names)
+        )))
     }
 
     /// A handshake over loopback applies exactly the checks that the daemons apply: key, CA, dates and name.

@@ -4,28 +4,39 @@
 use crate::config::server::rewrite::quote_argument;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Syntax {
+pub(in crate::cli) enum Syntax {
     RedisConf,
     Yaml,
 }
 
-pub(super) struct ConfigText {
+pub(in crate::cli) struct ConfigText {
     syntax: Syntax,
     text: String,
 }
 
 impl ConfigText {
-    pub(super) fn new(syntax: Syntax, text: String) -> Self {
+    pub(in crate::cli) fn new(syntax: Syntax, text: String) -> Self {
         ConfigText { syntax, text }
     }
 
-    pub(super) fn text(&self) -> &str {
+    pub(in crate::cli) fn text(&self) -> &str {
         &self.text
     }
 
+    /// The value on the last line that sets `key`, as it is written.
+    pub(in crate::cli) fn words(&self, key: &str) -> Option<&str> {
+        self.text.lines().rev().find_map(|line| self.value_on(line, key))
+    }
+
+    /// Sets or removes a redis.conf directive, without quoting its arguments.
+    pub(in crate::cli) fn set_words(&mut self, key: &str, words: Option<&str>) {
+        self.text =
+            self.with_block(&[key], words.map(|words| format!("{key} {words}\n")).unwrap_or_default());
+    }
+
     /// The value on the last line that sets `key`, without quotes.
-    pub(super) fn get(&self, key: &str) -> Option<&str> {
-        let value = self.text.lines().rev().find_map(|line| self.value_on(line, key))?;
+    pub(in crate::cli) fn get(&self, key: &str) -> Option<&str> {
+        let value = self.words(key)?;
         let quote = value.chars().next().filter(|first| matches!(first, '"' | '\''));
         match quote {
             Some(quote) => value.split(quote).nth(1),
@@ -35,12 +46,17 @@ impl ConfigText {
 
     /// The text with `settings` in place of the first line that sets one of their keys, or at the end. The
     /// other lines with these keys are removed, and a key without a value is left out.
-    pub(super) fn with(&self, settings: &[(&str, Option<String>)]) -> String {
+    pub(in crate::cli) fn with(&self, settings: &[(&str, Option<String>)]) -> String {
         let line_of = |(key, value): &(&str, Option<String>)| Some(self.line(key, value.as_deref()?));
-        let mut block = Some(settings.iter().filter_map(line_of).collect::<String>());
+        let keys = Vec::from_iter(settings.iter().map(|(key, _)| *key));
+        self.with_block(&keys, settings.iter().filter_map(line_of).collect())
+    }
+
+    fn with_block(&self, keys: &[&str], block: String) -> String {
+        let mut block = Some(block);
         let mut text = String::new();
         for line in self.text.lines() {
-            if settings.iter().any(|(key, _)| self.value_on(line, key).is_some()) {
+            if keys.iter().any(|key| self.value_on(line, key).is_some()) {
                 text.extend(block.take());
             } else {
                 text.extend([line, "\n"]);

@@ -39,6 +39,7 @@ use event_loop::log_writer::LogWriter;
 use event_loop::sources::{LoopInput, Sources};
 use security::secrets::Secrets;
 use security::transport::TlsContext;
+pub(crate) use lifecycle::rejoin::next_free_id;
 pub use security::transport::check_tls_and_cluster_secret;
 pub use security::users::check_users;
 pub(crate) use security::users::requires_password;

@@ -1,6 +1,7 @@
 """The initial master's host loses its power and its disk, and is rebuilt after a password change."""
 
 from harness import Fleet, wait_until
+from hosts import printed
 
 CLI = "REDISCLI_AUTH=$(cat /etc/vedette/secrets/data.pass) redis-cli"
 
@@ -19,12 +20,14 @@ with Fleet() as fleet:
         for host in fleet.hosts:
             host.recipe("docs/security.md", "Changing the data password", step)
 
+    first.run("scp -r vedette-fleet 10.0.0.2:; rm -r 10.0.0.1")
     first.power_off()
     wait_until("a replica is promoted", lambda: any(role(host) == "master" for host in others))
     first.run("rm -r /etc/vedette /etc/credstore /var/lib/vedette /var/lib/private/vedette")
     first.reconnect()
-    others[0].recipe("docs/install.md", "Rebuilding a host", 0)
-    first.recipe("docs/install.md", "Rebuilding a host", 1)
+    steps = others[0].recipe("docs/install.md", "Rebuilding a host")
+    others[0].run(printed(steps, "scp "))
+    first.run(printed(steps, "sudo ./"))
     fleet.wait_until_healthy()
     assert role(first) == "slave"
     for host in fleet.hosts:

@@ -27,6 +27,13 @@ with Fleet() as fleet:
         turn_on_tls(fleet, application, halfway=application.kill_master)
         daemons = addresses(fleet)
 
+        first.run("vedette certs --hosts 10.0.0.1 --alt-name a.example --alt-name b.example")
+        own = "vedette-fleet/10.0.0.1/tls"
+        first.run(f"vedette rotate certificate {own}; vedette certs --hosts 10.0.0.1 --drop-name b.example")
+        for step in ("certificate", "certificate --force", "ca add", "ca use"):
+            assert_refused(first, f"{step} {own}", "--drop-name b.example\n")
+        first.run(f"vedette rotate certificate {own} --drop-name b.example")
+
         heading = "Renewing certificates"
         first.recipe(PAGE, heading, 0)
         assert not presents_newest_certificate(application.settings, *daemons[0])
@@ -51,6 +58,7 @@ with Fleet() as fleet:
         assert accepts_client_certificate("old-tls")
         application.on_each_host(heading, 3)
         application.configure(ca=new_ca)
+        assert "a.example" in first.run("openssl x509 -noout -ext subjectAltName -in /etc/vedette/tls/host.crt")
         wait_until("the old CA is not trusted", lambda: not accepts_client_certificate("old-tls"))
         assert not any(replace(application.settings, ca=old_ca).works(*daemon) for daemon in daemons)
         application.kill_master()

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Installs this folder on {{ host.host }} and starts Vedette. Written by `vedette init`.
+# Installs this folder on {{ script.host }} and starts Vedette. Written by `vedette {{ "host" if script.join else "init" }}`.
 #
 #   sudo ./install [--replace]
 #
@@ -9,13 +9,16 @@
 set -euo pipefail
 shopt -s nullglob
 
-host='{{ host.host }}'
-id='{{ host.id }}'
-sentinel_port='{{ host.sentinel_port }}'
-name='{{ fleet.name }}'
-archive_directory='{{ (fleet.archive and fleet.archive.directory) or "" }}'
-read -ra all_hosts <<< '{{ fleet.hosts|map(attribute="host")|join(" ") }}'
-read -ra units <<< '{{ host.units|join(" ") }}'
+host='{{ script.host }}'
+id='{{ script.id }}'
+sentinel_port='{{ sentinel_port }}'
+read -ra all_hosts <<< '{{ script.all_hosts|join(" ") }}'
+read -ra units <<< '{{ script.units|join(" ")|in_single_quotes }}'
+read -ra further_files <<< '{{ script.further_files|join(" ")|in_single_quotes }}'
+read -ra join <<< '{{ script.join|join(" ")|in_single_quotes }}'
+# One line for each archiver: its name, its credentials file, and its directory if it has one.
+archives='{% for archive in script.archives %}{{ [archive.name, archive.credentials, archive.directory or ""]|join(" ")|in_single_quotes }}
+{% endfor %}'
 
 fail() {
     echo "install: $*" >&2
@@ -76,10 +79,10 @@ install_program() {
 }
 
 install_archive() {
-    [ -f "archive-$name.env" ] || return 0
+    local name=$1 credentials=$2 archive_directory=$3
     put "archive-$name.env" "/etc/vedette/archive-$name.env" 644 root
     if [ -z "$archive_directory" ]; then
-        put secrets/archive.credentials "/etc/credstore/vedette.archive-$name" 600 root
+        [ ! -f "$credentials" ] || put "$credentials" "/etc/credstore/vedette.archive-$name" 600 root
         return
     fi
     # The files need a permanent owner. systemd uses this user in place of a dynamic one.
@@ -92,7 +95,7 @@ install_archive() {
 }
 
 install_files() {
-    local file
+    local file mode name directory
     getent group vedette >/dev/null || groupadd --system vedette
     install -d -m 755 /etc/vedette
     install -d -m 750 -g vedette /etc/vedette/secrets /etc/vedette/tls
@@ -101,7 +104,15 @@ install_files() {
     for file in secrets/*.pass secrets/*.extra tls/* server-*.conf; do put "$file" "/etc/vedette/$file" 640 vedette; done
     for file in cli.yaml "sentinel-$id.yaml"; do put "$file" "/etc/vedette/$file" 644 root; done
     for file in systemd/*.d/*.conf; do put "$file" "/etc/systemd/system/${file#systemd/}" 644 root; done
-    install_archive
+    for file in "${further_files[@]}"; do
+        [[ $file != secrets/*.pass && $file != secrets/*.extra && $file != tls/* ]] || continue
+        mode=640
+        [ ! -x "$file" ] || mode=750
+        put "./$file" "/etc/vedette/$file" "$mode" vedette
+    done
+    while read -r name file directory; do
+        [ -z "$name" ] || install_archive "$name" "$file" "$directory"
+    done <<< "$archives"
     systemctl daemon-reload
     if [ "$kept" = yes ]; then echo "To overwrite the kept files, run: sudo $0 --replace"; fi
 }
@@ -147,8 +158,8 @@ report() {
     until /usr/bin/vedette status >/dev/null 2>&1; do
         if [ "$SECONDS" -ge "$deadline" ]; then
             echo "The fleet is not healthy yet. For the reason, run: sudo vedette status"
-            echo "If this host replaces a lost one, its folder needs the fleet's current secrets"
-            echo "and certificates. See: sudo journalctl -u vedette-sentinel@$id"
+            echo "If this host replaces a lost one, its folder may be outdated. Write a current"
+            echo "one with: vedette host replace $host"
             return
         fi
         sleep 0.2
@@ -171,5 +182,12 @@ check_machine
 install_program
 install_files
 check_files
-start_units
-report
+if [ -z "${join[*]}" ]; then
+    start_units
+    report
+else
+    /usr/bin/vedette host join --before-start "${join[@]}" ||
+        fail "nothing was started. If a secret has changed, write this folder again and run: sudo $0 --replace"
+    start_units
+    /usr/bin/vedette host join "${join[@]}"
+fi

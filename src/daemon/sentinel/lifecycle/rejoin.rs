@@ -8,9 +8,11 @@ use crate::daemon::sentinel::Fatal;
 use crate::disk::raft_log::{self, OpenError};
 use crate::model::{Address, NodeId};
 use crate::net::peer_link::{self, PeerIdentity, PeerTransport, Secret};
+use crate::net::tls::Connector;
 use crate::sentinel::fleet::bootstrap::Statement;
 use crate::sentinel::ledger::decision::{Entry, LOG_VERSION};
 use crate::sentinel::ledger::{BadSnapshot, Ledger};
+use std::sync::Arc;
 use tokio::task::JoinSet;
 
 /// Fails if the log was written by a newer version. `--join` moves the log of another node ID aside, which
@@ -42,7 +44,9 @@ pub(crate) async fn advise(
     secret: &Secret,
     next: NodeId,
 ) -> Fatal {
-    let answers = ask_all(config, transport, secret).await;
+    let others = config.peers.iter().filter(|peer| peer.id != config.id).map(|peer| &peer.address);
+    let addresses = Vec::from_iter(others.chain(&config.join).cloned());
+    let answers = ask_all(&addresses, transport, secret).await;
     let next = answers.iter().map(|(_, next)| *next).max().unwrap_or(0).max(next);
     // systemd sets this for the main process of a unit. Unlike INVOCATION_ID, an inherited value does not match.
     let is_unit = std::env::var("SYSTEMD_EXEC_PID").is_ok_and(|pid| pid == std::process::id().to_string());
@@ -50,9 +54,24 @@ pub(crate) async fn advise(
     Fatal::Unfit(format!("{why}. {remedy}"))
 }
 
+/// The lowest ID above all that the fleet has used. `None` if no member accepts the cluster secret.
+pub(crate) fn next_free_id(
+    members: &[Address],
+    tls: Option<Connector>,
+    secret: Option<&crate::config::Secret>,
+) -> Option<NodeId> {
+    let secret = Secret::new(secret?.expose().as_bytes()).ok()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+    let answers = runtime.block_on(async {
+        let transport = PeerTransport { tls: tls.map(Arc::new), ..PeerTransport::plain() };
+        ask_all(members, &transport, &secret).await
+    });
+    answers.into_iter().map(|(_, next)| next).max()
+}
+
 /// The members that answer, fastest first, each with the next unused ID that it knows.
 async fn ask_all(
-    config: &SentinelConfig,
+    addresses: &[Address],
     transport: &PeerTransport,
     secret: &Secret,
 ) -> Vec<(Address, NodeId)> {
@@ -65,9 +84,8 @@ async fn ask_all(
         address: None,
         log_version: LOG_VERSION,
     };
-    let others = config.peers.iter().filter(|peer| peer.id != config.id).map(|peer| &peer.address);
     let mut asked = JoinSet::new();
-    for address in others.chain(&config.join).cloned() {
+    for address in addresses.iter().cloned() {
         let (transport, identity, secret) = (transport.clone(), identity.clone(), secret.clone());
         asked.spawn(async move {
             let answer = peer_link::ask(&address, &transport, &identity, &secret, &[]).await.ok()?;
