@@ -23,7 +23,11 @@ fn readiness_follows_supervision_with_tls_and_passwords_from_variables() {
     let server = |setup| secure(setup, "SERVER").set("VEDETTE_SERVER_MASTERAUTH", "secret");
     let master = server(Setup::new().server_at(port, port));
     master.expect("health server", 1, "does not answer");
+    let invalid = format!("health --timeout 60 --fallback 127.0.0.1:{port} server --hz often");
+    master.expect(&invalid, 1, "does not answer");
     let master = master.start("server");
+    master.expect(&invalid, 0, "alive");
+    master.expect(&format!("{invalid} --ready"), 2, "hz");
     let replica = server(Setup::server(port)).start("server");
     replica.expect("health --timeout 60 server", 0, "alive");
     replica.expect("health --timeout 60 server --hz 10 --ready", 1, "not ready");

@@ -10,6 +10,7 @@ mod context;
 pub mod dates;
 mod fault;
 mod pinned;
+mod self_test;
 mod verify;
 mod version_1;
 mod x509;
@@ -17,6 +18,7 @@ mod x509;
 pub use context::{ClientAuth, ClientPems, ServerPems, TlsContextError, alt_names, common_name_only};
 pub use fault::{TlsError, fault_of};
 pub(crate) use pinned::pinned_client;
+pub(crate) use self_test::self_test;
 
 use crate::config::tls::VerifyName;
 #[doc(hidden)]

@@ -24,6 +24,9 @@ pub(in crate::cli) struct HealthOptions {
     /// Give up after this many seconds
     #[arg(long, default_value_t = 3, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout: u64,
+    /// Without --ready: probe this address if the daemon's files have become invalid since it started
+    #[arg(long, value_name = "HOST:PORT")]
+    fallback: Option<Address>,
     #[command(subcommand)]
     target: Target,
 }
@@ -62,22 +65,31 @@ type Verdict = Result<String, String>;
 
 pub(in crate::cli) fn run(process: &ProcessOptions, options: &HealthOptions) -> Result<(), Failure> {
     let timeout = Duration::from_secs(options.timeout);
+    let fall_back = |ready: bool, failure: Failure| match options.fallback.clone() {
+        Some(address) if !ready => Ok(within(timeout, move || reacts(&Endpoint::Tcp(address)))),
+        _ => Err(failure),
+    };
     let verdict = match &options.target {
         Target::Server { ready, args } => {
             // After the first directive, clap no longer looks for its own flags.
             let directives: Vec<OsString> = args.iter().filter(|arg| *arg != "--ready").cloned().collect();
             let ready = *ready || directives.len() < args.len();
-            let (_, config) = read_server(process, &directives)?;
-            let endpoint = server::endpoint(&config).map_err(Failure::usage)?;
-            within(timeout, move || if ready { server::ready(&config, &endpoint) } else { alive(&endpoint) })
+            let probed = read_server(process, &directives).and_then(|(_, config)| {
+                let endpoint = server::endpoint(&config).map_err(Failure::usage)?;
+                let probe = move || if ready { server::ready(&config, &endpoint) } else { alive(&endpoint) };
+                Ok(within(timeout, probe))
+            });
+            probed.or_else(|failure| fall_back(ready, failure))?
         }
         Target::Sentinel { ready, options } => {
-            let (ready, config) = (*ready, load_sentinel(options)?.0.config);
-            let endpoint = sentinel::endpoint(&config).map_err(Failure::usage)?;
-            within(
-                timeout,
-                move || if ready { sentinel::ready(&config, &endpoint) } else { alive(&endpoint) },
-            )
+            let probed = load_sentinel(options).and_then(|(loaded, _)| {
+                let (ready, config) = (*ready, loaded.config);
+                let endpoint = sentinel::endpoint(&config).map_err(Failure::usage)?;
+                let probe =
+                    move || if ready { sentinel::ready(&config, &endpoint) } else { alive(&endpoint) };
+                Ok(within(timeout, probe))
+            });
+            probed.or_else(|failure| fall_back(*ready, failure))?
         }
         Target::Proxy { ready, address } => {
             let (ready, endpoint) = (*ready, Endpoint::Tcp(address.clone()));
@@ -106,6 +118,12 @@ fn alive(endpoint: &Endpoint) -> Verdict {
         }
         Err(error) => Err(format!("{endpoint} does not answer ({error})")),
     }
+}
+
+/// A TLS port answers plaintext with an alert or by closing, so only silence is a failure.
+fn reacts(endpoint: &Endpoint) -> Verdict {
+    let _ = Connection::open(endpoint)?.client.call(&["PING"]);
+    Ok(format!("alive: {endpoint} answers, but could not start again with its files; run vedette check"))
 }
 
 fn proxy(endpoint: &Endpoint, ready: bool) -> Verdict {
