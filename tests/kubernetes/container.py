@@ -26,7 +26,7 @@ def default_seccomp_profile():
 
 
 def expand(text, environment):
-    return re.sub(r"\$\((\w+)\)", lambda match: environment.get(match[1], match[0]), text)
+    return re.sub(r"\$\$|\$\((\w+)\)", lambda match: environment.get(match[1], match[0]) if match[1] else "$", text)
 
 
 def environment_of(pod, spec, image_config):
@@ -41,7 +41,7 @@ def environment_of(pod, spec, image_config):
     return environment
 
 
-def mounts_of(spec, volumes, environment):
+def mounts_of(spec, volumes):
     mounts = [
         {"destination": "/proc", "type": "proc", "source": "proc"},
         {"destination": "/dev", "type": "tmpfs", "source": "tmpfs", "options": ["mode=755"]},
@@ -50,7 +50,7 @@ def mounts_of(spec, volumes, environment):
         {"destination": "/etc/hosts", "source": str(volumes[".hosts"]), "options": ["bind", "ro"]},
     ]
     for mount in spec.get("volumeMounts", []):
-        source = volumes[mount["name"]] / expand(mount.get("subPathExpr", ""), environment)
+        source = volumes[mount["name"]]
         options = ["bind", "ro" if mount.get("readOnly") else "rw"]
         mounts.append({"destination": mount["mountPath"], "source": str(source.resolve()), "options": options})
     return mounts
@@ -74,7 +74,7 @@ class Container:
             "ociVersion": "1.0.2",
             "hostname": pod["spec"].get("hostname", pod["metadata"]["name"]),
             "root": {"path": "root", "readonly": security["readOnlyRootFilesystem"]},
-            "mounts": mounts_of(spec, volumes, environment),
+            "mounts": mounts_of(spec, volumes),
             "process": {
                 "args": [expand(argument, environment) for argument in arguments],
                 "env": [f"{name}={value}" for name, value in environment.items()],

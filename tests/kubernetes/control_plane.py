@@ -13,7 +13,7 @@ NODES = ("node-1", "node-2", "node-3")
 # The node lifecycle controller is left out, because the nodes send no heartbeats.
 CONTROLLERS = (
     "deployment,disruption,endpointslice,garbagecollector,job,persistentvolume-binder,pv-protection,"
-    "pvc-protection,replicaset,serviceaccount,statefulset"
+    "pvc-protection,replicaset,serviceaccount,statefulset,ttl-after-finished"
 )
 
 

@@ -24,6 +24,8 @@ def log(text):
 class Kubelet:
     def __init__(self, api, namespace, image):
         self.api, self.image = api, image
+        # The images, by name, that are not the one under test.
+        self.other_images = {}
         self.path = f"/api/v1/namespaces/{namespace}/pods"
         self.volumes = Volumes(api, namespace)
         self.workers = {}
@@ -84,6 +86,10 @@ class PodWorker:
         self.network.disconnect()
         self.container.stop(0)
 
+    def passes(self, probe):
+        (main,) = self.pod["spec"]["containers"]
+        return self.container.execute(*main[probe]["exec"]["command"]).returncode == 0
+
     def is_deleted(self):
         return "deletionTimestamp" in self.pod["metadata"]
 
@@ -119,12 +125,13 @@ class PodWorker:
             if self.is_lost:
                 time.sleep(TICK_SECONDS)
                 continue
-            self.container = Container(self.kubelet.image, self.pod, spec, self.prepare_volumes(), self.network)
+            image = self.kubelet.other_images.get(spec["image"], self.kubelet.image)
+            self.container = Container(image, self.pod, spec, self.prepare_volumes(), self.network)
             self.supervise(spec)
             code = self.container.exit_code()
             log(f"{self.name}: {spec['name']} exited with {code}")
-            if code == 0 and not is_daemon:
-                return True
+            if (code == 0 and not is_daemon) or self.pod["spec"]["restartPolicy"] == "Never":
+                return code == 0
             if is_daemon and not self.is_lost and (code != 0 or not self.is_deleted()):
                 self.kubelet.faults.append(f"{self.name} exited with {code}")
             if not self.is_deleted() and not self.is_lost:
@@ -160,9 +167,14 @@ class PodWorker:
 
     def terminate(self, spec, grace_seconds):
         log(f"{self.name}: stopping")
-        pause = spec["lifecycle"]["preStop"]["sleep"]["seconds"] if "lifecycle" in spec else 0
-        time.sleep(min(pause, grace_seconds))
-        if not self.container.stop(grace_seconds - pause):
+        deadline = time.monotonic() + grace_seconds
+        hook = spec.get("lifecycle", {}).get("preStop", {})
+        if "sleep" in hook:
+            time.sleep(min(hook["sleep"]["seconds"], grace_seconds))
+        elif "exec" in hook:
+            result = self.container.execute(*hook["exec"]["command"], timeout=grace_seconds)
+            log(f"{self.name}: preStop exited with {result.returncode} {result.stderr.strip()}")
+        if not self.container.stop(deadline - time.monotonic()):
             self.kubelet.faults.append(f"{self.name} outlived its grace period")
 
     def set_ready(self, is_ready):

@@ -9,9 +9,10 @@ import image
 import network
 from control_plane import NAMESPACE
 from kubelet import Kubelet
-from support import CHART, LOGS, attempt, run, step, wait_for
+from support import CHART, LOGS, attempt, refused, run, step, wait_for
 
 DOMAIN = f"{NAMESPACE}.svc.{network.DOMAIN}"
+WAIT = ("--wait", "--wait-for-jobs", "--timeout=8m")
 
 
 class Release:
@@ -25,12 +26,15 @@ class Release:
         self.dns = network.Dns(self.api, NAMESPACE, int(os.environ.get("DNS_CACHE_SECONDS", "5")))
         control_plane.start_controllers(self.api)
         self.values = list(values)
+        self.chart = CHART
 
     def helm_command(self, *values):
-        settings = (f"--set={value}" for value in (*self.values, *values))
-        return ("helm", "upgrade", "--install", "vedette", CHART, *settings, "--wait", "--wait-for-jobs", "--timeout=8m")
+        return ("helm", "upgrade", "--install", "vedette", self.chart, *self.settings(*values), *WAIT)
 
-    def apply(self, *values, healthy=True):
+    def settings(self, *values):
+        return [f"--set={value}" for value in (*self.values, *values)]
+
+    def apply(self, *values):
         """Installs or upgrades, with these values in addition to the earlier ones."""
         step(f"helm upgrade --install {' '.join(values)}")
         self.values += values
@@ -38,8 +42,31 @@ class Release:
         (LOGS / "helm.log").write_text(result.stdout + result.stderr)
         assert result.returncode == 0, result.stderr + run("kubectl", "get", "pods,jobs", "-o", "wide")
         assert "warning" not in result.stderr.lower(), result.stderr
-        if healthy:
-            self.wait_until_healthy()
+        self.wait_until_healthy()
+
+    def roll_back(self, revision):
+        step(f"helm rollback {revision}")
+        run("helm", "rollback", "vedette", revision, *WAIT)
+        self.wait_until_healthy()
+
+    def expect_refusal(self, reason, command):
+        """Checks that the hook refuses a Helm command, and that no pod is replaced."""
+        step(f"expecting a refusal: {reason}")
+        before = self.addresses()
+        refused("vedette-prepare", *command)
+        log = max(LOGS.glob("vedette-prepare-*"), key=lambda path: path.stat().st_mtime).read_text()
+        assert reason in log.splitlines()[-1], log
+        assert self.addresses() == before
+
+    def check_survivors(self, names):
+        """Checks that these pods pass their probes, also after a crash of their container."""
+        for name in names:
+            worker = self.kubelet.worker(name)
+            assert worker.passes("livenessProbe"), name
+            wait_for(f"{name} to be ready", lambda worker=worker: worker.passes("readinessProbe"))
+            worker.container.stop(0)
+            wait_for(f"{name} to restart", lambda worker=worker: worker.passes("readinessProbe"))
+            self.kubelet.faults.remove(f"{name} exited with 137")
 
     def wait_until_healthy(self):
         for workload in run("kubectl", "get", "statefulsets,deployments", "-o", "name").split():

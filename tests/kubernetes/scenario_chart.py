@@ -15,6 +15,7 @@ tls: { enabled: true, existingSecret: from-cert-manager }
 server:
   config: |
     maxmemory 1gb
+    user app on >a$$b$(POD_NAME)
     appendfsync always
   antiAffinity: hard
   persistence: { storageClass: fast }
@@ -40,12 +41,19 @@ def of_kind(resources, kind):
     return [resource for resource in resources if resource["kind"] == kind]
 
 
+def variables(resources):
+    pods = [resource["spec"]["template"]["spec"] for resource in of_kind(resources, "StatefulSet")]
+    return {variable["name"]: variable.get("value") for pod in pods for variable in pod["containers"][0]["env"]}
+
+
 def main():
     run("helm", "lint", "--strict", CHART)
     for value, reason in {
         "sever.replicas=3": "sever",
         "sentinel.replicas=2": "sentinel",
         "sentinel.ids={1,2}": "one id for each",
+        "sentinel.featureLevelMax=3": "featureLevelMax",
+        "group.settings.quorum=4": "exceeds sentinel.replicas",
         "group.name=a b": "name",
         "archive.url=s3://key:secret@bucket": "url",
         "archive.url=file:///archive": "needs archive.existingClaim",
@@ -68,18 +76,19 @@ def main():
     manifests, resources = render(stdin=OPTIONS)
     assert len(of_kind(resources, "Secret")) == 1 and len(of_kind(resources, "StatefulSet")) == 11
     assert max(len(resource["metadata"]["name"]) for resource in of_kind(resources, "StatefulSet")) <= 52
-    files = {name: text for resource in of_kind(resources, "ConfigMap") for name, text in resource["data"].items()}
-    config = yaml.safe_load(files["sentinel.yaml"])
-    assert config["tls-peers"] is False and files["server.conf"].endswith("appendfsync always\n")
+    files = variables(resources)
+    config = yaml.safe_load(files["POD_SENTINEL_YAML"])
+    assert config["tls-peers"] is False and files["POD_SERVER_CONF"].rstrip().endswith("appendfsync always")
+    assert "user app on >a$$$$b$$(POD_NAME)" in files["POD_SERVER_CONF"]
     assert config["masters"][9].items() >= yaml.safe_load(OPTIONS)["group"]["settings"].items()
     assert config["expect-archives"] == ["mycluster"]
     (archiver,) = of_kind(resources, "Deployment")[0]["spec"]["template"]["spec"]["containers"]
-    assert archiver["args"][:4] == ["archive", "run", "mycluster", "--to=s3://bucket/db"]
+    assert archiver["args"][2:6] == ["archive", "run", "mycluster", "--to=s3://bucket/db"]
     assert archiver["envFrom"] == [{"secretRef": {"name": "store"}}]
 
     _, resources = render("shards=2", "group.settings.durability=sync")
-    files = {name: text for resource in of_kind(resources, "ConfigMap") for name, text in resource["data"].items()}
-    assert yaml.safe_load(files["sentinel.yaml"])["clusters"][0]["durability"] == "sync"
+    files = variables(resources)
+    assert yaml.safe_load(files["POD_SENTINEL_YAML"])["clusters"][0]["durability"] == "sync"
 
     network.create(control_plane.NAMESPACE)
     control_plane.start_api_server()
@@ -95,6 +104,8 @@ def main():
         "shards=2": "cannot change between one group",
         "group.name=other": "group.name cannot change",
         "tls.enabled=true": "tls.enabled cannot change",
+        "tls.enabled=true,tls.step=use": "tls.step=add",
+        "server.replicas=1,group.settings.durability=sync": "would refuse all writes",
         "server.replicas=2": "confirmScaleDown",
     }.items():
         refused(reason, "helm", "upgrade", "db", CHART, f"--set={value}")

@@ -4,7 +4,7 @@ import secrets
 
 from control_plane import NAMESPACE
 from release import DOMAIN, Release
-from support import run, wait_for
+from support import wait_for
 from writer import Writer
 
 
@@ -35,15 +35,16 @@ def main():
     release.lose(list(release.pods("server", "sentinel")))
     writer.verify()
 
-    # "Scaling down" in docs/containers.md.
-    release.vedette("cluster", "drain-shard", "mycluster", "shard-3")
-    release.vedette("cluster", "remove-shard", "mycluster", "shard-3")
-    release.vedette("group", "remove", "shard-3", "--yes")
-    release.apply("shards=2", "confirmScaleDown=true")
-    run("kubectl", "delete", "pvc", "--selector=vedette/group=shard-3")
+    release.expect_refusal("maxmemory-policy", release.helm_command("server.config=maxmemory-policy allkeys-lur"))
+
+    # The shard later returns with its old volumes, in which the first pod is not the master.
+    if release.json("status")["groups"][2]["master"]["address"].startswith("vedette-shard-3-0"):
+        release.vedette("failover", "shard-3")
+    release.roll_back(2)
     writer.verify()
     assert slot_counts() == [8192, 8192]
+    assert [group["name"] for group in release.json("status")["groups"]] == ["shard-1", "shard-2"]
 
-    release.apply("shards=3")
+    release.roll_back(3)
     wait_for("the returned shard's slots", lambda: slot_counts() == [5461, 5461, 5462])
     writer.verify()

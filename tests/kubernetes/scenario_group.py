@@ -72,10 +72,11 @@ def check_installation(release, password):
 def scale_down(release):
     """Follows "Scaling down" in docs/containers.md."""
     refused("confirmScaleDown", *release.helm_command("sentinel.replicas=3"))
-    release.vedette("peer", "remove", "5")
-    release.vedette("peer", "remove", "4")
-    release.apply("server.replicas=3", "sentinel.replicas=3", "confirmScaleDown=true", healthy=False)
-    release.vedette("replica", "forget", "mymaster", f"vedette-server-3.vedette-server-headless.{DOMAIN}:6379")
+    if master_pod(release) != "vedette-server-3":
+        release.vedette("failover", "mymaster", "--to", f"vedette-server-3.vedette-server-headless.{DOMAIN}:6379")
+    release.apply("server.replicas=3", "sentinel.replicas=3", "confirmScaleDown=true")
+    assert len(release.json("status")["groups"][0]["replicas"]) == 2
+    release.expect_refusal("sentinel.ids", ("helm", "rollback", "vedette"))
     run("kubectl", "delete", "pvc", "data-vedette-server-3", "data-vedette-sentinel-3", "data-vedette-sentinel-4")
     release.wait_until_healthy()
     assert release.voters() == [1, 2, 3]

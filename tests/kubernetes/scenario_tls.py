@@ -8,7 +8,7 @@ import time
 
 import redis
 from release import DOMAIN, Release
-from support import WORK, run, step, wait_for
+from support import LOGS, WORK, run, step, wait_for
 from writer import Writer
 
 MASTER = f"vedette-master.{DOMAIN}"
@@ -32,6 +32,7 @@ def main():
     # The sentinels and the proxies must find the new master with the new passwords and certificate.
     release.vedette("failover", "mymaster")
     writer.verify()
+    damage_secrets(release, writer)
 
     certificate = release.secret("vedette-tls", "tls.crt")
     release.roll()
@@ -53,6 +54,35 @@ def main():
 def daemons(release, component):
     port = {"server": 6379, "sentinel": 26379}[component]
     return [(f"{pod}.vedette-{component}-headless.{DOMAIN}", port) for pod in release.pods(component)]
+
+
+def damage_secrets(release, writer):
+    step("putting an empty password and a certificate for another name into the Secrets")
+    key, certificate = WORK / "other.key", WORK / "other.crt"
+    for name in ("tls.crt", "tls.key"):
+        (WORK / f"ca-{name}").write_text(release.secret("vedette-ca", name))
+    run(
+        *("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=other"),
+        *("-addext", "subjectAltName=DNS:other", "-addext", "basicConstraints=CA:FALSE"),
+        *("-CA", WORK / "ca-tls.crt", "-CAkey", WORK / "ca-tls.key", "-keyout", key, "-out", certificate),
+    )
+    other = {"tls.crt": certificate.read_text(), "tls.key": key.read_text()}
+    bad = {"vedette-auth": {"data.pass": ""}, "vedette-tls": other}
+    good = {name: {file: release.secret(name, file) for file in files} for name, files in bad.items()}
+
+    def update(contents):
+        for name, files in contents.items():
+            patch = json.dumps({"stringData": files})
+            run("kubectl", "patch", "secret", name, "--patch-file=/dev/stdin", stdin=patch)
+
+    update(bad)
+    for log in (LOGS / "vedette-server-1.server.log", LOGS / "vedette-sentinel-1.sentinel.log"):
+        wait_for("both warnings", lambda log=log: log.read_text().count("keeps the previous content") == 2)
+    assert not writer.verify(), "a bad Secret must not refuse a write"
+    release.check_survivors(["vedette-server-1", "vedette-sentinel-1", min(release.pods("proxy"))])
+    update(good)
+    release.wait_until_healthy()
+    writer.verify()
 
 
 def renew_certificate(release):

@@ -20,6 +20,7 @@ class Writer:
         self.confirmed = []
         self.errors = set()
         self.longest_gap = 0
+        self.must_reconnect = False
         background(self.write)
 
     def connect(self):
@@ -29,6 +30,9 @@ class Writer:
         client, last = None, None
         for number in itertools.count():
             key = f"key:{number}"
+            if self.must_reconnect and client:
+                client.close()
+                client, self.must_reconnect = None, False
             try:
                 client = client or self.connect()
                 server = client.get_redis_connection(client.get_node_from_key(key)) if self.cluster else client

@@ -16,7 +16,7 @@ image:
 # 0: one group. 1 or more: a cluster with the shards shard-1 to shard-N. A release cannot change between the two.
 shards: 0
 
-# Allows an upgrade to lower `shards` or a number of replicas. Read "Scaling down" in docs/containers.md#kubernetes first.
+# Allows an upgrade to lower `shards` or a number of replicas. See docs/containers.md#scaling-down.
 confirmScaleDown: false
 
 # NAMESPACE/RELEASE of the release from whose snapshots the volumes were made. It can stay set afterwards.
@@ -42,8 +42,11 @@ auth:
   existingSecret: ""
 
 tls:
-  # Makes the data and sentinel ports TLS-only. Set it at installation.
+  # Makes the data and sentinel ports use TLS.
   enabled: false
+  # To turn on TLS in a running release, upgrade once with each step. See docs/containers.md#tls.
+  #   add: accept TLS and plaintext. use: also connect with TLS. finish: accept only TLS.
+  step: finish
   # A Secret with the keys tls.crt, tls.key and ca.crt, as cert-manager writes it. Default: the chart generates a CA
   # and a certificate.
   existingSecret: ""
@@ -89,13 +92,17 @@ sentinel:
   # One id per pod. Default: the ordinal plus 1. Needed only to scale up after a scale-down, because the id of a
   # removed sentinel is never reused.
   ids: []
+  # Holds the feature level, so that `helm rollback` can undo an upgrade. Set it together with the new image.
+  # 0: no hold. See docs/operations.md#upgrading.
+  featureLevelMax: 0
   # Top-level keys for sentinel.yaml, which override the chart's own. For example `webhooks`.
   config: {}
   persistence:
     enabled: true
     size: 1Gi
     storageClass: ""
-  terminationGracePeriodSeconds: 30
+  # In a scale-down with `kubectl apply`, this must cover the start of the configure Job.
+  terminationGracePeriodSeconds: 120
   resources:
     requests: { cpu: 50m, memory: 64Mi }
   antiAffinity: soft

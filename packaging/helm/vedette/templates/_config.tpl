@@ -1,3 +1,13 @@
+{{/* off, add, use or finish. An upgrade with --reuse-values may have no `tls.step`. */}}
+{{- define "vedette.tlsStep" -}}
+{{ ternary (.Values.tls.step | default "finish") "off" .Values.tls.enabled }}
+{{- end }}
+
+{{/* Not empty if the pods connect to each other with TLS. */}}
+{{- define "vedette.dialsTls" -}}
+{{ if has (include "vedette.tlsStep" .) (list "use" "finish") }}true{{ end }}
+{{- end }}
+
 {{- define "vedette.serverConfig" -}}
 bind * -::*
 dir /data
@@ -17,7 +27,12 @@ tls-cert-file /etc/vedette/tls/tls.crt
 tls-key-file /etc/vedette/tls/tls.key
 tls-ca-cert-file /etc/vedette/tls/ca.crt
 tls-auth-clients {{ ternary "yes" "no" .Values.tls.requireClientCertificate }}
+{{- if include "vedette.dialsTls" . }}
 tls-replication yes
+{{- end }}
+{{- if ne (include "vedette.tlsStep" .) "finish" }}
+tls-allow-plaintext yes
+{{- end }}
 {{- else }}
 port 6379
 {{- end }}
@@ -30,9 +45,8 @@ cluster-preferred-endpoint-type hostname
 {{- end }}
 {{- end }}
 
-{{/* Takes (list ROOT ID). */}}
 {{- define "vedette.sentinelConfig" -}}
-{{- $root := first . }}
+{{- $root := . }}
 {{- $values := $root.Values }}
 {{- $masters := list }}
 {{- $names := list }}
@@ -47,7 +61,7 @@ cluster-preferred-endpoint-type hostname
   {{- $names = append $names .name }}
 {{- end }}
 {{- $config := dict
-  "id" (last .)
+  "id" "ordinal"
   "dir" "/data/sentinel"
   "installation" (include "vedette.installation" $root)
   "bind" (list "*" "-::*")
@@ -83,9 +97,13 @@ cluster-preferred-endpoint-type hostname
     "tls-key-file" "/etc/vedette/tls/tls.key"
     "tls-ca-cert-file" "/etc/vedette/tls/ca.crt"
     "tls-auth-clients" (ternary "yes" "optional" $values.tls.requireClientCertificate)
-    "tls-peers" true
-    "tls-replication" true
   ) }}
+  {{- if include "vedette.dialsTls" $root }}
+    {{- $config = merge $config (dict "tls-peers" true "tls-replication" true) }}
+  {{- end }}
+  {{- if ne (include "vedette.tlsStep" $root) "finish" }}
+    {{- $_ := set $config "tls-allow-plaintext" true }}
+  {{- end }}
 {{- end }}
 {{- mergeOverwrite $config (deepCopy $values.sentinel.config) | toYaml }}
 {{- end }}
@@ -101,10 +119,16 @@ sentinels:
   {{- end }}
   - {{ include "vedette.fullname" . }}-sentinel.{{ include "vedette.domain" . }}:26379
 password-file: /etc/vedette/secrets/sentinel.pass
-{{- if .Values.tls.enabled }}
+{{- if include "vedette.dialsTls" . }}
 tls: yes
 cacert: /etc/vedette/tls/ca.crt
 cert: /etc/vedette/tls/tls.crt
 key: /etc/vedette/tls/tls.key
 {{- end }}
+{{- end }}
+
+{{/* For pods that also log in to the data servers. */}}
+{{- define "vedette.operatorConfig" -}}
+{{ include "vedette.cliConfig" . }}
+server-password-file: /etc/vedette/secrets/data.pass
 {{- end }}

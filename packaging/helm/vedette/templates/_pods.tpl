@@ -48,18 +48,50 @@ securityContext: {{- toYaml $root.Values.securityContext | nindent 2 }}
 resources: {{- toYaml (last .).resources | nindent 2 }}
 {{- end }}
 
-{{/* Takes (list ROOT DAEMON FILE). */}}
+{{/* Takes (list ROOT DAEMON FILE PORT READINESS_COMMAND). */}}
 {{- define "vedette.probes" -}}
 {{- $probes := (first .).Values.probes -}}
 startupProbe:
-  exec: { command: [vedette, health, {{ index . 1 }}, {{ last . }}] }
+  exec: { command: [vedette, health, {{ index . 1 }}, {{ index . 2 }}] }
   {{- toYaml $probes.startup | nindent 2 }}
 livenessProbe:
-  exec: { command: [vedette, health, {{ index . 1 }}, {{ last . }}] }
+  {{- /* The file may name others in extraVolumes, which can change. */}}
+  exec: { command: [vedette, health, "--fallback=127.0.0.1:{{ index . 3 }}", {{ index . 1 }}, {{ index . 2 }}] }
   {{- toYaml $probes.liveness | nindent 2 }}
 readinessProbe:
-  exec: { command: [vedette, health, {{ index . 1 }}, --ready, {{ last . }}] }
+  exec: { command: {{ last . | splitList " " | toJson }} }
   {{- toYaml $probes.readiness | nindent 2 }}
+{{- end }}
+
+{{/*
+The variables from which `vedette kubernetes` writes a pod's files. Takes (list ROOT FILES [HOST]), where FILES maps
+variable names to text, and HOST is a further name that the certificate must have.
+*/}}
+{{- define "vedette.files" -}}
+{{- $root := first . }}
+{{- $env := list }}
+{{- range $name, $text := index . 1 }}
+  {{- /* Kubernetes expands $(NAME) and $$ in values. */}}
+  {{- $env = append $env (dict "name" $name "value" (print (replace "$" "$$" $text) "\n")) }}
+{{- end }}
+{{- if hasKey (index . 1) "POD_CLI_YAML" }}
+  {{- $env = append $env (dict "name" "VEDETTE_CLI_CONFIG" "value" "/etc/vedette/config/cli.yaml") }}
+{{- end }}
+{{- $values := $root.Values }}
+{{- $overrides := list $values.server.config $values.server.extraEnv $values.sentinel.config $values.sentinel.extraEnv $values.group.settings }}
+{{- if and $values.tls.enabled (not (regexMatch "(?i)tls[-_][-_a-z]*(name|cert)" (toJson $overrides))) }}
+  {{- $server := (include "vedette.groups" $root | fromJsonArray | first).hosts | first }}
+  {{- $sentinel := (include "vedette.peers" $root | fromJsonArray | first).address | trimSuffix ":26379" }}
+  {{- $env = append $env (dict "name" "POD_TLS_HOSTS" "value" (concat (list $server $sentinel) (slice . 2) | join " ")) }}
+{{- end }}
+{{- toYaml $env }}
+{{- end }}
+
+{{/* Starts one new pod at a time. With many pods, hard anti-affinity may leave no node for an additional one. */}}
+{{- define "vedette.deploymentStrategy" -}}
+strategy:
+  type: RollingUpdate
+  rollingUpdate: {{ ternary "{ maxSurge: 1, maxUnavailable: 0 }" "{ maxSurge: 0, maxUnavailable: 1 }" (lt (int .replicas) 4) }}
 {{- end }}
 
 {{/* The variables of a pod that runs backups and restores, which need temporary files. Takes VALUES. */}}
@@ -73,24 +105,26 @@ readinessProbe:
 
 {{/* Secrets are mounted as directories, because Kubernetes never updates a file that is mounted with subPath. */}}
 {{- define "vedette.mounts" -}}
-- { name: config, mountPath: /etc/vedette/config, readOnly: true }
-- { name: secrets, mountPath: /etc/vedette/secrets, readOnly: true }
+- { name: vedette-files, mountPath: /etc/vedette }
+- { name: secrets, mountPath: /mnt/vedette/secrets, readOnly: true }
 {{- if (first .).Values.tls.enabled }}
-- { name: tls, mountPath: /etc/vedette/tls, readOnly: true }
+- { name: tls, mountPath: /mnt/vedette/tls, readOnly: true }
 {{- end }}
 {{- with (last .).extraVolumeMounts }}
 {{ toYaml . }}
 {{- end }}
 {{- end }}
 
-{{/* Takes (list ROOT VALUES CONFIG_MAP_SUFFIX SECRET_KEYS). A pod gets only the secrets that it needs. */}}
+{{/* Takes (list ROOT VALUES SECRET_KEYS). A pod gets only the secrets that it needs. */}}
 {{- define "vedette.volumes" -}}
-{{- $root := first . -}}
-- name: config
-  configMap: { name: {{ include "vedette.fullname" $root }}-{{ index . 2 }} }
+{{- $root := first . }}
+{{- $optional := hasKey (index . 1) "optionalSecrets" -}}
+- name: vedette-files
+  emptyDir: { medium: Memory }
 - name: secrets
   secret:
     secretName: {{ include "vedette.authSecret" $root | quote }}
+    optional: {{ $optional }}
     defaultMode: 288 {{- /* 0440 */}}
     items:
       {{- range last . }}
@@ -100,6 +134,7 @@ readinessProbe:
 - name: tls
   secret:
     secretName: {{ include "vedette.tlsSecret" $root | quote }}
+    optional: {{ $optional }}
     defaultMode: 288
 {{- end }}
 {{- with (index . 1).extraVolumes }}

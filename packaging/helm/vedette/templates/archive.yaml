@@ -3,20 +3,10 @@
 {{- $name := printf "%s-archive" (include "vedette.fullname" .) }}
 {{- $archive := .Values.archive }}
 {{- $selector := include "vedette.selector" (list . "archive") }}
-{{- $config := include "vedette.cliConfig" . }}
+{{- $config := include "vedette.operatorConfig" . }}
 {{- if ne (hasPrefix "file://" $archive.url) (not (empty $archive.existingClaim)) }}
   {{- fail "a file:// archive.url needs archive.existingClaim, and an s3:// one cannot use it" }}
 {{- end }}
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ $name }}
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{- include "vedette.labels" (list . "archive") | nindent 4 }}
-data:
-  cli.yaml: | {{- $config | nindent 4 }}
-    server-password-file: /etc/vedette/secrets/data.pass
----
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -30,13 +20,14 @@ spec:
   strategy: { type: Recreate }
   {{- else }}
   replicas: {{ $archive.replicas }}
+  {{- include "vedette.deploymentStrategy" $archive | nindent 2 }}
   {{- end }}
   selector:
     matchLabels: {{- $selector | nindent 6 }}
   template:
     metadata:
       labels: {{- merge (fromYaml $selector) $archive.podLabels | toYaml | nindent 8 }}
-      annotations: {{- merge (dict "checksum/config" (sha256sum $config)) $archive.podAnnotations | toYaml | nindent 8 }}
+      annotations: {{- toYaml $archive.podAnnotations | nindent 8 }}
     spec:
       {{- include "vedette.pod" (list . $archive) | nindent 6 }}
       {{- include "vedette.affinity" (list . $archive $selector) | nindent 6 }}
@@ -44,10 +35,12 @@ spec:
       serviceAccountName: {{ quote . }}
       {{- end }}
       containers:
-        # No probes: the sentinels report the archive's health, and a restart would drop buffered writes.
+        # No liveness probe: the sentinels report the archive's health, and a restart would drop buffered writes.
         - name: archive
           {{- include "vedette.container" (list . $archive) | nindent 10 }}
           args:
+            - kubernetes
+            - run
             - archive
             - run
             - {{ include "vedette.dataName" . | quote }}
@@ -62,8 +55,11 @@ spec:
             - secretRef: { name: {{ quote . }} }
           {{- end }}
           env:
-            - { name: VEDETTE_CLI_CONFIG, value: /etc/vedette/config/cli.yaml }
+            {{- include "vedette.files" (list . (dict "POD_CLI_YAML" $config)) | nindent 12 }}
             {{- include "vedette.operatorEnv" $archive | nindent 12 }}
+          readinessProbe:
+            exec: { command: [vedette, kubernetes, archiver-ready, {{ quote $archive.url }}] }
+            {{- toYaml .Values.probes.readiness | nindent 12 }}
           volumeMounts:
             - { name: vedette-tmp, mountPath: /var/tmp/vedette }
             {{- if $archive.existingClaim }}
@@ -75,6 +71,6 @@ spec:
         {{- with $archive.existingClaim }}
         - { name: archive, persistentVolumeClaim: { claimName: {{ quote . }} } }
         {{- end }}
-        {{- include "vedette.volumes" (list . $archive "archive" (list "data.pass" "sentinel.pass")) | nindent 8 }}
+        {{- include "vedette.volumes" (list . $archive (list "data.pass" "sentinel.pass")) | nindent 8 }}
 {{ include "vedette.disruptionBudget" (list . $name (list . "archive")) }}
 {{- end }}

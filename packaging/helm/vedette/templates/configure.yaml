@@ -1,53 +1,56 @@
 {{- /*
 Sentinels take the membership, the shards and the group settings from their file only once. This Job commits later
-changes. The image has no shell, so each command is a container, and each can be repeated.
+changes.
 
 It is not a hook: with --wait, Helm runs hooks after all pods are ready, and a new sentinel is ready only once this Job
 has given it a vote. The name changes with the content, because a Job is immutable.
 */}}
-{{- $steps := list }}
-{{- range include "vedette.peers" . | fromJsonArray }}
-  {{- $id := int .id | toString }}
-  {{- $steps = append $steps (dict "name" (printf "sentinel-%s" $id) "args" (list "peer" "add" $id .address)) }}
-{{- end }}
-{{- /* The chart's file is authoritative, so a shard that returns after a scale-down is monitored again. */}}
-{{- $apply := list "config" "apply" "/etc/vedette/config/sentinel.yaml" "--restore-removed" }}
-{{- $steps = append $steps (dict "name" "settings" "args" $apply) }}
-{{- if .Values.shards }}
-  {{- range include "vedette.groups" . | fromJsonArray | rest }}
-    {{- $args := list "cluster" "add-shard" $.Values.cluster.name .name "--if-absent" "--no-wait" }}
-    {{- $steps = append $steps (dict "name" .name "args" $args) }}
-  {{- end }}
-{{- end }}
-{{- $sentinel := .Values.sentinel }}
-{{- $containers := list }}
-{{- range $steps }}
-  {{- $container := include "vedette.container" (list $ $sentinel) | fromYaml | merge . }}
-  {{- $env := list (dict "name" "VEDETTE_CLI_CONFIG" "value" "/etc/vedette/config/cli.yaml") }}
-  {{- $_ := set $container "env" (concat $env $sentinel.extraEnv) }}
-  {{- $_ := set $container "volumeMounts" (include "vedette.mounts" (list $ $sentinel) | fromYamlArray) }}
-  {{- $containers = append $containers $container }}
-{{- end }}
-{{- $pod := include "vedette.pod" (list . $sentinel) | fromYaml }}
-{{- $pod = merge $pod (dict
-  "restartPolicy" "OnFailure"
-  "initContainers" (initial $containers)
-  "containers" (list (last $containers))
-  "volumes" (include "vedette.volumes" (list . $sentinel "sentinel" (list "sentinel.pass")) | fromYamlArray)
-) }}
-{{- /* `id: ordinal` in the file needs a host name that ends in a number. */}}
-{{- $_ := set $pod "hostname" "configure-0" }}
-{{- $checksum := list $pod (include "vedette.sentinelConfig" (list . "ordinal")) | toJson | sha256sum }}
+{{- $name := include "vedette.fullname" . }}
+{{- $files := dict "POD_SENTINEL_YAML" (include "vedette.sentinelConfig" .) }}
+{{- $pod := include "vedette.jobPod" (list . .Values.sentinel "configure" $files) }}
+{{- $offline := include "vedette.offline" . }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-layout
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "vedette.labels" (list . "configure") | nindent 4 }}
+data:
+  layout.json: {{ include "vedette.layout" . | quote }}
+---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "vedette.fullname" . }}-configure-{{ trunc 8 $checksum }}
+  {{- /* With the revision, the Job also runs when an upgrade returns to the values before a refused one. */}}
+  name: {{ $name }}-configure-{{ print $pod .Release.Revision | sha256sum | trunc 8 }}
   namespace: {{ quote .Release.Namespace }}
   labels: {{- include "vedette.labels" (list . "configure") | nindent 4 }}
+  {{- if $offline }}
+  # Otherwise Argo CD would create the Job again whenever it has deleted itself.
+  annotations:
+    argocd.argoproj.io/hook: Sync
+  {{- end }}
 spec:
   # Commands fail until the new pods run, which can take long if nodes or volumes must be provisioned.
-  backoffLimit: 30
-  template:
-    metadata:
-      labels: {{- include "vedette.selector" (list . "configure") | nindent 8 }}
-    spec: {{- toYaml $pod | nindent 6 }}
+  backoffLimit: 1000
+  {{- if $offline }}
+  # kubectl keeps old Jobs, and would not run this one again after a return to these values.
+  ttlSecondsAfterFinished: 10
+  {{- end }}
+  template: {{- $pod | nindent 4 }}
+{{- if not $offline }}
+---
+# A rollback after a refused upgrade leaves the finished Job above in place, so Helm may not run it again.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-configure-rollback
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "vedette.labels" (list . "configure") | nindent 4 }}
+  annotations:
+    helm.sh/hook: post-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  ttlSecondsAfterFinished: 86400
+  template: {{- $pod | nindent 4 }}
+{{- end }}

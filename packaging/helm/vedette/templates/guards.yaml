@@ -1,27 +1,53 @@
 {{- /* Refuses upgrades that would lose data or the sentinels' majority. Renders no resource. */}}
 {{- $name := include "vedette.fullname" . }}
-{{- with (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-sentinel" $name)).data }}
-  {{- $live := get . "sentinel.yaml" | fromYaml }}
-  {{- $next := include "vedette.sentinelConfig" (list $ "ordinal") | fromYaml }}
-  {{- if ne (empty $live.clusters) (empty $next.clusters) }}
-    {{- fail "a release cannot change between one group (shards: 0) and a cluster; install a second release" }}
-  {{- end }}
-  {{- if ne (first $live.masters).name (first $next.masters).name }}
-    {{- fail (printf "group.name cannot change; set it to %s" (first $live.masters).name) }}
-  {{- end }}
-  {{- if and $live.clusters (ne (first $live.clusters).name (first $next.clusters).name) }}
-    {{- fail (printf "cluster.name cannot change; set it to %s" (first $live.clusters).name) }}
-  {{- end }}
-  {{- if ne (hasKey $live "tls-port") (hasKey $next "tls-port") }}
-    {{- fail "tls.enabled cannot change in a rolling update, because old and new pods could not talk to each other; see \"TLS\" in docs/containers.md#kubernetes" }}
-  {{- end }}
-  {{- $servers := len (first $live.masters).replicas | add1 }}
-  {{- $shrinks := or (lt (len $next.masters) (len $live.masters)) (lt (len $next.peers) (len $live.peers)) (lt (int $.Values.server.replicas) $servers) }}
-  {{- if and $shrinks (not $.Values.confirmScaleDown) }}
-    {{- fail "this upgrade removes servers, sentinels or shards; follow \"Scaling down\" in docs/containers.md#kubernetes, then add --set confirmScaleDown=true" }}
+{{- $durability := get .Values.group.settings "durability" | default "async" }}
+{{- $next := include "vedette.layout" . | fromJson }}
+{{- $live := dict }}
+{{- with (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-layout" $name)).data }}
+  {{- $live = get . "layout.json" | fromJson }}
+{{- else }}
+  {{- /* Chart 0.1.0 has no layout. */}}
+  {{- with (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-sentinel" $name)).data }}
+    {{- $file := get . "sentinel.yaml" | fromYaml }}
+    {{- range $file.masters }}
+      {{- $_ := set . "hosts" (append .replicas .address) }}
+    {{- end }}
+    {{- $live = dict "groups" $file.masters "peers" $file.peers "tlsStep" (ternary "finish" "off" (hasKey $file "tls-port")) }}
+    {{- range $file.clusters }}
+      {{- $_ := set $live "cluster" .name }}
+    {{- end }}
   {{- end }}
 {{- end }}
-{{- $durability := get .Values.group.settings "durability" | default "async" }}
+{{- if $live }}
+  {{- if ne (empty $live.cluster) (empty $next.cluster) }}
+    {{- fail "a release cannot change between one group (shards: 0) and a cluster; install a second release" }}
+  {{- end }}
+  {{- if ne (first $live.groups).name (first $next.groups).name }}
+    {{- fail (printf "group.name cannot change; set it to %s" (first $live.groups).name) }}
+  {{- end }}
+  {{- if and $live.cluster (ne $live.cluster $next.cluster) }}
+    {{- fail (printf "cluster.name cannot change; set it to %s" $live.cluster) }}
+  {{- end }}
+  {{- $order := dict "off" 0 "add" 1 "use" 2 "finish" 3 }}
+  {{- $distance := sub (get $order $next.tlsStep) (get $order $live.tlsStep) }}
+  {{- if gt (mul $distance $distance) 1 }}
+    {{- $step := index (list "off" "add" "use") (add (get $order $live.tlsStep) (ternary 1 -1 (gt $distance 0))) }}
+    {{- fail (printf "tls.enabled cannot change in one upgrade, nor can a step be skipped, because old and new pods could not talk to each other; first use --set tls.enabled=true,tls.step=%s (see docs/containers.md#tls)" $step) }}
+  {{- end }}
+  {{- $servers := int .Values.server.replicas }}
+  {{- $fewerServers := lt $servers (len (first $live.groups).hosts) }}
+  {{- $needsReplicas := and (ne $durability "async") (ne (get .Values.group.settings "when-degraded") "continue") }}
+  {{- if and $fewerServers $needsReplicas (le $servers (int $next.syncQuorum)) }}
+    {{- fail (printf "with server.replicas=%d, durability %s would refuse all writes; first change group.settings" $servers $durability) }}
+  {{- end }}
+  {{- $shrinks := or $fewerServers (lt (len $next.groups) (len $live.groups)) (lt (len $next.peers) (len $live.peers)) }}
+  {{- if and $shrinks (not .Values.confirmScaleDown) }}
+    {{- fail "this upgrade drains and removes servers, sentinels or shards; if that is intended, add --set confirmScaleDown=true" }}
+  {{- end }}
+{{- end }}
+{{- if gt (int $next.quorum) (len $next.peers) }}
+  {{- fail "group.settings.quorum exceeds sentinel.replicas; lower it" }}
+{{- end }}
 {{- if and (eq $durability "sync-disk") (not .Values.server.persistence.enabled) }}
   {{- fail "durability sync-disk needs server.persistence.enabled=true, because the data would not outlive a pod" }}
 {{- end }}

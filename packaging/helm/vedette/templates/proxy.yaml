@@ -4,15 +4,6 @@
 {{- $selector := include "vedette.selector" (list . "proxy") }}
 {{- $config := include "vedette.cliConfig" . }}
 apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ $name }}
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{- include "vedette.labels" (list . "proxy") | nindent 4 }}
-data:
-  cli.yaml: | {{- $config | nindent 4 }}
----
-apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "vedette.fullname" . }}-master
@@ -35,21 +26,22 @@ metadata:
   labels: {{- include "vedette.labels" (list . "proxy") | nindent 4 }}
 spec:
   replicas: {{ $proxy.replicas }}
+  {{- include "vedette.deploymentStrategy" $proxy | nindent 2 }}
   selector:
     matchLabels: {{- $selector | nindent 6 }}
   template:
     metadata:
       labels: {{- merge (fromYaml $selector) $proxy.podLabels | toYaml | nindent 8 }}
-      annotations: {{- merge (dict "checksum/config" (sha256sum $config)) $proxy.podAnnotations | toYaml | nindent 8 }}
+      annotations: {{- toYaml $proxy.podAnnotations | nindent 8 }}
     spec:
       {{- include "vedette.pod" (list . $proxy) | nindent 6 }}
       {{- include "vedette.affinity" (list . $proxy $selector) | nindent 6 }}
       containers:
         - name: proxy
           {{- include "vedette.container" (list . $proxy) | nindent 10 }}
-          args: [proxy, {{ quote .Values.group.name }}, --listen, "0.0.0.0:6379"]
+          args: [kubernetes, run, proxy, {{ quote .Values.group.name }}, --listen, "0.0.0.0:6379"]
           env:
-            - { name: VEDETTE_CLI_CONFIG, value: /etc/vedette/config/cli.yaml }
+            {{- include "vedette.files" (list . (dict "POD_CLI_YAML" $config)) | nindent 12 }}
             {{- with $proxy.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -59,13 +51,13 @@ spec:
             exec: { command: [vedette, health, proxy, "127.0.0.1:6379"] }
             {{- toYaml .Values.probes.liveness | nindent 12 }}
           readinessProbe:
-            exec: { command: [vedette, health, proxy, --ready, "127.0.0.1:6379"] }
+            exec: { command: [vedette, kubernetes, proxy-ready, "127.0.0.1:6379"] }
             {{- toYaml .Values.probes.readiness | nindent 12 }}
           # Nodes keep sending new connections to a terminating pod until they have seen the changed endpoints.
           lifecycle:
             preStop:
               sleep: { seconds: {{ min 5 $proxy.terminationGracePeriodSeconds }} }
           volumeMounts: {{- include "vedette.mounts" (list . $proxy) | nindent 12 }}
-      volumes: {{- include "vedette.volumes" (list . $proxy "proxy" (list "sentinel.pass")) | nindent 8 }}
+      volumes: {{- include "vedette.volumes" (list . $proxy (list "sentinel.pass")) | nindent 8 }}
 {{ include "vedette.disruptionBudget" (list . $name (list . "proxy")) }}
 {{- end }}

@@ -1,26 +1,13 @@
 {{- $name := printf "%s-sentinel" (include "vedette.fullname" .) }}
 {{- $sentinel := .Values.sentinel }}
 {{- $selector := include "vedette.selector" (list . "sentinel") }}
-{{- $config := include "vedette.sentinelConfig" (list . "ordinal") }}
-{{- $file := ternary "/etc/vedette/config/sentinel.yaml" "/etc/vedette/sentinel.yaml" (empty $sentinel.ids) }}
-{{- $annotations := dict "checksum/config" (sha256sum $config) }}
+{{- $files := dict "POD_SENTINEL_YAML" (include "vedette.sentinelConfig" .) "POD_CLI_YAML" (include "vedette.operatorConfig" .) }}
+{{- $file := "/etc/vedette/config/sentinel.yaml" }}
+{{- $host := printf "$(POD_NAME).%s" (include "vedette.sentinelDomain" .) }}
+{{- $annotations := dict }}
 {{- if and .Values.metrics.enabled .Values.metrics.annotations }}
   {{- $annotations = merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "26380") }}
 {{- end }}
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ $name }}
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{- include "vedette.labels" (list . "sentinel") | nindent 4 }}
-data:
-  sentinel.yaml: | {{- $config | nindent 4 }}
-  {{- range $ordinal, $id := $sentinel.ids }}
-  {{ $name }}-{{ $ordinal }}.yaml: | {{- include "vedette.sentinelConfig" (list $ $id) | nindent 4 }}
-  {{- end }}
-  cli.yaml: | {{- include "vedette.cliConfig" . | nindent 4 }}
-    server-password-file: /etc/vedette/secrets/data.pass
----
 apiVersion: v1
 kind: Service
 metadata:
@@ -75,30 +62,38 @@ spec:
       containers:
         - name: sentinel
           {{- include "vedette.container" (list . $sentinel) | nindent 10 }}
-          args: [sentinel, {{ $file }}]
+          args: [kubernetes, run, sentinel, {{ $file }}]
           env:
             - name: POD_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
-            - { name: VEDETTE_CLI_CONFIG, value: /etc/vedette/config/cli.yaml }
+            - { name: POD_ADDRESS, value: "{{ $host }}:26379" }
+            {{- with $sentinel.ids }}
+            - { name: POD_SENTINEL_IDS, value: {{ toJson . | trimAll "[]" | quote }} }
+            {{- end }}
+            {{- with $sentinel.featureLevelMax }}
+            - { name: VEDETTE_SENTINEL_FEATURE_LEVEL_MAX, value: {{ quote . }} }
+            {{- end }}
+            {{- include "vedette.files" (list . $files $host) | nindent 12 }}
             {{- include "vedette.operatorEnv" $sentinel | nindent 12 }}
           ports:
             - { name: sentinel, containerPort: 26379 }
             {{- if .Values.metrics.enabled }}
             - { name: http, containerPort: 26380 }
             {{- end }}
-          {{- include "vedette.probes" (list . "sentinel" $file) | nindent 10 }}
+          {{- include "vedette.probes" (list . "sentinel" $file 26379 "vedette kubernetes sentinel-ready") | nindent 10 }}
+          lifecycle:
+            preStop:
+              exec:
+                command: [vedette, kubernetes, sentinel-pre-stop, --timeout={{ sub $sentinel.terminationGracePeriodSeconds 10 | max 0 }}]
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: vedette-tmp, mountPath: /var/tmp/vedette }
-            {{- if $sentinel.ids }}
-            - { name: config, mountPath: {{ $file }}, subPathExpr: $(POD_NAME).yaml, readOnly: true }
-            {{- end }}
             {{- include "vedette.mounts" (list . $sentinel) | nindent 12 }}
       volumes:
         - { name: vedette-tmp, emptyDir: {} }
         {{- $keys := list "data.pass" "sentinel.pass" "sentinel.extra" "cluster.secret" }}
-        {{- include "vedette.volumes" (list . $sentinel "sentinel" $keys) | nindent 8 }}
+        {{- include "vedette.volumes" (list . $sentinel $keys) | nindent 8 }}
         {{- if not $sentinel.persistence.enabled }}
         - { name: data, emptyDir: {} }
         {{- end }}

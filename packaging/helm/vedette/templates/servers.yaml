@@ -1,15 +1,8 @@
 {{- $name := include "vedette.fullname" . }}
 {{- $server := .Values.server }}
-{{- $config := include "vedette.serverConfig" . }}
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ $name }}-server
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{- include "vedette.labels" (list . "server") | nindent 4 }}
-data:
-  server.conf: | {{- $config | nindent 4 }}
----
+{{- $file := "/etc/vedette/config/server.conf" }}
+{{- $host := printf "$(POD_NAME).%s" (include "vedette.serverDomain" .) }}
+{{- $files := include "vedette.files" (list . (dict "POD_SERVER_CONF" (include "vedette.serverConfig" .)) $host) }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -57,37 +50,54 @@ spec:
   template:
     metadata:
       labels: {{- merge (fromYaml $selector) $server.podLabels | toYaml | nindent 8 }}
-      annotations: {{- merge (dict "checksum/config" (sha256sum $config)) $server.podAnnotations | toYaml | nindent 8 }}
+      annotations: {{- toYaml $server.podAnnotations | nindent 8 }}
     spec:
       {{- include "vedette.pod" (list $ $server) | nindent 6 }}
       {{- include "vedette.affinity" (list $ $server $selector) | nindent 6 }}
       containers:
         - name: server
           {{- include "vedette.container" (list $ $server) | nindent 10 }}
-          args: [server, /etc/vedette/config/server.conf]
+          args: [kubernetes, run, server, {{ $file }}]
           env:
             - name: POD_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
+            - { name: POD_ADDRESS, value: "{{ $host }}:6379" }
+            {{- $files | nindent 12 }}
             - name: VEDETTE_SERVER_REPLICA_ANNOUNCE_IP
-              value: $(POD_NAME).{{ include "vedette.serverDomain" $ }}
+              value: {{ $host }}
             - name: VEDETTE_SERVER_INITIAL_MASTER
               value: {{ first $group.hosts }} 6379
             {{- if $.Values.shards }}
             - name: VEDETTE_SERVER_CLUSTER_ANNOUNCE_HOSTNAME
-              value: $(POD_NAME).{{ include "vedette.serverDomain" $ }}
+              value: {{ $host }}
             {{- end }}
             {{- with $server.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
             - { name: redis, containerPort: 6379 }
-          {{- include "vedette.probes" (list $ "server" "/etc/vedette/config/server.conf") | nindent 10 }}
+          {{- include "vedette.probes" (list $ "server" $file 6379 (print "vedette health server --ready " $file)) | nindent 10 }}
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - vedette
+                  - kubernetes
+                  - server-pre-stop
+                  - --timeout={{ div $server.terminationGracePeriodSeconds 2 }}
+                  - --server-password-file=/etc/vedette/secrets/data.pass
+                  {{- if include "vedette.dialsTls" $ }}
+                  - --server-tls
+                  - --server-cacert=/etc/vedette/tls/ca.crt
+                  - --server-cert=/etc/vedette/tls/tls.crt
+                  - --server-key=/etc/vedette/tls/tls.key
+                  {{- end }}
           volumeMounts:
             - { name: data, mountPath: /data }
             {{- include "vedette.mounts" (list $ $server) | nindent 12 }}
       volumes:
-        {{- include "vedette.volumes" (list $ $server "server" (list "data.pass" "data.extra")) | nindent 8 }}
+        {{- include "vedette.volumes" (list $ $server (list "data.pass" "data.extra")) | nindent 8 }}
         {{- if not $server.persistence.enabled }}
         - { name: data, emptyDir: {} }
         {{- end }}

@@ -1,0 +1,63 @@
+"""Upgrades the last release's chart and binary, rolls back, upgrades again, and then turns on TLS."""
+
+import os
+import shutil
+
+import redis
+from release import DOMAIN, WAIT, Release
+from support import CHART, ROOT, WORK, run, step
+from writer import Writer
+
+MASTER = f"vedette-master.{DOMAIN}"
+
+
+def install_released(release):
+    root, config = release.kubelet.image
+    shutil.copytree(root, WORK / "released-image", symlinks=True)
+    shutil.copy(os.environ["RELEASED_BIN"], WORK / "released-image/usr/bin/vedette")
+    release.kubelet.other_images["vedette:0.1.0"] = (WORK / "released-image", config)
+    tree = f"{os.environ['RELEASED_COMMIT']}:{CHART.relative_to(ROOT)}"
+    run("git", "-C", ROOT, "archive", "--prefix=vedette/", f"--output={WORK}/released.tgz", tree)
+    release.chart = WORK / "released.tgz"
+    release.apply()
+    release.chart = CHART
+
+
+def main():
+    release = Release("proxy.replicas=1")
+    install_released(release)
+    password = release.secret("vedette-auth", "data.pass")
+    writer = Writer(MASTER, password=password)
+    writer.verify()
+
+    step("upgrading with a held feature level")
+    run("helm", "upgrade", "vedette", CHART, "--reuse-values", "--set=sentinel.featureLevelMax=7", *WAIT)
+    release.wait_until_healthy()
+    writer.verify()
+    assert release.json("status")["feature_level"] == 7
+    release.roll_back(1)
+    writer.verify()
+    assert release.json("status")["version"] == "0.1.0"
+
+    release.apply("tls.enabled=true", "tls.step=add")
+    writer.verify()
+    release.apply("tls.step=use")
+    writer.verify()
+    assert release.json("status")["feature_level"] > 7
+    assert run("kubectl", "get", "configmaps", "-o", "name").split() == ["configmap/vedette-layout"]
+    release.expect_refusal("plaintext client", release.helm_command("tls.step=finish"))
+
+    (WORK / "ca.crt").write_text(release.secret("vedette-tls", "ca.crt"))
+    writer.options |= {"ssl": True, "ssl_ca_certs": str(WORK / "ca.crt")}
+    writer.must_reconnect = True
+    release.apply("tls.step=finish")
+    writer.verify()
+    assert not accepts_plaintext(password)
+    release.expect_refusal("skips a TLS step", ("helm", "rollback", "vedette", "2"))
+
+
+def accepts_plaintext(password):
+    try:
+        return redis.Redis(MASTER, password=password, retry=None, socket_timeout=15).ping()
+    except (redis.ConnectionError, redis.InvalidResponse):
+        return False
