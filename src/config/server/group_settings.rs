@@ -55,7 +55,18 @@ pub(crate) fn validate(name: &str, value: &str) -> Result<(&'static str, String)
         let reason = format!("fewer than {CLIENTS_MIN} connections could lock out sentinels and replicas");
         return Err(SettingError::Invalid { name: row.name, reason });
     }
+    // The stored value covers every class, so one that is omitted would lose its limit from the servers' files.
+    if row.name == "client-output-buffer-limit" && !names_every_client_class(value) {
+        let reason =
+            "name all three classes (normal, replica and pubsub), as CONFIG GET shows them".to_owned();
+        return Err(SettingError::Invalid { name: row.name, reason });
+    }
     Ok((row.name, (row.get)(&config)))
+}
+
+fn names_every_client_class(limits: &str) -> bool {
+    let names = |class: &str| limits.split_whitespace().any(|word| word.eq_ignore_ascii_case(class));
+    names("normal") && (names("replica") || names("slave")) && names("pubsub")
 }
 
 /// Sets one group setting in `config`.
@@ -104,7 +115,12 @@ mod tests {
         assert_eq!(validate("primaryauth", "x"), Err(SettingError::Access("masterauth")));
         assert_eq!(validate("databases", "1"), Err(SettingError::StartupOnly("databases")));
         assert!(matches!(validate("maxmemroy", "1"), Err(SettingError::Unknown(_))));
-        for (name, value) in [("maxmemory", "lots"), ("maxclients", "1"), ("debug-context", "a\nb")] {
+        for (name, value) in [
+            ("maxmemory", "lots"),
+            ("maxclients", "1"),
+            ("debug-context", "a\nb"),
+            ("client-output-buffer-limit", "pubsub 1mb 0 0"),
+        ] {
             assert!(matches!(validate(name, value), Err(SettingError::Invalid { .. })), "{name}");
         }
     }

@@ -192,7 +192,7 @@ pub(crate) fn config_refusal(reply: &Reply) -> Option<String> {
         RedisError::UnknownCommand => {
             "it has no CONFIG command; set the new name in rename-commands".to_owned()
         }
-        _ => printable(&redis_error::without_code(error)),
+        _ => printable(redis_error::without_code(error)),
     })
 }
 
