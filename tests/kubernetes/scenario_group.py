@@ -77,6 +77,8 @@ def scale_down(release):
     release.apply("server.replicas=3", "sentinel.replicas=3", "confirmScaleDown=true")
     assert len(release.json("status")["groups"][0]["replicas"]) == 2
     release.expect_refusal("sentinel.ids", ("helm", "rollback", "vedette"))
+    # Helm leaves a refused rollback pending.
+    release.roll_back(4)
     run("kubectl", "delete", "pvc", "data-vedette-server-3", "data-vedette-sentinel-3", "data-vedette-sentinel-4")
     release.wait_until_healthy()
     assert release.voters() == [1, 2, 3]
