@@ -1,5 +1,8 @@
 """Checks the values that the other scenarios do not use, against the real API server but without running pods."""
 
+import json
+from pathlib import Path
+
 import control_plane
 import network
 import yaml
@@ -39,6 +42,14 @@ def render(*values, stdin=""):
 
 def of_kind(resources, kind):
     return [resource for resource in resources if resource["kind"] == kind]
+
+
+def assert_layout_keeps_its_fields():
+    """In a rollback, the hook of an earlier revision reads the current layout."""
+    first = json.loads((Path(__file__).parents[1] / "released/chart-0.2.0/layout.json").read_text())
+    [text] = [it["data"]["layout.json"] for it in of_kind(render()[1], "ConfigMap") if "layout.json" in it["data"]]
+    layout = json.loads(text)
+    assert {key: layout[key] for key in first} == first | {"checksum": layout["checksum"]}
 
 
 def variables(resources):
@@ -93,6 +104,7 @@ def main():
     network.create(control_plane.NAMESPACE)
     control_plane.start_api_server()
     step("validating manifests")
+    assert_layout_keeps_its_fields()
     minimal = ("server.persistence.enabled=false", "metrics.enabled=false", "podDisruptionBudget.enabled=false")
     for text in (manifests, render(*minimal, "sentinel.replicas=1", "proxy.service.type=LoadBalancer")[0]):
         result = attempt("kubectl", "create", "--dry-run=server", "--warnings-as-errors", "-f", "-", stdin=text)
