@@ -24,8 +24,9 @@ impl Hub {
         info.last_extra_login = self.auth.last_extra_login().map(|(at, source)| {
             last_use(at, source.map_or_else(|| "loopback".to_owned(), |ip| ip.to_string()))
         });
-        // A fingerprint would help a user who may only read statistics to guess a weak password.
-        if self.auth.acl.user(&asking.user).is_some_and(User::is_unlimited) {
+        // A fingerprint would help a user who may only read statistics to guess a weak password. ACL LIST shows
+        // whole hashes anyway.
+        if self.auth.acl.user(&asking.user).is_some_and(|user| user.may_run("acl|list")) {
             let fingerprints = |user: Option<&User>| -> Vec<String> {
                 user.into_iter().flat_map(|user| user.hashes()).map(fingerprint_of_hash).collect()
             };

@@ -88,7 +88,10 @@ fn bundled_servers_share_a_setting_until_it_is_unset() {
     expect(sentinel, &await_problem(sentinel, "settings-differ").commands[0], 0, "In force on");
     assert_eq!(setting(replica, "maxmemory"), GB);
     // No process gets this many file descriptors.
-    expect(sentinel, "vedette config set mymaster maxmemory 2gb maxclients 2147483640", 1, "undone");
+    let evicting =
+        "vedette config set mymaster maxmemory 1 maxmemory-policy allkeys-lru maxclients 2147483640";
+    expect(sentinel, evicting, 1, "Nothing was changed");
+    assert!(fleet.data.iter().all(|server| !server.log().contains("sets maxmemory to '1'")));
     assert!(fleet.data.iter().all(|server| setting(server.port, "maxmemory") == GB));
     expect(sentinel, "vedette config unset mymaster maxmemory", 0, "own files");
     assert!(fleet.data.iter().all(|server| setting(server.port, "maxmemory") == "500000000"));

@@ -16,6 +16,21 @@ fn set_rule(fleet: &Fleet, rule: &str) {
     }
 }
 
+#[test]
+fn replica_that_refuses_an_optional_command_is_not_reported_as_away() {
+    let mut fleet = Fleet::builder().sentinels(1).start();
+    set_rule(&fleet, "resetchannels");
+    fleet.data[2].kill();
+    let note = format!("At 127.0.0.1:{}: PUBLISH", fleet.data[1].port);
+    fleet.wait("only the dead replica is away", DEADLINE, || {
+        let reply = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]).unwrap();
+        let status: vedette::model::status::Status = serde_json::from_str(reply.as_str().unwrap()).unwrap();
+        let away = status.problems.iter().filter(|problem| problem.kind == "replica-away");
+        status.groups[0].summary.contains(&note)
+            && away.flat_map(|problem| &problem.servers).map(|it| it.port).eq([fleet.data[2].port])
+    });
+}
+
 fn plain_failover(fleet: &Fleet) -> Reply {
     let mut sentinel = Wire::with_timeout(fleet.sentinels[0].port, DEADLINE).unwrap();
     sentinel.try_ask(&["SENTINEL", "FAILOVER", GROUP]).unwrap()

@@ -4,6 +4,7 @@ use super::flat;
 use crate::support::fleet::{Cluster, Daemon, Fleet, GROUP, info_field};
 use crate::support::{DEADLINE, Wire, eventually};
 use rustix::process::Signal;
+use sha2::{Digest, Sha256};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -187,6 +188,10 @@ fn lockouts_are_refused_and_password_changes_work() {
     }
     assert_eq!(admin.line("ACL LIST"), before);
 
+    assert!(admin.line("ACL SETUSER other on >copy-1 +ping +psync +replconf").is_ok());
+    assert!(logged_in(replica, "first").line("CONFIG SET masteruser other").is_ok());
+    assert!(flat(&admin.line("ACL DELUSER other")).contains(&format!("reported by 127.0.0.1:{replica}")));
+
     assert!(admin.line("ACL SETUSER watch >watch-2").is_ok());
     write("watch", "watch-2");
     fleet.wait("the old password can go", DEADLINE, || admin.line("ACL SETUSER watch <watch-1").is_ok());
@@ -204,6 +209,17 @@ fn lockouts_are_refused_and_password_changes_work() {
         assert!(!accepts(port, "first") && !accepts(port, "extra"));
         assert!(flat(&logged_in(port, "second").line("ACL GETUSER default")).contains("-flushall -keys"));
     }
+    let fingerprint = &hex::encode(Sha256::digest("second"))[..4];
+    assert!(
+        flat(&admin.line("INFO rotation")).contains(fingerprint),
+        "`rotate` works with a restricted user"
+    );
+
+    write("default", "first");
+    fleet.wait("a restart would not revive the password that the rotation removed", DEADLINE, || {
+        let stored = fs::read_to_string(stored_file(&fleet, 1)).unwrap();
+        accepts(replica, "first") && !stored.contains(&hex::encode(Sha256::digest("extra")))
+    });
 }
 
 #[test]
@@ -256,6 +272,31 @@ fn own_files_work_with_the_shared_state() {
     ok(master, "CONFIG REWRITE");
     assert!(fs::read_to_string(&conf).unwrap().contains("hz 30"));
     fleet.wait("the released server needs only its own files", DEADLINE, || !stored_file(&fleet, 0).exists());
+}
+
+#[test]
+fn stock_replica_does_not_stop_bundled_servers_from_sharing() {
+    let fleet = Fleet::builder().nodes(2).sentinels(1).start();
+    let [master, replica] = ports(&fleet);
+    let port = crate::support::free_port();
+    let args = format!(
+        "--port {port} --bind 127.0.0.1 --replicaof 127.0.0.1 {master} --dir {}",
+        fleet.dir.path().display()
+    );
+    let args = args.split(' ').map(str::to_owned).collect();
+    let _stock = Daemon::new(
+        "stock".to_owned(),
+        port,
+        "redis-server".into(),
+        args,
+        fleet.dir.path().join("stock.log"),
+    )
+    .started();
+    fleet.wait("the stock replica is monitored", DEADLINE, || {
+        fleet.group_status().replicas.iter().any(|it| it.address.port == port && it.stats.is_some())
+    });
+    ok(master, "ACL SETUSER shop on >secret");
+    assert!(accepts(replica, "shop secret"));
 }
 
 #[test]

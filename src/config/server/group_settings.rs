@@ -1,10 +1,10 @@
 //! Which directives a group can set for all of its servers, and the validation of their values.
 
-use super::ServerConfig;
 use super::directives::{self, Directive};
+use super::{ClientsMemory, ServerConfig};
 
 /// Directives that describe one host or one server's place in its group.
-const PER_SERVER: [&str; 11] = [
+const PER_SERVER: [&str; 12] = [
     "availability-zone",
     "bind",
     "bind-source-addr",
@@ -15,11 +15,14 @@ const PER_SERVER: [&str; 11] = [
     "replica-announce-port",
     "replica-announced",
     "replica-priority",
+    "require-supervision",
     "share-users",
 ];
 
 /// Leaves room for the sentinels, the replicas and the operator. With fewer, the setting could not be undone.
 const CLIENTS_MIN: usize = 32;
+/// Holds the largest reply to a sentinel. A lower limit would close the links over which it could be undone.
+const CLIENT_BYTES_MIN: u64 = 1 << 20;
 
 /// Why a setting cannot apply to a whole group. The messages never contain the value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -53,6 +56,16 @@ pub(crate) fn validate(name: &str, value: &str) -> Result<(&'static str, String)
     let row = apply(&mut config, name, value)?;
     if config.clients_max < CLIENTS_MIN {
         let reason = format!("fewer than {CLIENTS_MIN} connections could lock out sentinels and replicas");
+        return Err(SettingError::Invalid { name: row.name, reason });
+    }
+    let [normal, ..] = config.output_limits;
+    let is_too_low = |bytes: u64| (1..CLIENT_BYTES_MIN).contains(&bytes);
+    if is_too_low(normal.hard_bytes)
+        || is_too_low(normal.soft_bytes)
+        || matches!(config.clients_max_memory, ClientsMemory::Bytes(bytes) if is_too_low(bytes))
+    {
+        let reason =
+            "a limit below 1mb could lock out the sentinels; give a unit, or 0 for no limit".to_owned();
         return Err(SettingError::Invalid { name: row.name, reason });
     }
     // The stored value covers every class, so one that is omitted would lose its limit from the servers' files.
@@ -112,12 +125,15 @@ mod tests {
     #[test]
     fn unsuitable_settings_are_refused() {
         assert_eq!(validate("slave-priority", "1"), Err(SettingError::PerServer("replica-priority")));
+        assert!(matches!(validate("require-supervision", "no"), Err(SettingError::PerServer(_))));
         assert_eq!(validate("primaryauth", "x"), Err(SettingError::Access("masterauth")));
         assert_eq!(validate("databases", "1"), Err(SettingError::StartupOnly("databases")));
         assert!(matches!(validate("maxmemroy", "1"), Err(SettingError::Unknown(_))));
         for (name, value) in [
             ("maxmemory", "lots"),
             ("maxclients", "1"),
+            ("maxmemory-clients", "256"),
+            ("client-output-buffer-limit", "normal 256 64 60 replica 0 0 0 pubsub 0 0 0"),
             ("debug-context", "a\nb"),
             ("client-output-buffer-limit", "pubsub 1mb 0 0"),
         ] {

@@ -39,7 +39,8 @@ fn users(group: &str, owner: &str, found: &Differences) -> Option<Problem> {
     let problem = Problem { servers, ..Problem::new("users-differ", group, evidence.join(" ")) };
     Some(match found.can_adopt {
         true => problem.with_remedy(&format!(
-            "Give all servers the users of one, for example with `vedette config adopt {owner} --from {source}`."
+            "Give all servers the users of one, for example with `vedette config adopt {owner} --from {source}`. \
+             First correct a differing requirepass on its server."
         )),
         false => problem,
     })

@@ -76,7 +76,11 @@ fn servers(group: &GroupStatus) -> impl Iterator<Item = &InstanceStatus> {
     std::iter::once(&group.master).chain(&group.replicas)
 }
 
-pub(super) fn is_named_in(text: &str, address: &Address) -> bool {
+/// Whether the group's situation concerns this server.
+pub(super) fn is_named_in(group: &GroupStatus, address: &Address) -> bool {
+    // Notes on refused commands follow every other situation, and name servers that work.
+    let notes = group.summary.split_once(" At ").filter(|_| group.situation != "command-refused");
+    let text = notes.map_or(group.summary.as_str(), |(situation, _)| situation);
     let address = address.to_string();
     text.split(' ').any(|word| word.trim_end_matches([',', '.', ';', ':', ')']) == address)
 }
@@ -158,7 +162,7 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
     }
     let is_outage = problem.is_outage() && kind != "retired-master";
     let is_concerned = |server: &&InstanceStatus| {
-        is_named_in(&group.summary, &server.address)
+        is_named_in(group, &server.address)
             || (is_outage && (server.address == master.address || !server.reachable))
     };
     problem.servers = servers(group).filter(is_concerned).map(|server| server.address.clone()).collect();
@@ -188,7 +192,7 @@ fn with_state_file_faults(mut problem: Problem, group: &GroupStatus) -> Problem 
 
 fn foreign_data_remedy(group: &GroupStatus) -> String {
     let GroupStatus { name, master, .. } = group;
-    let foreign = group.replicas.iter().find(|replica| is_named_in(&group.summary, &replica.address));
+    let foreign = group.replicas.iter().find(|replica| is_named_in(group, &replica.address));
     let address = foreign.map_or_else(|| "HOST:PORT".to_owned(), |replica| replica.address.to_string());
     format!(
         "To keep its data, stop it and run `vedette replica forget {name} {address}`. To discard the data, start \

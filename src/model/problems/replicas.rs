@@ -18,9 +18,9 @@ pub(super) fn problems(group: &GroupStatus, cluster: Option<&str>) -> Vec<Proble
     }
     let is_away = |replica: &&InstanceStatus| match group.situation.as_str() {
         "ok" => false,
-        REPLICA_AWAY => is_named_in(&group.summary, &replica.address),
+        REPLICA_AWAY => is_named_in(group, &replica.address),
         // A group has one situation, and a lasting one must not hide a dead replica.
-        _ => replica.sdown && replica.paused.is_none() && !is_named_in(&group.summary, &replica.address),
+        _ => replica.sdown && replica.paused.is_none() && !is_named_in(group, &replica.address),
     };
     let mut found = Vec::from_iter(
         group.replicas.iter().filter(is_away).map(|replica| unavailable(group, replica, true)),

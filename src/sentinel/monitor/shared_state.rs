@@ -3,7 +3,7 @@
 use super::Monitor;
 use super::instances::Instance;
 use crate::model::Address;
-use crate::model::shared_state::{RequestOutcome, Revision, ServerReport, SharedState};
+use crate::model::shared_state::{RequestOutcome, Revision, ServerReport, SharedState, UserRequest};
 use crate::stdx::time::Instant;
 use std::sync::Arc;
 
@@ -14,6 +14,8 @@ const ERROR_CHARS_MAX: usize = 300;
 #[non_exhaustive]
 pub enum SharedRequest {
     SetState(Arc<SharedState>),
+    CheckSettings(Vec<(String, String)>),
+    CheckUsers(Arc<UserRequest>),
     GetState,
     GetRequest,
     EndRequest { id: u64, outcome: RequestOutcome },
@@ -23,6 +25,11 @@ impl SharedRequest {
     pub(super) fn words(&self, group: &str) -> Vec<Vec<u8>> {
         let (verb, args) = match self {
             SharedRequest::SetState(state) => ("SETSHARED", vec![state.encode()]),
+            SharedRequest::CheckSettings(pairs) => {
+                let words = pairs.iter().flat_map(|(name, value)| [name, value]);
+                ("CHECKSETTINGS", words.map(|word| word.clone().into_bytes()).collect())
+            }
+            SharedRequest::CheckUsers(request) => ("CHECKUSERS", vec![request.encode()]),
             SharedRequest::GetState => ("GETSHARED", Vec::new()),
             SharedRequest::GetRequest => ("GETREQUEST", Vec::new()),
             SharedRequest::EndRequest { id, outcome } => {

@@ -81,7 +81,7 @@ impl Sentinel {
             }
             Request::Shared { .. } => {
                 self.on_shared_reply(now, address, &asked.request, reply, actions);
-                false
+                self.setting_checks.on_reply(id, &asked.request, reply)
             }
             // INFO shows which fleet the server obeys, and the progress of a restore.
             Request::Fleet { .. } | Request::Switch { .. } | Request::EndRestore { .. } => false,

@@ -1,4 +1,4 @@
-//! Lets the stock servers validate a change of shared settings before the leader decides it.
+//! Lets the servers validate a change of shared settings before the leader decides it.
 
 use super::Sentinel;
 use crate::sentinel::fleet::proposals::ReplyTo;

@@ -1,7 +1,7 @@
-//! Holds a change of shared settings until the reachable stock servers have validated it, because they may not know
-//! a setting or value that the bundled server accepts.
+//! Holds a change of shared settings until the reachable servers have validated it. A host may lack the resources for
+//! a value, and a stock server may not know it. Undoing it later would not bring back evicted keys.
 //!
-//! CONFIG SET is atomic and names the first argument that it rejects. With an invalid last pair, it therefore
+//! A stock CONFIG SET is atomic and names the first argument that it rejects. With an invalid last pair, it therefore
 //! validates the others and changes nothing. Redis 6 takes only one pair, so there it shows only the permission.
 
 use crate::model::Address;
@@ -12,6 +12,7 @@ use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::configuration::{config_refusal, settings, shared_report};
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::{Request, RequestId};
+use crate::sentinel::monitor::shared_state::SharedRequest;
 use crate::sentinel::monitor::{Monitor, sdown};
 use crate::sentinel::{Action, Command};
 use crate::stdx::time::{Duration, Instant};
@@ -59,10 +60,9 @@ impl Check {
             .find_map(|(name, value)| Some((name, settings::config_set_obstacle(group, name, value)?)));
         for address in group.instances() {
             let Some(instance) = monitor.registry().get(address) else { continue };
-            let Some(info) = instance.facts.as_ref().filter(|info| shared_report(info).is_none()) else {
-                continue;
-            };
-            if let Some((name, reason)) = obstacle {
+            let Some(info) = instance.facts.as_ref() else { continue };
+            let is_stock = shared_report(info).is_none();
+            if let Some((name, reason)) = obstacle.filter(|_| is_stock) {
                 self.error = Some(format!(
                     "ERR {name} cannot be shared with {address}: {reason}. Nothing was changed"
                 ));
@@ -71,11 +71,20 @@ impl Check {
             if sdown::suspect(instance, group, now) {
                 continue;
             }
-            let mut requests = vec![
-                settings::read_request(info, shared),
-                Request::CheckSettings { pairs: pairs.clone(), invalid },
-            ];
-            requests.extend(client_limit_trial(instance, values).into_iter().flatten());
+            let requests = if is_stock {
+                let mut requests = vec![
+                    settings::read_request(info, shared),
+                    Request::CheckSettings { pairs: pairs.clone(), invalid },
+                ];
+                requests.extend(client_limit_trial(instance, values).into_iter().flatten());
+                requests
+            } else {
+                let pairs = values.iter().map(|(name, value)| ((*name).to_owned(), value.clone()));
+                vec![Request::Shared {
+                    group: group.name.clone(),
+                    request: SharedRequest::CheckSettings(pairs.collect()),
+                }]
+            };
             for request in requests {
                 self.awaited.extend(
                     monitor.send(now, group, address, request, actions).map(|id| (id, address.clone())),
@@ -109,7 +118,8 @@ impl SettingChecks {
         let Some((address, check)) = found else { return false };
         let error = reply.error().unwrap_or_default();
         let names_a_setting = match request {
-            Request::CheckSettings { pairs, .. } => {
+            Request::CheckSettings { pairs, .. }
+            | Request::Shared { request: SharedRequest::CheckSettings(pairs), .. } => {
                 pairs.iter().any(|(name, _)| error.contains(&format!("'{name}'")))
             }
             other => matches!(other, Request::SetSetting { .. }),

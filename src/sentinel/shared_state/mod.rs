@@ -181,7 +181,13 @@ impl SharedStates {
                 let open = OpenRequest::new(now, address.clone(), request);
                 self.work.entry(scope.clone()).or_default().requests.push(open);
             }
-            SharedRequest::EndRequest { .. } => return,
+            SharedRequest::CheckUsers(request) => {
+                let mut open = self.work.get_mut(&scope).into_iter().flat_map(|work| &mut work.requests);
+                if let Some(open) = open.find(|open| open.request.id == request.id) {
+                    open.note_check(address, reply.as_str().filter(|_| reply.error().is_none()));
+                }
+            }
+            SharedRequest::CheckSettings(_) | SharedRequest::EndRequest { .. } => return,
         }
         self.due.sooner(&scope, now);
     }

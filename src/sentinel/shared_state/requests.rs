@@ -7,16 +7,22 @@ use crate::model::Address;
 use crate::model::shared_state::{RequestOutcome, Revision, UserRequest, UserSharing};
 use crate::sentinel::ledger::shared_state::{Scope, SharedChange};
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::shared_state::SharedRequest;
 use crate::stdx::time::{Duration, Instant};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Shorter than the server's own timeout, so that the client learns the reason.
 const WAIT_MAX: Duration = Duration::from_secs(3);
+/// A server that hangs must not keep an operator from revoking a user.
+const CHECK_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct OpenRequest {
     pub address: Address,
-    pub request: UserRequest,
+    pub request: Arc<UserRequest>,
+    /// The servers that have checked the change for a lockout, with their refusals.
+    checks: BTreeMap<Address, Option<String>>,
     since: Instant,
     committed: Option<Revision>,
 }
@@ -29,13 +35,35 @@ pub(super) enum Step {
 
 impl OpenRequest {
     pub(super) fn new(now: Instant, address: Address, request: UserRequest) -> Self {
-        OpenRequest { address, request, since: now, committed: None }
+        let checks = BTreeMap::from([(address.clone(), None)]);
+        OpenRequest { address, request: Arc::new(request), checks, since: now, committed: None }
+    }
+
+    pub(super) fn note_check(&mut self, address: &Address, refusal: Option<&str>) {
+        self.checks.insert(address.clone(), refusal.map(|text| format!("{text} (reported by {address})")));
+    }
+
+    /// Asks the servers that have not checked the change. Returns whether any is awaited.
+    fn request_checks(&self, context: &mut Context<'_>, scope: &Scope) -> bool {
+        let mut is_awaited = false;
+        for member in
+            members(context.ledger, scope).filter(|member| !self.checks.contains_key(member.address))
+        {
+            if context.revision(member).is_some() && is_responsive(context, member) {
+                is_awaited = true;
+                let check = SharedRequest::CheckUsers(Arc::clone(&self.request));
+                if !context.awaits(member, |sent| *sent == check) {
+                    context.send(member, check);
+                }
+            }
+        }
+        is_awaited
     }
 
     /// `is_idle`: no other change of the scope is being committed.
     pub(super) fn next_step(
         &mut self,
-        context: &Context<'_>,
+        context: &mut Context<'_>,
         scope: &Scope,
         origin: Member<'_>,
         is_idle: bool,
@@ -93,7 +121,13 @@ impl OpenRequest {
                 false => Step::End(RequestOutcome::Conflict),
             };
         }
-        let change = SharedChange::Users(self.request.clone());
+        if let Some(refusal) = self.checks.values().flatten().next() {
+            return Step::End(RequestOutcome::Failed(refusal.clone()));
+        }
+        if context.now.since(self.since) < CHECK_WAIT_MAX && self.request_checks(context, scope) {
+            return Step::Wait;
+        }
+        let change = SharedChange::Users(UserRequest::clone(&self.request));
         match context.ledger.check_shared_change(scope, &change) {
             Ok(()) => Step::Propose(change),
             Err(error) => Step::End(RequestOutcome::Failed(error)),
@@ -112,7 +146,12 @@ impl OpenRequest {
         if state.is_some_and(|state| !state.users.is_empty() || state.compacted > 0) {
             return None;
         }
-        if let Some(member) = members(context.ledger, scope).find(|member| is_unsupported(context, *member)) {
+        // A stock server never takes part, so in a migration the bundled servers share without it.
+        let is_bundled =
+            |member| context.instance(member).and_then(|it| it.current()?.bundled.as_ref()).is_some();
+        let mut unsupported =
+            members(context.ledger, scope).filter(|member| is_unsupported(context, *member));
+        if let Some(member) = unsupported.find(|member| self.request.adopts || is_bundled(*member)) {
             return Some(format!("{} is a stock server or an earlier release", member.address));
         }
         let reports: Vec<_> = members(context.ledger, scope)

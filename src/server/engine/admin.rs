@@ -5,6 +5,7 @@ use crate::config::server::{ServerConfig, group_settings};
 use crate::model::shared_state::SharedState;
 use crate::resp::Writer;
 use crate::resp::command::prelude::help;
+use crate::server::Level;
 use crate::server::admin::config::{self, ConfigApplier};
 use crate::server::admin::{command, debug, info, memory, rewrite, time, unsupported};
 use crate::server::{NewSecrets, Server, ServerRow};
@@ -135,6 +136,18 @@ impl Server {
         config::prepare(&mut self.cx, self.config_applier.as_deref(), is_replica, needs_aof, pairs)
     }
 
+    /// Only a trial shows whether the process gets what a setting needs, such as file descriptors.
+    pub(super) fn check_config(&mut self, pairs: &[&[u8]]) -> Result<(), CommandError> {
+        let tried = self.prepare_config(pairs)?;
+        let back =
+            config::Change { old: &tried, new: &self.cx.config, is_replica: self.replication.is_replica() };
+        if let Some(Err((name, reason))) = self.config_applier.as_deref().map(|applier| applier.adjust(&back))
+        {
+            self.cx.log(Level::Warning, format!("cannot restore {name} after a trial: {reason}"));
+        }
+        Ok(())
+    }
+
     fn apply_config(&mut self, now: Now, next: ServerConfig) {
         self.install_config(now, next);
         self.evict(now);
@@ -156,6 +169,9 @@ impl Server {
         self.memory.config_changed(&mut self.cx);
         if self.cx.config.stock.share_users != old.stock.share_users {
             self.group_state.apply_users(&mut self.cx);
+        }
+        if self.cx.config.requirepass != old.requirepass {
+            self.group_state.on_requirepass_changed(&self.cx);
         }
     }
 

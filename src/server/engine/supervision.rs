@@ -8,6 +8,7 @@ use crate::model::{Epoch, GroupId};
 use crate::resp::Writer;
 use crate::server::admin::memory::empty_bytes;
 use crate::server::group_state::command::{SharedCommand, Verb, is_shared_command};
+use crate::server::group_state::{Peers, check_request};
 use crate::server::restore::{job, upload};
 use crate::server::supervised::commands::{VEDETTE, is_map_command};
 use crate::server::supervised::orders::{Order, Pending};
@@ -57,6 +58,17 @@ impl Server {
                 out.integer(self.group_state.accept(&mut self.cx, state) as i64);
                 self.cx.hub.close_if_forbidden(session);
                 self.apply_group_settings(now);
+            }
+            Verb::CheckSettings(pairs) => {
+                self.check_config(&Vec::from_iter(pairs.iter().map(Vec::as_slice)))?;
+                out.ok();
+            }
+            Verb::CheckUsers(request) => {
+                let peers = Peers { replication: &self.replication, supervisor: &self.supervisor };
+                match check_request(&self.cx, peers, &request) {
+                    Ok(()) => out.null(),
+                    Err(refusal) => out.bulk(refusal.as_bytes()),
+                }
             }
             Verb::GetShared => out.bulk(&self.group_state.state().encode()),
             Verb::GetRequest => match self.group_state.encoded_request() {

@@ -28,6 +28,8 @@ pub(crate) enum Change {
     },
     /// Marks deleted users that this server's files define.
     KeepDeletions,
+    /// Replaces the shared passwords of `default` with this server's.
+    DefaultPasswords,
 }
 
 impl Change {
@@ -72,6 +74,9 @@ impl Change {
                 let own = acl.users().map(|user| (user.name.clone(), Some(user.clone())));
                 deletions(deleted).into_iter().chain(own).collect()
             }
+            Change::DefaultPasswords => {
+                Updates::from_iter(acl.user("default").map(|user| (user.name.clone(), Some(user.clone()))))
+            }
             Change::KeepDeletions => {
                 users.deletions_to_keep(state).map(|name| (name.to_owned(), None)).collect()
             }
@@ -112,7 +117,7 @@ impl Change {
         let mut user = user.clone();
         let last = Definition::find(state, &user.name);
         let mut commands = last.as_ref().map_or_else(Vec::new, |last| last.commands.clone());
-        let sets_passwords = matches!(self, Change::Adopt { .. })
+        let sets_passwords = matches!(self, Change::Adopt { .. } | Change::DefaultPasswords)
             || !cx.hub.auth.acl.user(&user.name).is_some_and(|current| current.has_passwords_of(&user));
         let passwords = match last {
             _ if user.name != "default" => Passwords::Shared,

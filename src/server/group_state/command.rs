@@ -2,11 +2,13 @@
 
 use super::change::{Change, names_to_delete};
 use crate::commands::CommandError;
+use crate::config::server::group_settings;
 use crate::model::GroupId;
-use crate::model::shared_state::{RequestOutcome, SharedState};
+use crate::model::shared_state::{RequestOutcome, SharedState, UserRequest};
 use crate::server::supervised::commands::number_at;
 
-const SUBCOMMANDS: [&str; 5] = ["SETSHARED", "GETSHARED", "GETREQUEST", "ENDREQUEST", "SHAREUSERS"];
+const SUBCOMMANDS: [&str; 7] =
+    ["CHECKSETTINGS", "CHECKUSERS", "SETSHARED", "GETSHARED", "GETREQUEST", "ENDREQUEST", "SHAREUSERS"];
 
 pub(crate) struct SharedCommand {
     pub(crate) group: String,
@@ -15,6 +17,9 @@ pub(crate) struct SharedCommand {
 }
 
 pub(crate) enum Verb {
+    /// Names and values.
+    CheckSettings(Vec<Vec<u8>>),
+    CheckUsers(UserRequest),
     SetShared(SharedState),
     GetShared,
     GetRequest,
@@ -41,6 +46,17 @@ impl SharedCommand {
             (b"SETSHARED", [state]) => Verb::SetShared(
                 SharedState::decode(state).map_err(|reason| CommandError::Text(format!("ERR {reason}")))?,
             ),
+            (b"CHECKSETTINGS", pairs) if pairs.len() % 2 == 0 => {
+                // A trial has effects outside the core, which a port or a certificate must not have.
+                for name in pairs.iter().step_by(2) {
+                    group_settings::find(&String::from_utf8_lossy(name))
+                        .map_err(|reason| CommandError::Text(format!("ERR {reason}")))?;
+                }
+                Verb::CheckSettings(pairs.iter().map(|word| word.to_vec()).collect())
+            }
+            (b"CHECKUSERS", [request]) => {
+                Verb::CheckUsers(UserRequest::decode(request).ok_or(CommandError::Syntax)?)
+            }
             (b"GETSHARED", []) => Verb::GetShared,
             (b"GETREQUEST", []) => Verb::GetRequest,
             (b"ENDREQUEST", [_, outcome]) => Verb::EndRequest(

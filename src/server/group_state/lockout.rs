@@ -2,8 +2,10 @@
 //! protected, so a change that repairs a part of it is always allowed.
 
 use super::Peers;
-use super::users::Updates;
+use super::definition::Definition;
+use super::users::{Updates, resolve};
 use crate::config::Secret;
+use crate::model::shared_state::{SharedUser, UserRequest};
 use crate::server::context::Context;
 use crate::server::supervised::commands::VEDETTE;
 use crate::session::SessionId;
@@ -27,7 +29,22 @@ pub(super) fn check(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Result
              auth-pass, or use `vedette rotate`"
         ));
     }
+    check_replication(cx, peers, updates)
+}
 
+/// Checks the change of another server, which does not know this one's `masteruser` and `masterauth`.
+pub(crate) fn check_request(cx: &Context, peers: Peers<'_>, request: &UserRequest) -> Result<(), String> {
+    let updates = request.users.iter().filter_map(|(name, value)| {
+        let user = match value.as_ref()? {
+            SharedUser::Rules(text) => Some(resolve(cx, Definition::decode(name, text).ok()?)),
+            SharedUser::Deleted { .. } => None,
+        };
+        Some((name.clone(), user))
+    });
+    check_replication(cx, peers, &updates.collect())
+}
+
+fn check_replication(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Result<(), String> {
     let password = cx.config.masterauth.as_ref().map(Secret::expose_bytes);
     let mut servers =
         vec![Login::new(cx.config.masteruser.as_deref().unwrap_or("default"), password.as_deref())];

@@ -24,6 +24,8 @@ use crate::server::{Action, Level};
 use crate::session::{Session, SessionId};
 use crate::stdx::time::Instant;
 pub(super) use change::Change;
+use definition::Definition;
+pub(super) use lockout::check_request;
 use requests::Requests;
 use settings::Settings;
 use users::Users;
@@ -94,6 +96,17 @@ impl GroupState {
         self.users.apply(cx, &self.state, self.requests.current_client());
         if self.users.deletions_to_keep(&self.state).next().is_some() {
             self.requests.push_once(Change::KeepDeletions);
+        }
+    }
+
+    /// After a return to an earlier `requirepass`, the next start would accept the passwords that were shared under it.
+    pub(crate) fn on_requirepass_changed(&mut self, cx: &Context) {
+        let is_outdated = |shared: Definition| {
+            shared.passwords.apply_to(&cx.config)
+                && cx.hub.auth.acl.user("default").is_some_and(|own| !own.has_passwords_of(&shared.user))
+        };
+        if Definition::find(&self.state, "default").is_some_and(is_outdated) {
+            self.requests.push_once(Change::DefaultPasswords);
         }
     }
 

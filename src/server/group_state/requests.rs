@@ -192,7 +192,7 @@ impl Queued {
     ) -> Result<(), String> {
         match self.change {
             Change::Adopt { .. } => return Err(format!("ERR the users cannot be shared: {reason}")),
-            Change::KeepDeletions => {}
+            Change::KeepDeletions | Change::DefaultPasswords => {}
             _ => {
                 cx.log(Level::Warning, format!("an ACL change applies to this server only: {reason}"));
                 users.install(cx, updates, self.client);

@@ -175,7 +175,7 @@ pub(super) fn differences(old: &UserTable, new: &UserTable) -> Updates {
     names.filter(differs).map(|name| (name.clone(), new.get(name).cloned())).collect()
 }
 
-fn resolve(cx: &Context, Definition { mut user, passwords, .. }: Definition) -> User {
+pub(super) fn resolve(cx: &Context, Definition { mut user, passwords, .. }: Definition) -> User {
     if let Some(current) = cx.hub.auth.acl.user(&user.name).filter(|_| !passwords.apply_to(&cx.config)) {
         user.copy_passwords(current);
     }

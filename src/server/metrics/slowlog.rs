@@ -42,7 +42,7 @@ fn secrets(argv: &[&[u8]]) -> Vec<usize> {
         () if is(0, "auth") => (1..argv.len()).collect(),
         () if is(0, "hello") => args_after(2, "auth", 2),
         () if is(0, "acl") && is(1, "setuser") => (2..argv.len()).collect(),
-        () if is(0, "vedette") && is(1, "setshared") => vec![3],
+        () if is(0, "vedette") && (is(1, "setshared") || is(1, "checkusers")) => vec![3],
         () if is(0, "config") && is(1, "set") => {
             let names = (2..argv.len()).step_by(2);
             let secret = names.filter(|&at| directives::is_secret(argv[at]));

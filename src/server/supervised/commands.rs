@@ -92,6 +92,8 @@ pub(crate) fn parse_order(argv: &[&[u8]]) -> Result<Order, CommandError> {
 
 #[rustfmt::skip]
 const SUBCOMMANDS: &[Command] = &[
+    Command::new("vedette|checksettings", AtLeast(5), ADMIN, "Validates group settings without applying them."),
+    Command::new("vedette|checkusers", AtLeast(4), ADMIN, "Checks that an ACL change lets this server replicate."),
     Command::new("vedette|drill", AtLeast(4), ADMIN, "Injects a fault for a drill."),
     Command::new("vedette|endrequest", AtLeast(5), ADMIN, "Reports the outcome of an ACL change."),
     Command::new("vedette|endrestore", AtLeast(5), ADMIN, "Ends a restore and removes its staged data."),

@@ -106,18 +106,6 @@ fn commit(session: &mut Session, dataset: &Dataset, values: &Values, json: bool)
     let after = fetch(session, name, is_current).map_err(committed)?;
     let (failed, answering) = await_servers(session, &after).map_err(committed)?;
     let sets = values.values().any(Option::is_some);
-    // Stock servers have validated the change before, and would keep a value that is unset.
-    let can_undo = sets && after.servers.iter().all(|server| !server.reachable || server.revision.is_some());
-    let rejection = failed.iter().find(|it| it.settings.iter().any(|key| values.contains_key(key.as_str())));
-    if let Some(Unapplied { server, reason, .. }) = rejection.filter(|_| can_undo) {
-        let previous = values.keys().map(|key| (*key, before.settings.get(*key).cloned())).collect();
-        submit(session, name, &previous).map_err(committed)?;
-        let undone = fetch(session, name, |state| state.revision > after.revision)?;
-        await_servers(session, &undone)?;
-        return Err(Failure::new(format!(
-            "{server} does not accept the change: {reason}. The change was undone"
-        )));
-    }
     let others = after.servers.iter().filter(|server| failed.iter().all(|it| it.server != server.address));
     let (reachable, pending): (Vec<_>, Vec<_>) =
         others.partition(|server| answering.contains(&server.address));
