@@ -19,10 +19,9 @@ const OPTIONAL: [&str; 5] =
 
 /// The error is the reply for the client.
 pub(super) fn check(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Result<(), String> {
-    let login_of = |id: SessionId| cx.hub.session(id).map(|session| cx.hub.login_of(session));
     let orders = VEDETTE.subcommands.iter().map(|row| row.spec.name).filter(|name| !OPTIONAL.contains(name));
     let commands: Vec<&str> = ["ping", "info"].into_iter().chain(orders).collect();
-    let mut sentinels = peers.supervisor.fleet_sessions().filter_map(login_of);
+    let mut sentinels = peers.supervisor.fleet_sessions().filter_map(|id| login_of(cx, id));
     if let Some(loss) = sentinels.find_map(|login| lost_access(cx, updates, &login, &commands)) {
         return Err(format!(
             "ERR this change would lock out the sentinels: {loss}; first change the group's auth-user or \
@@ -52,7 +51,7 @@ fn check_replication(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Resul
     if password.is_none() {
         let members = &peers.replication.supervision().set;
         let replicas = peers.replication.replicas().listed().filter(|it| members.contains(&it.address));
-        servers.extend(replicas.filter_map(|replica| login_of(replica.session)));
+        servers.extend(replicas.filter_map(|replica| login_of(cx, replica.session)));
     }
     match servers.iter().find_map(|login| lost_access(cx, updates, login, &REPLICATION_COMMANDS)) {
         None => Ok(()),
@@ -61,6 +60,10 @@ fn check_replication(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Resul
              server, or use `vedette rotate`"
         )),
     }
+}
+
+fn login_of(cx: &Context, id: SessionId) -> Option<Login> {
+    cx.hub.session(id).map(|session| cx.hub.login_of(session))
 }
 
 fn lost_access(cx: &Context, updates: &Updates, login: &Login, commands: &[&str]) -> Option<String> {
