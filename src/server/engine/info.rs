@@ -107,6 +107,9 @@ fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     let (fleet, is_pending) = (server.supervisor.fleet(now.mono), server.has_pending_replies(now.mono));
     server.replication.info(&server.cx.config, now, fleet, is_pending, write_refusal(server, now), out);
     server.commits.info(&server.cx.config, &server.replication, out);
+    if server.cx.config.aof.enabled && !server.persistence.is_loading() {
+        out.field("vedette_replayed_keys", server.persistence.replayed_keys());
+    }
     if server.cx.config.cluster.enabled {
         out.field("vedette_cluster", server.cluster_report().encode());
     }

@@ -66,6 +66,11 @@ impl Persistence {
     pub(crate) fn end_replay(&mut self, cx: &mut Context, now: Now) {
         cx.metrics.stats.dirty = 0;
         self.snapshot.last_saved = now.wall;
+        self.replayed_keys = cx.keyspace.total_len();
+    }
+
+    pub(crate) fn replayed_keys(&self) -> usize {
+        self.replayed_keys
     }
 
     /// Records that the keyspace was loaded from an RDB file, without its `dropped` expired keys.

@@ -24,6 +24,8 @@ pub(crate) struct Persistence {
     /// Keys read by the last load. `loaded_expired` counts the keys that had expired.
     loaded_keys: u64,
     loaded_expired: u64,
+    /// Keys that the server had after it replayed its AOF.
+    replayed_keys: usize,
 }
 
 impl Persistence {

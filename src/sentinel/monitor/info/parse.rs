@@ -17,6 +17,8 @@ const SECTIONS_BUNDLED: &[&str] =
 /// The smallest AOF that can hold a key: an empty snapshot has 74 to 89 bytes, and SELECT with the shortest
 /// write adds more than 40.
 const AOF_WITH_A_KEY_BYTES_MIN: u64 = 110;
+/// What the scan order adds to an empty snapshot. An older AOF of that size can hold a key.
+const SCAN_ORDER_BYTES: u64 = 75;
 
 impl InstanceInfo {
     /// `None` if the text has no data server role.
@@ -166,8 +168,9 @@ fn key_count(database: &str) -> Option<u64> {
 fn began_empty(info: &Info<'_>, keys: u64, is_bundled: bool) -> Option<Duration> {
     let is = |field: &str, number: i64| info.number(field) == Some(number);
     let no_command_replayed = if is_bundled {
-        is("aof_enabled", 0)
-            || info.offset("aof_base_size").is_some_and(|bytes| bytes < AOF_WITH_A_KEY_BYTES_MIN)
+        let limit =
+            AOF_WITH_A_KEY_BYTES_MIN + if is("vedette_replayed_keys", 0) { SCAN_ORDER_BYTES } else { 0 };
+        is("aof_enabled", 0) || info.offset("aof_base_size").is_some_and(|bytes| bytes < limit)
     } else {
         (is("aof_enabled", 0) || is("aof_base_size", 0))
             && info.offset("total_commands_processed").is_some_and(|commands| keys <= commands)
