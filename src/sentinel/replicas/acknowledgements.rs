@@ -1,5 +1,6 @@
 //! Finds replicas that are connected to their master but do not acknowledge its writes in the group's mode.
 
+use crate::model::restore::ServerPhase;
 use crate::model::{Address, Offset};
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::rule::{GroupView, Output};
@@ -47,6 +48,14 @@ impl Acknowledgements {
     }
 
     pub(super) fn are_missing(&self, view: &GroupView, address: &Address) -> bool {
+        // A member has no valid AOF while it loads a restore, but no write waits for it: clients are held.
+        let restore = view.info(address).and_then(|info| info.bundled.as_ref()?.restore.as_ref());
+        if restore.is_some_and(|restore| restore.phase == ServerPhase::Loading)
+            && view.group.restore_status().is_some_and(|restore| restore.phase.is_open())
+            && view.group.sync_set().members.contains_key(address)
+        {
+            return false;
+        }
         let lacks_fsync =
             view.registry.get(address).is_some_and(|replica| replica.lacks_required_fsync(view.group));
         // If the master's disk fails too, removing a member resumes no write and could block the failover.
