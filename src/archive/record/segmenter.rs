@@ -259,7 +259,12 @@ impl Segmenter {
     }
 
     /// Writes from `dated_from` on are known to have happened at the mark's time.
-    fn push_mark(&mut self, mark: Mark, dated_from: Offset) {
+    fn push_mark(&mut self, mut mark: Mark, dated_from: Offset) {
+        // The time of a branch is an upper bound, which the first timestamp after a quick switchover may precede.
+        let previous_ms = self.previous.map_or(0, |previous| previous.time_ms);
+        if previous_ms.saturating_sub(mark.time_ms) <= TIMESTAMP_PERIOD_MS {
+            mark.time_ms = mark.time_ms.max(previous_ms);
+        }
         let has_slots = |mark: &Mark| !self.is_cluster || self.header.ownership_at(mark.offset).is_some();
         if mark.offset < self.marked || !has_slots(&mark) {
             return;
@@ -268,13 +273,16 @@ impl Segmenter {
             let distance = mark.time_ms.checked_sub(previous.time_ms);
             distance.is_some_and(|ms| ms <= MARK_DISTANCE_MS_MAX || !self.has_write_before(dated_from))
         });
+        // A clock that is further behind needs a new segment, but leaves no moment out.
+        let overlaps = mark.time_ms < previous_ms && !self.header.marks.is_empty();
         if continued.is_none() && !self.header.marks.is_empty() {
             self.cut();
             self.header.marks.clear();
         }
         if self.header.marks.is_empty() {
             self.header.marks.extend(continued);
-            self.period_from_ms = continued.unwrap_or(mark).time_ms;
+            let from_ms = continued.unwrap_or(mark).time_ms;
+            self.period_from_ms = if overlaps { self.period_from_ms.min(from_ms) } else { from_ms };
             self.is_urgent = true;
         }
         self.header.marks.push(mark);
@@ -316,5 +324,30 @@ impl Segmenter {
         self.finished.push(Segment { name, header, stream: std::mem::replace(&mut self.stream, rest) });
         (self.start, self.has_new_mark) = (end, false);
         self.is_urgent = !self.writes.is_empty();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn early_timestamp_of_a_successor_leaves_no_gap() {
+        let timestamp = |ms: u64| {
+            let text = format!("vedette-time:{ms}:{ms}:0");
+            format!("*2\r\n$4\r\nPING\r\n${}\r\n{text}\r\n", text.len())
+        };
+        for successor_ms in [5091, 4600] {
+            let before = timestamp(4000) + &timestamp(5000) + "*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n";
+            let [old, new] = ["old", "new"].map(|id| ReplId::parse(id).unwrap());
+            let branches =
+                vec![BranchName { replid: new, parent: old.clone(), offset: before.len() as Offset }];
+            let start = Start { replid: old, offset: 0, mark: None, begins: None, branches };
+            let mut segmenter = Segmenter::new(start, false, 1 << 20);
+            segmenter.feed(&mut before.as_bytes(), 6000).unwrap();
+            assert!(segmenter.enter_branch());
+            segmenter.feed(&mut (timestamp(successor_ms) + &timestamp(5200)).as_bytes(), 6000).unwrap();
+            assert_eq!(segmenter.period().map(|(from_ms, last)| (from_ms, last.time_ms)), Some((4000, 5200)));
+        }
     }
 }
