@@ -4,7 +4,7 @@ import threading
 import time
 from contextlib import closing
 
-from harness import Fleet
+from harness import Fleet, wait_until
 from rotation import Application, change_data_password, turn_on_tls
 
 
@@ -56,8 +56,10 @@ with Fleet() as fleet:
         messages = Messages(application.settings)
 
         def check_ports():
-            listed = ports(application.settings)
-            assert all(port and port == tls_port for port, tls_port in listed), listed
+            wait_until(
+                "the slot map has both ports of each node",
+                lambda: all(port and port == tls_port for port, tls_port in ports(application.settings)),
+            )
 
         turn_on_tls(fleet, application, "--shards 2", halfway=check_ports, before_finish=messages.stop)
         assert slots(application.settings) == before
