@@ -47,7 +47,8 @@ def of_kind(resources, kind):
 def assert_layout_keeps_its_fields():
     """In a rollback, the hook of an earlier revision reads the current layout."""
     first = json.loads((Path(__file__).parents[1] / "released/chart-0.2.0/layout.json").read_text())
-    [text] = [it["data"]["layout.json"] for it in of_kind(render()[1], "ConfigMap") if "layout.json" in it["data"]]
+    resources = filter(None, yaml.safe_load_all(run("helm", "template", "db", CHART, "--namespace=default")))
+    [text] = [it["data"]["layout.json"] for it in of_kind(resources, "ConfigMap") if "layout.json" in it["data"]]
     layout = json.loads(text)
     assert {key: layout[key] for key in first} == first | {"checksum": layout["checksum"]}
 
