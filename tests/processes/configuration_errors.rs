@@ -125,7 +125,9 @@ fn a_corrupted_log_and_a_foreign_cluster_are_refused() {
     assert!(!text.contains("panicked"), "{text}");
     assert_eq!(fs::read(&log_file).unwrap(), bad, "a corrupted log is left unchanged for inspection");
     // The log of another fleet's sentinel.
-    let other = Fleet::start();
+    let mut other = Fleet::start();
+    // A copy of a file that is being written can be torn.
+    other.sentinels[2].terminate();
     let foreign = other.dir.path().join(&other.sentinels[2].name).join("raft.redb");
     fs::write(&log_file, fs::read(foreign).unwrap()).unwrap();
     drop(other);
