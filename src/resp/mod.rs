@@ -8,6 +8,8 @@ mod compat;
 pub mod decode;
 pub mod encode;
 pub mod peek;
+#[doc(hidden)]
+pub mod proxy;
 pub(crate) mod redis_error;
 pub mod reply;
 pub mod spec;
