@@ -10,7 +10,6 @@ pub(super) mod commands;
 mod connections;
 pub(super) mod durability;
 mod execute;
-mod info;
 mod memory;
 pub(super) mod moves;
 pub(super) mod persistence;
