@@ -1,13 +1,15 @@
 //! One client connection: waits for a master, connects to it, and relays until either side or the master ends.
 
-use super::relay::{self, Ending};
-use super::{HEALTH_REQUEST, Shared, protection};
+use super::copy::{self, Ending};
+use super::{Shared, protection};
+use crate::daemon::proxy::HEALTH_REQUEST;
+use crate::daemon::proxy::listener::{self, KEEPALIVE, reply_and_close};
 use crate::model::Address;
 use crate::net::listener::keep_alive;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncWriteExt, Interest};
+use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -16,8 +18,6 @@ use tokio::time::{sleep, timeout};
 const FIRST_BYTES_WAIT: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// Frees the slot of a peer that vanished without closing its connection.
-const KEEPALIVE: Duration = Duration::from_secs(60);
 
 pub(super) async fn serve(mut client: TcpStream, peer: SocketAddr, shared: Arc<Shared>) {
     let mut first = [0; HEALTH_REQUEST.len()];
@@ -26,15 +26,14 @@ pub(super) async fn serve(mut client: TcpStream, peer: SocketAddr, shared: Arc<S
         Ok(Ok(0) | Err(_)) => return,
         Ok(Ok(_)) if first == HEALTH_REQUEST => {
             let is_known = shared.route.borrow().for_new_connections().is_some();
-            return reply_and_close(client, if is_known { "+OK" } else { "-MASTERDOWN no master is known" })
-                .await;
+            return listener::answer_health_request(client, is_known).await;
         }
         Ok(Ok(_)) | Err(_) => {}
     }
     let mut problem = "no sentinel has named one".to_owned();
     let connected = timeout(shared.settings.wait, connect(&shared, &mut problem)).await;
     let Ok(Connected { mut server, name_moved, master, was_held }) = connected else {
-        shared.log_refusal(&format!("no master is reachable: {problem}"));
+        shared.warnings.log_refusal(&format!("no master is reachable: {problem}"));
         return reply_and_close(client, "-MASTERDOWN the proxy cannot reach a master").await;
     };
     // A client that gave up may have retried on another connection, and its old request could overwrite the new.
@@ -42,7 +41,7 @@ pub(super) async fn serve(mut client: TcpStream, peer: SocketAddr, shared: Arc<S
         return;
     }
     if !shared.protection.allows(peer, &server, &master, &shared.settings).await {
-        shared.log_refusal(protection::REASON);
+        shared.warnings.log_refusal(protection::REASON);
         return reply_and_close(client, &format!("-DENIED {}", protection::REASON)).await;
     }
     for stream in [&client, &server] {
@@ -58,9 +57,9 @@ pub(super) async fn serve(mut client: TcpStream, peer: SocketAddr, shared: Arc<S
             _ = shutdown.requested() => Ending::Shutdown,
         }
     };
-    relay::run(&mut client, &mut server, ending).await;
+    copy::run(&mut client, &mut server, ending).await;
     drop(server);
-    relay::close(client).await;
+    listener::close(client).await;
 }
 
 async fn has_closed(client: &TcpStream) -> bool {
@@ -110,10 +109,4 @@ async fn replaced(shared: &Shared, master: &Address) {
     let mut route = shared.route.clone();
     // An error means that the process is ending.
     let _ = route.wait_for(|route| route.master.as_ref() != Some(master)).await.map(drop);
-}
-
-async fn reply_and_close(mut client: TcpStream, line: &str) {
-    if client.write_all(format!("{line}\r\n").as_bytes()).await.is_ok() {
-        relay::close(client).await;
-    }
 }

@@ -1,7 +1,7 @@
 //! Keeps the proxy from bypassing protected mode. A server sees the proxy's address instead of the client's, so
 //! over loopback it would take a remote client for a local one.
 
-use super::Settings;
+use crate::daemon::proxy::Settings;
 use crate::model::Address;
 use crate::net::client::Client;
 use crate::net::stream::Stream;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 /// How long all answers must have an older epoch before one is accepted. A lagging sentinel catches up sooner,
 /// whereas a group that was removed and monitored again keeps its lower epoch.
-const OLDER_EPOCH_DELAY: Duration = Duration::from_secs(10);
+pub(super) const OLDER_EPOCH_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
@@ -17,15 +17,15 @@ pub(super) enum Answer {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Route {
+pub(in crate::daemon::proxy) struct Route {
     /// The last known master. Existing connections end only when it changes.
-    pub(super) master: Option<Address>,
+    pub(in crate::daemon::proxy) master: Option<Address>,
     /// New connections wait, because another server may have the master's address.
     is_withdrawn: bool,
 }
 
 impl Route {
-    pub(super) fn for_new_connections(&self) -> Option<&Address> {
+    pub(in crate::daemon::proxy) fn for_new_connections(&self) -> Option<&Address> {
         self.master.as_ref().filter(|_| !self.is_withdrawn)
     }
 }
@@ -63,6 +63,14 @@ impl Choice {
             self.route.is_withdrawn = true;
         }
         &self.route
+    }
+
+    pub(super) fn route(&self) -> &Route {
+        &self.route
+    }
+
+    pub(super) fn epoch(&self) -> Epoch {
+        self.epoch
     }
 
     fn accepts(&self, epoch: Epoch, previous: &Answer, now: Instant) -> bool {

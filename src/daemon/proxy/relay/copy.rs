@@ -3,7 +3,6 @@
 //! The traffic may be encrypted, so replies cannot be counted. A request counts as unanswered while the client
 //! was the last to send.
 
-use crate::net::send_queue;
 use crate::session::outbox::GRACEFUL_CLOSE_MAX;
 use std::io;
 use std::pin::pin;
@@ -23,8 +22,6 @@ const REPLACED_SILENCE: Duration = Duration::from_secs(1);
 const REPLACED_LIMIT: Duration = Duration::from_secs(5);
 /// How long a server may stay silent after the client has finished sending.
 const CLOSED_SILENCE: Duration = Duration::from_secs(10);
-/// How long a client that has all its replies may take to close.
-const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 
 pub(super) enum Ending {
     Replaced,
@@ -163,19 +160,4 @@ async fn read(from: &ReadHalf<'_>) -> io::Result<Option<Vec<u8>>> {
             Err(error) => return Err(error),
         }
     }
-}
-
-/// Discards the client's input before closing. Closing with unread input would send a reset, which destroys the
-/// replies that the client has not received yet.
-pub(super) async fn close(mut client: TcpStream) {
-    let _ = client.shutdown().await;
-    let (from_client, _) = client.split();
-    let linger = async {
-        while timeout(CLOSE_LIMIT, discard_requests(&from_client)).await.is_err() {
-            if send_queue::is_empty(from_client.as_ref()) {
-                break;
-            }
-        }
-    };
-    let _ = timeout(GRACEFUL_CLOSE_MAX, linger).await;
 }
