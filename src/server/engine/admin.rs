@@ -56,6 +56,7 @@ impl Server {
                 self.cx.metrics.stats.reset();
                 self.cx.metrics.drop_histograms();
                 self.memory.reset_stats();
+                self.cx.completions.reset_stats();
                 self.cx.keyspace.garbage_counters().reset_freed();
                 out.ok();
             }
@@ -217,7 +218,11 @@ const SECTIONS: &[(&str, Section)] = &[
     ("clients", clients),
     ("memory", |s, _, out| memory::info(&s.cx, &s.memory, &s.overhead(), out)),
     ("persistence", |server, now, out| server.persistence.info(&server.cx, now, out)),
-    ("stats", |s, now, out| info::stats(&s.cx, &s.memory, s.migrations.idle_connection_count(), now, out)),
+    ("stats", |s, now, out| {
+        info::stats(&s.cx, &s.memory, s.migrations.idle_connection_count(), now, out);
+        s.cx.completions.info(out);
+        out.field("proxy_message_bytes", s.messages.memory_bytes());
+    }),
     ("replication", replication),
     ("cpu", |s, _, out| info::cpu(&s.process, out)),
     ("modules", |_, _, out| _ = out.section("Modules")),

@@ -83,6 +83,9 @@ impl Server {
         let result =
             replay.feed(piece, &mut checksum, |replay, at, argv| self.replay_command(replay, now, at, argv));
         *self.persistence.aof_mut().checksum_mut() = checksum;
+        if replay.take_lacks_records() {
+            self.forget_sessions();
+        }
         self.replication.set_files_modified(replay.is_modified(self.is_supervised()));
         result
     }
