@@ -69,10 +69,11 @@ pub enum Request<'a> {
     /// The replies up to this number have arrived. No reply.
     Ack { number: u64 },
     /// Answered with a [`SessionReply`] or [`Notice::Refused`].
-    Resume { session: SessionToken, attempt: u64, answered: u64 },
+    /// `established` is the attempt of the last link whose `OPEN` (0) or `RESUME` was answered.
+    Resume { session: SessionToken, attempt: u64, answered: u64, established: u64 },
     /// Frees the link's session. No reply.
     End,
-    /// The next request is for these slots, in the text form of a `SlotSet`. No reply.
+    /// The next command for all keys, such as `KEYS`, is for these slots, in the text form of a `SlotSet`. No reply.
     Slots { ranges: &'a str },
 }
 
@@ -108,10 +109,11 @@ impl<'a> Request<'a> {
             }
             ("CONTINUE", []) => Request::Continue,
             ("OPEN", [session]) => Request::Open { session: SessionToken::parse(session)? },
-            ("RESUME", [session, attempt, answered]) => Request::Resume {
+            ("RESUME", [session, attempt, answered, established]) => Request::Resume {
                 session: SessionToken::parse(session)?,
                 attempt: parse(attempt)?,
                 answered: parse(answered)?,
+                established: parse(established)?,
             },
             ("END", []) => Request::End,
             ("SLOTS", &[ranges]) => Request::Slots { ranges: std::str::from_utf8(ranges).ok()? },
@@ -132,9 +134,16 @@ impl<'a> Request<'a> {
             Request::Ack { number } => {
                 encode::command(out, &[COMMAND, "ACK", itoa::Buffer::new().format(number)]);
             }
-            Request::Resume { session, attempt, answered } => encode::command(
+            Request::Resume { session, attempt, answered, established } => encode::command(
                 out,
-                &[COMMAND, "RESUME", &session.to_hex(), &attempt.to_string(), &answered.to_string()],
+                &[
+                    COMMAND,
+                    "RESUME",
+                    &session.to_hex(),
+                    &attempt.to_string(),
+                    &answered.to_string(),
+                    &established.to_string(),
+                ],
             ),
             Request::End => encode::command(out, &[COMMAND, "END"]),
             Request::Slots { ranges } => encode::command(out, &[COMMAND, "SLOTS", ranges]),
@@ -174,6 +183,11 @@ pub struct Attached {
     pub needs_login: bool,
     /// `proto-max-bulk-len`.
     pub bulk_bytes_max: u64,
+    /// In a cluster, the `timeout` that the proxy must apply, because a shard sees only some of a client's requests.
+    pub idle_timeout_s: Option<u64>,
+    /// The ID of the last link from this client address that the server closed on purpose. It replaces a
+    /// [`Notice::Killed`] that could not be delivered.
+    pub killed_id: Option<u64>,
     /// `None` if no sentinel supervises the server.
     pub group: Option<String>,
     pub group_id: Option<String>,
@@ -190,6 +204,8 @@ impl Attached {
         let Attached { client_id, bulk_bytes_max, .. } = self;
         let (address, login) = (self.address.name(), u8::from(self.needs_login));
         let mut line = format!("OK id={client_id} address={address} login={login} bulk-max={bulk_bytes_max}");
+        line.extend(self.idle_timeout_s.map(|seconds| format!(" timeout={seconds}")));
+        line.extend(self.killed_id.map(|id| format!(" killed={id}")));
         line.extend(self.group.iter().map(|name| format!(" group={name}")));
         line.extend(self.group_id.iter().map(|id| format!(" group-id={id}")));
         Writer::new(out, Protocol::Resp2).simple(&line);
@@ -202,6 +218,8 @@ impl Attached {
             address: AddressTrust::ALL.into_iter().find(|trust| Some(trust.name()) == field("address="))?,
             needs_login: field("login=")? != "0",
             bulk_bytes_max: field("bulk-max=")?.parse().ok()?,
+            idle_timeout_s: field("timeout=").and_then(|seconds| seconds.parse().ok()),
+            killed_id: field("killed=").and_then(|id| id.parse().ok()),
             group: field("group=").map(str::to_owned),
             group_id: field("group-id=").map(str::to_owned),
         })
