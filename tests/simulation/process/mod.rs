@@ -176,6 +176,7 @@ impl Process {
         config.replica_announce_ip = (!address.is_ip()).then(|| address.host.clone());
         let mut server = Server::new(config, seed, now);
         server.inject_bugs(options.bugs);
+        server.inject_completion_bugs(options.completion_bugs);
         let (record, group_id) = directory.state.clone().unzip();
         server.restore(now, record);
         server.restore_group_id(group_id.flatten());
