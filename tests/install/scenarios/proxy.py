@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from harness import Fleet, Host, wait_until
 from hosts import assert_settled, dismiss, install, master_host
-from rotation import PAGE, Connection, ReplyError, Settings
+from rotation import PAGE, Connection, ReplyError, Settings, status
 
 PORT = 6378
 UNIT = "vedette-proxy@mycluster"
@@ -68,7 +68,9 @@ def on_each_host(heading: str, *blocks: int) -> None:
 
 
 def kill_master() -> None:
+    epoch = status(fleet)["groups"][0]["epoch"]
     master_host(fleet).run("systemctl kill --signal KILL vedette-server@6379")
+    wait_until("the sentinels name a master again", lambda: status(fleet)["groups"][0]["epoch"] > epoch)
     fleet.wait_until_healthy()
 
 
