@@ -11,6 +11,7 @@ use std::time::Duration;
 use vedette::model::Address;
 use vedette::proxy::{Action, Client, CloseReason, Input, LinkId, Settings, Shared, Socket, Topology};
 use vedette::resp::{Batch, Limits, Parser, Reply, encode, reply};
+use vedette::server::persistence::aof::replay::Replay;
 
 const NO_HISTORY: &str = "-NOHISTORY the messages since this position are not available";
 const REDIRECTED: &str = "message __redis__:invalidate";
@@ -98,7 +99,9 @@ fn promoted_after_fixture() -> Bench {
 
 #[test]
 fn version_1_gives_the_same_positions_and_tickets_on_every_server() {
-    let [mut first, mut second] = [(); 2].map(|()| promoted_after_fixture());
+    let (mut first, mut second) = (promoted_after_fixture(), Bench::new());
+    let log = include_bytes!("../released/level-8/messages.aof");
+    second.server.replay(&mut Replay::new(second.now), second.now, log).unwrap();
     let (position, ticket) = subscribe(&mut first, "SUBSCRIBE news");
     assert_eq!(
         [position.as_str(), ticket.as_str()],
@@ -410,6 +413,31 @@ fn group_delivers_each_message_once_and_keeps_caches_fresh() {
     expect(&mut idle, "", "smessage quiet uncommitted");
     expect(&mut caches.writer, &format!("CLIENT KILL ID {idle_id}"), "1");
     assert!(idle.rest().is_empty());
+}
+
+#[test]
+fn master_that_restarts_and_keeps_its_role_keeps_its_subscribers() {
+    let mut fleet = group("async").nodes(1).append_only().directive("appendfsync", "always").start();
+    let (proxy, master) = (Proxy::before(&fleet, ""), fleet.data[0].port);
+    let mut subscriber = proxy.connect();
+    expect(&mut subscriber, "SUBSCRIBE news|SSUBSCRIBE news", "subscribe news 1|ssubscribe news 1");
+    proxy.daemon.stop();
+    Wire::connect(master).line("BGREWRITEAOF");
+    fleet.wait("the rewrite ends", DEADLINE, || {
+        info_field(master, "aof_rewrite_in_progress").as_deref() == Some("0")
+    });
+    for requests in ["PING", "PUBLISH news 1|EVAL \"redis.call('spublish','news',2)\" 0"] {
+        fleet.wait("the master serves", DEADLINE, || {
+            Wire::once(master, &["SET", "k", "v"]).is_some_and(|it| it.is_ok())
+        });
+        let mut publisher = Wire::connect(master);
+        publisher.send_raw(&lines(&format!("{requests}|SET k v")));
+        publisher.bytes_until(b"+OK\r\n");
+        fleet.data[0].kill();
+        fleet.data[0].start();
+    }
+    proxy.daemon.resume();
+    expect(&mut subscriber, "PING", "message news 1|smessage news 2|pong ");
 }
 
 #[test]

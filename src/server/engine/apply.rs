@@ -154,13 +154,13 @@ impl Server {
                         // It would only be noise in MONITOR, the slow log and the statistics.
                         return Ok(None);
                     }
-                    Some(record) => self.apply_record(record, true),
-                    // MONITOR and the slow log must not show its key.
-                    None if argv.len() == 2
-                        && self.messages.apply_record(&mut self.cx, now.mono, argv[1]) =>
-                    {
+                    Some(StateRecord::Messages(record)) => {
+                        self.messages.apply_checkpoint(&mut self.cx, now.mono, record);
+                        self.log_messages();
+                        // MONITOR and the slow log must not show its key.
                         return Ok(None);
                     }
+                    Some(record) => self.apply_record(record, true),
                     None => self.apply_verify_marker(now, argv),
                 }
             } else if let Some(record) = ClusterRecord::parse(argv) {

@@ -2,6 +2,7 @@
 
 use super::Server;
 use crate::commands::CommandError;
+use crate::model::carrier::StateRecord;
 use crate::resp::Writer;
 use crate::resp::proxy_messages::{MessageNotice, MessageRequest, SubscriptionCommand};
 use crate::server::durability::command::{DURABILITY, durability};
@@ -166,7 +167,8 @@ impl Server {
             {
                 let checkpoint = self.messages.start(&mut self.cx, now.mono);
                 self.commits.note_record();
-                self.feed_replicas(session.db, &[b"PING", &checkpoint]);
+                self.feed_replicas(session.db, &[b"PING", &StateRecord::Messages(&checkpoint).encode()]);
+                self.log_messages();
             }
             self.messages.issue_ticket(&mut self.cx, session, command, &argv[1..]);
         }
@@ -180,13 +182,29 @@ impl Server {
             if let Some(capture) = &mut self.propagation.capture {
                 // Overrides `redis.set_repl`, or the replicas would compute other positions.
                 capture.targets |= TO_REPLICAS;
+            } else {
+                self.log_messages();
             }
         }
         // A script that was suspended continues outside the recording.
         let is_recorded = self.propagation.is_recording || self.cx.completions.has_session(session.id);
-        if is_recorded || (is_kept && self.commits.is_active()) {
+        // A replica counts it too, so that it ranks above a restarted master that has lost the message.
+        if is_recorded || (is_kept && (self.commits.is_active() || session.id == 0)) {
             self.propagation.writes += 1;
             self.commits.note_record();
+        }
+    }
+
+    /// A script's messages are logged with its effects, so that a restart has both or neither.
+    #[inline]
+    pub(super) fn log_messages(&mut self) {
+        if self.messages.is_in_use() && !self.scripting.is_busy() && !self.persistence.is_loading() {
+            let (aof, is_atomic) = (self.persistence.aof_mut(), self.propagation.is_atomic());
+            // Messages are accepted while the disk fails, so they could fill the AOF's queue without limit.
+            let keeps_history = self.cx.config.aof.enabled && aof.refuse_write().is_none();
+            self.messages.write_log(keeps_history, |record| {
+                aof.feed_record(&self.replication, StateRecord::Messages(record), is_atomic);
+            });
         }
     }
 
@@ -229,17 +247,18 @@ impl Server {
     /// Waits for a suspended script, whose messages have positions but are not in the stream yet.
     #[inline]
     pub(super) fn end_message_turn(&mut self, now: Now) {
-        if !self.messages.has_history() || self.scripting.is_busy() {
+        if !self.messages.is_in_use() || self.scripting.is_busy() {
             return;
         }
         let is_serving = self.replication.is_master() && !self.replication.lacks_lease(now.mono);
         let has_master = is_serving || self.replication.upstream().is_some_and(|upstream| upstream.is_up());
         self.messages.end_turn(&mut self.cx, now.mono, has_master);
+        self.log_messages();
         if is_serving
             && self.may_extend_stream(now)
             && let Some(checkpoint) = self.messages.take_checkpoint(&self.cx, now.mono)
         {
-            self.replication.feed_control(&[b"PING", &checkpoint]);
+            self.replication.feed_control(&[b"PING", &StateRecord::Messages(&checkpoint).encode()]);
         }
     }
 }

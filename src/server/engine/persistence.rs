@@ -227,6 +227,8 @@ impl Server {
         let began =
             self.persistence.begin_rewrite(&mut self.cx, &self.replication, now, libraries, records, is_busy);
         if began {
+            self.messages.on_aof_rewrite(&self.cx, now.mono);
+            self.log_messages();
             self.log_policy_changed();
             self.blocking.stirred = true;
         }

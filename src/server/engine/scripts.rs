@@ -360,6 +360,7 @@ impl Server {
                 self.feed_log(*db, &argv);
             }
         }
+        self.log_messages();
         if needs_multi {
             self.end_exec(db);
         }

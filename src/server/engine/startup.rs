@@ -147,6 +147,7 @@ impl Server {
         // Nothing shows that such files have a record for each write, and a write for each record.
         if position.is_none() || self.replication.holds_modified_data() {
             self.forget_sessions();
+            self.messages.reset(&mut self.cx);
         }
         // With a library missing, the data does not match the replication offset.
         let is_complete = !self.functions.is_incomplete();

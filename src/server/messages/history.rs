@@ -10,7 +10,6 @@ use twox_hash::XxHash3_128;
 pub(super) const BYTES_MAX: usize = 16 << 20;
 /// An entry in a queue that is half full, and the rounding of its allocation.
 const ENTRY_BYTES: usize = 2 * size_of::<Message>() + 16;
-const CHECKPOINT_PREFIX: &str = "vedette-messages:1:";
 
 /// The place directly after a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +46,7 @@ impl Checkpoint {
     }
 
     pub(super) fn parse(record: &[u8]) -> Option<Self> {
-        let fields = std::str::from_utf8(record.strip_prefix(CHECKPOINT_PREFIX.as_bytes())?).ok()?;
+        let fields = std::str::from_utf8(record).ok()?;
         let (key, position) = fields.split_once(':')?;
         Some(Checkpoint {
             key: u128::from_str_radix(key, 16).ok()?,
@@ -56,7 +55,7 @@ impl Checkpoint {
     }
 
     pub(super) fn encode(self) -> Vec<u8> {
-        format!("{CHECKPOINT_PREFIX}{:032x}:{}", self.key, self.position).into_bytes()
+        format!("{:032x}:{}", self.key, self.position).into_bytes()
     }
 }
 
@@ -134,6 +133,10 @@ impl History {
         let known = if next == 0 { self.start } else { self.messages.get(next - 1)?.position };
         let first = next.checked_sub(usize::from(is_inclusive))?;
         (known == position).then(|| self.messages.range(first..))
+    }
+
+    pub(super) fn since_checkpoint(&self, from: Checkpoint) -> Option<impl Iterator<Item = &Message>> {
+        self.since(from.position, false).filter(|_| from.key == self.key)
     }
 
     /// The hash of a set of subscriptions is the XOR of these, so that a change need not visit the whole set.

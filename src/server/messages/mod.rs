@@ -4,9 +4,11 @@
 //! The history holds exactly the messages of the replication stream, in its order, so every server computes the
 //! same positions. It exists only while the master has, or recently had, such a subscriber.
 //!
-//! [`history`] stores the messages, and [`subscribers`] issues tickets and restores subscriptions.
+//! [`history`] stores the messages, [`log`] keeps them in the AOF, and [`subscribers`] issues tickets and restores
+//! subscriptions.
 
 mod history;
+mod log;
 mod subscribers;
 
 use crate::resp::proxy_messages::MessageNotice;
@@ -26,6 +28,8 @@ const PROGRESS_BYTES: usize = history::BYTES_MAX / 8;
 #[derive(Default)]
 pub(crate) struct Messages {
     history: Option<History>,
+    /// The end of the history that the AOF has.
+    logged: Option<Checkpoint>,
     needed_at: Instant,
     /// `None` if the next checkpoint is due at once.
     checkpoint_at: Option<Instant>,
@@ -68,20 +72,19 @@ impl Messages {
         }
     }
 
-    /// Applies the argument of a `PING` from the master. Returns whether it was a checkpoint.
-    pub(crate) fn apply_record(&mut self, cx: &mut Context, now: Instant, record: &[u8]) -> bool {
-        let Some(checkpoint) = Checkpoint::parse(record) else { return false };
+    /// Any other record ends the history.
+    pub(crate) fn apply_checkpoint(&mut self, cx: &mut Context, now: Instant, record: &[u8]) {
+        let Some(checkpoint) = Checkpoint::parse(record) else { return self.reset(cx) };
         if !cx.config.cluster.enabled && self.history.as_ref().map(History::checkpoint) != Some(checkpoint) {
             self.reset(cx);
             self.history = Some(History::new(checkpoint));
         }
         self.needed_at = now;
-        true
     }
 
     /// Drops the history after a gap in the stream. Its subscribers must continue on another server.
     pub(crate) fn reset(&mut self, cx: &mut Context) {
-        if std::mem::take(self).has_history() {
+        if self.history.take().is_some() {
             cx.hub.pubsub.close_proxy_links();
         }
     }
