@@ -10,10 +10,12 @@ use crate::stdx::time::{Duration, Instant};
 use sha2::{Digest, Sha256};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Even a healthy master needs time for a handshake.
 const WAIT_MIN: Duration = Duration::from_millis(100);
+const IDLE_PAUSE_MS: Range<u64> = 100..3000;
 
 pub(super) struct Context {
     pub(super) shared: Arc<Shared>,
@@ -29,8 +31,8 @@ pub(super) struct Context {
     pub(super) pushes: Pushes,
     /// The request that `pushes` is executing.
     pub(super) push_request: Option<Sequence>,
-    /// The earliest time from which `--wait` counts for `pushes`. `None` until the client uses them.
-    pub(super) pushes_wait_from: Option<Instant>,
+    /// The earliest time from which `--wait` counts for `pushes`.
+    pub(super) pushes_wait_from: Instant,
     /// In a cluster, the servers leave their `timeout` to the proxy.
     pub(super) idle_timeout: Option<Duration>,
     /// A link reads no further frame until the client has taken this.
@@ -86,7 +88,7 @@ impl Context {
             replies: ReplyQueue::default(),
             pushes: Pushes::new(derive_secret(&seed, 0)),
             push_request: None,
-            pushes_wait_from: None,
+            pushes_wait_from: now,
             idle_timeout: None,
             inspected: None,
             parts: Vec::new(),
@@ -99,6 +101,13 @@ impl Context {
 
     pub(super) fn wait(&self) -> Duration {
         self.shared.settings.wait.max(WAIT_MIN)
+    }
+
+    /// How long a link without work waits before it reconnects. It differs between clients, so that thousands of idle
+    /// ones do not delay the busy ones at a new master.
+    pub(super) fn idle_pause(&self) -> Duration {
+        let Range { start, end } = IDLE_PAUSE_MS;
+        Duration::from_millis(start + derive_secret(&self.seed, u64::MAX) as u64 % (end - start))
     }
 
     pub(super) fn next_id(&mut self) -> u64 {

@@ -97,6 +97,10 @@ impl Dispatcher {
                 None => prefix = cx.pushes.take_prefix(command.name(), is_cluster),
             }
         }
+        // Links send in the order of their shards, so an EVALSHA can leave before the EVAL that precedes it.
+        if is_cluster && command.uses_scripts() && !cx.lacks_login() {
+            cx.shared.scripts.learn(&next.argv);
+        }
         drop(next);
         let (bytes, size) = reader.take(len);
         let mut request =
@@ -166,7 +170,7 @@ impl Dispatcher {
                 return Ok(());
             }
             Decision::Pushes => {
-                (cx.push_request, cx.pushes_wait_from) = (Some(request.sequence), Some(cx.now));
+                (cx.push_request, cx.pushes_wait_from) = (Some(request.sequence), cx.now);
                 return Ok(());
             }
             Decision::Quit => {

@@ -138,7 +138,8 @@ impl Links {
 
     /// Removes all unsent requests, in the client's order, each with the index that its present shard has in `next`.
     fn take_requests(&mut self, cx: &mut Context, next: &Topology) -> Outcome<Vec<(Request, Option<usize>)>> {
-        let oldest = self.iter().flat_map(|link| link.transaction_start().or(link.oldest_request()));
+        let oldest =
+            self.iter().flat_map(|link| link.transaction_start().into_iter().chain(link.oldest_request()));
         let oldest = oldest.map(|request| request.sequence).min();
         let mut requests = Vec::new();
         for link in self.iter_mut() {

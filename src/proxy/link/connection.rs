@@ -22,6 +22,8 @@ pub(super) enum Stage {
     /// Asks a plain server whether it requires a login.
     Probing,
     LoggingIn(usize),
+    /// Asks a plain server that has refused a request whether it is still a master.
+    CheckingRole,
     /// RESUME is to be sent, after any pause.
     Unresumed,
     Resuming,
@@ -55,6 +57,8 @@ pub(super) struct Connection {
     pub(super) blocked_at: Option<Instant>,
     /// When the topology named another master.
     pub(super) replaced_at: Option<Instant>,
+    /// Large replies were arriving when the master was replaced.
+    pub(super) has_backlog: bool,
     pub(super) is_loopback: bool,
     pub(super) is_attached: bool,
     /// The server numbers this connection's requests for the link's session.
@@ -87,6 +91,7 @@ impl Connection {
             id_replies: None,
             blocked_at: None,
             replaced_at: None,
+            has_backlog: false,
             is_loopback: false,
             is_attached: false,
             has_session: false,

@@ -5,7 +5,7 @@ use super::connection::Stage;
 use super::session::Session;
 use crate::proxy::commands::blocking;
 use crate::proxy::context::Context;
-use crate::proxy::framing::{is_error, with_argv};
+use crate::proxy::framing::{elements, is_error, string, with_argv};
 use crate::proxy::request::Effect;
 use crate::proxy::{CloseReason, Counter, Outcome};
 use crate::resp::proxy::{
@@ -38,6 +38,11 @@ impl Link {
             Stage::LoggingIn(_) if is_error(reply) => self.on_rejected(cx, CloseReason::LoginRefused),
             Stage::LoggingIn(count) => {
                 self.await_login(count - 1);
+                Ok(())
+            }
+            Stage::CheckingRole if is_replica(reply) => self.fail(cx, b"the server is not the master"),
+            Stage::CheckingRole => {
+                self.await_stored_replies(0);
                 Ok(())
             }
             Stage::Resuming => self.on_resume_reply(cx, reply),
@@ -138,6 +143,12 @@ impl Link {
     fn await_login(&mut self, count: usize) {
         match count {
             0 if self.session.is_some() => self.connection.stage = Stage::Unresumed,
+            // Sentinels disconnect the clients of a demoted master, which would leave a repeated write in doubt.
+            0 if !self.connection.is_attached && self.refused_by == self.connection.address => {
+                // Unlike ROLE, HELLO needs no ACL right.
+                encode::command(self.connection.output.tail(), &["HELLO"]);
+                self.connection.stage = Stage::CheckingRole;
+            }
             0 => self.await_stored_replies(0),
             _ => self.connection.stage = Stage::LoggingIn(count),
         }
@@ -209,6 +220,12 @@ impl Link {
             request.details_mut().stream_ids = ids.unwrap_or_default();
         }
     }
+}
+
+/// False for an error, as from a server that is too old for HELLO without arguments.
+fn is_replica(hello_reply: &[u8]) -> bool {
+    let fields = elements(hello_reply).into_iter().flatten().map(|field| string(field).unwrap_or_default());
+    fields.skip_while(|field| *field != b"role").nth(1).is_some_and(|role| role == b"replica")
 }
 
 fn is_no_auth(reply: &[u8]) -> bool {

@@ -37,6 +37,8 @@ pub(super) struct Link {
     session: Option<Session>,
     queue: RequestQueue,
     outage: Outage,
+    /// The last failure or change of master.
+    interrupted_at: Option<Instant>,
     writes: UnconfirmedWrites,
     /// Closes the client if the server still rejects its login or settings after `--wait`.
     rejection: Option<super::CloseReason>,
@@ -44,6 +46,8 @@ pub(super) struct Link {
     connection_count: u32,
     /// The server and client ID of the last attached connection.
     last_attached: Option<(Address, u64)>,
+    /// The plain server that last refused a request.
+    refused_by: Option<Address>,
     deadline: Option<Instant>,
 }
 
@@ -70,10 +74,12 @@ impl Link {
             session: None,
             queue: RequestQueue::default(),
             outage: Outage::default(),
+            interrupted_at: None,
             writes: UnconfirmedWrites::None,
             rejection: None,
             connection_count: 0,
             last_attached: None,
+            refused_by: None,
             deadline: None,
         }
     }
@@ -141,6 +147,7 @@ impl Link {
         };
         if (&self.master, self.epoch) != (&shard.master, shard.epoch) {
             (self.master, self.epoch) = (shard.master.clone(), shard.epoch);
+            self.interrupted_at = Some(now);
             self.outage.retry_at_once();
         }
         if let (Some(master), Some(address)) = (&self.master, &self.connection.address) {

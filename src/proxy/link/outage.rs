@@ -4,8 +4,6 @@ use crate::stdx::time::{Duration, Instant};
 
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// Thousands of idle clients must not flood a server that is starting.
-const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// A request that breaks every connection must not be repeated forever.
 const RESTARTS_MAX: u8 = 8;
 const CAUSE_BYTES_MAX: usize = 200;
@@ -41,10 +39,7 @@ impl Outage {
     }
 
     pub(super) fn note_failure(&mut self, now: Instant, cause: &[u8]) {
-        // Before the first failure, the time may have gone into a slow request.
-        if self.cause.is_none() {
-            self.since = Some(now);
-        }
+        self.begin(now);
         self.failures = Some((self.failures.map_or(now, |(first, _)| first), now));
         let text = cause.strip_prefix(b"-").unwrap_or(cause).iter().take(CAUSE_BYTES_MAX);
         self.cause =
@@ -56,9 +51,9 @@ impl Outage {
     }
 
     /// The end of the current pause. Pauses grow with the outage, so they add little to a short one.
-    pub(super) fn paused_until(&self, now: Instant, is_idle: bool) -> Option<Instant> {
+    pub(super) fn paused_until(&self, now: Instant) -> Option<Instant> {
         let (first, last) = self.failures?;
-        let pause = if is_idle { IDLE_PAUSE } else { (last.since(first) / 16).clamp(PAUSE_MIN, PAUSE_MAX) };
+        let pause = (last.since(first) / 16).clamp(PAUSE_MIN, PAUSE_MAX);
         Some(last + pause).filter(|&until| now < until)
     }
 

@@ -118,9 +118,15 @@ impl RequestQueue {
         self.transaction.take().map(|open| open.requests).unwrap_or_default()
     }
 
-    /// If the server does not have the open transaction, puts its requests before the unsent ones.
+    /// If the server does not have the open transaction, puts its requests before the next one that
+    /// continues it. An older request that a plain server refused stays outside.
+    #[inline]
     pub(super) fn restore_transaction(&mut self, generation: Generation) {
-        if self.transaction.is_some() && !self.is_in_multi(generation) {
+        let is_continued = self
+            .transaction_start()
+            .zip(self.unsent.front())
+            .is_some_and(|(multi, next)| multi.sequence < next.sequence);
+        if is_continued && !self.is_in_multi(generation) {
             self.take_transaction().into_iter().rev().for_each(|request| self.unsent.push_front(request));
         }
     }

@@ -169,6 +169,7 @@ impl Link {
             if self.queue.refused().is_empty() {
                 cx.shared.add(Counter::Refusals, 1);
                 self.note_failure(cx, reply);
+                self.refused_by.clone_from(&self.connection.address);
             }
             self.queue.push_refused(request);
         } else {

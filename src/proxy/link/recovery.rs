@@ -11,6 +11,8 @@ use crate::stdx::time::Duration;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a replaced master may take for replies that its successor cannot give.
 const REPLACED_TIMEOUT: Duration = Duration::from_secs(2);
+/// From this size of undelivered replies, more are probably on their way.
+const BACKLOG_BYTES: usize = 64 << 10;
 /// A blocking command that was not refused within this time had reached a working master.
 const BLOCKED_MIN: Duration = Duration::from_millis(100);
 
@@ -30,8 +32,13 @@ impl Link {
             self.outage.end();
             return Ok(());
         }
-        let is_urgent = !self.queue.is_empty() || !may_send || (has_pushes && cx.pushes_wait_from.is_some());
-        let pause = self.outage.paused_until(cx.now, !is_urgent);
+        let is_urgent = !self.queue.is_empty() || !may_send || (has_pushes && cx.pushes.is_used());
+        let is_reconnecting = matches!(self.connection.stage, Stage::Disconnected | Stage::Unresumed);
+        let pause = if is_reconnecting && !is_urgent {
+            self.interrupted_at.map(|at| at + cx.idle_pause()).filter(|&until| cx.now < until)
+        } else {
+            self.outage.paused_until(cx.now)
+        };
         match (pause, self.connection.stage) {
             (Some(until), _) => self.wake_at(until),
             (None, Stage::Disconnected) => self.connect(cx),
@@ -55,7 +62,7 @@ impl Link {
 
     fn check_connection(&mut self, cx: &mut Context) -> Outcome {
         if let Some(at) = self.connection.replaced_at
-            && (self.check_recoverable().is_ok() || self.is_due(cx.now, at + REPLACED_TIMEOUT))
+            && (!self.needs_old_master(cx) || self.is_due(cx.now, at + REPLACED_TIMEOUT))
         {
             self.outage.retry_at_once();
             return self.disconnect(cx);
@@ -66,6 +73,15 @@ impl Link {
             return self.fail(cx, b"the master does not answer");
         }
         Ok(())
+    }
+
+    /// Whether the replaced master may have replies that its successor cannot give. Records omit large replies.
+    fn needs_old_master(&mut self, cx: &Context) -> bool {
+        let waiting_bytes = self.connection.input.len() + cx.replies.output().len() + cx.replies.held_bytes();
+        self.connection.has_backlog |=
+            waiting_bytes >= BACKLOG_BYTES && self.connection.stage == Stage::Ready;
+        self.check_recoverable().is_err()
+            || (self.connection.has_backlog && self.queue.effect_in_doubt() != Effect::None)
     }
 
     fn connect(&mut self, cx: &mut Context) {
@@ -98,6 +114,11 @@ impl Link {
     }
 
     pub(super) fn note_failure(&mut self, cx: &mut Context, cause: &[u8]) {
+        // Before the first refusal, the time may have gone into a slow request.
+        if self.connection.stage == Stage::Ready && self.outage.cause().is_none() {
+            self.outage.restart(cx.now);
+        }
+        self.interrupted_at = Some(cx.now);
         self.outage.note_failure(cx.now, cause);
         cx.actions.push_back(Action::RefreshTopology);
     }
@@ -190,8 +211,8 @@ impl Link {
                 Err(CloseReason::OutcomeUnknown)
             };
         }
-        if has_pushes && cx.pushes_wait_from.is_some_and(|from| self.is_due(cx.now, from + wait)) {
-            (cx.pushes_wait_from, cx.needs_another_pass) = (Some(cx.now), true);
+        if has_pushes && self.is_due(cx.now, cx.pushes_wait_from + wait) {
+            (cx.pushes_wait_from, cx.needs_another_pass) = (cx.now, true);
             if cx.pushes.on_wait_expired()? {
                 cx.answer_push_request(&self.timeout_reply(cx));
             }

@@ -26,7 +26,6 @@ impl Link {
         if is_ending || !self.update_connection(cx)? || !may_send || self.queue.next_unsent().is_none() {
             return Ok(());
         }
-        self.queue.restore_transaction(self.connection.generation);
         while self.prepare_next(cx)
             && let Some(request) = self.queue.pop_unsent()
         {
@@ -68,6 +67,7 @@ impl Link {
     /// Returns whether the next request can be sent now. If not, starts what it has to wait for.
     #[inline]
     fn prepare_next(&mut self, cx: &mut Context) -> bool {
+        self.queue.restore_transaction(self.connection.generation);
         let Some(request) = self.queue.next_unsent().filter(|_| !self.queue.awaits_repeated_multi()) else {
             return false;
         };

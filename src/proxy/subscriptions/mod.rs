@@ -125,6 +125,11 @@ impl Pushes {
         self.change = Some(Change::new(argv, topology));
     }
 
+    /// Whether the client has ever had subscriptions, tracking or redirected invalidations.
+    pub(crate) fn is_used(&self) -> bool {
+        self.version > 0
+    }
+
     pub(crate) fn is_subscribed(&self) -> bool {
         !self.names.is_empty()
     }
