@@ -133,7 +133,10 @@ impl Connection {
                 let rng = &mut context.rng;
                 let random_cut = (shell.cuts_new_links && rng.u8(..3) == 0).then(|| Cut::draw(rng));
                 let cut = self.planned_cut.take().or(random_cut);
-                self.links.insert(link, Link::new(world.open_proxy_link(self.id, node), cut));
+                self.links.insert(
+                    link,
+                    Link::new(world.open_proxy_link(self.id, node), context.plan.has_plain_links, cut),
+                );
                 self.core.handle(now, Input::Connected { link, is_loopback: false });
             }
             _ => self.core.handle(now, Input::Closed(Socket::Link(link))),

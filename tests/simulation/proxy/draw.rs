@@ -9,23 +9,32 @@ use crate::simulation::schedule::{Fault, Kind, Plan, When, Who};
 use vedette::model::Durability;
 use vedette::stdx::Rng;
 
-/// Seeds cycle through these modes, each as a group and as a cluster. `true` allows only planned changes.
-const MODES: [(Durability, bool); 5] = [
-    (Durability::Sync, false),
-    (Durability::SyncDisk, false),
-    (Durability::Async, false),
-    (Durability::Async, true),
-    (Durability::Sync, false),
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Variant {
+    Usual,
+    PlannedOnly,
+    ShortWait,
+    PlainLinks,
+}
+
+/// Seeds cycle through these, each as a group and as a cluster.
+const MODES: [(Durability, Variant); 6] = [
+    (Durability::Sync, Variant::Usual),
+    (Durability::SyncDisk, Variant::Usual),
+    (Durability::Async, Variant::Usual),
+    (Durability::Async, Variant::PlannedOnly),
+    (Durability::Sync, Variant::ShortWait),
+    (Durability::Sync, Variant::PlainLinks),
 ];
 
-fn mode_of(seed: u64) -> (Durability, bool) {
+fn mode_of(seed: u64) -> (Durability, Variant) {
     MODES[(seed / 2) as usize % MODES.len()]
 }
 
 impl Plan {
     /// Groups of 3 servers. With 0 shards, there is one group and no cluster.
     pub fn with_proxy(seed: u64, mode: Durability, shards: usize, proxy: ProxyPlan) -> Self {
-        let append_only = mode == Durability::SyncDisk || seed.is_multiple_of(3);
+        let append_only = mode == Durability::SyncDisk || seed % 5 < 2;
         let group =
             Plan::durable_group(seed, 2, DurabilityPlan { mode, append_only, ..DurabilityPlan::default() });
         let cluster = group.cluster.clone().map(|cluster| ClusterPlan { shards, ..cluster });
@@ -35,13 +44,16 @@ impl Plan {
     pub fn proxy(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed ^ 0x510e_527f_ade6_82d1);
         let shards = if seed.is_multiple_of(2) { 0 } else { [2, 2, 3][rng.usize(..3)] };
+        let (mode, variant) = mode_of(seed);
         let proxy = ProxyPlan {
             cut_period_ms: [0, 15, 50, 200][rng.usize(..4)],
             has_small_buffers: rng.u8(..4) == 0,
             has_bulk_client: rng.u8(..4) == 0,
+            has_short_wait: variant == Variant::ShortWait,
+            has_plain_links: variant == Variant::PlainLinks,
             bug: None,
         };
-        Plan { chaos_ms: rng.u64(5_000..9_000), ..Plan::with_proxy(seed, mode_of(seed).0, shards, proxy) }
+        Plan { chaos_ms: rng.u64(5_000..9_000), ..Plan::with_proxy(seed, mode, shards, proxy) }
     }
 }
 
@@ -56,8 +68,8 @@ pub fn draw(plan: &Plan, cluster: &ClusterPlan, durability: &DurabilityPlan) -> 
     for _ in 0..plan.chaos_ms / 250 {
         faults.extend(draw_change_of_master(plan, durability.append_only, has_power_cuts, &mut rng));
     }
-    let (_, is_planned_only) = mode_of(plan.seed);
-    faults.retain(|fault| !is_planned_only || is_planned(fault));
+    let (_, variant) = mode_of(plan.seed);
+    faults.retain(|fault| variant != Variant::PlannedOnly || is_planned(fault));
     faults
 }
 

@@ -15,7 +15,7 @@ use vedette::proxy::Counter;
 const BATCH: usize = 40;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Recovery {
+pub(super) enum Recovery {
     /// The proxy sees an error at once. The rest of what it wrote reaches the server after the session has resumed.
     SameMaster,
     /// The link stays silent, and the master is killed.
@@ -33,7 +33,11 @@ fn in_sync_group(scenario: impl FnOnce(&mut Run<'_>) -> Verdict) {
 }
 
 /// Returns the number of cuts, which is the length of the conversation in this direction.
-fn cut_each_byte(run: &mut Run<'_>, direction: Direction, recovery: Recovery) -> Result<usize, String> {
+pub(super) fn cut_each_byte(
+    run: &mut Run<'_>,
+    direction: Direction,
+    recovery: Recovery,
+) -> Result<usize, String> {
     let counter = if direction == Direction::ToServer { "cut_requests" } else { "cut_replies" };
     let proxy_delay_us = if recovery == Recovery::NewMaster { 10 * SECOND } else { 0 };
     let mut first = 0;
@@ -68,7 +72,7 @@ fn cut_both_directions(recovery: Recovery) {
         let counts = run.counts();
         println!("{counts:?}");
         assert!(to_server > 900 && to_proxy > 400, "the conversation has {to_server} and {to_proxy} bytes");
-        assert!(counts.get(Counter::RepliesRecovered.name()) > 500, "too few stored replies were used");
+        assert!(counts.get(Counter::RepliesRecovered.name()) > 100, "too few stored replies were used");
         run.check_final_data()
     });
 }

@@ -43,14 +43,24 @@ pub struct Link {
     pub received: Vec<u8>,
     /// From then on, the proxy reads an error after `received`.
     pub fails_at_us: Option<u64>,
+    /// The next `VPROXY` reaches the server under a name that it does not know.
+    hides_attach: bool,
     cut: Option<Cut>,
     is_cut: bool,
     delayed: Vec<u8>,
 }
 
 impl Link {
-    pub fn new(connection: ConnectionId, cut: Option<Cut>) -> Self {
-        Link { connection, received: Vec::new(), fails_at_us: None, cut, is_cut: false, delayed: Vec::new() }
+    pub fn new(connection: ConnectionId, hides_attach: bool, cut: Option<Cut>) -> Self {
+        Link {
+            connection,
+            received: Vec::new(),
+            fails_at_us: None,
+            hides_attach,
+            cut,
+            is_cut: false,
+            delayed: Vec::new(),
+        }
     }
 
     pub fn plan_cut(&mut self, cut: Cut) {
@@ -67,6 +77,12 @@ impl Link {
     }
 
     pub fn write(&mut self, world: &mut World, bytes: &[u8]) {
+        let mut bytes = bytes.to_vec();
+        if self.hides_attach
+            && let Some(initial) = bytes.iter_mut().find(|byte| **byte == b'V')
+        {
+            (*initial, self.hides_attach) = (b'X', false);
+        }
         let (passing, rest) = bytes.split_at(self.pass(world.now_us, Direction::ToServer, bytes.len()));
         world.write_proxy_link(self.connection, passing);
         if self.cut.is_some_and(|cut| cut.delivers_late) {

@@ -25,11 +25,15 @@ pub struct ProxyPlan {
     pub has_small_buffers: bool,
     /// One client sends pipelines that exceed the default limits, and reads slowly.
     pub has_bulk_client: bool,
+    /// `--wait` is shorter than a failover, so requests get MASTERDOWN.
+    pub has_short_wait: bool,
+    /// The servers do not know `VPROXY`, like those of an older release.
+    pub has_plain_links: bool,
     pub bug: Option<planted::Bug>,
 }
 
 impl ProxyPlan {
-    pub const OPTIONS: &[&str] = &["cut-period", "small-buffers", "bulk-client"];
+    pub const OPTIONS: &[&str] = &["cut-period", "small-buffers", "bulk-client", "short-wait", "plain-links"];
 
     /// Reads one `NAME=VALUE` of a schedule's plan line.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
@@ -39,6 +43,8 @@ impl ProxyPlan {
             "cut-period" => self.cut_period_ms = number()?,
             "small-buffers" => self.has_small_buffers = truth()?,
             "bulk-client" => self.has_bulk_client = truth()?,
+            "short-wait" => self.has_short_wait = truth()?,
+            "plain-links" => self.has_plain_links = truth()?,
             _ => return Err(format!("a plan has no `{name}`")),
         }
         Ok(())
@@ -47,10 +53,18 @@ impl ProxyPlan {
 
 impl fmt::Display for ProxyPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ProxyPlan { cut_period_ms, has_small_buffers, has_bulk_client, .. } = self;
+        let ProxyPlan {
+            cut_period_ms,
+            has_small_buffers,
+            has_bulk_client,
+            has_short_wait,
+            has_plain_links,
+            ..
+        } = self;
         write!(
             f,
-            "cut-period={cut_period_ms} small-buffers={has_small_buffers} bulk-client={has_bulk_client}"
+            "cut-period={cut_period_ms} small-buffers={has_small_buffers} bulk-client={has_bulk_client} \
+             short-wait={has_short_wait} plain-links={has_plain_links}"
         )
     }
 }

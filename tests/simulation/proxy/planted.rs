@@ -1,7 +1,11 @@
 //! Plants bugs in the production proxy and server, to prove that proxy worlds detect them.
 
 use super::ProxyPlan;
+use super::every_byte::{Recovery, cut_each_byte};
+use super::link::Direction;
+use super::run::Run;
 use crate::simulation::schedule::{Fault, Plan};
+use crate::simulation::world::World;
 use crate::simulation::{report, run};
 use vedette::model::Durability;
 use vedette::proxy::InjectedBugs;
@@ -74,17 +78,16 @@ fn record_left_behind_by_a_slot_move() {
     assert_caught(Bug::RecordLeftBehind, 2, MOVES, &["I44", "I46"]);
 }
 
+/// `every_byte` shows that the conversation passes without a bug.
 #[test]
-fn reply_acknowledged_before_it_arrives() {
-    assert_caught(Bug::AcksUnanswered, 0, &[], &["I44", "I45"]);
-}
-
-#[test]
-fn write_repeated_without_a_resume() {
-    assert_caught(Bug::RepeatsWithoutResume, 0, &[], &["I44", "I46"]);
-}
-
-#[test]
-fn lost_watch_is_ignored() {
-    assert_caught(Bug::ForgetsWatch, 0, &[], &["I44"]);
+fn cuts_of_one_conversation_reveal_bugs_of_the_proxy() {
+    for (bug, invariant) in
+        [(Bug::AcksUnanswered, "I45"), (Bug::RepeatsWithoutResume, "I44"), (Bug::ForgetsWatch, "I44")]
+    {
+        let plan =
+            Plan::with_proxy(1, Durability::Sync, 0, ProxyPlan { bug: Some(bug), ..ProxyPlan::default() });
+        let mut world = World::new(plan, Vec::new());
+        let result = cut_each_byte(&mut Run::start(&mut world), Direction::ToProxy, Recovery::SameMaster);
+        assert!(result.as_ref().is_err_and(|failure| failure.starts_with(invariant)), "{bug:?}: {result:?}");
+    }
 }

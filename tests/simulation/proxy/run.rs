@@ -1,11 +1,11 @@
 //! Runs the proxy and its clients in a world, and checks what concerns all of them: closed connections, progress,
 //! memory, and the final data.
 
-use super::application::{CREATE_USER, Context, LARGE_VALUE_BYTES, Role, USUAL_ROLES};
+use super::application::{CREATE_USER, Context, LARGE_VALUE_BYTES, Role};
 use super::connection::{Connection, READ_BYTES_MAX, Shell};
 use super::draw::is_planned;
 use super::link::Cut;
-use super::{Counts, ProxyPlan, Verdict};
+use super::{Counts, Verdict};
 use crate::simulation::schedule::Kind;
 use crate::simulation::sweep::number;
 use crate::simulation::world::{MS, World};
@@ -26,11 +26,8 @@ const STEP_US: u64 = 50 * MS;
 pub fn play(world: &mut World) -> Counts {
     let mut run = Run::start(world);
     let verdict = run.play();
-    let mut counts = run.counts();
-    // Overlapping faults can destroy every copy of the data.
-    if !world.durability_counts().exemptions.is_empty() {
-        counts.count("exempt_worlds");
-    } else if let Err(failure) = verdict {
+    let counts = run.counts();
+    if let Err(failure) = verdict {
         world.checkers.fail(failure);
     }
     counts
@@ -39,7 +36,6 @@ pub fn play(world: &mut World) -> Counts {
 pub(super) struct Run<'a> {
     pub(super) world: &'a mut World,
     pub(super) connections: BTreeMap<usize, Connection>,
-    plan: ProxyPlan,
     shell: Shell,
     context: Context,
     /// By client, the sum of the epochs when it connected.
@@ -47,6 +43,8 @@ pub(super) struct Run<'a> {
     /// The index in the sentinels' log that the topology reflects.
     topology_index: u64,
     next_topology_us: u64,
+    /// Until then no sentinel answers, so the next topology can have several changes.
+    topology_outage_us: u64,
     next_cut_us: u64,
     total_bytes_max: usize,
 }
@@ -55,7 +53,8 @@ impl<'a> Run<'a> {
     pub(super) fn start(world: &'a mut World) -> Self {
         world.await_start();
         let plan = world.plan.proxy.clone().expect("this is a proxy world");
-        let mut context = Context::new(world.now_us, world.rng.fork(), world.cluster().plan.clone());
+        let mut context =
+            Context::new(world.now_us, plan.clone(), world.rng.fork(), world.cluster().plan.clone());
         let is_async = world.plan.durability.as_ref().is_some_and(|durability| durability.mode.is_async());
         context.may_lose_writes = is_async && !world.faults.iter().all(is_planned);
         context.may_lose_memory = world.faults.iter().any(|fault| fault.kind == Kind::PowerCut);
@@ -66,12 +65,12 @@ impl<'a> Run<'a> {
         // Lets the data and the user reach every server.
         world.run_until(world.now_us + 300 * MS);
         context.now_us = world.now_us;
-        let mut settings =
-            Settings { wait: Duration::from_secs(50), bugs: plan.proxy_bugs(), ..Settings::default() };
+        let wait = Duration::from_millis(if plan.has_short_wait { 150 } else { 50_000 });
+        let mut settings = Settings { wait, bugs: plan.proxy_bugs(), ..Settings::default() };
         if plan.has_small_buffers {
             (settings.client_bytes_max, settings.client_requests_max) = (2 << 10, 6);
         }
-        let total_bytes_max = settings.client_bytes_max * (USUAL_ROLES.len() + 1);
+        let total_bytes_max = settings.client_bytes_max * context.roles().len();
         let shell = Shell {
             shared: Arc::new(Shared::new(settings)),
             topology: Arc::new(Topology::unknown()),
@@ -83,22 +82,22 @@ impl<'a> Run<'a> {
         Run {
             world,
             connections: BTreeMap::new(),
-            plan,
             shell,
             context,
             first_epochs: Vec::new(),
             topology_index: 0,
             next_topology_us: 0,
+            topology_outage_us: 0,
             next_cut_us: u64::MAX,
             total_bytes_max,
         }
     }
 
     fn play(&mut self) -> Verdict {
-        for role in USUAL_ROLES.into_iter().chain(self.plan.has_bulk_client.then_some(Role::Bulk)) {
+        for role in self.context.roles() {
             self.connect(role);
         }
-        if self.plan.cut_period_ms > 0 {
+        if self.context.plan.cut_period_ms > 0 {
             (self.shell.cuts_new_links, self.next_cut_us) = (true, 0);
         }
         self.run_for(300 * MS)?;
@@ -110,10 +109,12 @@ impl<'a> Run<'a> {
         let before = self.context.counts.clone();
         self.run_while(15 * SECOND, |run| {
             let is_stuck = |role: Role| run.context.counts.get(role.counter()) == before.get(role.counter());
-            let role = USUAL_ROLES.into_iter().find(|role| is_stuck(*role))?;
+            let role = run.context.roles().into_iter().find(|role| is_stuck(*role))?;
             Some(format!("I48: no {} after the faults: {}", role.counter(), run.describe_clients()))
         })?;
-        if !self.plan.has_bulk_client && self.highest_statistic("proxy_reply_bytes") > RECORD_BYTES_MAX {
+        if !self.context.plan.has_bulk_client
+            && self.highest_statistic("proxy_reply_bytes") > RECORD_BYTES_MAX
+        {
             return Err(format!(
                 "I49: a server stores {} bytes",
                 self.highest_statistic("proxy_reply_bytes")
@@ -256,7 +257,7 @@ impl<'a> Run<'a> {
         }
         if self.next_cut_us <= now_us {
             let rng = &mut self.context.rng;
-            self.next_cut_us = now_us + rng.u64(1..2 * self.plan.cut_period_ms * MS);
+            self.next_cut_us = now_us + rng.u64(1..2 * self.context.plan.cut_period_ms * MS);
             if let Some(link) =
                 rng.choice(Vec::from_iter(self.connections.values_mut().flat_map(Connection::links)))
             {
@@ -280,7 +281,14 @@ impl<'a> Run<'a> {
     }
 
     fn refresh_topology(&mut self) {
-        self.next_topology_us = self.world.now_us + self.context.rng.u64(MS..150 * MS);
+        let (now_us, rng) = (self.world.now_us, &mut self.context.rng);
+        self.next_topology_us = now_us + rng.u64(MS..150 * MS);
+        if now_us < self.topology_outage_us {
+            return;
+        }
+        if rng.u8(..100) == 0 && !self.world.faults.is_empty() {
+            self.topology_outage_us = now_us + rng.u64(..2 * SECOND);
+        }
         let newer = self.world.ask_for_topology().filter(|(index, _)| *index > self.topology_index);
         let Some((index, topology)) = newer else { return };
         self.topology_index = index;
@@ -316,6 +324,12 @@ impl<'a> Run<'a> {
 
     fn is_close_justified(&self, id: usize, reason: CloseReason) -> bool {
         let Context { may_lose_writes, may_lose_memory, .. } = self.context;
+        let plan = &self.context.plan;
+        match reason {
+            CloseReason::OutcomeUnknown if plan.has_short_wait || plan.has_plain_links => return true,
+            CloseReason::StateLost if plan.has_short_wait => return true,
+            _ => {}
+        }
         // A restarted master serves again before the proxy knows its new epoch.
         let has_new_master = self.world.sum_of_epochs() > self.first_epochs[id];
         has_new_master

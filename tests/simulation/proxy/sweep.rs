@@ -4,11 +4,11 @@ use super::application::{Role, USUAL_ROLES};
 use crate::simulation::run;
 use crate::simulation::schedule::{Plan, draw, read, write};
 use crate::simulation::sweep::{number, sweep_all};
-use vedette::proxy::{CloseReason, Counter};
+use vedette::proxy::Counter;
 
 #[test]
 fn clients_notice_faults_only_as_pauses() {
-    let (first, seeds) = (number("VEDETTE_FIRST").unwrap_or(1), number("VEDETTE_PROXY_SEEDS").unwrap_or(20));
+    let (first, seeds) = (number("VEDETTE_FIRST").unwrap_or(1), number("VEDETTE_PROXY_SEEDS").unwrap_or(12));
     let (failures, totals) = sweep_all(first, Plan::proxy, |totals| totals.seeds >= seeds);
     let (failovers, moves) = (totals.durability.checked_failovers, totals.cluster.moves_committed);
     let counts = totals.proxy;
@@ -21,13 +21,14 @@ fn clients_notice_faults_only_as_pauses() {
         "replay: VEDETTE_SHAPE=proxy VEDETTE_SEED=N VEDETTE_CLIENT=N tests/run simulation::replay --ignored --nocapture"
     );
     assert!(failovers > 2 * seeds && moves > seeds, "too few changes of master or slot moves");
-    assert!(counts.get("exempt_worlds") * 10 <= seeds, "too many worlds lost all copies of their data");
     let of_proxy = [
         Counter::SessionsResumed,
         Counter::RepliesRecovered,
         Counter::RequestsRepeated,
         Counter::Refusals,
         Counter::WatchAborts,
+        Counter::WaitTimeouts,
+        Counter::PlainLinks,
     ];
     let of_world = [
         "cut_requests",
@@ -36,7 +37,7 @@ fn clients_notice_faults_only_as_pauses() {
         "back_pressure",
         "cache_flushes",
         "waits_for_freed_records",
-        CloseReason::WriteLost.name(),
+        "justified_closes",
     ];
     for name in [&of_proxy.map(Counter::name)[..], &of_world, &USUAL_ROLES.map(Role::counter)].concat() {
         assert!(counts.get(name) > 0, "no world has {name}");

@@ -106,11 +106,21 @@ impl Application for Compared {
             "EXEC" | "UNWATCH" => self.watch_us = None,
             _ => {}
         }
-        let may_lose_scripts = context.may_lose_memory || context.may_lose_writes;
+        let may_lose_scripts =
+            context.may_lose_memory || context.may_lose_writes || context.plan.has_short_wait;
         let mut execute = |request| context.reference.execute(self.id, request);
         // Like a timeout and an aborted transaction, this returns a null array in the connection's protocol.
         let null_array = "LPOP missing 1";
         let expected = match (command, reply) {
+            (_, Reply::Error(text)) if context.plan.has_short_wait && text.starts_with("MASTERDOWN") => {
+                // Like any rejected request, it makes an open transaction fail.
+                execute(match command {
+                    "EXEC" => "DISCARD",
+                    "UNWATCH" => request,
+                    _ => "REJECTED",
+                });
+                return Ok(());
+            }
             ("EXEC", Reply::Null) if may_have_lost_watch => {
                 execute("DISCARD");
                 execute(null_array)

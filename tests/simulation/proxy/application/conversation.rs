@@ -34,6 +34,7 @@ const STEPS: &[&str] = &[
     "LPOP #q; RPUSH #q %",
     "APPEND #s %; STRLEN #s",
     "SET #s \r\n@W\r\n@K\r\n% GET",
+    "INCR #n; KEYS #n",
     "HINCRBY #h f 1; HGETALL #h; ZINCRBY #z 1.5 m",
     "MSET #s % ^t %; MGET #s ^t #n; DEL ^t #none",
     "INCR #n; LPUSH #n wrong-type; GET",
@@ -74,6 +75,10 @@ pub fn draw_step(context: &mut Context) -> String {
         _ => STEPS,
     };
     let step = steps[context.rng.usize(..steps.len())].replace("<script>", SCRIPT);
+    // These would block for ever after MASTERDOWN for the write before them.
+    if context.plan.has_short_wait && (step.contains("BLPOP #q") || step.contains("BLOCK")) {
+        return draw_step(context);
+    }
     if step.contains("<sha>") { step.replace("<sha>", &sha1::hex(SCRIPT.as_bytes())) } else { step }
 }
 

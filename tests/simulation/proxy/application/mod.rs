@@ -9,7 +9,7 @@ mod reference;
 mod scanner;
 mod sequence;
 
-use super::{Counts, Verdict, excerpt};
+use super::{Counts, ProxyPlan, Verdict, excerpt};
 use crate::simulation::cluster::{ClusterPlan, Key, key_name};
 use crate::simulation::world::MS;
 pub use conversation::{CREATE_USER, LARGE_VALUE_BYTES};
@@ -75,6 +75,7 @@ impl Role {
 /// What the clients of a world know together.
 pub struct Context {
     pub now_us: u64,
+    pub plan: ProxyPlan,
     pub rng: Rng,
     pub counts: Counts,
     pub reference: Reference,
@@ -94,9 +95,10 @@ pub struct Context {
 }
 
 impl Context {
-    pub fn new(now_us: u64, rng: Rng, cluster: ClusterPlan) -> Self {
+    pub fn new(now_us: u64, plan: ProxyPlan, rng: Rng, cluster: ClusterPlan) -> Self {
         Context {
             now_us,
+            plan,
             rng,
             counts: Counts::default(),
             reference: Reference::new(),
@@ -114,6 +116,13 @@ impl Context {
     /// The commands that create what `USUAL_ROLES` expect, each with the key whose slot it uses.
     pub fn initial_data(&self) -> Vec<(Key, String)> {
         scanner::initial_data(self).into_iter().chain([sequence::create_group(self)]).collect()
+    }
+
+    /// Only clients with private keys can tell what is right after an error or a request with an unknown outcome.
+    pub fn roles(&self) -> Vec<Role> {
+        let may_fail = self.plan.has_short_wait || self.plan.has_plain_links;
+        let roles = if may_fail { &[Role::Mixed; 6][..] } else { &USUAL_ROLES };
+        roles.iter().copied().chain(self.plan.has_bulk_client.then_some(Role::Bulk)).collect()
     }
 
     pub fn is_cluster(&self) -> bool {
