@@ -26,6 +26,8 @@ pub(super) struct Connection {
     endpoints: SmallVec<[Endpoint; 2]>,
     /// One for each link that the core wants, connected or not.
     dials: SmallVec<[(LinkId, DialTask); 1]>,
+    /// Links that the core has dropped, and that are not closed yet.
+    dropped_links: Vec<Socket>,
     is_at_eof: bool,
     /// Epoll has reported that the client can neither send nor receive.
     has_hung_up: bool,
@@ -88,6 +90,7 @@ impl Connection {
             peer,
             endpoints: smallvec![Endpoint::new(SocketId::Client, socket, None)],
             dials: SmallVec::new(),
+            dropped_links: Vec::new(),
             is_at_eof: false,
             has_hung_up: false,
             closing: None,
@@ -146,19 +149,43 @@ impl Connection {
         self.execute_actions(now);
     }
 
-    fn execute_actions(&mut self, now: Instant) {
+    /// Returns whether links are left for [`Connection::close_dropped_links`]. Closing those of all idle clients at
+    /// once would prolong the pause of the busy ones.
+    pub(super) fn handle_topology(&mut self, now: Instant, topology: Arc<Topology>) -> bool {
+        self.core.handle(now, Input::Topology(topology));
         while let Some(action) = self.core.poll_action() {
             match action {
-                Action::Connect { link, address } => {
-                    self.dials.push((
-                        link,
-                        dial::start(&self.context, self.slot.worker(), self.key, link, address),
-                    ));
+                Action::Disconnect(link) => {
+                    let socket = self.remove(SocketId::Link(link));
+                    self.dropped_links.extend(socket);
                 }
-                Action::Disconnect(link) => self.remove(SocketId::Link(link)),
-                Action::RefreshTopology => self.context.discovery.refresh(),
-                Action::Close(reason) => self.begin_close(now, reason),
+                action => self.execute(now, action),
             }
+        }
+        !self.dropped_links.is_empty()
+    }
+
+    pub(super) fn close_dropped_links(&mut self) {
+        self.dropped_links = Vec::new();
+    }
+
+    fn execute_actions(&mut self, now: Instant) {
+        while let Some(action) = self.core.poll_action() {
+            self.execute(now, action);
+        }
+    }
+
+    fn execute(&mut self, now: Instant, action: Action) {
+        match action {
+            Action::Connect { link, address } => {
+                // The client has only one descriptor per shard.
+                self.close_dropped_links();
+                self.dials
+                    .push((link, dial::start(&self.context, self.slot.worker(), self.key, link, address)));
+            }
+            Action::Disconnect(link) => drop(self.remove(SocketId::Link(link))),
+            Action::RefreshTopology => self.context.discovery.refresh(),
+            Action::Close(reason) => self.begin_close(now, reason),
         }
     }
 
@@ -248,6 +275,7 @@ impl Connection {
     }
 
     fn begin_close(&mut self, now: Instant, reason: CloseReason) {
+        self.close_dropped_links();
         self.context.metrics.count_close(reason);
         let (peer, why) = (self.peer, reason.explanation());
         // No server sees a malformed request, so only the proxy can log it.
@@ -281,14 +309,15 @@ impl Connection {
             || (is_written && (self.is_at_eof || (is_due && send_queue::is_empty(&client.socket))))
     }
 
-    fn remove(&mut self, id: SocketId) {
+    fn remove(&mut self, id: SocketId) -> Option<Socket> {
         self.dials.retain(|(link, _)| SocketId::Link(*link) != id);
-        let Some(index) = self.endpoints.iter().position(|endpoint| endpoint.id == id) else { return };
+        let index = self.endpoints.iter().position(|endpoint| endpoint.id == id)?;
         let (socket, metrics) = (self.endpoints.remove(index).socket, &self.context.metrics);
         match id {
             SocketId::Client => metrics.plaintext_clients.fetch_sub(usize::from(socket.is_plain()), Relaxed),
             SocketId::Link(_) => metrics.links.fetch_sub(1, Relaxed),
         };
+        Some(socket)
     }
 
     /// Logs only the causes that an ordinary failover does not explain.

@@ -22,6 +22,8 @@ use std::sync::Arc;
 
 /// Maximum number of sockets per turn, because the first write waits for the last read.
 const EVENTS_MAX: usize = 256;
+/// How many clients close their links to a replaced master in one turn.
+const CLOSES_PER_TURN: usize = 8;
 /// An epoll token that no socket can have.
 const INBOX: u64 = u64::MAX;
 /// The allocator returns freed buffers to the OS only while it is in use, so an idle thread must ask for that.
@@ -51,6 +53,8 @@ struct Worker {
     connections: Slab<Connection>,
     next_serial: u64,
     schedule: Schedule,
+    /// Clients that still have links to a replaced master to close.
+    with_dropped_links: Vec<usize>,
     transfer: Transfer,
     topology: Arc<Topology>,
     is_draining: bool,
@@ -69,6 +73,7 @@ impl Worker {
             connections: Slab::new(),
             next_serial: 0,
             schedule: Schedule::default(),
+            with_dropped_links: Vec::new(),
             transfer: Transfer::new(),
             topology: Arc::new(Topology::unknown()),
             is_draining: false,
@@ -91,13 +96,14 @@ impl Worker {
                 self.connections[index].handle(now, Input::Timer);
             }
             self.transfer.write(&mut self.connections, self.schedule.turn(), now);
+            self.close_dropped_links();
             self.end_turn(now);
         }
     }
 
     /// Waits until there is work, and queues the clients that have some. Returns whether messages have arrived.
     fn wait(&mut self, events: &mut Vec<Event>) -> bool {
-        let timeout = if self.schedule.turn().is_empty() {
+        let timeout = if self.schedule.turn().is_empty() && self.with_dropped_links.is_empty() {
             self.schedule
                 .next_timer()
                 .into_iter()
@@ -143,12 +149,20 @@ impl Worker {
                 }
             }
             Message::Topology(topology) => {
-                self.broadcast(now, || Input::Topology(topology.clone()));
+                for (index, connection) in &mut self.connections {
+                    if connection.handle_topology(now, topology.clone()) {
+                        self.with_dropped_links.push(index);
+                    }
+                    self.schedule.queue(index);
+                }
                 self.topology = topology;
             }
             Message::Drain => {
                 self.is_draining = true;
-                self.broadcast(now, || Input::Drain);
+                for (index, connection) in &mut self.connections {
+                    connection.handle(now, Input::Drain);
+                    self.schedule.queue(index);
+                }
             }
         }
     }
@@ -183,10 +197,11 @@ impl Worker {
         Some(connection)
     }
 
-    fn broadcast(&mut self, now: Instant, input: impl Fn() -> Input<'static>) {
-        for (index, connection) in &mut self.connections {
-            connection.handle(now, input());
-            self.schedule.queue(index);
+    fn close_dropped_links(&mut self) {
+        for index in std::iter::from_fn(|| self.with_dropped_links.pop()).take(CLOSES_PER_TURN) {
+            if let Some(connection) = self.connections.get_mut(index) {
+                connection.close_dropped_links();
+            }
         }
     }
 
