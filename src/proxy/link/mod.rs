@@ -151,15 +151,21 @@ impl Link {
             self.outage.retry_at_once();
         }
         if let (Some(master), Some(address)) = (&self.master, &self.connection.address) {
+            // Only a resume shows whether a restarted master has lost writes, whose slots may move away.
+            let must_resume = topology.is_cluster()
+                && self.connection.has_session
+                && self.session_epoch != self.epoch
+                && self.session.as_ref().is_some_and(Session::has_async_write);
             self.connection.replaced_at =
-                (master != address).then(|| self.connection.replaced_at.unwrap_or(now));
+                (master != address || must_resume).then(|| self.connection.replaced_at.unwrap_or(now));
         }
     }
 
     /// Whether routing by `next` can neither reorder this link's requests nor hide a lost write.
     pub(super) fn allows_rerouting(&mut self, cx: &mut Context, next: &Topology) -> bool {
         let stays = |request: &Request| request.route.stays_on(&self.name, next);
-        let is_unresumed = self.session.is_some() && !self.connection.has_session;
+        let is_unresumed =
+            self.session.is_some() && (!self.connection.has_session || self.connection.replaced_at.is_some());
         if cx.shared.settings.bugs.resolves_at_new_owner && is_unresumed && !self.queue.sent().all(stays) {
             self.queue.take_back(cx, 0);
         }

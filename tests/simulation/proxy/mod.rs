@@ -8,6 +8,7 @@ mod every_byte;
 mod link;
 mod planted;
 mod run;
+mod stale_topology;
 mod sweep;
 
 pub use run::play;

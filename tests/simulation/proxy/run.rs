@@ -21,6 +21,8 @@ use vedette::resp::Reply;
 const SESSION_EXPIRY_US: u64 = 65 * SECOND;
 /// What a server may store while all clients have short pipelines and small values.
 const RECORD_BYTES_MAX: i64 = 32 << 10;
+/// How old a subscriber's last message may have been when it arrived.
+const MESSAGE_DELAY_US: u64 = 100 * MS;
 const STEP_US: u64 = 50 * MS;
 
 pub fn play(world: &mut World) -> Counts {
@@ -44,7 +46,7 @@ pub(super) struct Run<'a> {
     topology_index: u64,
     next_topology_us: u64,
     /// Until then no sentinel answers, so the next topology can have several changes.
-    topology_outage_us: u64,
+    pub(super) topology_outage_us: u64,
     next_cut_us: u64,
     total_bytes_max: usize,
 }
@@ -55,9 +57,8 @@ impl<'a> Run<'a> {
         let plan = world.plan.proxy.clone().expect("this is a proxy world");
         let mut context =
             Context::new(world.now_us, plan.clone(), world.rng.fork(), world.cluster().plan.clone());
-        let is_async = world.plan.durability.as_ref().is_some_and(|durability| durability.mode.is_async());
-        context.may_lose_writes = is_async && !world.faults.iter().all(is_planned);
-        context.may_lose_memory = world.faults.iter().any(|fault| fault.kind == Kind::PowerCut);
+        context.may_lose_writes = is_async(world) && !world.faults.iter().all(is_planned);
+        context.has_power_cuts = world.faults.iter().any(|fault| fault.kind == Kind::PowerCut);
         for (key, command) in context.initial_data().into_iter().chain([(0, CREATE_USER.to_owned())]) {
             let reply = world.call_server(world.master_of(key), &command);
             assert_eq!(reply.error(), None, "{command}");
@@ -222,7 +223,7 @@ impl<'a> Run<'a> {
             .collect()
     }
 
-    fn run_for(&mut self, duration_us: u64) -> Verdict {
+    pub(super) fn run_for(&mut self, duration_us: u64) -> Verdict {
         let end_us = self.world.now_us + duration_us;
         while self.world.now_us < end_us {
             let next_close_us = self.shell.closed_links.keys().next().map(|(at_us, _)| *at_us);
@@ -280,7 +281,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn refresh_topology(&mut self) {
+    pub(super) fn refresh_topology(&mut self) {
         let (now_us, rng) = (self.world.now_us, &mut self.context.rng);
         self.next_topology_us = now_us + rng.u64(MS..150 * MS);
         if now_us < self.topology_outage_us {
@@ -323,20 +324,29 @@ impl<'a> Run<'a> {
     }
 
     fn is_close_justified(&self, id: usize, reason: CloseReason) -> bool {
-        let Context { may_lose_writes, may_lose_memory, .. } = self.context;
         let plan = &self.context.plan;
-        match reason {
-            CloseReason::OutcomeUnknown if plan.has_short_wait || plan.has_plain_links => return true,
-            CloseReason::StateLost if plan.has_short_wait => return true,
-            _ => {}
-        }
-        // A restarted master serves again before the proxy knows its new epoch.
         let has_new_master = self.world.sum_of_epochs() > self.first_epochs[id];
-        has_new_master
-            && match reason {
-                CloseReason::WriteLost | CloseReason::OutcomeUnknown => may_lose_writes,
-                CloseReason::MessagesLost => may_lose_writes || may_lose_memory,
-                _ => false,
+        let may_have_lost_write = has_new_master && self.context.may_lose_writes;
+        match reason {
+            CloseReason::WriteLost => may_have_lost_write,
+            CloseReason::OutcomeUnknown => {
+                // The proxy cannot tell a switchover from a crash that lost the record of a moved write.
+                let may_have_moved = has_new_master
+                    && is_async(self.world)
+                    && self.context.is_cluster()
+                    && plan.cut_period_ms > 0;
+                may_have_lost_write || may_have_moved || plan.has_short_wait || plan.has_plain_links
             }
+            CloseReason::StateLost => plan.has_short_wait,
+            CloseReason::MessagesLost if !self.context.is_cluster() => {
+                let silence_us = self.world.now_us - self.connections[&id].application.last_message_us;
+                may_have_lost_write || self.world.message_history_us() < silence_us + MESSAGE_DELAY_US
+            }
+            _ => false,
+        }
     }
+}
+
+fn is_async(world: &World) -> bool {
+    world.plan.durability.as_ref().is_some_and(|durability| durability.mode.is_async())
 }

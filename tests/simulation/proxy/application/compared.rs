@@ -107,7 +107,7 @@ impl Application for Compared {
             _ => {}
         }
         let may_lose_scripts =
-            context.may_lose_memory || context.may_lose_writes || context.plan.has_short_wait;
+            context.has_power_cuts || context.may_lose_writes || context.plan.has_short_wait;
         let mut execute = |request| context.reference.execute(self.id, request);
         // Like a timeout and an aborted transaction, this returns a null array in the connection's protocol.
         let null_array = "LPOP missing 1";

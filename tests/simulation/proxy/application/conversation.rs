@@ -76,7 +76,9 @@ pub fn draw_step(context: &mut Context) -> String {
     };
     let step = steps[context.rng.usize(..steps.len())].replace("<script>", SCRIPT);
     // These would block for ever after MASTERDOWN for the write before them.
-    if context.plan.has_short_wait && (step.contains("BLPOP #q") || step.contains("BLOCK")) {
+    let may_block = context.plan.has_short_wait && (step.contains("BLPOP #q") || step.contains("BLOCK"));
+    // Older servers cannot limit KEYS to the slots of one map.
+    if may_block || (context.plan.has_plain_links && step.contains("KEYS #")) {
         return draw_step(context);
     }
     if step.contains("<sha>") { step.replace("<sha>", &sha1::hex(SCRIPT.as_bytes())) } else { step }

@@ -81,8 +81,8 @@ pub struct Context {
     pub reference: Reference,
     /// An `async` world with unplanned faults. Only checks within one connection apply.
     pub may_lose_writes: bool,
-    /// All servers of a group may have restarted, which empties the script cache and the message history.
-    pub may_lose_memory: bool,
+    /// All servers of a group may have restarted, which empties the script cache.
+    pub has_power_cuts: bool,
     /// Clients start no new work, and leave when they are done.
     pub is_stopping: bool,
     /// The lists to which clients have appended unique values.
@@ -103,7 +103,7 @@ impl Context {
             counts: Counts::default(),
             reference: Reference::new(),
             may_lose_writes: false,
-            may_lose_memory: false,
+            has_power_cuts: false,
             is_stopping: false,
             logs: Vec::new(),
             cluster,
@@ -195,6 +195,7 @@ pub struct Runner {
     pub next_turn_us: u64,
     pub is_reading: bool,
     pub has_left: bool,
+    pub last_message_us: u64,
     application: Box<dyn Application>,
     unparsed: Vec<u8>,
 }
@@ -219,6 +220,7 @@ impl Runner {
             next_turn_us,
             is_reading: true,
             has_left: false,
+            last_message_us: context.now_us,
             application,
             unparsed: Vec::new(),
         }
@@ -271,6 +273,7 @@ impl Runner {
         if let Reply::Array(items) | Reply::Push(items) = reply
             && matches!(items.first().and_then(Reply::as_str), Some("message" | "pmessage" | "invalidate"))
         {
+            self.last_message_us = context.now_us;
             return self.application.check_message(context, items);
         }
         let Some((request, sent_us)) = self.pipeline.unanswered.pop_front() else {

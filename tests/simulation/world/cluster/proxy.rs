@@ -63,6 +63,13 @@ impl World {
         groups.map(|group| group.epoch + u64::from(group.failover.is_some())).sum()
     }
 
+    /// For how long the master of a single group has seen every message.
+    pub fn message_history_us(&self) -> u64 {
+        let node = self.master_of(0);
+        let process = self.cluster().processes[node].process.as_ref();
+        process.map_or(0, |process| self.node_clock(node) - process.has_messages_since().as_micros())
+    }
+
     /// The master that serves this key.
     pub fn master_of(&self, key: Key) -> usize {
         let cluster = self.cluster();
