@@ -66,6 +66,9 @@ impl Connection {
     }
 
     pub fn set_topology(&mut self, now_us: u64, topology: Arc<Topology>) {
+        if topology.is_cluster() {
+            self.application.pipeline.interrupted_us = now_us;
+        }
         self.core.handle(Instant::from_micros(now_us), Input::Topology(topology));
         self.wakeup_us = now_us;
     }

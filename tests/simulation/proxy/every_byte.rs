@@ -6,6 +6,7 @@ use super::run::Run;
 use super::{ProxyPlan, Verdict};
 use crate::simulation::cluster::draw::fault;
 use crate::simulation::schedule::{Kind, Plan, Who};
+use crate::simulation::sweep::number;
 use crate::simulation::world::{MS, World};
 use crate::simulation::{SECOND, outcome, report};
 use vedette::model::Durability;
@@ -32,7 +33,7 @@ fn in_sync_group(scenario: impl FnOnce(&mut Run<'_>) -> Verdict) {
     }
 }
 
-/// Returns the number of cuts, which is the length of the conversation in this direction.
+/// Returns the length of the conversation in this direction.
 pub(super) fn cut_each_byte(
     run: &mut Run<'_>,
     direction: Direction,
@@ -40,9 +41,12 @@ pub(super) fn cut_each_byte(
 ) -> Result<usize, String> {
     let counter = if direction == Direction::ToServer { "cut_requests" } else { "cut_replies" };
     let proxy_delay_us = if recovery == Recovery::NewMaster { 10 * SECOND } else { 0 };
+    // Failovers are expensive, so as in the grid, the normal run takes a sample.
+    let stride =
+        if recovery == Recovery::NewMaster { number("VEDETTE_STRIDE").unwrap_or(5) as usize } else { 1 };
     let mut first = 0;
     loop {
-        for after_bytes in first..first + BATCH {
+        for after_bytes in (first..first + BATCH).map(|index| index * stride) {
             let cut =
                 Cut { direction, after_bytes, proxy_delay_us, server_delay_us: 30 * MS, delivers_late: true };
             run.connect(Role::Scripted).planned_cut = Some(cut);
@@ -60,7 +64,7 @@ pub(super) fn cut_each_byte(
         first += BATCH;
         let cuts = run.counts().get(counter) as usize;
         if cuts < first {
-            return Ok(cuts);
+            return Ok(cuts * stride);
         }
     }
 }
@@ -72,7 +76,7 @@ fn cut_both_directions(recovery: Recovery) {
         let counts = run.counts();
         println!("{counts:?}");
         assert!(to_server > 900 && to_proxy > 400, "the conversation has {to_server} and {to_proxy} bytes");
-        assert!(counts.get(Counter::RepliesRecovered.name()) > 100, "too few stored replies were used");
+        assert!(counts.get(Counter::RepliesRecovered.name()) > 20, "too few stored replies were used");
         run.check_final_data()
     });
 }

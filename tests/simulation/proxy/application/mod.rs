@@ -142,7 +142,7 @@ impl Context {
 #[derive(Default)]
 pub struct Pipeline {
     pub unsent: Vec<u8>,
-    /// When a link of this client last ended, or refused a request.
+    /// When a link of this client last ended or refused a request, or the slot map changed.
     pub interrupted_us: u64,
     /// Each with the time at which it was sent.
     unanswered: VecDeque<(String, u64)>,

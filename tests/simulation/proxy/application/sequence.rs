@@ -5,6 +5,7 @@ use super::{Application, Context, Exchange, Pipeline, Role};
 use crate::simulation::cluster::Key;
 use crate::simulation::proxy::Verdict;
 use std::collections::BTreeSet;
+use vedette::proxy::CloseReason;
 use vedette::resp::Reply;
 
 /// The value is the key whose slot the medium uses.
@@ -99,9 +100,11 @@ impl Consumer {
         }
     }
 
-    /// Between shards, messages are delivered at most once.
+    /// Between shards, messages are delivered at most once. A closed client may have taken a number with it.
     fn allows_gaps(&self, context: &Context) -> bool {
-        context.may_lose_writes || (context.is_cluster() && self.read.medium() == Medium::Channel)
+        context.may_lose_writes
+            || context.counts.get(CloseReason::OutcomeUnknown.name()) > 0
+            || (context.is_cluster() && self.read.medium() == Medium::Channel)
     }
 
     fn check_number(&mut self, context: &mut Context, number: Option<i64>) -> Verdict {
