@@ -181,6 +181,15 @@ impl Link {
             }
             _ => return self.fail(cx, error),
         }
+        // A demoted master soon closes the connection. A write that was sent again would then be in doubt, and could
+        // not follow its slot to another shard. On a new connection, RESUME finds out when a master is back.
+        if cx.topology.is_cluster()
+            && self.connection.has_session
+            && self.session.as_ref().is_some_and(|session| !session.is_sync())
+            && error.starts_with(b"READONLY")
+        {
+            return self.fail(cx, error);
+        }
         cx.pushes.on_refused(&mut self.connection.pushes);
         Command::Continue.encode(self.connection.output.tail());
         self.connection.end_generation(cx);
