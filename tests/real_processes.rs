@@ -21,7 +21,6 @@ mod local_fleet;
 mod locks;
 mod modern;
 mod processes;
-mod proxy;
 mod replication;
 mod security;
 mod sentinel_fleet;

@@ -10,7 +10,6 @@ pub mod evaluate;
 pub mod html;
 pub mod junit;
 mod loss_rule;
-pub(crate) mod proxy;
 pub mod record;
 pub mod text;
 mod timeline;

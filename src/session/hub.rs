@@ -1,7 +1,5 @@
 //! State shared by all sessions of one port: admission, the session table, and output limits.
 
-use super::attached::KilledLinks;
-use super::client_ids::ClientIds;
 use super::memory::ClientMemory;
 use super::open_batch::OpenBatch;
 use super::{Auth, Class, Close, Outbox, Pause, PubSub, Session, SessionId, is_loopback, tracking};
@@ -63,7 +61,6 @@ pub struct Hub {
     pub auth: Auth,
     pub pubsub: PubSub,
     pub tracking: tracking::Tracking,
-    pub(crate) client_ids: ClientIds,
     pub pause: Option<Pause>,
     /// Stands for a replica's link to its master in CLIENT LIST. CLIENT KILL sets its `close`.
     pub(crate) master_link: Option<Box<Session>>,
@@ -80,7 +77,6 @@ pub struct Hub {
     pub(crate) open_batch: Arc<OpenBatch>,
     /// When and from where the last plaintext connection was opened.
     pub(super) last_plaintext: Option<(Instant, SocketAddr)>,
-    pub(super) killed_links: KilledLinks,
     next_id: SessionId,
     /// Sessions that have to log in, and since when.
     pub(super) unauthenticated: BTreeMap<SessionId, Instant>,
@@ -110,7 +106,6 @@ impl Hub {
             auth: Auth::new(password),
             pubsub: PubSub::default(),
             tracking: tracking::Tracking::default(),
-            client_ids: ClientIds::default(),
             running: None,
             announced: 0,
             announcing: false,
@@ -121,7 +116,6 @@ impl Hub {
             memory: ClientMemory::default(),
             open_batch: Arc::default(),
             last_plaintext: None,
-            killed_links: KilledLinks::default(),
             next_id: 1,
             unauthenticated: BTreeMap::new(),
             connections_received: 0,
@@ -152,7 +146,7 @@ impl Hub {
             || self.auth.is_required() && self.displace_unauthenticated(now.mono);
         let refusal = if !has_slot {
             Some(Refusal::TooMany)
-        } else if self.is_protected_from(peer) {
+        } else if self.settings.protected_mode && !self.auth.is_required() && !is_loopback(peer.ip()) {
             Some(Refusal::Protected)
         } else {
             None
@@ -174,10 +168,6 @@ impl Hub {
         Ok(id)
     }
 
-    pub(super) fn is_protected_from(&self, peer: SocketAddr) -> bool {
-        self.settings.protected_mode && !self.auth.is_required() && !is_loopback(peer.ip())
-    }
-
     /// Accepts a connection on the Unix socket at `path`. Protected mode does not apply to it.
     pub fn open_unix(
         &mut self,
@@ -197,10 +187,8 @@ impl Hub {
     pub fn close(&mut self, id: SessionId) -> Option<Box<Session>> {
         self.unauthenticated.remove(&id);
         self.memory.forget(id);
-        self.client_ids.forget(id);
         let session = self.sessions.remove(&id)??;
         self.end_login(&session);
-        self.killed_links.on_closed(&session);
         self.pubsub.forget(&session);
         self.tracking.forget(id);
         Some(session)
@@ -259,7 +247,7 @@ impl Hub {
             if !is_over_hard_limit && (bytes_max == 0 || waiting <= bytes_max) {
                 session.over_soft_since = None;
             } else if is_over_hard_limit || now.since(*session.over_soft_since.get_or_insert(now)) >= period {
-                session.outbox.kill(Close::Now);
+                session.outbox.close(Close::Now);
                 closed.push(session.peer_text());
             }
         }

@@ -143,7 +143,7 @@ impl Hub {
                 break;
             }
             memory.scanned_total -= bytes;
-            session.outbox.kill(Close::Now);
+            session.outbox.close(Close::Now);
             memory.evicted.insert(session.id, bytes);
             closed.push(session.peer_text());
         }

@@ -10,7 +10,6 @@ mod golden;
 mod modern;
 mod modern_rules;
 mod modern_templates;
-mod proxied;
 mod served;
 mod stock;
 mod streams;

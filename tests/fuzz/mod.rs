@@ -7,7 +7,6 @@
 mod archive;
 mod archive_commands;
 mod archive_timeline;
-mod attached_links;
 mod backups;
 mod certificates;
 mod client_list;
@@ -15,7 +14,6 @@ mod cluster_commands;
 mod cluster_nodes;
 mod messages;
 mod mutate;
-mod proxy;
 mod restore;
 mod server_stats;
 mod shared_state;

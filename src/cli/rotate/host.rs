@@ -16,8 +16,6 @@ pub(super) struct Host {
     pub(super) servers: Vec<String>,
     /// Names of the `sentinel-*.yaml` files.
     pub(super) sentinels: Vec<String>,
-    /// Names of the `proxy-*.env` files.
-    pub(super) proxies: Vec<String>,
 }
 
 impl Host {
@@ -38,8 +36,7 @@ impl Host {
                 dir.display()
             )));
         }
-        let proxies = matching("proxy-", ".env");
-        Ok(Host { dir: std::path::absolute(dir).map_err(failed)?, servers, sentinels, proxies })
+        Ok(Host { dir: std::path::absolute(dir).map_err(failed)?, servers, sentinels })
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {

@@ -3,7 +3,6 @@
 use super::Server;
 use super::roles::stays_connected;
 use crate::commands::{CommandError, CommandResult};
-use crate::model::carrier::StateRecord;
 use crate::model::restore::RestoreId;
 use crate::model::{Epoch, GroupId};
 use crate::resp::Writer;
@@ -238,9 +237,7 @@ impl Server {
             job::Event::Loaded(Ok(data)) => {
                 if data.linked_base.is_some() {
                     self.persistence.aof_mut().adopt_base(&self.cx, &self.replication, now);
-                    let sessions = self.cx.completions.snapshot();
-                    let sessions = sessions.iter().map(|record| StateRecord::Completion(record));
-                    for record in self.scripting.records().chain(sessions) {
+                    for record in self.scripting.records() {
                         self.persistence.aof_mut().feed_record(&self.replication, record, false);
                     }
                 }
@@ -275,11 +272,6 @@ fn vedette(
     argv: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    if argv[1].eq_ignore_ascii_case(b"PROXY") {
-        // Admission has checked the right, which is all that this subcommand is for.
-        out.ok();
-        return Ok(());
-    }
     if argv[1].eq_ignore_ascii_case(b"VERIFY") {
         return server.verify_command(now, &argv[2..], out);
     }

@@ -5,7 +5,6 @@
 //! databases or sockets.
 
 pub mod command;
-mod redirect;
 
 use super::memory::subscription_bytes;
 use super::{Hub, Outbox, Session, SessionId};
@@ -38,8 +37,8 @@ struct Tracker {
     outbox: Arc<Outbox>,
     protocol: Protocol,
     mode: Mode,
-    /// The client that receives this tracker's invalidation messages. Weak, so that its backlog is freed when it
-    /// disconnects. The outbox of a stable ID is looked up for each message instead.
+    /// The session that receives this tracker's invalidation messages. Weak, so that its backlog is freed when it
+    /// disconnects.
     redirect: Option<(SessionId, Weak<Outbox>)>,
     is_redirect_broken: bool,
     /// CLIENT CACHING was sent for the next command.
@@ -51,8 +50,6 @@ struct Tracker {
 pub struct Tracking {
     pub keys_max: usize,
     trackers: BTreeMap<SessionId, Tracker>,
-    /// The target and the session of each tracker that redirects.
-    redirects: BTreeSet<(u64, SessionId)>,
     table: BTreeMap<Key, Vec<SessionId>>,
     items: usize,
     /// The last evicted key. Eviction continues after it.
@@ -70,7 +67,6 @@ impl Default for Tracking {
         Tracking {
             keys_max: KEYS_MAX,
             trackers: BTreeMap::new(),
-            redirects: BTreeSet::new(),
             table: BTreeMap::new(),
             items: 0,
             eviction_cursor: Key::default(),
@@ -124,7 +120,7 @@ impl Tracking {
         &mut self,
         session: &Session,
         mode: Mode,
-        redirect: Option<(SessionId, Weak<Outbox>)>,
+        redirect: Option<(SessionId, Arc<Outbox>)>,
         prefixes: &[&[u8]],
     ) {
         let tracker = self.trackers.entry(session.id).or_insert_with(|| Tracker {
@@ -136,10 +132,7 @@ impl Tracking {
             caching: false,
             prefixes: BTreeSet::new(),
         });
-        if let Some((target, _)) = tracker.redirect {
-            self.redirects.remove(&(target, session.id));
-        }
-        self.redirects.extend(redirect.as_ref().map(|(target, _)| (*target, session.id)));
+        let redirect = redirect.map(|(id, outbox)| (id, Arc::downgrade(&outbox)));
         (tracker.mode, tracker.redirect, tracker.is_redirect_broken) = (mode, redirect, false);
         if mode.broadcast {
             let all: &[&[u8]] = if prefixes.is_empty() { &[b""] } else { prefixes };
@@ -154,9 +147,6 @@ impl Tracking {
     /// IDs accumulate.
     pub fn forget(&mut self, id: SessionId) {
         let Some(tracker) = self.trackers.remove(&id) else { return };
-        if let Some((target, _)) = tracker.redirect {
-            self.redirects.remove(&(target, id));
-        }
         for prefix in tracker.prefixes {
             if let Some(sessions) = self.prefixes.get_mut(&prefix) {
                 sessions.remove(&id);
@@ -397,18 +387,16 @@ impl Hub {
         let (outbox, protocol, is_subscribed) = match &tracker.redirect {
             None => (tracker.outbox.clone(), tracker.protocol, false),
             Some((target, outbox)) => {
-                let session_id = self.client_ids.session_id(*target);
-                let outbox = self.client_ids.outbox(*target).cloned().or_else(|| outbox.upgrade());
-                let target_state = match (self.sessions.get(&session_id), self.running) {
+                let target_state = match (self.sessions.get(target), self.running) {
                     // A client that sent QUIT receives nothing more, even if its connection is still open.
                     (Some(Some(session)), _) if session.has_left() => None,
                     (Some(Some(session)), _) => Some((session.protocol, session.is_subscribed())),
-                    (Some(None), Some((running, protocol, is_subscribed))) if running == session_id => {
+                    (Some(None), Some((running, protocol, is_subscribed))) if running == *target => {
                         Some((protocol, is_subscribed))
                     }
                     _ => None,
                 };
-                match target_state.zip(outbox) {
+                match target_state.zip(outbox.upgrade()) {
                     Some(((protocol, is_subscribed), outbox)) => (outbox, protocol, is_subscribed),
                     None => {
                         tracker.is_redirect_broken = true;
