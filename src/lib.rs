@@ -43,6 +43,8 @@ pub mod net;
 #[doc(hidden)]
 pub mod observe;
 #[doc(hidden)]
+pub mod proxy;
+#[doc(hidden)]
 pub mod rdb;
 #[doc(hidden)]
 pub mod resp;

@@ -18,6 +18,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("backup", "stdx model resp store rdb commands"),
     ("session", "stdx model config resp"),
     ("server", "stdx model config resp store rdb commands session"),
+    ("proxy", "stdx model resp commands session server"),
     ("archive", "stdx model config resp store rdb commands backup session server"),
     ("consensus", "stdx model"),
     ("sentinel", "stdx model config resp session consensus"),
@@ -29,7 +30,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("disk", "stdx model config resp store rdb server consensus"),
     (
         "daemon",
-        "stdx model config resp store rdb commands session server consensus sentinel agent redlock alerts observe net disk drill backup archive",
+        "stdx model config resp store rdb commands session server consensus sentinel agent redlock alerts observe net disk drill backup archive proxy",
     ),
     ("lock", "stdx model resp redlock net"),
     ("cli", "stdx model config resp backup redlock alerts observe net disk daemon lock drill archive"),
@@ -44,7 +45,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ),
     (
         "server",
-        "injected_bugs shared metrics context memory supervised replication supervisor persistence durability cluster pipeline blocking migrate script function restore group_state admin engine",
+        "injected_bugs shared metrics completion context messages memory supervised replication supervisor persistence durability cluster proxied pipeline blocking migrate script function restore group_state admin engine",
     ),
     ("daemon", "process secrets delivery data_client archive verify drill agent proxy server sentinel"),
 ];

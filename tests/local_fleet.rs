@@ -321,3 +321,27 @@ fn the_archive_has_the_last_write_and_continues_after_a_restart() {
         assert!(String::from_utf8_lossy(&std::fs::read(file).unwrap()).contains(key), "{key}");
     }
 }
+
+#[test]
+fn a_counter_through_the_proxy_survives_a_kill_and_a_restart_keeps_the_proxy() {
+    let (dir, base) = (tempfile::tempdir().unwrap(), fleet_port_base());
+    let mut up = start_up(dir.path(), base, "--sentinels 1 --durability sync --proxy");
+    let fleet = up.summary();
+    let (role, port, _) = fleet["proxy"].clone();
+    assert_eq!((role.as_str(), port), ("proxy", base + 11));
+    let mut client = redis::Client::open(("127.0.0.1", port)).unwrap().get_connection().unwrap();
+    client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    let mut count = || redis::cmd("INCR").arg("n").query::<u64>(&mut client).unwrap();
+    assert_eq!(count(), 1);
+    // The README finds the master in this way.
+    let master = fleet.values().find(|node| node.0 == "master").unwrap().2;
+    assert!(ask(port, &["INFO", "server"]).unwrap().contains(&format!("process_id:{master}\r")));
+    kill_process(Pid::from_raw(master).unwrap(), Signal::KILL).unwrap();
+    assert_eq!([count(), count()], [2, 3]);
+    up.stop(Signal::INT);
+    assert!(!is_running(fleet["proxy"].2));
+
+    let mut up = start_up(dir.path(), base, "");
+    assert_eq!(up.summary()["proxy"].1, port);
+    assert_eq!(ask(port, &["GET", "n"]).unwrap(), "3");
+}

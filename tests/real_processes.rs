@@ -21,6 +21,7 @@ mod local_fleet;
 mod locks;
 mod modern;
 mod processes;
+mod proxy;
 mod replication;
 mod security;
 mod sentinel_fleet;

@@ -90,10 +90,10 @@ services:
     volumes: ["sentinel-3:/data"]
 
   # Sentinels answer with container names, which only containers can resolve. Clients on the host use the proxy.
-  master:
+  master: &proxy
     <<: *container
     command: [proxy, mymaster, --listen, "0.0.0.0:6379"]
-    environment:
+    environment: &proxy-environment
       SENTINEL_PASSWORD: ${SENTINEL_PASSWORD}
       VEDETTE_SENTINEL: sentinel-1:26379,sentinel-2:26379,sentinel-3:26379
       VEDETTE_PASSWORD_FILE: env:SENTINEL_PASSWORD
@@ -103,6 +103,20 @@ services:
     healthcheck:
       <<: *healthcheck
       test: [CMD, vedette, health, proxy, --ready, "127.0.0.1:6379"]
+
+  # A transparent proxy, whose clients notice a failover only as a pause. Put COMPOSE_PROFILES=proxy into .env.
+  proxy:
+    <<: *proxy
+    profiles: [proxy]
+    environment:
+      <<: *proxy-environment
+      VEDETTE_PROXY_MODE: transparent
+      VEDETTE_PROXY_WAIT: "30"
+      VEDETTE_PROXY_HTTP: 0.0.0.0:26378
+      # Makes the servers trust the client addresses that the proxy passes on.
+      DATA_PASSWORD: ${DATA_PASSWORD}
+      VEDETTE_PROXY_SERVER_PASSWORD_FILE: env:DATA_PASSWORD
+    ports: ["127.0.0.1:${PROXY_PORT:-6390}:6379"]
 
 volumes:
   server-1:

@@ -235,7 +235,7 @@ enum Command {
     },
     /// Probe a server, sentinel or proxy on this machine; exit status 0 if it is healthy, otherwise 1
     Health(daemons::health::HealthOptions),
-    /// Forward TCP connections to a group's current master, for clients without Sentinel support
+    /// Serve a group or cluster at one address, for clients without Sentinel or cluster support
     Proxy(daemons::proxy::ProxyOptions),
     /// Convert a Redis sentinel.conf to a sentinel.yaml, and report what was left out
     Import {

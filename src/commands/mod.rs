@@ -25,7 +25,7 @@ mod long_double;
 pub(crate) mod notify;
 mod object;
 pub mod rebuild;
-mod scan;
+pub(crate) mod scan;
 mod scan_cursor;
 mod serialize;
 mod set_algebra;
@@ -56,6 +56,7 @@ use crate::resp::command::Command;
 use crate::resp::spec::CommandSpec;
 use crate::stdx::Rng;
 use crate::stdx::time::Now;
+pub(crate) use args::cursor as parse_scan_cursor;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use compat::*;

@@ -3,11 +3,13 @@
 use super::args::{ScanOptions, Scanned, cursor};
 use super::scan_cursor::ScanCursor;
 use super::{CommandContext, CommandResult, DataRow};
+use crate::model::cluster::Slot;
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
+use crate::resp::proxy::scan_slot;
 use crate::stdx::number::format_f64;
 use crate::stdx::{glob, short_double};
-use crate::store::SmallBytes;
+use crate::store::{Entry, SmallBytes};
 use std::ops::Deref;
 
 fn keys(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
@@ -31,10 +33,38 @@ fn keys(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
 
 fn scan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let from = ScanCursor::new(cursor(argv[1], reply.has_latest_forms())?, ctx.keyspace.scan_tag());
+    scan_keys(ctx, &from, None, argv, reply)
+}
+
+/// SCAN for a proxy that walks a whole cluster in slot order. The page ends before the next slot of another shard,
+/// and the cursor then names that slot.
+pub(crate) fn scan_slots(
+    ctx: &mut CommandContext<'_>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+) -> CommandResult {
+    let cursor = cursor(argv[1], reply.has_latest_forms())?;
+    let from = ScanCursor::in_cluster(cursor, ctx.keyspace.scan_tag());
+    let last = ctx.keyspace.last_visible_slot_from(scan_slot(cursor));
+    scan_keys(ctx, &from, Some(last), argv, reply)
+}
+
+/// The first slot that [`scan_slots`] reads. `None` if the cursor is invalid.
+pub(crate) fn start_slot(arg: &[u8], has_latest_forms: bool) -> Option<Slot> {
+    cursor(arg, has_latest_forms).ok().map(scan_slot)
+}
+
+fn scan_keys(
+    ctx: &mut CommandContext<'_>,
+    from: &ScanCursor,
+    last_slot: Option<Slot>,
+    argv: &[&[u8]],
+    reply: &mut Writer<'_>,
+) -> CommandResult {
     let options = ScanOptions::parse(&argv[2..], Scanned::Keys, reply.has_latest_forms())?;
     let now_ms = ctx.now_ms();
     let (mut found, mut expired): (Vec<SmallBytes>, Vec<SmallBytes>) = (Vec::new(), Vec::new());
-    let next = ctx.keyspace.scan(ctx.db, from.table_cursor(), options.count, |entry| {
+    let visit = |entry: &Entry| {
         if entry.is_expired(now_ms) {
             expired.push(SmallBytes::new(entry.key()));
         } else if options.matches(entry.key())
@@ -42,7 +72,11 @@ fn scan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
         {
             found.push(SmallBytes::new(entry.key()));
         }
-    });
+    };
+    let next = match last_slot {
+        Some(last) => ctx.keyspace.scan_through_slot(last, from.table_cursor(), options.count, visit),
+        None => ctx.keyspace.scan(ctx.db, from.table_cursor(), options.count, visit),
+    };
     for key in expired {
         ctx.peek(&key);
     }

@@ -13,6 +13,7 @@
 //! such servers would never finish. So it returns empty pages and counts them, and restarts when the count is full.
 
 use crate::model::carrier::ScanOrder;
+use crate::model::cluster::SLOT_COUNT;
 use crate::store::table::{CURSOR_BITS, SHORT_CURSOR_BITS};
 
 const LOW_MASK: u64 = (1 << SHORT_CURSOR_BITS) - 1;
@@ -44,6 +45,13 @@ impl ScanCursor {
         }
         let missed = (cursor != 0 && misses < MISSES_MAX).then(|| cursor + (1 << MISSES_SHIFT));
         ScanCursor { tag, table_cursor: 0, missed }
+    }
+
+    /// All shards order the slots alike, and a cursor's lowest bits are its slot. So a cursor of another order restarts
+    /// only that slot.
+    pub(super) fn in_cluster(cursor: u64, tag: u16) -> Self {
+        let table_cursor = Self::new(cursor, tag).table_cursor | (cursor % SLOT_COUNT as u64);
+        ScanCursor { tag, table_cursor, missed: None }
     }
 
     pub(super) fn table_cursor(&self) -> u64 {

@@ -10,6 +10,7 @@ pub mod evaluate;
 pub mod html;
 pub mod junit;
 mod loss_rule;
+pub(crate) mod proxy;
 pub mod record;
 pub mod text;
 mod timeline;

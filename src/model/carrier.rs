@@ -15,6 +15,8 @@ const EVAL_SCRIPT: &[u8] = b"vedette-eval-script:1:";
 const SCRIPT_EVICTED: &[u8] = b"vedette-script-evicted:1:";
 const SCRIPTS_FLUSHED: &[u8] = b"vedette-scripts-flushed:1:";
 const SCAN_ORDER: &[u8] = b"vedette-scan-order:1:";
+const MESSAGES: &[u8] = b"vedette-messages:1:";
+const COMPLETION: &[u8] = b"vedette-session:1:";
 /// Versioned by the capability `vedette-restore`.
 const RESTORED: &[u8] = b"vedette-restored:";
 
@@ -33,6 +35,10 @@ pub(crate) enum StateRecord<'a> {
     ScanOrder(ScanOrder),
     /// Tells a replica that missed the marker of this restore that its data follows the marker.
     Restored(RestoreId),
+    /// A session of the transparent proxy. `server/completion` defines the payload.
+    Completion(&'a [u8]),
+    /// Part of the message history. `server/messages` defines the payload.
+    Messages(&'a [u8]),
 }
 
 /// The order in which a server scans keys and elements.
@@ -64,7 +70,11 @@ impl ScanOrder {
 impl<'a> StateRecord<'a> {
     pub(crate) fn parse(bytes: &'a [u8]) -> Option<Self> {
         let text_after = |prefix: &[u8]| std::str::from_utf8(bytes.strip_prefix(prefix)?).ok();
-        Some(if let Some(text) = bytes.strip_prefix(LOADED_SCRIPT) {
+        Some(if let Some(payload) = bytes.strip_prefix(COMPLETION) {
+            StateRecord::Completion(payload)
+        } else if let Some(payload) = bytes.strip_prefix(MESSAGES) {
+            StateRecord::Messages(payload)
+        } else if let Some(text) = bytes.strip_prefix(LOADED_SCRIPT) {
             StateRecord::Script { text, is_evictable: false }
         } else if let Some(text) = bytes.strip_prefix(EVAL_SCRIPT) {
             StateRecord::Script { text, is_evictable: true }
@@ -89,6 +99,8 @@ impl<'a> StateRecord<'a> {
                 let seed = seed.map(|seed| format!(":{seed:016x}")).unwrap_or_default();
                 [SCAN_ORDER, format!("{fingerprint:016x}:{tag:03x}{seed}").as_bytes()].concat()
             }
+            StateRecord::Completion(payload) => [COMPLETION, payload].concat(),
+            StateRecord::Messages(payload) => [MESSAGES, payload].concat(),
             StateRecord::Restored(id) => [RESTORED, id.to_string().as_bytes()].concat(),
         }
     }

@@ -60,6 +60,12 @@ pub struct ClientStats {
     /// `maxclients`.
     pub limit: Option<u64>,
     pub rejected_total: Option<u64>,
+    /// Sessions of transparent proxies. Only a bundled server reports them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_sessions: Option<u64>,
+    /// The size of the replies that are kept for those sessions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_reply_bytes: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,6 +130,8 @@ impl ServerStats {
                 "blocked_clients" => clients.blocked = number(),
                 "maxclients" => clients.limit = number().filter(|limit| *limit > 0),
                 "rejected_connections" => clients.rejected_total = number(),
+                "proxy_sessions" => clients.proxy_sessions = number(),
+                "proxy_reply_bytes" => clients.proxy_reply_bytes = number(),
                 "total_commands_processed" => commands.total = number(),
                 "instantaneous_ops_per_sec" => commands.per_second = number(),
                 "total_error_replies" => commands.errors_total = number(),

@@ -101,10 +101,30 @@ impl Client {
         self.read(deadline).await
     }
 
+    /// Sends all requests in one write. `deadline` applies to the write and to each reply.
+    pub(crate) async fn pipeline<const N: usize>(
+        &mut self,
+        requests: &[[&str; N]],
+        deadline: Duration,
+    ) -> Result<Vec<Reply>, ClientError> {
+        let mut bytes = Vec::new();
+        requests.iter().for_each(|args| encode::command(&mut bytes, args));
+        timeout(deadline, self.write(&bytes)).await.map_err(|_| ClientError::Late)??;
+        let mut replies = Vec::with_capacity(requests.len());
+        while replies.len() < requests.len() {
+            replies.push(self.read(deadline).await?);
+        }
+        Ok(replies)
+    }
+
     pub async fn send(&mut self, args: &[impl AsRef<[u8]>]) -> Result<(), ClientError> {
         let mut bytes = Vec::new();
         encode::command(&mut bytes, args);
-        self.stream.write_all(&bytes).await?;
+        self.write(&bytes).await
+    }
+
+    async fn write(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
+        self.stream.write_all(bytes).await?;
         // TLS may buffer written data.
         Ok(self.stream.flush().await?)
     }

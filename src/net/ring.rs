@@ -14,27 +14,29 @@ use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
 /// Bytes transferred for each socket. `None` if the operation was not attempted.
-pub(super) type BatchResults = [Option<Result<usize, Errno>>; TOGETHER_MAX];
+type BatchResults<const N: usize> = [Option<Result<usize, Errno>>; N];
 
-/// The default ring is closed and attempts nothing.
+/// The ring of a data server's I/O thread.
+pub(super) type Ring = SizedRing<TOGETHER_MAX>;
+
+/// Serves up to `N` sockets per call. The default ring is closed and attempts nothing.
 #[derive(Default)]
-pub(super) struct Ring(Option<IoUring>);
+pub(crate) struct SizedRing<const N: usize>(Option<IoUring>);
 
-impl Ring {
+impl<const N: usize> SizedRing<N> {
     /// Opens a ring that only the calling thread can use. Fails before Linux 6.1, and where seccomp or
     /// `kernel.io_uring_disabled` forbid it.
-    pub(super) fn open() -> io::Result<Ring> {
-        let ring =
-            IoUring::builder().setup_single_issuer().setup_defer_taskrun().build(TOGETHER_MAX as u32)?;
-        Ok(Ring(Some(ring)))
+    pub(crate) fn open() -> io::Result<Self> {
+        let ring = IoUring::builder().setup_single_issuer().setup_defer_taskrun().build(N as u32)?;
+        Ok(Self(Some(ring)))
     }
 
-    pub(super) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.0.is_some()
     }
 
     /// Appends each socket's available data to its buffer, up to the buffer's capacity.
-    pub(super) fn receive(&mut self, sockets: &[BorrowedFd<'_>], buffers: &mut [Vec<u8>]) -> BatchResults {
+    pub(crate) fn receive(&mut self, sockets: &[BorrowedFd<'_>], buffers: &mut [Vec<u8>]) -> BatchResults<N> {
         let reads = sockets.iter().zip(&mut *buffers).map(|(socket, buffer)| {
             let room = buffer.spare_capacity_mut();
             let read = opcode::Recv::new(Fd(socket.as_raw_fd()), room.as_mut_ptr().cast(), length(room));
@@ -52,7 +54,7 @@ impl Ring {
     }
 
     /// Writes to each socket as many of its bytes as it accepts.
-    pub(super) fn send(&mut self, writes: &[(BorrowedFd<'_>, &[u8])]) -> BatchResults {
+    pub(crate) fn send(&mut self, writes: &[(BorrowedFd<'_>, &[u8])]) -> BatchResults<N> {
         let writes = writes.iter().map(|(socket, bytes)| {
             let write = opcode::Send::new(Fd(socket.as_raw_fd()), bytes.as_ptr(), length(bytes));
             write.flags((SendFlags::DONTWAIT | SendFlags::NOSIGNAL).bits() as i32).build()
@@ -65,11 +67,11 @@ impl Ring {
     ///
     /// # Safety
     /// The memory and descriptors that the operations refer to must stay valid until then.
-    unsafe fn complete(&mut self, operations: impl Iterator<Item = squeue::Entry>) -> BatchResults {
-        let mut transferred = [None; TOGETHER_MAX];
+    unsafe fn complete(&mut self, operations: impl Iterator<Item = squeue::Entry>) -> BatchResults<N> {
+        let mut transferred = [None; N];
         let Some(ring) = &mut self.0 else { return transferred };
         let (mut queue, mut open) = (ring.submission(), 0);
-        for (number, operation) in (0..TOGETHER_MAX as u64).zip(operations) {
+        for (number, operation) in (0..N as u64).zip(operations) {
             // SAFETY: the caller keeps the operands valid, and the loop below waits for completion.
             open += usize::from(unsafe { queue.push(&operation.user_data(number)) }.is_ok());
         }

@@ -1,4 +1,4 @@
-//! A client socket owned by an I/O thread: TCP or Unix, with or without TLS.
+//! A socket owned by an I/O thread: TCP or Unix, with or without TLS.
 //!
 //! No call blocks. After [`WouldBlock`], the system call is not retried until epoll reports readiness
 //! ([`Socket::update_readiness`]). Does not depend on the protocol.
@@ -9,19 +9,19 @@ use rustix::buffer::{Buffer, spare_capacity};
 use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, recv, send};
-use rustls::ServerConnection;
+use rustls::Connection;
 use std::io::{self, BufRead, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 
 /// The epoll interest set: all readiness changes, edge-triggered.
-pub(super) const INTEREST: EventFlags =
+pub(crate) const INTEREST: EventFlags =
     EventFlags::IN.union(EventFlags::OUT).union(EventFlags::RDHUP).union(EventFlags::ET);
 /// No further events follow these flags, and reads then report how the connection ended.
 const HANGUP_FLAGS: EventFlags = EventFlags::RDHUP.union(EventFlags::HUP).union(EventFlags::ERR);
 
-pub(super) struct Socket {
+pub(crate) struct Socket {
     wire: RawSocket,
-    tls: Option<Box<ServerConnection>>,
+    tls: Option<Box<Connection>>,
     /// TLS has decrypted more than was read.
     has_plaintext: bool,
 }
@@ -36,7 +36,7 @@ struct RawSocket {
 
 impl Socket {
     /// If `tls` is set, its handshake must be complete.
-    pub(super) fn new(socket: socket2::Socket, tls: Option<Box<ServerConnection>>) -> Self {
+    pub(crate) fn new(socket: socket2::Socket, tls: Option<Box<Connection>>) -> Self {
         let mut socket = Socket {
             wire: RawSocket { socket, readable: false, writable: true, is_peer_closed: false },
             tls,
@@ -46,7 +46,7 @@ impl Socket {
         socket
     }
 
-    pub(super) fn update_readiness(&mut self, events: EventFlags) {
+    pub(crate) fn update_readiness(&mut self, events: EventFlags) {
         let wire = &mut self.wire;
         wire.is_peer_closed |= events.intersects(HANGUP_FLAGS);
         wire.readable |= wire.is_peer_closed || events.contains(EventFlags::IN);
@@ -54,69 +54,72 @@ impl Socket {
     }
 
     /// Whether the peer has closed its sending side or disconnected. Its earlier data may still be unread.
-    pub(super) fn is_peer_closed(&self) -> bool {
+    pub(crate) fn is_peer_closed(&self) -> bool {
         self.wire.is_peer_closed
     }
 
     /// Whether a read may return data.
-    pub(super) fn is_readable(&self) -> bool {
+    pub(crate) fn is_readable(&self) -> bool {
         self.wire.readable || self.has_plaintext
     }
 
+    /// Whether a write may be accepted.
+    pub(crate) fn is_writable(&self) -> bool {
+        self.wire.writable
+    }
+
     /// Appends available data to `buffer`, up to its capacity. Returns 0 at EOF.
-    pub(super) fn read(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
+    pub(crate) fn read(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else {
             let room = buffer.capacity() - buffer.len();
             return self.wire.receive(spare_capacity(buffer), room);
         };
-        let mut stream = rustls::Stream::new(&mut **tls, &mut self.wire);
-        let read = stream.fill_buf().map(|bytes| {
-            let count = bytes.len().min(buffer.capacity() - buffer.len());
-            buffer.extend_from_slice(&bytes[..count]);
-            count
-        });
-        if let Ok(count) = read {
-            stream.consume(count);
-        }
+        let read = read_tls(tls, &mut self.wire, buffer);
         self.update_tls_state();
         read
     }
 
     /// Returns the number of bytes accepted.
-    pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else { return self.wire.write(bytes) };
-        let wrote = rustls::Stream::new(&mut **tls, &mut self.wire).write(bytes);
-        // rustls may also read while it writes.
-        self.update_tls_state();
-        wrote
+        flush_tls(tls, &mut self.wire)?;
+        let accepted = tls.writer().write(bytes)?;
+        // The bytes are accepted either way. The next call reports an error.
+        let _ = flush_tls(tls, &mut self.wire);
+        Ok(accepted)
     }
 
     /// Whether the socket has no TLS. Callers may then use its descriptor directly, and must report reads
     /// with `was_read`.
-    pub(super) fn is_plain(&self) -> bool {
+    pub(crate) fn is_plain(&self) -> bool {
         self.tls.is_none()
     }
 
     /// Records a direct read into `room` bytes of space. Returns what [`Socket::read`] would have returned.
-    pub(super) fn was_read(&mut self, received: Result<usize, Errno>, room: usize) -> io::Result<usize> {
+    pub(crate) fn was_read(&mut self, received: Result<usize, Errno>, room: usize) -> io::Result<usize> {
         self.wire.received(received, room)
     }
 
+    /// Records a direct write of `length` bytes. Returns what [`Socket::write`] would have returned.
+    pub(crate) fn was_written(&mut self, sent: Result<usize, Errno>, length: usize) -> io::Result<usize> {
+        self.wire.sent(sent, length)
+    }
+
     /// Whether TLS still buffers accepted bytes.
-    pub(super) fn has_buffered_output(&self) -> bool {
+    pub(crate) fn has_buffered_output(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.wants_write())
     }
 
     /// Writes the bytes that TLS has buffered.
-    pub(super) fn flush(&mut self) -> io::Result<()> {
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
         match &mut self.tls {
             None => Ok(()),
-            Some(tls) => rustls::Stream::new(&mut **tls, &mut self.wire).flush(),
+            Some(tls) => flush_tls(tls, &mut self.wire),
         }
     }
 
     /// Closes the sending side.
-    pub(super) fn shutdown(&mut self) {
+    pub(crate) fn shutdown(&mut self) {
         if let Some(tls) = &mut self.tls {
             tls.send_close_notify();
             let _ = tls.write_tls(&mut self.wire);
@@ -131,6 +134,38 @@ impl Socket {
             Err(_) => true,
         });
     }
+}
+
+/// Unlike `rustls::Stream`, also reads while output is blocked: the peer may not read until it has sent everything.
+fn read_tls(tls: &mut Connection, wire: &mut RawSocket, buffer: &mut Vec<u8>) -> io::Result<usize> {
+    loop {
+        let mut reader = tls.reader();
+        match reader.fill_buf() {
+            Ok(bytes) => {
+                let count = bytes.len().min(buffer.capacity() - buffer.len());
+                buffer.extend_from_slice(&bytes[..count]);
+                reader.consume(count);
+                return Ok(count);
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Err(error) => return Err(error),
+        }
+        // An earlier failure takes precedence over `WouldBlock`.
+        let received = tls.read_tls(wire);
+        if let Err(error) = tls.process_new_packets() {
+            // Sends the alert.
+            let _ = flush_tls(tls, wire);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, error));
+        }
+        received?;
+    }
+}
+
+fn flush_tls(tls: &mut Connection, wire: &mut RawSocket) -> io::Result<()> {
+    while tls.wants_write() {
+        tls.write_tls(wire)?;
+    }
+    Ok(())
 }
 
 impl AsFd for Socket {
@@ -153,6 +188,12 @@ impl RawSocket {
         self.readable = self.is_peer_closed || received.is_ok_and(|count| count == room);
         Ok(received?)
     }
+
+    fn sent(&mut self, sent: Result<usize, Errno>, length: usize) -> io::Result<usize> {
+        // Epoll reports new room only after a write has found none. After other errors, a write must fail again.
+        self.writable = sent.map_or_else(|error| error != Errno::AGAIN, |count| count == length);
+        Ok(sent?)
+    }
 }
 
 impl Read for RawSocket {
@@ -168,8 +209,7 @@ impl Write for RawSocket {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         let sent = send(&self.socket, bytes, SendFlags::NOSIGNAL);
-        self.writable = self.is_peer_closed || sent.is_ok_and(|count| count == bytes.len());
-        Ok(sent?)
+        self.sent(sent, bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

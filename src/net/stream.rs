@@ -2,6 +2,7 @@
 //!
 //! Bytes that were read to detect the protocol can be put back with [`Stream::unread`].
 
+use super::socket::Socket;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -104,6 +105,25 @@ impl Stream {
         // If these fail, a lost peer is only detected later.
         let _ = socket.set_tcp_keepalive(&keepalive);
         let _ = socket.set_tcp_user_timeout(Some(timeout));
+    }
+
+    /// Takes the connection out of the async runtime, for an I/O thread. No bytes may have been put back.
+    pub(crate) fn into_socket(self) -> io::Result<Socket> {
+        debug_assert!(self.head.is_empty());
+        let (stream, tls) = match self.wire {
+            Wire::Plain(stream) => (stream, None),
+            Wire::Tls(stream) => match *stream {
+                TlsStream::Client(stream) => {
+                    let (stream, tls) = stream.into_inner();
+                    (stream, Some(Box::new(tls.into())))
+                }
+                TlsStream::Server(stream) => {
+                    let (stream, tls) = stream.into_inner();
+                    (stream, Some(Box::new(tls.into())))
+                }
+            },
+        };
+        Ok(Socket::new(stream.into_std()?.into(), tls))
     }
 
     /// The next read begins with these bytes.

@@ -21,6 +21,8 @@ const FIGURES: &[Figure] = &[
     ("vedette_instance_clients_blocked", "Clients waiting in a blocking command.", |s| s.clients.blocked),
     ("vedette_instance_clients_limit", "The value of maxclients.", |s| s.clients.limit),
     ("vedette_instance_clients_rejected_total", "Connections rejected.", |s| s.clients.rejected_total),
+    ("vedette_instance_proxy_sessions", "Sessions of transparent proxies.", |s| s.clients.proxy_sessions),
+    ("vedette_instance_proxy_reply_bytes", "Replies kept for proxies.", |s| s.clients.proxy_reply_bytes),
     ("vedette_instance_commands_total", "Commands processed.", |s| s.commands.total),
     ("vedette_instance_commands_per_second", "The server's own estimate.", |s| s.commands.per_second),
     ("vedette_instance_error_replies_total", "Error replies sent.", |s| s.commands.errors_total),

@@ -164,7 +164,7 @@ impl Parser {
     }
 
     /// Argument ranges of the last parsed request. Empty for an inline command.
-    pub(super) fn arg_ranges(&self) -> &[Range<usize>] {
+    pub(crate) fn arg_ranges(&self) -> &[Range<usize>] {
         &self.args
     }
 

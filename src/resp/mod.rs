@@ -8,6 +8,9 @@ mod compat;
 pub mod decode;
 pub mod encode;
 pub mod peek;
+#[doc(hidden)]
+pub mod proxy;
+pub(crate) mod proxy_messages;
 pub(crate) mod redis_error;
 pub mod reply;
 pub mod spec;

@@ -2,6 +2,7 @@
 
 use crate::config::server::ServerConfig;
 use crate::model::RunId;
+use crate::server::completion::Completions;
 use crate::server::metrics::{Metrics, Recorder};
 use crate::server::shared::table::Table;
 use crate::server::{Action, Gate, Level};
@@ -23,6 +24,8 @@ pub(crate) struct Context {
     pub actions: Vec<Action>,
     pub table: Table,
     pub metrics: Metrics,
+    /// Here because every deferred reply needs a number.
+    pub completions: Completions,
     pub run_id: RunId,
     pub started: Now,
 }
@@ -56,7 +59,20 @@ impl Context {
         hub.auth.acl.has_latest_forms = config.compatibility.has_latest_forms();
         let table = Table::new();
         let (metrics, run_id) = (Metrics::new(&table), RunId::random(&mut rng));
-        Context { config, hub, keyspace, gate, rng, actions: Vec::new(), table, metrics, run_id, started }
+        let completions = Completions::default();
+        Context {
+            config,
+            hub,
+            keyspace,
+            gate,
+            rng,
+            actions: Vec::new(),
+            table,
+            metrics,
+            completions,
+            run_id,
+            started,
+        }
     }
 
     pub fn log(&mut self, level: Level, message: impl Into<String>) {
@@ -75,6 +91,8 @@ impl Context {
         self.recorder().record_deferred_reply(id, &reply);
         if let Some(session) = self.hub.session_mut(id) {
             session.blocked = false;
+            let reply =
+                if session.is_attached { self.completions.on_deferred_reply(id, reply) } else { reply };
             let gated = gated.map(|hold| if session.skips_commit { hold.without_batch() } else { hold });
             match std::mem::take(&mut session.answers_nobody) {
                 true => session.outbox.resume(Bytes::new(), None),

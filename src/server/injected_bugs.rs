@@ -13,3 +13,12 @@ pub struct InjectedBugs {
     /// A read of committed data needs no write lease.
     pub reads_without_lease: bool,
 }
+
+/// Each flag lets a write through the transparent proxy run twice.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CompletionBugs {
+    /// The record of a write stays on the master.
+    pub record_not_replicated: bool,
+    /// A record is dropped at the next tick, although the proxy has not confirmed its replies.
+    pub record_dropped_early: bool,
+}

@@ -6,7 +6,7 @@
 //! as an [`Input`] and leaves as an [`Action`]. Actions run in the order pushed, so pushing a write before a
 //! reply persists it first. This module does not depend on sockets, files, system clocks or threads.
 //!
-//! A folder may import only this file and the folders before it: `shared`, `metrics`, `context`, `memory`,
+//! A folder may import only this file and the folders before it: `shared`, `metrics`, `completion`, `context`, `memory`,
 //! `supervised`, `replication`, `persistence`, `durability`, `cluster`, `pipeline`, `blocking`, `migrate`,
 //! `script`, `function`, `restore`, `group_state`, `admin`, `engine`. Only `engine` sees the whole [`Server`].
 
@@ -14,6 +14,7 @@ pub mod admin;
 pub mod blocking;
 pub mod cluster;
 mod compat;
+mod completion;
 mod context;
 mod durability;
 mod engine;
@@ -21,10 +22,12 @@ pub mod function;
 mod group_state;
 mod injected_bugs;
 pub mod memory;
+mod messages;
 pub mod metrics;
 pub mod migrate;
 pub mod persistence;
 pub mod pipeline;
+mod proxied;
 pub mod replication;
 #[doc(hidden)]
 pub mod restore;
@@ -49,6 +52,8 @@ use bytes::Bytes;
 pub use compat::*;
 pub use engine::Server;
 pub(crate) use engine::commands::all_commands;
+#[doc(hidden)]
+pub use injected_bugs::CompletionBugs;
 pub use injected_bugs::InjectedBugs;
 use replication::divergent::{Content, Diverged};
 pub use shared::gate::Gate;

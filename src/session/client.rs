@@ -25,7 +25,7 @@ fn client(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &
     match subcommand.as_slice() {
         b"id" => {
             arity(count == 2, "id")?;
-            out.integer(session.id as i64);
+            out.integer(hub.client_ids.client_id(session.id) as i64);
         }
         b"info" => {
             arity(count == 2, "info")?;
@@ -171,12 +171,12 @@ fn set_info(session: &mut Session, option: &[u8], value: &[u8]) -> Done {
 /// One line of CLIENT LIST.
 pub(super) fn line_of(hub: &Hub, session: &Session, now: Instant) -> String {
     let (flags, redirect) = hub.tracking.shown(session.id);
-    format_client_line(session, now, flags, redirect)
+    format_client_line(hub.client_ids.client_id(session.id), session, now, flags, redirect)
 }
 
 /// A CLIENT LIST line without tracking information.
 pub(super) fn line(session: &Session, now: Instant) -> String {
-    format_client_line(session, now, "", -1)
+    format_client_line(session.id, session, now, "", -1)
 }
 
 /// The `flags` field of CLIENT LIST.
@@ -216,14 +216,14 @@ pub(super) fn flags_of(session: &Session, tracking: &str) -> String {
     flags
 }
 
-fn format_client_line(session: &Session, now: Instant, tracking: &str, redirect: i64) -> String {
+fn format_client_line(id: u64, session: &Session, now: Instant, tracking: &str, redirect: i64) -> String {
     let flags = flags_of(session, tracking);
     let waiting = session.outbox.len();
     let mut text = String::with_capacity(256);
     let _ = writeln!(
         text,
         "id={} addr={} laddr={} fd=-1 name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} multi={} watch={} qbuf={} qbuf-free=0 argv-mem=0 multi-mem={} rbs=0 rbp=0 obl=0 oll={} omem={waiting} tot-mem={} events=r cmd={} user={} redir={redirect} resp={} lib-name={} lib-ver={}",
-        session.id,
+        id,
         session.peer_text(),
         session.local_text(),
         session.name,

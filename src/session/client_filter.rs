@@ -87,7 +87,9 @@ impl<'a> Condition<'a> {
         // An attribute that was never set matches no value, not even the empty one.
         let is = |attribute: &str, value: &[u8]| !attribute.is_empty() && attribute.as_bytes() == value;
         match self {
-            Condition::Ids(ids) => ids.contains(&session.id),
+            Condition::Ids(ids) => {
+                ids.contains(&session.id) || ids.contains(&hub.client_ids.client_id(session.id))
+            }
             Condition::Class(class) => *class == (!session.is_master_link).then_some(session.class),
             Condition::Address(value) => is(&session.peer_text(), value),
             Condition::LocalAddress(value) => is(&session.local_text(), value),
@@ -178,6 +180,7 @@ pub(super) fn list(hub: &Hub, caller: &Session, now: Instant, args: &[&[u8]], ou
             let mut listed = Vec::new();
             for id in ids {
                 let id = u64::try_from(parse_i64(id).ok_or("ERR Invalid client ID")?).unwrap_or(0);
+                let id = hub.client_ids.session_id(id);
                 listed
                     .extend(sessions.binary_search_by_key(&id, |session| session.id).map(|at| sessions[at]));
             }
@@ -212,7 +215,10 @@ pub(super) fn kill(
         [address] => Filter::parse(hub, &[b"ADDR", address, b"SKIPME", b"no"])?,
         _ => Filter::parse(hub, args)?,
     };
-    let mut killed = hub.close_where(|session| filter.matches(hub, session, now));
+    let matches = |session: &Session| filter.matches(hub, session, now);
+    // Failover tools disconnect clients so that they look for the master, which a proxy does for its clients.
+    let is_for_failover = caller.is_named_sentinel() || hub.role != "master";
+    let mut killed = if is_for_failover { hub.close_where(matches) } else { hub.kill_where(matches) };
     let selects_link = hub.master_link.as_ref().is_some_and(|link| filter.matches(hub, link, now));
     if let Some(link) = hub.master_link.as_mut().filter(|_| selects_link) {
         link.close = true;
@@ -221,7 +227,7 @@ pub(super) fn kill(
     if filter.skips_caller == Some(false) && filter.matches(hub, caller, now) {
         // A client that kills itself still gets the reply.
         caller.close = true;
-        caller.outbox.close(Close::AfterFlush);
+        caller.outbox.kill(Close::AfterFlush);
         killed += 1;
     }
     match (args.len(), killed) {

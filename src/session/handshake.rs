@@ -70,7 +70,7 @@ fn hello(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &m
     out.bulk(b"proto");
     out.integer(if protocol == Protocol::Resp3 { 3 } else { 2 });
     out.bulk(b"id");
-    out.integer(session.id as i64);
+    out.integer(hub.client_ids.client_id(session.id) as i64);
     out.bulk(b"mode");
     out.bulk(hub.settings.mode.as_bytes());
     if has_role {
@@ -105,8 +105,7 @@ fn authenticate(
     user: &[u8],
     password: &[u8],
 ) -> Done {
-    let source = (!session.is_loopback()).then(|| session.peer.ip());
-    match hub.auth.check(now.mono, source, user, password) {
+    match hub.auth.check(now.mono, session.remote_ip(), user, password) {
         AuthResult::Right => {
             session.authenticated = true;
             hub.unauthenticated.remove(&session.id);

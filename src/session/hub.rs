@@ -1,5 +1,7 @@
 //! State shared by all sessions of one port: admission, the session table, and output limits.
 
+use super::attached::KilledLinks;
+use super::client_ids::ClientIds;
 use super::memory::ClientMemory;
 use super::open_batch::OpenBatch;
 use super::{Auth, Class, Close, Outbox, Pause, PubSub, Session, SessionId, is_loopback, tracking};
@@ -61,6 +63,7 @@ pub struct Hub {
     pub auth: Auth,
     pub pubsub: PubSub,
     pub tracking: tracking::Tracking,
+    pub(crate) client_ids: ClientIds,
     pub pause: Option<Pause>,
     /// Stands for a replica's link to its master in CLIENT LIST. CLIENT KILL sets its `close`.
     pub(crate) master_link: Option<Box<Session>>,
@@ -77,6 +80,7 @@ pub struct Hub {
     pub(crate) open_batch: Arc<OpenBatch>,
     /// When and from where the last plaintext connection was opened.
     pub(super) last_plaintext: Option<(Instant, SocketAddr)>,
+    pub(super) killed_links: KilledLinks,
     next_id: SessionId,
     /// Sessions that have to log in, and since when.
     pub(super) unauthenticated: BTreeMap<SessionId, Instant>,
@@ -106,6 +110,7 @@ impl Hub {
             auth: Auth::new(password),
             pubsub: PubSub::default(),
             tracking: tracking::Tracking::default(),
+            client_ids: ClientIds::default(),
             running: None,
             announced: 0,
             announcing: false,
@@ -116,6 +121,7 @@ impl Hub {
             memory: ClientMemory::default(),
             open_batch: Arc::default(),
             last_plaintext: None,
+            killed_links: KilledLinks::default(),
             next_id: 1,
             unauthenticated: BTreeMap::new(),
             connections_received: 0,
@@ -146,7 +152,7 @@ impl Hub {
             || self.auth.is_required() && self.displace_unauthenticated(now.mono);
         let refusal = if !has_slot {
             Some(Refusal::TooMany)
-        } else if self.settings.protected_mode && !self.auth.is_required() && !is_loopback(peer.ip()) {
+        } else if self.is_protected_from(peer) {
             Some(Refusal::Protected)
         } else {
             None
@@ -168,6 +174,10 @@ impl Hub {
         Ok(id)
     }
 
+    pub(super) fn is_protected_from(&self, peer: SocketAddr) -> bool {
+        self.settings.protected_mode && !self.auth.is_required() && !is_loopback(peer.ip())
+    }
+
     /// Accepts a connection on the Unix socket at `path`. Protected mode does not apply to it.
     pub fn open_unix(
         &mut self,
@@ -187,8 +197,10 @@ impl Hub {
     pub fn close(&mut self, id: SessionId) -> Option<Box<Session>> {
         self.unauthenticated.remove(&id);
         self.memory.forget(id);
+        self.client_ids.forget(id);
         let session = self.sessions.remove(&id)??;
         self.end_login(&session);
+        self.killed_links.on_closed(&session);
         self.pubsub.forget(&session);
         self.tracking.forget(id);
         Some(session)
@@ -247,7 +259,7 @@ impl Hub {
             if !is_over_hard_limit && (bytes_max == 0 || waiting <= bytes_max) {
                 session.over_soft_since = None;
             } else if is_over_hard_limit || now.since(*session.over_soft_since.get_or_insert(now)) >= period {
-                session.outbox.close(Close::Now);
+                session.outbox.kill(Close::Now);
                 closed.push(session.peer_text());
             }
         }

@@ -69,7 +69,10 @@ impl Hub {
         let mut bytes = Vec::new();
         write(&mut Writer::new(&mut bytes, Protocol::Resp3));
         let bytes = Bytes::from(bytes);
-        let asked = |session: &&Session| session.maintenance && session.protocol == Protocol::Resp3;
+        // The client of a proxy stays connected, so it would never learn that the switchover has ended.
+        let asked = |session: &&Session| {
+            session.maintenance && session.protocol == Protocol::Resp3 && !session.is_attached
+        };
         self.others().filter(asked).for_each(|session| session.outbox.push_at_once(bytes.clone(), bytes_max));
     }
 }

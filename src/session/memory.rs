@@ -143,7 +143,7 @@ impl Hub {
                 break;
             }
             memory.scanned_total -= bytes;
-            session.outbox.close(Close::Now);
+            session.outbox.kill(Close::Now);
             memory.evicted.insert(session.id, bytes);
             closed.push(session.peer_text());
         }

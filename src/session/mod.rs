@@ -5,10 +5,12 @@
 //! Does not depend on the keyspace, roles or sockets: a session is reached through its ID and its [`Outbox`].
 
 pub mod acl;
+pub(crate) mod attached;
 pub mod auth;
 pub mod auth_throttle;
 pub mod client;
 mod client_filter;
+pub(crate) mod client_ids;
 mod compat;
 pub mod error;
 pub mod handshake;
@@ -96,6 +98,9 @@ pub struct Session {
     pub is_master_link: bool,
     /// A TCP connection without TLS.
     pub is_plaintext: bool,
+    /// A transparent proxy serves one of its clients on this connection.
+    pub is_attached: bool,
+    pub link: attached::AttachedLink,
     /// The ACL user.
     pub user: String,
     /// The ACL version at which the user was last found unrestricted, or 0.
@@ -171,6 +176,8 @@ impl Session {
             authenticated: false,
             is_master_link: false,
             is_plaintext: false,
+            is_attached: false,
+            link: attached::AttachedLink::default(),
             user: "default".to_owned(),
             unlimited_at: 0,
             db: 0,
@@ -210,7 +217,12 @@ impl Session {
     }
 
     pub fn is_loopback(&self) -> bool {
-        is_loopback(self.peer.ip())
+        is_loopback(self.peer.ip()) && !self.link.has_remote_client()
+    }
+
+    /// The address whose failed logins are throttled. `None` for a local client.
+    fn remote_ip(&self) -> Option<IpAddr> {
+        (!self.is_loopback()).then(|| self.peer.ip())
     }
 
     /// The peer address, formatted as in Redis.

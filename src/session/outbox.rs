@@ -7,6 +7,7 @@
 use super::memory::Growth;
 use super::open_batch::{BatchNumber, OpenBatch};
 use super::output_queue::{CHUNK_BYTES_MAX, OutputQueue};
+use crate::resp::proxy::Notice;
 use crate::stdx::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -92,6 +93,10 @@ struct Inner {
     message_holds: VecDeque<(u64, Hold)>,
     resumed: bool,
     closed: Option<Close>,
+    announces_kills: bool,
+    is_killed: bool,
+    /// The last drain may have ended in the middle of a message.
+    is_partly_drained: bool,
 }
 
 /// How the connection is to end.
@@ -127,7 +132,7 @@ impl Outbox {
     fn push_with(&self, hold: Option<Hold>, bytes: Bytes, bytes_max: usize) {
         self.change(|inner| {
             if inner.queue.len() + bytes.len() > bytes_max {
-                return inner.close_now();
+                return inner.kill(Close::Now);
             }
             inner.append(hold, |queue| queue.push(bytes));
         });
@@ -139,7 +144,7 @@ impl Outbox {
         let hold = self.open_batch.get().and_then(|batch| batch.hold());
         self.change(|inner| {
             if inner.memory_bytes() + message.len() > bytes_max {
-                return inner.close_now();
+                return inner.kill(Close::Now);
             }
             inner.append(hold, |queue| queue.push_message(message));
         });
@@ -168,10 +173,22 @@ impl Outbox {
     }
 
     pub fn close(&self, how: Close) {
-        self.change(|inner| match how {
-            Close::Now => inner.close_now(),
-            Close::AfterFlush => inner.closed = inner.closed.or(Some(how)),
-        });
+        self.change(|inner| inner.close(how));
+    }
+
+    /// Like [`Outbox::close`], but a proxy must disconnect its client instead of reconnecting it.
+    pub(crate) fn kill(&self, how: Close) {
+        self.change(|inner| inner.kill(how));
+    }
+
+    /// Makes [`Outbox::kill`] queue a notice for the proxy.
+    pub(super) fn announce_kills(&self) {
+        self.inner.lock().announces_kills = true;
+    }
+
+    /// Whether this is an attached link that has been killed.
+    pub(crate) fn is_killed(&self) -> bool {
+        self.inner.lock().is_killed
     }
 
     /// Tells the connection that the session is about to end, and that the client must first receive all replies,
@@ -301,7 +318,8 @@ impl Outbox {
         }
         inner.due_bytes = inner.due_bytes.saturating_sub(out.len() - begin).min(inner.queue.len());
         let messages = inner.take_message_holds();
-        if !inner.queue.is_empty() {
+        inner.is_partly_drained = !inner.queue.is_empty();
+        if inner.is_partly_drained {
             // Resume and close-after-flush apply at the end of the queue. The hold must be reported with the
             // first bytes.
             let close = inner.closed.filter(|how| *how == Close::Now);
@@ -392,6 +410,23 @@ impl Inner {
         }
     }
 
+    fn close(&mut self, how: Close) {
+        match how {
+            Close::Now => self.close_now(),
+            Close::AfterFlush => self.closed = self.closed.or(Some(how)),
+        }
+    }
+
+    fn kill(&mut self, how: Close) {
+        self.close(how);
+        self.is_killed = self.announces_kills;
+        let is_truncated = self.closed == Some(Close::Now) && self.is_partly_drained;
+        if self.is_killed && !is_truncated {
+            self.queue.push(Bytes::from_static(Notice::KILLED));
+            self.appended += Notice::KILLED.len() as u64;
+        }
+    }
+
     /// Closes immediately and frees the queue.
     fn close_now(&mut self) {
         self.closed = Some(Close::Now);
@@ -472,6 +507,19 @@ mod tests {
         assert_eq!([batch(), batch(), batch(), batch(), batch()], [Some(1), Some(3), Some(3), Some(4), None]);
         outbox.push_at_once("stream".into(), usize::MAX);
         assert_eq!(batch(), None);
+    }
+
+    #[test]
+    fn notice_of_a_kill_never_follows_part_of_a_message() {
+        for (message_bytes, rest) in [(1, Notice::KILLED), (2 * DRAIN_BYTES, &b""[..])] {
+            let outbox = Outbox::default();
+            outbox.announce_kills();
+            outbox.push(vec![0; message_bytes].into(), usize::MAX);
+            outbox.drain(&mut Vec::new());
+            outbox.push("over the limit".into(), 1);
+            assert!(outbox.is_killed() && outbox.is_closed_now());
+            assert_eq!(outbox.take().0, rest);
+        }
     }
 
     #[test]

@@ -82,6 +82,17 @@ impl Hub {
         }
     }
 
+    /// Lets a demoted master refuse the paused requests of attached links at once, so that they are not in doubt when
+    /// the proxy moves to the successor.
+    pub(crate) fn resume_attached_links(&mut self) {
+        let Some(pause) = &mut self.pause else { return };
+        for session in self.sessions.values().flatten() {
+            if session.is_attached && pause.waiting.remove(&session.id) {
+                session.outbox.resume(Bytes::new(), None);
+            }
+        }
+    }
+
     /// Whether a request of this session waits for the end of a pause.
     pub fn waits_for_end_of_pause(&self, id: SessionId) -> bool {
         self.pause.as_ref().is_some_and(|pause| pause.waiting.contains(&id))

@@ -1,7 +1,8 @@
 //! Pub/sub subscriptions. Each message is encoded once per protocol and pushed to the subscribers' outboxes.
 
 use super::memory::subscription_bytes;
-use super::{Outbox, Session, SessionId};
+use super::{Close, Outbox, Session, SessionId};
+use crate::resp::proxy_messages::MessageNotice;
 use crate::resp::{Protocol, Writer};
 use crate::stdx::glob;
 use bytes::Bytes;
@@ -17,11 +18,22 @@ struct Subscriber {
     protocol: Protocol,
 }
 
+/// A subscribed link of the transparent proxy, which gets notices with its messages.
+#[derive(Debug)]
+pub(crate) struct ProxyLink {
+    outbox: Arc<Outbox>,
+    /// What the link's ticket covers.
+    pub(crate) subscriptions_hash: u128,
+}
+
 #[derive(Debug, Default)]
 pub struct PubSub {
     channels: BTreeMap<Name, Subscribers>,
     patterns: BTreeMap<Name, Subscribers>,
     shards: BTreeMap<Name, Subscribers>,
+    proxy_links: BTreeMap<SessionId, ProxyLink>,
+    /// Precedes each frame of the running PUBLISH on the proxy links.
+    next_notice: Vec<u8>,
 }
 
 impl PubSub {
@@ -70,22 +82,70 @@ impl PubSub {
     /// Like [`PubSub::publish`], for SSUBSCRIBE subscribers.
     pub fn publish_shard(&self, channel: &[u8], message: &[u8], bytes_max: usize) -> usize {
         let listeners = self.shards.get(channel);
-        listeners.map_or(0, |all| send(all, &[b"smessage", channel, message], bytes_max))
+        listeners
+            .map_or(0, |all| self.send(all, &self.next_notice, &[b"smessage", channel, message], bytes_max))
     }
 
     /// Publishes a message and returns the number of receivers. `bytes_max` is the output limit per
     /// subscriber.
     pub fn publish(&self, channel: &[u8], message: &[u8], bytes_max: usize) -> usize {
+        self.publish_with(&self.next_notice, channel, message, bytes_max)
+    }
+
+    pub(crate) fn publish_keyspace_event(&self, channel: &[u8], message: &[u8], bytes_max: usize) {
+        self.publish_with(MessageNotice::KEYSPACE_EVENT, channel, message, bytes_max);
+    }
+
+    fn publish_with(&self, notice: &[u8], channel: &[u8], message: &[u8], bytes_max: usize) -> usize {
         let mut count = 0;
         if let Some(listeners) = self.channels.get(channel) {
-            count += send(listeners, &[b"message", channel, message], bytes_max);
+            count += self.send(listeners, notice, &[b"message", channel, message], bytes_max);
         }
         for (pattern, listeners) in &self.patterns {
             if glob::matches(pattern, channel) {
-                count += send(listeners, &[b"pmessage", pattern, channel, message], bytes_max);
+                count += self.send(listeners, notice, &[b"pmessage", pattern, channel, message], bytes_max);
             }
         }
         count
+    }
+
+    fn send(&self, listeners: &Subscribers, notice: &[u8], parts: &[&[u8]], bytes_max: usize) -> usize {
+        let mut forms = [[None, None], [None, None]];
+        for (id, listener) in listeners {
+            let has_notice = !notice.is_empty() && self.proxy_links.contains_key(id);
+            let form = &mut forms[usize::from(has_notice)][usize::from(listener.protocol == Protocol::Resp3)];
+            let notice = if has_notice { notice } else { &[] };
+            let bytes = form.get_or_insert_with(|| encode_message(notice, parts, listener.protocol));
+            // A request of the subscriber moves its backlog to the connection, where it still counts.
+            listener.outbox.push_message(bytes, bytes_max.saturating_sub(listener.outbox.unsent_bytes()));
+        }
+        listeners.len()
+    }
+
+    pub(crate) fn set_next_notice(&mut self, notice: Vec<u8>) {
+        self.next_notice = notice;
+    }
+
+    pub(crate) fn has_proxy_links(&self) -> bool {
+        !self.proxy_links.is_empty()
+    }
+
+    /// Returns the existing entry if there is one.
+    pub(crate) fn add_proxy_link(&mut self, session: &Session) -> &mut ProxyLink {
+        let new = || ProxyLink { outbox: session.outbox.clone(), subscriptions_hash: 0 };
+        self.proxy_links.entry(session.id).or_insert_with(new)
+    }
+
+    pub(crate) fn remove_proxy_link(&mut self, id: SessionId) {
+        self.proxy_links.remove(&id);
+    }
+
+    pub(crate) fn notify_proxy_links(&self, notice: &Bytes, bytes_max: usize) {
+        self.proxy_links.values().for_each(|link| link.outbox.push_message(notice, bytes_max));
+    }
+
+    pub(crate) fn close_proxy_links(&mut self) {
+        std::mem::take(&mut self.proxy_links).into_values().for_each(|link| link.outbox.close(Close::Now));
     }
 
     /// Active channels that match `pattern`, in sorted order.
@@ -134,6 +194,7 @@ impl PubSub {
     }
 
     pub fn forget(&mut self, session: &Session) {
+        self.remove_proxy_link(session.id);
         for channel in &session.channels {
             drop_one(&mut self.channels, session.id, channel);
         }
@@ -163,22 +224,13 @@ fn drop_one(set: &mut BTreeMap<Name, Subscribers>, id: SessionId, name: &[u8]) {
 /// Framing overhead of a bulk string: `$`, the length, and two CRLFs.
 const BULK_OVERHEAD_BYTES_MAX: usize = 16;
 
-fn send(listeners: &Subscribers, parts: &[&[u8]], bytes_max: usize) -> usize {
-    let encode = |protocol| {
-        // Avoid spare capacity, because many messages may stay queued for a long time.
-        let length = parts.iter().map(|word| word.len() + BULK_OVERHEAD_BYTES_MAX).sum::<usize>();
-        let mut out = Vec::with_capacity(length + BULK_OVERHEAD_BYTES_MAX);
-        let mut writer = Writer::new(&mut out, protocol);
-        writer.push(parts.len());
-        parts.iter().for_each(|word| writer.bulk(word));
-        Bytes::from(out)
-    };
-    let (mut resp2, mut resp3) = (None, None);
-    for listener in listeners.values() {
-        let encoded = if listener.protocol == Protocol::Resp3 { &mut resp3 } else { &mut resp2 };
-        let bytes = encoded.get_or_insert_with(|| encode(listener.protocol));
-        // A request of the subscriber moves its backlog to the connection, where it still counts.
-        listener.outbox.push_message(bytes, bytes_max.saturating_sub(listener.outbox.unsent_bytes()));
-    }
-    listeners.len()
+pub(crate) fn encode_message(notice: &[u8], parts: &[&[u8]], protocol: Protocol) -> Bytes {
+    // Avoid spare capacity, because many messages may stay queued for a long time.
+    let length = parts.iter().map(|word| word.len() + BULK_OVERHEAD_BYTES_MAX).sum::<usize>();
+    let mut out = Vec::with_capacity(notice.len() + length + BULK_OVERHEAD_BYTES_MAX);
+    out.extend_from_slice(notice);
+    let mut writer = Writer::new(&mut out, protocol);
+    writer.push(parts.len());
+    parts.iter().for_each(|word| writer.bulk(word));
+    Bytes::from(out)
 }

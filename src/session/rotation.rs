@@ -16,7 +16,7 @@ impl Hub {
     /// Adds this port's fields for the client `asking`, which is not counted itself.
     pub(crate) fn complete_rotation_info(&self, info: &mut RotationInfo, asking: &Session, now: Instant) {
         for session in self.others().filter(|session| session.is_plaintext) {
-            info.add_plaintext_connection(session.peer);
+            info.add_plaintext_connection(session.link.proxy_address().unwrap_or(session.peer));
         }
         let last_use =
             |at: Instant, address: String| LastUse { seconds_ago: now.since(at).as_secs(), address };

@@ -94,6 +94,7 @@ fn sunsubscribe(hub: &mut Hub, session: &mut Session, _: Now, argv: &[&[u8]], ou
 fn spublish(hub: &mut Hub, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let bytes_max = hub.settings.output_bytes_max(Class::PubSub);
     out.integer(hub.pubsub.publish_shard(argv[1], argv[2], bytes_max) as i64);
+    hub.pubsub.set_next_notice(Vec::new());
     Ok(())
 }
 
@@ -149,6 +150,7 @@ fn confirm(session: &mut Session, kind: &str, name: Option<&[u8]>, out: &mut Wri
 fn publish(hub: &mut Hub, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     let bytes_max = hub.settings.output_bytes_max(Class::PubSub);
     out.integer(hub.pubsub.publish(argv[1], argv[2], bytes_max) as i64);
+    hub.pubsub.set_next_notice(Vec::new());
     Ok(())
 }
 

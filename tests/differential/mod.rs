@@ -10,6 +10,7 @@ mod golden;
 mod modern;
 mod modern_rules;
 mod modern_templates;
+mod proxied;
 mod served;
 mod stock;
 mod streams;

@@ -482,10 +482,15 @@ fn compare_servers(
 
 #[test]
 fn full_server_replies_match_stock_redis() {
-    let number = |name: &str, usual| std::env::var(name).ok().and_then(|n| n.parse().ok()).unwrap_or(usual);
-    let (first, seeds) = (number("VEDETTE_DIFFERENTIAL_FIRST", 1), number("VEDETTE_DIFFERENTIAL_SEEDS", 4));
     let own = Process::vedette(&[]);
-    let (mut ours, mut theirs) = (Stock::connect(own.port), Stock::start());
+    compare_with_stock(own.port, 4);
+}
+
+/// Compares whatever listens on `port` with stock Redis.
+pub(super) fn compare_with_stock(port: u16, seeds: u64) {
+    let number = |name: &str, usual| std::env::var(name).ok().and_then(|n| n.parse().ok()).unwrap_or(usual);
+    let (first, seeds) = (number("VEDETTE_DIFFERENTIAL_FIRST", 1), number("VEDETTE_DIFFERENTIAL_SEEDS", seeds));
+    let (mut ours, mut theirs) = (Stock::connect(port), Stock::start());
     let (mut compared, mut differences) = (0, Vec::new());
     for seed in first..first + seeds {
         match compare_servers(seed, 3000, &mut ours, &mut theirs) {
@@ -493,7 +498,7 @@ fn full_server_replies_match_stock_redis() {
             Err(difference) => {
                 differences.push(difference);
                 // Reconnect to discard replies still in flight for this seed.
-                (ours, theirs) = (Stock::connect(own.port), Stock::start());
+                (ours, theirs) = (Stock::connect(port), Stock::start());
             }
         }
     }

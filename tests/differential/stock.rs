@@ -55,6 +55,10 @@ impl Stock {
         Stock { child: None, stream, buffer: Vec::new(), start: 0 }
     }
 
+    pub fn port(&self) -> u16 {
+        self.stream.peer_addr().expect("a connected socket").port()
+    }
+
     /// Flushes all data and switches the connection to `protocol`.
     pub fn reset(&mut self, protocol: Protocol) {
         let version = if protocol == Protocol::Resp3 { "3" } else { "2" };

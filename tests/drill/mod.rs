@@ -95,11 +95,15 @@ fn a_synchronous_master_that_restarts_empty_acknowledges_nothing() {
 #[test]
 fn synchronous_drills_check_every_acknowledged_write() {
     let base = fleet_port_base().to_string();
-    let scenarios = ["interrupt-move", "--shards", "2", "--durability", "sync", "--json"];
+    let scenarios = ["interrupt-move", "--shards", "2", "--durability", "sync", "--proxy", "--json"];
     let output = drill(&scenarios).args(["--down-after", "3000", "--port-base", &base]).output().unwrap();
     let card = &scorecards(&output)[0];
     assert_eq!(card["verdict"], "passed", "{}", card["summary"]);
     assert_eq!(card["durability"], "sync");
+    assert!(card["proxy"]["acknowledged"].as_u64() > Some(100), "{card}");
+    for count in ["errors", "closed_connections", "doubled_writes", "lost_writes", "wrong_replies"] {
+        assert_eq!(card["proxy"][count], 0, "{count}");
+    }
     assert_eq!(card["writes"]["promised"], card["writes"]["acknowledged"]);
     assert!(
         card["checks"].to_string().contains("acknowledged writes to the moved slots are stored once"),

@@ -7,6 +7,7 @@
 mod archive;
 mod archive_commands;
 mod archive_timeline;
+mod attached_links;
 mod backups;
 mod certificates;
 mod client_list;
@@ -14,6 +15,7 @@ mod cluster_commands;
 mod cluster_nodes;
 mod messages;
 mod mutate;
+mod proxy;
 mod restore;
 mod server_stats;
 mod shared_state;

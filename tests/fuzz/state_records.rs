@@ -7,14 +7,30 @@ use vedette::server::Action;
 use vedette::stdx::Rng;
 
 pub(super) fn state_record(bytes: &[u8], _: &mut Rng) -> Verdict {
-    let mut bench = Bench::new();
+    apply(&mut Bench::new(), bytes.split(|byte| *byte == b'\n'))
+}
+
+/// The input is the payload of one record. The corpus has those of `released/level-8/sessions.resp`.
+pub(super) fn completion_record(bytes: &[u8], _: &mut Rng) -> Verdict {
+    let (mut bench, record) = (Bench::new(), [b"vedette-session:1:", bytes].concat());
+    apply(&mut bench, [record.as_slice(); 2].into_iter())?;
+    bench.feed(b"REPLICAOF NO ONE\r\nVPROXY ATTACH 1 127.0.0.1:7\r\n");
+    let reply = bench.feed(format!("VPROXY RESUME {:032x} 9 0 0\r\nINCR n\r\n", 1).as_bytes());
+    let is_valid = ["+RESUMED ", "-NOSESSION ", "-ENDED "].iter().any(|it| reply.starts_with(it.as_bytes()));
+    match is_valid && reply.ends_with(b":1\r\n") {
+        true => Ok(()),
+        false => Err(format!("the replies after a resume are {}", reply.escape_ascii())),
+    }
+}
+
+fn apply<'a>(bench: &mut Bench, records: impl Iterator<Item = &'a [u8]>) -> Verdict {
     bench.feed(b"SET key value\r\nREPLICAOF 127.0.0.1 9\r\n");
     let generation = bench.tick().into_iter().find_map(|action| match action {
         Action::Follow { generation } => Some(generation),
         _ => None,
     });
     let mut stream = Vec::new();
-    bytes.split(|byte| *byte == b'\n').for_each(|line| encode::command(&mut stream, &[b"PING", line]));
+    records.for_each(|record| encode::command(&mut stream, &[b"PING", record]));
     let applied = bench.server.link_stream(bench.now, generation.unwrap(), &stream);
     applied.map_err(|fault| format!("a record ended the link: {fault}"))?;
     bench.server.keyspace().get(0, b"key").map(drop).ok_or_else(|| "a record removed a key".to_owned())

@@ -1,14 +1,16 @@
 //! The fuzz targets and the properties they check.
 
 use super::archive_commands::archive_command;
+use super::attached_links::attached_link;
 use super::certificates::certificate;
 use super::client_list::client_list;
 use super::cluster_commands::cluster_command;
 use super::messages::error_texts;
+use super::proxy::{proxy_reply, proxy_request};
 use super::restore::restore_message;
 use super::server_stats::server_stats;
 use super::shared_state::shared_message;
-use super::state_records::state_record;
+use super::state_records::{completion_record, state_record};
 use super::unit_files::unit_file;
 use super::user_lists::user_list;
 use super::verify::verify_message;
@@ -456,6 +458,8 @@ macro_rules! targets {
 // with the input, because corpus files are a few KB and a server takes 1 to 2 MB.
 targets! {
     resp_requests: requests, 40, 16;
+    proxy_requests: proxy_request, 60, 32;
+    proxy_replies: proxy_reply, 200, 8;
     rdb_snapshots: snapshot, 100, 32;
     restore_payloads: restore, 25, 32;
     append_only_files: log, 60, 32;
@@ -468,7 +472,9 @@ targets! {
     server_infos: server_stats, 1000, 4;
     restore_messages: restore_message, 100, 16;
     shared_messages: shared_message, 300, 8;
+    attached_links: attached_link, 60, 16;
     state_records: state_record, 30, 16;
+    completion_records: completion_record, 30, 16;
     verify_messages: verify_message, 100, 16;
     manifests: manifest, 1500, 4;
     hostile_masters: master, 60, 32;

@@ -346,3 +346,20 @@ fn an_archive_that_could_not_work_is_refused() {
         workspace.assert_refused(&Vec::from_iter(line.split(' ')), reason);
     }
 }
+
+#[test]
+fn every_host_gets_a_proxy_whose_password_is_only_in_its_own_file() {
+    let workspace = Workspace::new();
+    let summary = workspace.json(&["init", "--hosts", HOSTS, "--shards", "64", "--proxy"]);
+    let last = &summary["hosts"][2];
+    assert_eq!(last["proxy"], "[fd00::3]:6378");
+    assert!(last["units"].to_string().contains("vedette-proxy@mycluster"));
+    let ports = last["ports"].as_array().unwrap().iter().map(Value::as_u64);
+    assert_eq!(std::collections::BTreeSet::from_iter(ports).len(), 64 + 4);
+    assert!(workspace.read("fd00::3/proxy-mycluster.env").contains("\nVEDETTE_PROXY_LISTEN=[::]:6378\n"));
+    assert_eq!(workspace.sentinel("fd00::3", 3).users.len(), 1);
+    let password = workspace.read("10.0.0.1/proxy.pass");
+    for (path, text) in workspace.files() {
+        assert_eq!(text.contains(password.trim()), path.ends_with("proxy.pass"), "{path:?}");
+    }
+}

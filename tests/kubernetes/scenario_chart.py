@@ -58,6 +58,20 @@ def variables(resources):
     return {variable["name"]: variable.get("value") for pod in pods for variable in pod["containers"][0]["env"]}
 
 
+def check_transparent_proxy():
+    """Returns the manifests of a group."""
+    assert not of_kind(render("shards=2")[1], "Deployment")
+    override = "proxy: { mode: transparent, extraEnv: [{ name: VEDETTE_PROXY_WAIT, value: '45' }] }"
+    for tls_step, expected in {"add": (True, False), "use": (True, True), "finish": (False, True)}.items():
+        text, resources = render("tls.enabled=true", f"tls.step={tls_step}", stdin=override)
+        (proxy,) = of_kind(resources, "Deployment")[0]["spec"]["template"]["spec"]["containers"]
+        names = [variable["name"].removeprefix("VEDETTE_PROXY_") for variable in proxy["env"]]
+        assert ("LISTEN_ALLOW_PLAINTEXT" in names, "SERVER_TLS" in names) == expected
+        assert names.count("WAIT") == 1 and proxy["args"][3] == "mymaster"
+    assert len(of_kind(render("metrics.serviceMonitor.enabled=true", stdin=override)[1], "ServiceMonitor")) == 2
+    return text
+
+
 def main():
     run("helm", "lint", "--strict", CHART)
     for value, reason in {
@@ -66,6 +80,7 @@ def main():
         "sentinel.ids={1,2}": "one id for each",
         "sentinel.featureLevelMax=3": "featureLevelMax",
         "group.settings.quorum=4": "exceeds sentinel.replicas",
+        "proxy.mode=hidden": "mode",
         "group.name=a b": "name",
         "archive.url=s3://key:secret@bucket": "url",
         "archive.url=file:///archive": "needs archive.existingClaim",
@@ -107,7 +122,8 @@ def main():
     step("validating manifests")
     assert_layout_keeps_its_fields()
     minimal = ("server.persistence.enabled=false", "metrics.enabled=false", "podDisruptionBudget.enabled=false")
-    for text in (manifests, render(*minimal, "sentinel.replicas=1", "proxy.service.type=LoadBalancer")[0]):
+    smallest, _ = render(*minimal, "sentinel.replicas=1", "proxy.service.type=LoadBalancer")
+    for text in (manifests, smallest, check_transparent_proxy()):
         result = attempt("kubectl", "create", "--dry-run=server", "--warnings-as-errors", "-f", "-", stdin=text)
         assert result.returncode == 0, result.stderr
 

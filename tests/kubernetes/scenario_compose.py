@@ -8,6 +8,8 @@ import shutil
 import urllib.request
 
 import image
+import redis
+from counter import counting
 from support import (
     CGROUP,
     LOGS,
@@ -51,6 +53,16 @@ def main():
         run(*COMPOSE, "down")
         up()
         writer.verify()
+
+        step("killing the master behind the transparent proxy")
+        with open(WORK / "compose/.env", "a") as variables:
+            variables.write("COMPOSE_PROFILES=proxy\n")
+        up(count=8)
+        vedette = (*COMPOSE, "exec", "-T", "sentinel-1", "vedette")
+        run(*vedette, "config", "set", "mymaster", "durability", "sync")
+        master = json.loads(attempt(*vedette, "status", "--json").stdout)["groups"][0]["master"]["address"]
+        with counting(redis.Connection("127.0.0.1", 6390, password=passwords["DATA_PASSWORD"], socket_timeout=60)):
+            run(*COMPOSE, "kill", master.split(":")[0])
     finally:
         save_logs()
         attempt(*COMPOSE, "down", "--volumes", "--timeout=0")
@@ -101,17 +113,17 @@ def start_podman():
     os.environ["DOCKER_HOST"] = f"unix://{WORK}/podman.sock"
     start("podman", "podman", "system", "service", "--time=0", os.environ["DOCKER_HOST"])
     wait_for("Podman's socket", (WORK / "podman.sock").exists)
-    services = ("master", *(f"{kind}-{number}" for kind in ("server", "sentinel") for number in (1, 2, 3)))
+    services = ("master", "proxy", *(f"{kind}-{number}" for kind in ("server", "sentinel") for number in (1, 2, 3)))
     override = {"services": {name: {"cgroup_parent": f"/{CGROUP}"} for name in services}}
     (WORK / "compose").mkdir()
     (WORK / "compose/compose.override.yaml").write_text(json.dumps(override))
 
 
-def up():
+def up(count=7):
     step("docker compose up")
     run(*COMPOSE, "up", "--detach", "--pull=never")
     containers = run(*COMPOSE, "ps", "--quiet", "--all").split()
-    assert len(containers) == 7
+    assert len(containers) == count
     # Podman schedules health checks with systemd timers, so here the test has to trigger them.
     for container in containers:
         command = ("podman", "healthcheck", "run", container)

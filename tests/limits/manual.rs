@@ -1,5 +1,5 @@
-//! Keeps docs/reference/limits.md and the constants in `src/` in step. Both are read as text, so private constants
-//! count too.
+//! Keeps docs/reference/limits.md and docs/internals/limits.md in step with the constants in `src/`. All are read as
+//! text, so private constants count too.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,8 @@ fn root() -> &'static Path {
 
 /// The value, file and constant of every row; a row may name several constants.
 fn documented() -> Vec<(String, String, String)> {
-    let page = fs::read_to_string(root().join("docs/reference/limits.md")).unwrap();
+    let read = |name: &str| fs::read_to_string(root().join(name)).unwrap();
+    let page = read("docs/reference/limits.md") + &read("docs/internals/limits.md");
     let mut rows = Vec::new();
     for line in page.lines().filter(|line| line.contains(".rs` `")) {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
@@ -53,7 +54,7 @@ fn every_documented_limit_has_the_value_of_its_constant() {
             fs::read_to_string(root().join("src").join(&file)).unwrap_or_else(|_| panic!("no {file}"));
         let found = constants(&source).find(|(known, _)| *known == name);
         let (_, expression) =
-            found.unwrap_or_else(|| panic!("{file} has no {name}; correct docs/reference/limits.md"));
+            found.unwrap_or_else(|| panic!("{file} has no {name}; correct its row"));
         let (number, unit) = shown.split_once(' ').unwrap_or((&shown, ""));
         let second = if name.contains("_MS") { 1000 } else { 1 };
         let factor = match unit {

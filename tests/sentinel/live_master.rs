@@ -94,6 +94,25 @@ fn force_continues_with_another_replica_when_the_first_choice_fails() {
     }
 }
 
+/// A paused server holds PUBLISH and all commands behind it, so its clients would wait until the pause expires.
+#[test]
+fn no_hello_precedes_the_unpause_of_a_stock_master() {
+    for hello_due_in_ms in (0..30).step_by(3) {
+        let mut world = running(false, "safe");
+        let link = (world.leader(), 6379);
+        world.hellos.clear();
+        while !world.hellos.contains(&link) {
+            world.run(1);
+        }
+        world.run(2000 - hello_due_in_ms);
+        world.command(&Command::Failover { name: "m".into(), wish: FailoverRequest::parse(&[]).unwrap() });
+        run_until_logged(&mut world, "6379 <- CLIENT PAUSE");
+        world.hellos.clear();
+        run_until_logged(&mut world, "6379 <- CLIENT UNPAUSE");
+        assert!(!world.hellos.contains(&link), "{hello_due_in_ms}: {:#?}", world.transcript);
+    }
+}
+
 #[test]
 fn a_new_leader_retries_a_forced_failover() {
     for bundled in [true, false] {

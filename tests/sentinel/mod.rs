@@ -293,15 +293,15 @@ fn stories_match_golden_output() {
 fn sentinel_without_quorum_contact_publishes_no_hello() {
     let mut world = World::new(3, 2, true, "safe", 1, 0);
     world.run(3000);
-    assert_eq!(world.hellos.len(), 3, "with quorum contact, all sentinels publish hellos");
+    assert_eq!(world.hellos.len(), 3 * 3, "with quorum contact, all sentinels publish on all servers");
     let alone = world.leader();
     world.isolate(alone);
     // Hellos sent before it detects the partition are still correct.
     world.run(1000);
     world.hellos.clear();
     world.run(25_000);
-    assert_eq!(world.hellos.len(), 2, "{:?}", world.hellos);
-    assert!(!world.hellos.contains(&alone));
+    assert_eq!(world.hellos.len(), 2 * 3, "{:?}", world.hellos);
+    assert!(world.hellos.iter().all(|&(id, _)| id != alone));
 }
 
 /// Regression: a new leader waited only for its own configured lease, although its predecessor had granted a

@@ -45,8 +45,8 @@ pub struct World {
     disks: BTreeMap<u64, Stored>,
     /// A backup of the disks, and the last event ID that it contains.
     backup: (BTreeMap<u64, Stored>, u64),
-    /// IDs of the sentinels that published on the hello channel.
-    pub hellos: BTreeSet<u64>,
+    /// IDs of the sentinels that published on the hello channel, each with the server's port.
+    pub hellos: BTreeSet<(u64, u16)>,
     pub webhooks: webhooks::Webhooks,
     pub slowdowns: Slowdowns,
 }
@@ -391,7 +391,7 @@ impl World {
                     let words: Vec<String> =
                         argv.into_iter().map(|w| String::from_utf8(w).unwrap()).collect();
                     if words[0] == "PUBLISH" {
-                        self.hellos.insert(id);
+                        self.hellos.insert((id, instance.port));
                     }
                     let routine = ["PING", "INFO", "PUBLISH", "PUBSUB"].contains(&words[0].as_str())
                         || words.get(1).is_some_and(|word| word == "LEASE")

@@ -25,6 +25,7 @@ mod newest_copy;
 mod operations;
 mod planted;
 mod process;
+mod proxy;
 mod recorded;
 mod regressions;
 mod schedule;
@@ -61,11 +62,16 @@ pub struct Outcome {
     pub cluster: cluster::Counts,
     pub durability: durability::Counts,
     pub combined: combined::Counts,
+    pub proxy: proxy::Counts,
 }
 
 pub fn run(plan: Plan, faults: Vec<Fault>) -> Outcome {
     Safeguard::disable_on_this_thread(plan.combined.as_ref().and_then(|combined| combined.disabled));
     let mut world = World::new(plan, faults);
+    if world.plan.proxy.is_some() {
+        let proxy = proxy::play(&mut world);
+        return Outcome { proxy, ..outcome(world) };
+    }
     play(&mut world);
     outcome(world)
 }
@@ -112,6 +118,7 @@ fn outcome(world: World) -> Outcome {
         cluster: world.cluster.as_ref().map(|cluster| cluster.checker.counts).unwrap_or_default(),
         durability: world.durability_counts(),
         combined: world.combined_counts(),
+        proxy: proxy::Counts::default(),
         trace: world.trace,
     }
 }

@@ -7,6 +7,7 @@ use super::durability::DurabilityPlan;
 use super::fault_kind::kind_names;
 pub use super::fault_kind::{KINDS, Kind};
 use super::operations::Deployment;
+use super::proxy::ProxyPlan;
 use std::fmt;
 use std::str::FromStr;
 use vedette::sentinel::InjectedBugs;
@@ -85,6 +86,8 @@ pub struct Plan {
     pub durability: Option<DurabilityPlan>,
     /// Set only in combined worlds, which also have `cluster`.
     pub combined: Option<CombinedPlan>,
+    /// Set only in proxy worlds, which also have `durability`.
+    pub proxy: Option<ProxyPlan>,
     /// Set only in restore worlds, which also have `cluster`.
     pub restore: Option<(vedette::model::Durability, super::process::Persistence)>,
     pub bugs: InjectedBugs,
@@ -128,6 +131,7 @@ impl Plan {
             cluster: None,
             durability: None,
             combined: None,
+            proxy: None,
             restore: None,
             bugs: InjectedBugs::default(),
             node_bugs: Default::default(),
@@ -147,7 +151,9 @@ pub fn draw(plan: &Plan) -> Vec<Fault> {
         return super::combined::draw::draw(plan, cluster, combined);
     }
     if let (Some(cluster), Some(durability)) = (&plan.cluster, &plan.durability) {
-        return super::durability::draw::draw(plan, cluster, durability);
+        let draw =
+            if plan.proxy.is_some() { super::proxy::draw::draw } else { super::durability::draw::draw };
+        return draw(plan, cluster, durability);
     }
     if let Some(cluster) = &plan.cluster {
         return super::cluster::draw::draw(plan, cluster);
@@ -356,6 +362,9 @@ pub fn write(plan: &Plan, faults: &[Fault]) -> String {
     if let Some(combined) = &plan.combined {
         text.push_str(&format!(" {combined}"));
     }
+    if let Some(proxy) = &plan.proxy {
+        text.push_str(&format!(" {proxy}"));
+    }
     text.push('\n');
     for fault in faults {
         text.push_str(&format!("{fault}\n"));
@@ -395,6 +404,9 @@ pub fn read(text: &str) -> Result<(Plan, Vec<Fault>), String> {
                 }
                 _ if CombinedPlan::OPTIONS.contains(&name) => {
                     plan.combined.get_or_insert_default().set(name, value)?
+                }
+                _ if ProxyPlan::OPTIONS.contains(&name) => {
+                    plan.proxy.get_or_insert_default().set(name, value)?
                 }
                 _ => plan.deployment.get_or_insert_default().set(name, value)?,
             }

@@ -22,6 +22,7 @@ pub struct Totals {
     pub cluster: super::cluster::Counts,
     pub durability: super::durability::Counts,
     pub combined: super::combined::Counts,
+    pub proxy: super::proxy::Counts,
 }
 
 /// Runs a schedule and reports a panic as an ordinary failure.
@@ -79,6 +80,7 @@ fn run_seeds(
                     totals.stock += outcome.stock;
                     totals.virtual_us += outcome.virtual_us;
                     totals.combined.add(&outcome.combined);
+                    totals.proxy.add(&outcome.proxy);
                     if should_stop(&totals, outcome.failure.is_some()) {
                         stop.store(true, Ordering::Relaxed);
                     }
@@ -104,6 +106,7 @@ pub fn fail_with_schedule(plan: &Plan, outcome: &Outcome) -> ! {
         _ if plan.combined.as_ref().is_some_and(|combined| combined.operator.is_some()) => {
             "VEDETTE_SHAPE=lasting "
         }
+        _ if plan.proxy.is_some() => "VEDETTE_SHAPE=proxy ",
         _ if plan.combined.is_some() => "VEDETTE_SHAPE=combined ",
         (Some(cluster), _) if is_on_disk.is_some() && cluster.shards > 0 => "VEDETTE_SHAPE=sync-cluster ",
         _ if is_on_disk == Some(true) => "VEDETTE_SHAPE=sync-disk ",
@@ -131,12 +134,13 @@ pub fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())
 }
 
-/// `VEDETTE_SHAPE`: ordinary, dense, mixed, operations, cluster, real-cluster, sync, sync-disk, sync-cluster, combined
-/// or lasting.
+/// `VEDETTE_SHAPE`: ordinary, dense, mixed, operations, cluster, real-cluster, sync, sync-disk, sync-cluster, combined,
+/// lasting or proxy.
 pub fn shape_from_env(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
     match std::env::var("VEDETTE_SHAPE").as_deref() {
         Ok("combined") => Plan::combined,
         Ok("lasting") => Plan::lasting,
+        Ok("proxy") => Plan::proxy,
         Ok("cluster") => Plan::cluster,
         Ok("real-cluster") => Plan::real_cluster,
         Ok("sync") => Plan::sync,

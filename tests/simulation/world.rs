@@ -382,13 +382,20 @@ impl World {
     }
 
     pub fn run_until(&mut self, until_us: u64) {
-        while !self.checkers.failed() {
-            let Some((at_us, sequence, event)) = self.queue.pop(until_us) else { break };
-            self.now_us = at_us;
-            self.mix(at_us ^ sequence.rotate_left(40));
-            self.dispatch(event);
-        }
-        self.now_us = self.now_us.max(until_us);
+        while self.run_next_event(until_us) {}
+    }
+
+    /// If no event is due by `until_us`, advances the time to it and returns false.
+    fn run_next_event(&mut self, until_us: u64) -> bool {
+        let next = if self.checkers.failed() { None } else { self.queue.pop(until_us) };
+        let Some((at_us, sequence, event)) = next else {
+            self.now_us = self.now_us.max(until_us);
+            return false;
+        };
+        self.now_us = at_us;
+        self.mix(at_us ^ sequence.rotate_left(40));
+        self.dispatch(event);
+        true
     }
 
     pub(super) fn sentinel_now(&self, index: usize) -> Now {

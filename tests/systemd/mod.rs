@@ -6,7 +6,12 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const UNITS: [&str; 3] = ["vedette-archive@.service", "vedette-sentinel@.service", "vedette-server@.service"];
+const UNITS: [&str; 4] = [
+    "vedette-archive@.service",
+    "vedette-proxy@.service",
+    "vedette-sentinel@.service",
+    "vedette-server@.service",
+];
 /// On a scale to 10; `systemd-analyze` rates anything below 2 as "OK" or better.
 const EXPOSURE_MAX: f64 = 2.0;
 

@@ -253,6 +253,9 @@ class RollingCluster(Upgrade):
 
     def steps(self):
         self.upgrade_sentinels(self.move_under)
+        self.upgrade_shards()
+
+    def upgrade_shards(self):
         self.upgrade_servers("shard-1")
         self.move_slots()
         self.move_slots()

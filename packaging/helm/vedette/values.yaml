@@ -117,9 +117,12 @@ sentinel:
   extraVolumes: []
   extraVolumeMounts: []
 
-# The pods behind the master Service. Not used in a cluster.
+# The pods behind the master Service.
 proxy:
   enabled: true
+  # relay: passes bytes, and closes connections at a failover. A cluster then has no proxy.
+  # transparent: hides failovers and shards from clients. See docs/proxy.md. Set further options in extraEnv.
+  mode: relay
   replicas: 2
   service:
     type: ClusterIP
@@ -181,8 +184,9 @@ podDisruptionBudget:
 
 metrics:
   # Serves /metrics and the read-only status page on port 26380 of the sentinels, without a login.
+  # Transparent proxies serve /metrics on port 26378.
   enabled: true
-  # Adds the prometheus.io/* annotations to the sentinel pods.
+  # Adds the prometheus.io/* annotations to those pods.
   annotations: true
   # Needs the Prometheus Operator.
   serviceMonitor:

@@ -3,7 +3,7 @@
 use super::defaults::readable;
 use crate::cli::Failure;
 use crate::config::cli::CliConfig;
-use crate::config::tls::VerifyName;
+use crate::config::tls::{ClientFiles, VerifyName};
 use crate::config::tls_rules::TlsRules;
 use crate::daemon::secrets::tls_files;
 use crate::model::{Address, TlsFault};
@@ -40,9 +40,10 @@ impl TlsOptions {
     pub(super) fn fill_from(&mut self, file: &CliConfig) -> Result<(), Failure> {
         // If the variable is set, clap has already applied it, and `VEDETTE_TLS=0` must win over the file.
         self.tls |= file.tls && std::env::var_os("VEDETTE_TLS").is_none();
-        if !self.tls {
-            return Ok(());
-        }
+        if self.tls { self.fill_files_from(file) } else { Ok(()) }
+    }
+
+    fn fill_files_from(&mut self, file: &CliConfig) -> Result<(), Failure> {
         if self.cacert.is_none() {
             self.cacert = readable(&file.cacert)?;
         }
@@ -53,17 +54,32 @@ impl TlsOptions {
         Ok(())
     }
 
+    /// The files for TLS connections that `flag` asks for, with or without `--tls`.
+    pub(in crate::cli) fn into_files(
+        mut self,
+        flag: &str,
+        defaults: Option<&CliConfig>,
+    ) -> Result<(ClientFiles, VerifyName), Failure> {
+        if let Some(file) = defaults {
+            self.fill_files_from(file)?;
+        }
+        let ca = self.cacert.ok_or_else(|| missing_ca(flag))?;
+        let files = ClientFiles {
+            ca,
+            identity: self.cert.zip(self.key),
+            server_name: self.sni,
+            rules: TlsRules::default(),
+        };
+        Ok((files, self.tls_verify_name.unwrap_or_default()))
+    }
+
     /// Returns the TLS connector, or `None` without `--tls`.
     pub(in crate::cli) fn connector(&self) -> Result<Option<Connector>, Failure> {
         if self.tls { self.build_connector().map(Some) } else { Ok(None) }
     }
 
     fn build_connector(&self) -> Result<Connector, Failure> {
-        let Some(ca) = &self.cacert else {
-            return Err(Failure::usage(
-                "--tls needs --cacert FILE: the CA that signed the server's certificate",
-            ));
-        };
+        let ca = self.cacert.as_ref().ok_or_else(|| missing_ca("--tls"))?;
         let read = |flag: &str, path: &PathBuf| tls_files::read(flag, path).map_err(Failure::usage);
         let identity = match (&self.cert, &self.key) {
             (Some(certificate), Some(key)) => Some((read("--cert", certificate)?, read("--key", key)?)),
@@ -91,6 +107,10 @@ impl TlsOptions {
             None => Failure::new(format!("no TLS session with the sentinel at {to}: {error}")),
         })
     }
+}
+
+fn missing_ca(flag: &str) -> Failure {
+    Failure::usage(format!("{flag} needs --cacert FILE: the CA that signed the server's certificate"))
 }
 
 pub(in crate::cli) fn failure(to: &Address, fault: TlsFault) -> Failure {

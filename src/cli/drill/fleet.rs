@@ -6,9 +6,11 @@ use super::proxy::Proxy;
 use super::{FleetOptions, progress};
 use crate::cli::Failure;
 use crate::cli::up::plan::{self, ClusterSpec, FleetSpec, GROUP, Node, Plan};
+use crate::cli::up::proxy as transparent;
 use crate::cli::up::supervisor::{ProcessEvent, ProcessEventKind, Supervisor};
 use crate::daemon::drill::{
-    DrillPlan, DrillTarget, health_problems, is_cluster_serving, is_durability_in_force, run_drill_with,
+    DrillOutcome, DrillPlan, DrillTarget, DrillVariant, health_problems, is_cluster_serving,
+    is_durability_in_force, run_drill_with,
 };
 use crate::daemon::process::shutdown::Shutdown;
 use crate::model::Address;
@@ -30,7 +32,7 @@ pub(super) async fn drill(
     options: &FleetOptions,
     slo_gap_ms: Option<u64>,
     scenarios: &[Scenario],
-) -> Result<Vec<Scorecard>, Failure> {
+) -> Result<Vec<DrillOutcome>, Failure> {
     let mut shutdown = Shutdown::on_signals_and_hangup()?;
     let (abort, abort_reason) = watch::channel(None);
     tokio::spawn(async move {
@@ -62,7 +64,7 @@ async fn run_with_retries(
     options: &FleetOptions,
     drill: &DrillPlan,
     abort_reason: &watch::Receiver<Option<String>>,
-) -> Scorecard {
+) -> DrillOutcome {
     let mut why = String::new();
     for attempt in 1..=TRIES {
         match run_once(options, drill, abort_reason).await {
@@ -75,14 +77,14 @@ async fn run_with_retries(
         let next = if attempt < TRIES { "; trying again with a new fleet" } else { "" };
         progress::note(&format!("{}: {why}{next}", drill.scenario.name()));
     }
-    Scorecard::aborted(GROUP, drill.scenario, drill.id, &why)
+    Scorecard::aborted(GROUP, drill.scenario, drill.id, &why).into()
 }
 
 async fn run_once(
     options: &FleetOptions,
     drill: &DrillPlan,
     abort_reason: &watch::Receiver<Option<String>>,
-) -> Result<Scorecard, Failure> {
+) -> Result<DrillOutcome, Failure> {
     let fleet_dir = FleetDir::make(options.dir.as_deref(), drill.scenario.name())?;
     let base = options.port_base.unwrap_or_else(|| fastrand::u16(10_000..30_000));
     let wanted = FleetSpec {
@@ -96,13 +98,17 @@ async fn run_once(
             .needs_cluster()
             .then_some(ClusterSpec { shards: options.shards, spare_shards: 0 }),
     };
-    let (plan, _) = Plan::choose(wanted, plan::is_free)?;
+    let (mut plan, _) = Plan::choose(wanted, plan::is_free)?;
+    if options.proxy {
+        transparent::add(&mut plan, base)?;
+    }
     plan.lay_out(&fleet_dir.dir)?;
     let mut nodes = plan.nodes(&fleet_dir.dir, false);
     let proxies = match drill.scenario {
         Scenario::Isolate => add_proxies(&mut nodes, &plan).await?,
         _ => Vec::new(),
     };
+    nodes.extend(transparent::node(&plan));
     let fleet = Fleet::start(nodes, &fleet_dir.dir)?;
     let sentinels: Vec<Address> =
         plan.sentinels.iter().map(|ports| Address::new("127.0.0.1", ports.port)).collect();
@@ -125,7 +131,7 @@ async fn run_once(
             let card = run_drill_with(
                 &target,
                 drill,
-                options.kill,
+                &DrillVariant { side: options.kill, proxy: transparent::address(&plan) },
                 &mut injector,
                 &progress_sender,
                 abort_reason.clone(),
@@ -138,8 +144,9 @@ async fn run_once(
         }
     };
     fleet.end().await;
-    let succeeded =
-        result.as_ref().is_ok_and(|card| !matches!(card.verdict, Verdict::Failed | Verdict::Aborted));
+    let succeeded = result
+        .as_ref()
+        .is_ok_and(|outcome| !matches!(outcome.card.verdict, Verdict::Failed | Verdict::Aborted));
     fleet_dir.clean_up(succeeded);
     result
 }
@@ -209,6 +216,9 @@ async fn fleet_problems(plan: &Plan, sentinels: &[Address]) -> Vec<String> {
     }
     if plan.cluster.is_some() && !is_cluster_serving(sentinels).await {
         problems.push("the cluster is not serving".to_owned());
+    }
+    if !transparent::is_ready(plan).await {
+        problems.push("the proxy is not ready".to_owned());
     }
     problems
 }

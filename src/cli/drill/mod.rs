@@ -15,9 +15,9 @@ mod sentinels;
 
 use super::durability::DurabilityOptions;
 use super::{Failure, SentinelOptions};
-use crate::daemon::drill::MoveSide;
+use crate::daemon::drill::{DrillOutcome, MoveSide};
 use crate::drill::exit_status;
-use crate::model::drill::{SCENARIOS, Scenario, Scorecard};
+use crate::model::drill::{SCENARIOS, Scenario};
 pub(super) use report::ReportOptions;
 use std::path::PathBuf;
 
@@ -35,7 +35,7 @@ pub(super) struct DrillOptions {
     #[arg(long, conflicts_with_all = ["scenarios", "live"])]
     all: bool,
     /// Run on the live fleet of --sentinel instead of a temporary one (planned, hang, kill)
-    #[arg(long, conflicts_with_all = ["durability", "when_degraded"])]
+    #[arg(long, conflicts_with_all = ["durability", "when_degraded", "proxy"])]
     live: bool,
     /// List past and scheduled drills of the fleet of --sentinel
     #[arg(long, conflicts_with_all = ["scenarios", "all", "live"])]
@@ -80,6 +80,9 @@ pub(super) struct FleetOptions {
     pub(super) down_after: u64,
     #[command(flatten)]
     pub(super) durability: DurabilityOptions,
+    /// Also write through a transparent proxy, and score its errors, closed connections and doubled writes
+    #[arg(long)]
+    pub(super) proxy: bool,
     /// Keep the temporary fleet's files and logs under DIR; by default they are removed at the end
     #[arg(long, value_name = "DIR")]
     pub(super) dir: Option<PathBuf>,
@@ -139,7 +142,7 @@ pub(super) fn run(options: &DrillOptions) -> Result<(), Failure> {
     // Fail on an unwritable report file now, not after minutes of drills.
     options.report.check()?;
     let cards = if options.live {
-        live::run(options, &scenarios).map_err(could_not_run)?
+        live::run(options, &scenarios).map_err(could_not_run)?.into_iter().map(DrillOutcome::from).collect()
     } else {
         run_on_temporary_fleet(&options.fleet, &options.report, &scenarios)?
     };
@@ -161,15 +164,15 @@ fn run_on_temporary_fleet(
     options: &FleetOptions,
     report: &ReportOptions,
     scenarios: &[Scenario],
-) -> Result<Vec<Scorecard>, Failure> {
+) -> Result<Vec<DrillOutcome>, Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let cards = runtime.block_on(fleet::drill(options, report.slo_gap_ms, scenarios));
     cards.map_err(could_not_run)
 }
 
-fn conclude(report: &ReportOptions, cards: &[Scorecard]) -> Result<(), Failure> {
-    report.write(cards)?;
-    match exit_status(cards) {
+fn conclude(report: &ReportOptions, outcomes: &[DrillOutcome]) -> Result<(), Failure> {
+    report.write(outcomes)?;
+    match exit_status(&report::scorecards(outcomes)) {
         0 => Ok(()),
         status => Err(Failure::silent(status)),
     }

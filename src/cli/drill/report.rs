@@ -1,6 +1,7 @@
 //! Writes scorecards to the terminal, and as JSON, JUnit XML or HTML.
 
 use crate::cli::{Failure, print};
+use crate::daemon::drill::DrillOutcome;
 use crate::drill::{html, junit, text};
 use crate::model::drill::Scorecard;
 use std::path::{Path, PathBuf};
@@ -27,12 +28,13 @@ impl ReportOptions {
         check_writable([&self.junit, &self.html])
     }
 
-    pub(super) fn write(&self, cards: &[Scorecard]) -> Result<(), Failure> {
+    pub(super) fn write(&self, outcomes: &[DrillOutcome]) -> Result<(), Failure> {
+        let cards = &scorecards(outcomes);
         write_file(self.junit.as_deref(), || junit::document(cards))?;
         write_file(self.html.as_deref(), || html::document(cards))?;
         if self.json {
             let text =
-                serde_json::to_string_pretty(cards).map_err(|error| Failure::new(error.to_string()))?;
+                serde_json::to_string_pretty(outcomes).map_err(|error| Failure::new(error.to_string()))?;
             return print(text + "\n");
         }
         for card in cards {
@@ -46,6 +48,10 @@ impl ReportOptions {
         }
         Ok(())
     }
+}
+
+pub(super) fn scorecards(outcomes: &[DrillOutcome]) -> Vec<Scorecard> {
+    outcomes.iter().map(|outcome| outcome.card.clone()).collect()
 }
 
 pub(super) fn check_writable(paths: [&Option<PathBuf>; 2]) -> Result<(), Failure> {

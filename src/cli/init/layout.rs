@@ -2,6 +2,7 @@
 
 use super::archive::ArchiveLayout;
 use super::host::{self, Host};
+use super::proxy::{self, ProxyLayout};
 use crate::cli::durability::DurabilityOptions;
 use crate::model::Address;
 use crate::model::durability::{Durability, WhenDegraded};
@@ -34,6 +35,7 @@ pub(super) struct Layout {
     pub(super) hosts: Vec<HostLayout>,
     pub(super) groups: Vec<GroupLayout>,
     pub(super) archive: Option<ArchiveLayout>,
+    pub(super) proxy: Option<ProxyLayout>,
 }
 
 #[derive(Serialize)]
@@ -45,6 +47,7 @@ pub(super) struct HostLayout {
     sentinel_port: u16,
     pub(super) http: Address,
     http_listener: Address,
+    pub(super) proxy: Option<Address>,
     pub(super) servers: Vec<ServerLayout>,
     /// Every TCP port that the host listens on.
     pub(super) ports: Vec<u16>,
@@ -95,6 +98,7 @@ impl Layout {
             hosts: hosts.collect(),
             groups,
             archive: None,
+            proxy: None,
         })
     }
 
@@ -106,6 +110,17 @@ impl Layout {
             }
         }
         Layout { archive, ..self }
+    }
+
+    pub(super) fn with_proxy(mut self, proxy: Option<ProxyLayout>) -> Self {
+        if proxy.is_some() {
+            for host in &mut self.hosts {
+                host.proxy = Some(Address::new(host.host.as_str(), proxy::PORT));
+                host.ports.extend([proxy::PORT, proxy::HTTP_PORT]);
+                host.units.push(proxy::unit(&self.name));
+            }
+        }
+        Layout { proxy, ..self }
     }
 }
 
@@ -188,6 +203,7 @@ impl HostLayout {
             sentinel_port: SENTINEL_PORT,
             http: host.with_port(HTTP_PORT),
             http_listener: Address::new(if host.is_ipv6() { "::" } else { "0.0.0.0" }, HTTP_PORT),
+            proxy: None,
             ports: servers.iter().map(|server| server.port).chain([SENTINEL_PORT, HTTP_PORT]).collect(),
             units: server_units.chain([format!("vedette-sentinel@{id}")]).collect(),
             servers,

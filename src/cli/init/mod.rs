@@ -9,6 +9,7 @@ mod folder;
 mod host;
 pub(super) mod hosts;
 mod layout;
+mod proxy;
 mod templates;
 
 use self::archive::ArchiveOptions;
@@ -17,6 +18,7 @@ use self::certs::CertificateOptions;
 use self::folder::Folder;
 use self::host::Host;
 use self::layout::{HostLayout, Layout};
+use self::proxy::ProxyLayout;
 use super::durability::DurabilityOptions;
 use super::up::plan::{CLUSTER, GROUP};
 use super::{Failure, print, print_json};
@@ -45,6 +47,9 @@ pub(super) struct InitOptions {
     /// Create a CA and certificates, and accept only TLS connections
     #[arg(long)]
     tls: bool,
+    /// Run a transparent proxy on every host, which hides failovers and shards from its clients
+    #[arg(long)]
+    proxy: bool,
     /// Name of the group or cluster [default: mymaster, or mycluster with --shards]
     #[arg(long, value_parser = parse_name)]
     name: Option<String>,
@@ -65,7 +70,8 @@ pub(super) fn run(options: &InitOptions) -> Result<(), Failure> {
     let name = options.name.as_deref().unwrap_or(default_name);
     let layout = Layout::new(&options.hosts, name, options.shards, options.tls, options.durability)
         .map_err(Failure::usage)?
-        .with_archive(options.archiving.layout()?);
+        .with_archive(options.archiving.layout()?)
+        .with_proxy(options.proxy.then(random_secret).transpose()?.map(ProxyLayout::new));
     if !options.tls && options.certificates.is_given() {
         return Err(Failure::usage("--days and --alt-name apply to certificates; add --tls"));
     }
@@ -99,6 +105,9 @@ fn add_host_files(layout: &Layout, host: &HostLayout, folder: &mut Folder) -> Re
     let path = |name: &str| format!("{}/{name}", host.host);
     for name in EXTRA_PASSWORDS {
         folder.add(path(&format!("secrets/{name}")), "");
+    }
+    if let Some(ProxyLayout { password, .. }) = &layout.proxy {
+        folder.add(path(proxy::PASSWORD_FILE), format!("{password}\n"));
     }
     for (name, text) in templates::configuration(layout, host)? {
         folder.add(path(&name), text);
@@ -154,6 +163,7 @@ fn summary_json(layout: &Layout, dir: &Path) -> serde_json::Value {
             "sentinel": host.sentinel,
             "voter": host.voter,
             "http": host.http,
+            "proxy": host.proxy,
             "ports": host.ports,
             "units": host.units,
         })

@@ -2,6 +2,7 @@
 //! and `server`.
 
 use super::layout::{HostLayout, Layout, SENTINEL_PORT};
+use super::proxy;
 use crate::cli::Failure;
 use crate::model::NodeId;
 use crate::stdx::text::shell_word;
@@ -75,7 +76,13 @@ pub(super) fn configuration(layout: &Layout, host: &HostLayout) -> Result<Vec<(S
             ));
         }
     }
-    files.extend(units(archiver.as_slice())?);
+    if layout.proxy.is_some() {
+        files.push((
+            proxy::options_file(&layout.name),
+            render(include_str!("templates/proxy.env.j2"), &context)?,
+        ));
+    }
+    files.extend(units(archiver.as_slice(), layout.proxy.is_some())?);
     Ok(files)
 }
 
@@ -88,11 +95,15 @@ fn archiver(layout: &Layout) -> Option<Archiver> {
 }
 
 /// The units and their drop-ins, each with its path in the host's folder.
-pub(super) fn units(archivers: &[Archiver]) -> Result<Vec<(String, String)>, Failure> {
+pub(super) fn units(archivers: &[Archiver], has_proxy: bool) -> Result<Vec<(String, String)>, Failure> {
     let mut files = Vec::new();
     for (name, unit) in UNITS {
         files.push((format!("systemd/{name}"), unit.to_owned()));
         files.push((format!("systemd/{name}.d/group.conf"), include_str!("templates/group.conf").to_owned()));
+    }
+    if has_proxy {
+        let unit = include_str!("../../../systemd/vedette-proxy@.service");
+        files.push(("systemd/vedette-proxy@.service".to_owned(), unit.to_owned()));
     }
     if !archivers.is_empty() {
         let unit = include_str!("../../../systemd/vedette-archive@.service");
@@ -112,7 +123,7 @@ pub(super) fn install_script(layout: &Layout, host: &HostLayout) -> Result<Strin
         all_hosts: layout.hosts.iter().map(|host| host.host.clone()).collect(),
         units: host.units.clone(),
         archives: Vec::from_iter(archiver(layout)),
-        further_files: Vec::new(),
+        further_files: layout.proxy.iter().map(|_| proxy::PASSWORD_FILE.to_owned()).collect(),
         join: Vec::new(),
     };
     script.render()

@@ -1,5 +1,5 @@
-//! Reads and replaces one-line, top-level settings of a redis.conf or a YAML file. All other lines, including
-//! comments, stay as they are.
+//! Reads and replaces one-line, top-level settings of a redis.conf, a YAML file or a unit's variables. All
+//! other lines, including comments, stay as they are.
 
 use crate::config::server::rewrite::quote_argument;
 
@@ -7,6 +7,8 @@ use crate::config::server::rewrite::quote_argument;
 pub(in crate::cli) enum Syntax {
     RedisConf,
     Yaml,
+    /// systemd's `EnvironmentFile`.
+    Environment,
 }
 
 pub(in crate::cli) struct ConfigText {
@@ -70,6 +72,7 @@ impl ConfigText {
         let (name, value) = match self.syntax {
             Syntax::RedisConf => line.trim_start().split_once([' ', '\t'])?,
             Syntax::Yaml => line.split_once(':')?,
+            Syntax::Environment => line.trim_start().split_once('=')?,
         };
         name.eq_ignore_ascii_case(key).then(|| value.trim())
     }
@@ -80,6 +83,8 @@ impl ConfigText {
             Syntax::RedisConf => format!("{key} {}\n", quote_argument(value)),
             Syntax::Yaml if is_plain => format!("{key}: {value}\n"),
             Syntax::Yaml => format!("{key}: {}\n", serde_json::Value::from(value)),
+            Syntax::Environment if is_plain => format!("{key}={value}\n"),
+            Syntax::Environment => format!("{key}={}\n", serde_json::Value::from(value)),
         }
     }
 }

@@ -16,6 +16,8 @@ pub(super) struct Host {
     pub(super) servers: Vec<String>,
     /// Names of the `sentinel-*.yaml` files.
     pub(super) sentinels: Vec<String>,
+    /// Names of the `proxy-*.env` files.
+    pub(super) proxies: Vec<String>,
 }
 
 impl Host {
@@ -36,7 +38,8 @@ impl Host {
                 dir.display()
             )));
         }
-        Ok(Host { dir: std::path::absolute(dir).map_err(failed)?, servers, sentinels })
+        let proxies = matching("proxy-", ".env");
+        Ok(Host { dir: std::path::absolute(dir).map_err(failed)?, servers, sentinels, proxies })
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {

@@ -165,7 +165,7 @@ pub(super) fn run(options: &RotateOptions) -> Result<(), Failure> {
     }
     let restart = match outcome.restart.as_slice() {
         [] => String::new(),
-        units => format!("The sentinel needs a restart: sudo systemctl restart {}\n", units.join(" ")),
+        units => format!("This step needs a restart: sudo systemctl restart {}\n", units.join(" ")),
     };
     print(format!("{}\n{restart}{}\n", outcome.summary, outcome.next))
 }

@@ -64,8 +64,9 @@ pub(super) fn run(context: &Context, step: &Step) -> Result<Outcome, Failure> {
             ("This host accepts only TLS.", "After this step on every host, TLS is on.")
         }
     };
-    let unit = |file: &String| file.trim_end_matches(".yaml").replacen("sentinel-", "vedette-sentinel@", 1);
-    Ok(Outcome { restart: context.host.sentinels.iter().map(unit).collect(), ..Outcome::new(summary, next) })
+    let unit = |file: &String| Some(format!("vedette-{}", file.rsplit_once('.')?.0.replacen('-', "@", 1)));
+    let restart = context.host.sentinels.iter().chain(&context.host.proxies).filter_map(unit).collect();
+    Ok(Outcome { restart, ..Outcome::new(summary, next) })
 }
 
 fn remedy(daemon: &Daemon, step: &str) -> String {
@@ -104,6 +105,10 @@ fn apply(context: &Context, fleet: &Fleet, step: &Step) -> Result<(), Failure> {
     }
     let cli = ConfigText::new(Syntax::Yaml, host.read("cli.yaml")?);
     files.push(("cli.yaml", cli.with(&cli_settings(context, &cli, step))));
+    for name in &host.proxies {
+        let config = ConfigText::new(Syntax::Environment, host.read(name)?);
+        files.push((name.as_str(), config.with(&proxy_settings(context, &config, step))));
+    }
     let mut servers = Vec::new();
     for name in &host.servers {
         let config = ConfigText::new(Syntax::RedisConf, host.read(name)?);
@@ -169,6 +174,17 @@ fn cli_settings(context: &Context, config: &ConfigText, step: &Step) -> Settings
     ];
     let uses_tls = !matches!(step, Step::Add { .. });
     settings.into_iter().map(|(key, value)| (key, value.filter(|_| uses_tls))).collect()
+}
+
+/// A proxy takes the settings for its connections to the sentinels from `cli.yaml`.
+fn proxy_settings(context: &Context, config: &ConfigText, step: &Step) -> Settings {
+    let flag = |is_on: bool| is_on.then(|| "true".to_owned());
+    vec![
+        file_setting(context, config, "VEDETTE_PROXY_LISTEN_CERT", CERTIFICATE),
+        file_setting(context, config, "VEDETTE_PROXY_LISTEN_KEY", KEY),
+        ("VEDETTE_PROXY_SERVER_TLS", flag(!matches!(step, Step::Add { .. }))),
+        ("VEDETTE_PROXY_LISTEN_ALLOW_PLAINTEXT", flag(!matches!(step, Step::Finish))),
+    ]
 }
 
 fn switch(key: &'static str, is_on: bool) -> (&'static str, Option<String>) {

@@ -1,8 +1,9 @@
 //! The parts of `vedette up` that are specific to `--shards`: the readiness check, the JSON line and the
 //! startup overview.
 
-use super::display::{first_sentinel_flag, program};
+use super::display::{counter_example, first_sentinel_flag, program};
 use super::plan::{CLUSTER, HOST, Plan};
+use super::proxy;
 use crate::cli::connection::client::Client;
 use crate::cli::output::cluster as render;
 use crate::cli::output::screen::ProcessLine;
@@ -24,6 +25,8 @@ struct ReadyLine<'a> {
     shards: Vec<GroupLine<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     spare_shards: Vec<GroupLine<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proxy: Option<Address>,
 }
 
 #[derive(Serialize)]
@@ -108,6 +111,7 @@ pub(super) fn ready_line<'a>(plan: &Plan, status: &'a Status) -> serde_json::Res
         sentinels: sentinels(plan).collect(),
         shards: shards(status).map(line).collect(),
         spare_shards: spares(status).map(line).collect(),
+        proxy: proxy::address(plan),
     })
 }
 
@@ -125,7 +129,8 @@ pub(super) fn tables(status: &Status, processes: &[ProcessLine]) -> String {
             row("", "replica", &replica.address.to_string());
         }
     }
-    for process in processes.iter().filter(|process| process.name.starts_with("sentinel")) {
+    let is_listed = |name: &str| name.starts_with("sentinel") || name == proxy::PROCESS;
+    for process in processes.iter().filter(|process| is_listed(&process.name)) {
         row(&process.name, "", &process.address);
     }
     text
@@ -141,7 +146,8 @@ pub(super) fn examples(status: &Status, processes: &[ProcessLine]) -> Vec<String
     let Some(first) = cluster.shards.iter().find(|shard| shard.slots.contains(0)) else { return Vec::new() };
     let vedette = format!("{} cluster", program());
     let to = first_sentinel_flag(processes);
-    let mut lines = vec![format!("redis-cli -c -p {} set greeting hello", first.master.port)];
+    let greeting = || format!("redis-cli -c -p {} set greeting hello", first.master.port);
+    let mut lines = vec![counter_example(processes).unwrap_or_else(greeting)];
     if let Some(pid) = pid(&first.master.to_string(), processes) {
         lines.push(format!("kill -9 {pid}   # the master of {}; a replica takes over", first.name));
     }

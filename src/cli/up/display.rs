@@ -3,7 +3,7 @@
 
 use super::plan::{GROUP, Node, Plan};
 use super::supervisor::{ProcessEvent, ProcessEventKind};
-use super::{archive, cluster, durability};
+use super::{archive, cluster, durability, proxy};
 use crate::cli::output::events::{self, EventCursor};
 use crate::cli::output::render;
 use crate::cli::output::screen::{self, ProcessLine, Screen, View};
@@ -266,6 +266,7 @@ impl FleetDisplay {
         for process in &self.view.processes {
             let role = match (process.address == master, process.name.starts_with("server")) {
                 _ if process.name == archive::PROCESS => archive::PROCESS,
+                _ if process.name == proxy::PROCESS => proxy::PROCESS,
                 (true, _) => "master",
                 (false, true) => "replica",
                 (false, false) => "sentinel",
@@ -280,13 +281,13 @@ impl FleetDisplay {
         let (program, to) = (program(), sentinel_flag(sentinel));
         text.push_str(&format!(
             "\n{durability}{archive}  status page  {page}\n  directory    {}\n\nTry this in another terminal:\n\n\
-             \x20 redis-cli -p {} set greeting hello\n\
+             \x20 {}\n\
              \x20 redis-cli -p {sentinel} sentinel get-master-addr-by-name {GROUP}\n\
              \x20 {program} status{to}\n\
              \x20 kill -9 {master_pid}          # kill the master; a replica takes over\n\
              \x20 {program} failover {GROUP}{to}\n\nCtrl-C stops everything.\n\n",
             dir.display(),
-            port_of(&master),
+            write_example(&self.view.processes, port_of(&master)),
         ));
         text
     }
@@ -305,12 +306,22 @@ fn hint(view: &View, master: Option<&str>) -> String {
     let known = view.processes.iter().find(|process| Some(process.address.as_str()) == master);
     let try_first = match (master.map(port_of), known.and_then(|process| process.pid)) {
         (Some(port), Some(pid)) => {
-            format!("try  redis-cli -p {port} set greeting hello   kill -9 {pid} (the master)\n")
+            format!("try  {}   kill -9 {pid} (the master)\n", write_example(&view.processes, port))
         }
         _ => String::new(),
     };
     let to = first_sentinel_flag(&view.processes);
     format!("{try_first}     {} failover {GROUP}{to}   q or Ctrl-C quits", program())
+}
+
+fn write_example(processes: &[ProcessLine], master_port: &str) -> String {
+    counter_example(processes).unwrap_or_else(|| format!("redis-cli -p {master_port} set greeting hello"))
+}
+
+/// A counter through the proxy, if there is one. Its key is in slot 3432, so on the first of up to four shards.
+pub(super) fn counter_example(processes: &[ProcessLine]) -> Option<String> {
+    let proxy = processes.iter().find(|process| process.name == proxy::PROCESS)?;
+    Some(format!("redis-cli -p {} -r -1 -i 0.2 incr n", port_of(&proxy.address)))
 }
 
 fn port_of(address: &str) -> &str {

@@ -9,6 +9,7 @@ mod display;
 mod durability;
 mod fleet_dir;
 pub(super) mod plan;
+pub(super) mod proxy;
 pub(super) mod supervisor;
 
 use super::connection::client::Client;
@@ -67,6 +68,10 @@ pub(super) struct UpOptions {
     /// Archive all writes into this directory, for `vedette restore --at`; a fleet in --dir remembers it
     #[arg(long, value_name = "DIR", conflicts_with = "drill")]
     archive: Option<PathBuf>,
+    /// Also start a transparent proxy, which hides failovers from its clients, on port 6390 (--port-base plus
+    /// 11); a fleet in --dir remembers it
+    #[arg(long)]
+    proxy: bool,
     /// Run this failover drill on the fleet, print its scorecard and stop (see vedette drill --help)
     #[arg(long, value_name = "SCENARIO", value_parser = drill::scenario)]
     drill: Option<Scenario>,
@@ -121,6 +126,7 @@ pub(super) fn run(options: &UpOptions) -> Result<(), Failure> {
             sentinels: options.sentinels,
             down_after: options.down_after,
             durability: options.durability,
+            proxy: options.proxy,
             dir: options.dir.clone(),
             port_base: Some(options.port_base),
         };
@@ -141,12 +147,16 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
     let shutdown = Shutdown::on_signals_and_hangup()?;
     let dir = &fleet_dir.dir.clone();
     let is_restart = Plan::load(dir)?.is_some();
-    let (mut plan, moved) = plan(options, dir).await?;
+    let (mut plan, mut moved) = plan(options, dir).await?;
     if options.json && plan.cluster.is_none() {
         return Err(Failure::usage("--json describes a cluster; start one with --shards N"));
     }
     if let Some(directory) = &options.archive {
         plan.archive = Some(archive::prepare(directory)?);
+    }
+    if options.proxy && plan.proxy.is_none() {
+        let stored_base = plan.data.first().copied().filter(|_| is_restart);
+        moved.extend(proxy::add(&mut plan, stored_base.unwrap_or(options.port_base))?);
     }
     let messages = if options.json { Messages::Stderr } else { Messages::Stdout };
     plan.lay_out(dir)
@@ -158,15 +168,20 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
     // A temporary directory needs no AOF.
     let mut nodes = plan.nodes(dir, options.dir.is_some());
     nodes.extend(archive::node(&plan));
+    nodes.extend(proxy::node(&plan));
     let (sender, events) = mpsc::unbounded_channel();
     let (stop_sender, stop) = watch::channel(false);
     let (archiver_stop_sender, _) = watch::channel(false);
+    let (proxy_stop_sender, _) = watch::channel(false);
     let program = std::env::current_exe()?;
     let mut supervisors = JoinSet::new();
     for (index, node) in nodes.iter().cloned().enumerate() {
         let log = log_path(dir, &node);
-        let stop =
-            if node.name == archive::PROCESS { archiver_stop_sender.subscribe() } else { stop.clone() };
+        let stop = match node.name.as_str() {
+            archive::PROCESS => archiver_stop_sender.subscribe(),
+            proxy::PROCESS => proxy_stop_sender.subscribe(),
+            _ => stop.clone(),
+        };
         let supervisor = Supervisor {
             index,
             node,
@@ -194,9 +209,11 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
         shutdown,
     };
     let result = running.run().await;
-    // The archiver needs the servers to store the last writes.
-    archiver_stop_sender.send_replace(true);
-    archiver_stop_sender.closed().await;
+    // The proxy needs the servers to answer the last writes, and the archiver to store them.
+    for sender in [proxy_stop_sender, archiver_stop_sender] {
+        sender.send_replace(true);
+        sender.closed().await;
+    }
     // Sending fails only if every supervisor has already ended.
     let _ = stop_sender.send(true);
     while supervisors.join_next().await.is_some() {}
@@ -309,24 +326,25 @@ impl Running<'_> {
         let mut tick = tokio::time::interval(REFRESH);
         loop {
             tokio::select! {
-                _ = self.shutdown.requested() => return Ok(None),
-                Some(event) = self.events.recv() => self.display.on_process_event(event),
-                _ = tick.tick() => {
-                    let status = self.fetch_status().await;
-                    let healthy = status.clone().filter(|status| self.is_healthy(status));
-                    self.display.on_status(status);
-                    if let Some(status) = healthy
-                        && self.commit_durability().await
-                        && durability::is_in_force(self.plan, self.durability, &status)
-                        && self.is_cluster_ready(&status).await
-                    {
-                        return Ok(Some(status));
-                    }
-                    if self.display.refresh()? {
-                        return Ok(None);
-                    }
-                }
-            }
+                           _ = self.shutdown.requested() => return Ok(None),
+                           Some(event) = self.events.recv() => self.display.on_process_event(event),
+                           _ = tick.tick() => {
+                               let status = self.fetch_status().await;
+                               let healthy = status.clone().filter(|status| self.is_healthy(status));
+                               self.display.on_status(status);
+                               if let Some(status) = healthy
+                                   && self.commit_durability().await
+                                   && durability::is_in_force(self.plan, self.durability, &status)
+                                   && self.is_cluster_ready(&status).await
+            && proxy::is_ready(self.plan).await
+                               {
+                                   return Ok(Some(status));
+                               }
+                               if self.display.refresh()? {
+                                   return Ok(None);
+                               }
+                           }
+                       }
             if Instant::now() > deadline {
                 return Err(Failure::new(self.why_not_ready()));
             }

@@ -89,6 +89,9 @@ pub(in crate::cli) struct Plan {
     /// The archive's URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) archive: Option<String>,
+    /// The transparent proxy's port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) proxy: Option<u16>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -116,16 +119,26 @@ struct ClusterPlan {
     durability: DurabilitySpec,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     archive: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    proxy: Option<u16>,
 }
 
 impl ClusterPlan {
     fn parse(text: &str) -> Result<Plan, String> {
-        let ClusterPlan { cluster, servers, sentinels, down_after_ms, durability, archive } =
+        let ClusterPlan { cluster, servers, sentinels, down_after_ms, durability, archive, proxy } =
             serde_json::from_str(text).map_err(|error| error.to_string())?;
         if cluster.shards == 0 || servers.is_empty() || !servers.len().is_multiple_of(cluster.groups()) {
             return Err("the servers cannot be divided among the shards".to_owned());
         }
-        Ok(Plan { data: servers, sentinels, down_after_ms, cluster: Some(cluster), durability, archive })
+        Ok(Plan {
+            data: servers,
+            sentinels,
+            down_after_ms,
+            cluster: Some(cluster),
+            durability,
+            archive,
+            proxy,
+        })
     }
 }
 
@@ -184,6 +197,7 @@ impl Plan {
                 cluster: spec.cluster,
                 durability,
                 archive: None,
+                proxy: None,
             },
             moved,
         ))
@@ -237,6 +251,7 @@ impl Plan {
                     down_after_ms: self.down_after_ms,
                     durability: self.durability,
                     archive: self.archive.clone(),
+                    proxy: self.proxy,
                 };
                 serde_json::to_string_pretty(&PlanFile { version: VERSION, plan })
             }
@@ -298,7 +313,8 @@ impl Plan {
 
     /// Every port, for the check that an earlier fleet's ports are still free.
     pub(in crate::cli) fn ports(&self) -> impl Iterator<Item = u16> {
-        self.data.iter().copied().chain(self.sentinels.iter().flat_map(|ports| [ports.port, ports.http]))
+        let sentinels = self.sentinels.iter().flat_map(|ports| [ports.port, ports.http]);
+        self.data.iter().copied().chain(sentinels).chain(self.proxy)
     }
 
     fn config_path(&self, dir: &Path, index: usize) -> PathBuf {
@@ -388,6 +404,7 @@ mod tests {
                 cluster: None,
                 durability: DurabilitySpec::default(),
                 archive: None,
+                proxy: None,
             }
         );
         plan.lay_out(dir.path()).unwrap();

@@ -96,10 +96,11 @@ impl Supervisor {
         command.arg("--parent").arg(std::process::id().to_string()).args(&self.node.argv);
         // Settings meant for a real daemon would change this fleet's ports, directories and masters.
         for (name, _) in std::env::vars_os() {
-            if crate::config::environment::is_setting(&name.to_string_lossy()) {
+            if is_for_another_fleet(&name.to_string_lossy()) {
                 command.env_remove(name);
             }
         }
+        command.env("VEDETTE_CLI_CONFIG", "");
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         // A separate process group keeps Ctrl-C from reaching the child, so that this process can stop the
         // fleet in order.
@@ -110,6 +111,14 @@ impl Supervisor {
         // The receiver may be gone during shutdown.
         let _ = self.events.send(ProcessEvent { index: self.index, kind });
     }
+}
+
+/// The proxy and the archiver also read the connection options of operator commands.
+fn is_for_another_fleet(variable: &str) -> bool {
+    let name = variable.strip_prefix("VEDETTE_").unwrap_or_default();
+    crate::config::environment::is_setting(variable)
+        || name.starts_with("PROXY_")
+        || matches!(name, "USER" | "PASSWORD_FILE" | "TLS" | "CACERT" | "CERT" | "KEY")
 }
 
 /// Waits for a stop request. A dropped sender counts as one.

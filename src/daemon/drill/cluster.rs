@@ -103,6 +103,11 @@ impl ClusterDrill {
         Ok(ClusterDrill { target: target.clone(), writers, tasks, stop, slot_move, problem: None })
     }
 
+    /// One key on each other shard, and one in the moving slots.
+    pub(super) fn keys(&self) -> Vec<&str> {
+        self.writers.iter().map(|writer| writer.key.as_str()).collect()
+    }
+
     /// Returns, with a progress message, when all writers run and the move, if any, is copying keys.
     pub(super) async fn prepare_fault(&mut self) -> Result<String, String> {
         let deadline = tokio::time::Instant::now() + WARM_UP_TIMEOUT;

@@ -13,6 +13,7 @@ mod keys;
 mod live;
 mod observer;
 mod preflight;
+mod proxy_clients;
 mod runner;
 mod slot_move;
 
@@ -20,7 +21,7 @@ pub use live::run as run_live;
 pub(crate) use observer::is_durability_in_force;
 pub(crate) use preflight::fault_refusal;
 pub use preflight::preflight_check;
-pub(crate) use runner::run_drill_with;
+pub(crate) use runner::{DrillOutcome, DrillVariant, run_drill_with};
 pub use runner::{DrillPlan, FaultInjector, Progress, run_drill};
 pub(crate) use slot_move::MoveSide;
 

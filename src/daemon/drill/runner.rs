@@ -9,10 +9,12 @@ use super::cluster::ClusterDrill;
 use super::discovery::Discovery;
 use super::initial_state::{not_started_scorecard, wait_for_healthy_group};
 use super::keys::Keys;
+use super::proxy_clients::ProxyClients;
 use super::slot_move::MoveSide;
 use super::{DrillTarget, POLL, observer};
 use crate::daemon::process::clock;
 use crate::drill::evaluate::evaluate_with;
+use crate::drill::proxy::ProxyScore;
 use crate::drill::{Record, figure};
 use crate::model::Address;
 use crate::model::drill::{Scenario, Scorecard};
@@ -53,6 +55,30 @@ pub struct DrillPlan {
     pub go_back: bool,
 }
 
+/// The options that only a drill on a temporary fleet has.
+#[derive(Default)]
+pub(crate) struct DrillVariant {
+    /// The part that the target's group has in the move of `interrupt-move`.
+    pub(crate) side: MoveSide,
+    /// A transparent proxy, whose clients are scored too.
+    pub(crate) proxy: Option<Address>,
+}
+
+/// A scorecard with the figures that sentinels never store.
+#[derive(serde::Serialize)]
+pub(crate) struct DrillOutcome {
+    #[serde(flatten)]
+    pub(crate) card: Scorecard,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proxy: Option<ProxyScore>,
+}
+
+impl From<Scorecard> for DrillOutcome {
+    fn from(card: Scorecard) -> Self {
+        DrillOutcome { card, proxy: None }
+    }
+}
+
 /// Injects and reverts a drill's fault.
 pub trait FaultInjector: Send {
     /// Injects the fault and returns a human-readable description of it.
@@ -81,18 +107,17 @@ pub async fn run_drill(
     progress: &mpsc::UnboundedSender<Progress>,
     abort: watch::Receiver<Option<String>>,
 ) -> Scorecard {
-    run_drill_with(target, plan, MoveSide::default(), injector, progress, abort).await
+    run_drill_with(target, plan, &DrillVariant::default(), injector, progress, abort).await.card
 }
 
-/// Like `run_drill`. `side` is the part that the target's group has in the move of `interrupt-move`.
 pub(crate) async fn run_drill_with(
     target: &DrillTarget,
     plan: &DrillPlan,
-    side: MoveSide,
+    variant: &DrillVariant,
     injector: &mut impl FaultInjector,
     progress: &mpsc::UnboundedSender<Progress>,
     mut abort: watch::Receiver<Option<String>>,
-) -> Scorecard {
+) -> DrillOutcome {
     let began = clock::now();
     let seen = tokio::select! {
         seen = wait_for_healthy_group(target, plan.id, began.mono) => seen,
@@ -106,12 +131,12 @@ pub(crate) async fn run_drill_with(
                 at: clock::mono().since(began.mono),
                 text: format!("cannot start the drill: {why}"),
             });
-            return not_started_scorecard(target, plan, began, &why);
+            return not_started_scorecard(target, plan, began, &why).into();
         }
     };
     let mut drill = Drill::new(target, plan, progress, began, &group, keys);
     let result = tokio::select! {
-        result = drill.run(injector, side) => result,
+        result = drill.run(injector, variant) => result,
         why = wait_for_abort(&mut abort) => Err(why),
     };
     if let Err(why) = &result {
@@ -146,6 +171,7 @@ struct Drill<'a> {
     bundled: bool,
     baseline_written: bool,
     cluster: Option<ClusterDrill>,
+    proxy_score: Option<ProxyScore>,
 }
 
 impl<'a> Drill<'a> {
@@ -205,6 +231,7 @@ impl<'a> Drill<'a> {
             bundled: group.master.bundled,
             baseline_written: false,
             cluster: None,
+            proxy_score: None,
         }
     }
 
@@ -221,15 +248,17 @@ impl<'a> Drill<'a> {
         let _ = self.progress.send(Progress { at: self.elapsed(), text: text.into() });
     }
 
-    async fn run(&mut self, injector: &mut impl FaultInjector, side: MoveSide) -> Result<(), String> {
+    async fn run(&mut self, injector: &mut impl FaultInjector, variant: &DrillVariant) -> Result<(), String> {
         let master = self.record.old_master.clone();
         observer::write_baseline(self.target, &self.keys, &master, BASELINE_MEMBERS, self.record.replicas)
             .await?;
         self.baseline_written = true;
         if self.plan.scenario.needs_cluster() {
-            let started = ClusterDrill::start(self.target, self.plan, side, &self.keys, self.start_time);
+            let started =
+                ClusterDrill::start(self.target, self.plan, variant.side, &self.keys, self.start_time);
             self.cluster = Some(started.await?);
         }
+        let proxy_clients = self.start_proxy_clients(variant).await?;
         let discovery = Arc::new(Discovery::start(self.target));
         let canary = Canary {
             key: self.keys.canary.clone(),
@@ -272,6 +301,10 @@ impl<'a> Drill<'a> {
         }
         tokio::time::sleep(Duration::from_millis(300)).await;
         self.stop.send_replace(true);
+        // This deletes their lists, so it must precede the count of the moved keys.
+        if let Some(clients) = proxy_clients {
+            self.proxy_score = Some(clients.finish().await?);
+        }
         if let Some(cluster) = &mut self.cluster {
             cluster.read_data().await;
         }
@@ -280,6 +313,14 @@ impl<'a> Drill<'a> {
             self.switch_back().await;
         }
         outcome
+    }
+
+    async fn start_proxy_clients(&self, variant: &DrillVariant) -> Result<Option<ProxyClients>, String> {
+        let Some(proxy) = &variant.proxy else { return Ok(None) };
+        let mut keys = self.cluster.as_ref().map(ClusterDrill::keys).unwrap_or_default();
+        keys.push(&self.keys.canary);
+        let down_after = Duration::from_millis(self.record.down_after_ms);
+        ProxyClients::start(self.target, proxy, &keys, self.plan.pace, down_after).await.map(Some)
     }
 
     async fn warm_up(&mut self) -> Result<(), String> {
@@ -449,7 +490,7 @@ impl<'a> Drill<'a> {
     }
 
     /// Stops the tasks, reverts the fault and deletes the drill's keys, whatever the result.
-    async fn end(mut self, injector: &mut impl FaultInjector, result: Result<(), String>) -> Scorecard {
+    async fn end(mut self, injector: &mut impl FaultInjector, result: Result<(), String>) -> DrillOutcome {
         self.stop.send_replace(true);
         self.tasks.abort_all();
         while self.tasks.join_next().await.is_some() {}
@@ -476,6 +517,10 @@ impl<'a> Drill<'a> {
         self.record.attempts = write_log.attempts;
         self.record.events = self.events.into_values().collect();
         let fault_us = self.record.fault_us.unwrap_or(0);
-        evaluate_with(&self.record, self.cluster.map_or_else(Vec::new, |cluster| cluster.checks(fault_us)))
+        let mut checks = self.cluster.map_or_else(Vec::new, |cluster| cluster.checks(fault_us));
+        if let Some(score) = &self.proxy_score {
+            checks.extend(score.checks(self.plan.scenario, self.record.durability));
+        }
+        DrillOutcome { card: evaluate_with(&self.record, checks), proxy: self.proxy_score }
     }
 }

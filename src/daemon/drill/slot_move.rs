@@ -155,8 +155,13 @@ impl SlotMove {
         loop {
             self.on_source = self.read_shard(&self.source).await;
             self.on_target = self.read_shard(&self.target).await;
+            // The total includes the writer's list.
+            let keys = self.keys.len() as u64;
             let is_settled = self.on_source.iter().all(|server| server.total == Some(0))
-                && self.on_target.iter().all(|server| server.intact == Some(self.keys.len() as u64));
+                && self
+                    .on_target
+                    .iter()
+                    .all(|server| (server.intact, server.total) == (Some(keys), Some(keys + 1)));
             if is_settled || Instant::now() > deadline {
                 return;
             }

@@ -16,6 +16,7 @@ use super::ring::Ring;
 use super::service::{Service, TOGETHER_MAX};
 use super::socket::Socket;
 use crate::resp::batch::BATCH_REQUESTS_MAX;
+use crate::resp::proxy::Notice;
 use crate::resp::{Batch, Limits, Parser, Protocol, ProtocolError, Writer};
 use crate::session::outbox::Hold;
 use crate::session::{Close, GateDecision, Outbox, SessionId, Stop};
@@ -309,7 +310,13 @@ impl Connection {
         self.drop_released_hold(service, drained.gated);
         self.gated = Hold::join(self.gated, drained.gated);
         match drained.close {
-            Some(Close::Now) => return Err(Ended),
+            Some(Close::Now) => {
+                if self.gated.is_none() && self.outbox.is_killed() {
+                    // One attempt is enough: a proxy that misses the notice learns of the kill when it attaches again.
+                    let _ = self.socket.write(&self.out[self.written..]);
+                }
+                return Err(Ended);
+            }
             Some(Close::AfterFlush) => self.closing = true,
             None => {}
         }
@@ -363,6 +370,9 @@ impl Connection {
             Stop::No => {}
             Stop::Yield => self.has_runnable_input = true,
             Stop::Blocked => self.blocked = true,
+            Stop::Close if self.outbox.is_closed_now() && self.outbox.is_killed() => {
+                self.drain_outbox(service)?
+            }
             Stop::Close => self.closing = true,
         }
         // An unauthenticated client must read these replies before more of its requests run.
@@ -373,12 +383,18 @@ impl Connection {
     fn handle_protocol_error(&mut self, service: &impl Service, error: &ProtocolError) {
         self.closing = true;
         let message = error.to_string();
+        // With outbox data pending, the output so far may end in the middle of a message.
+        let is_between_messages = !self.outbox.has_pending();
         if matches!(error, ProtocolError::Http | ProtocolError::Tls) {
             // Do not reply: a forged cross-protocol request must not get a response.
             service.suspect(self.peer, &message);
-        } else if !self.outbox.has_pending() {
-            // With outbox data pending, the output so far may end in the middle of a message.
+        } else if is_between_messages {
             Writer::new(&mut self.out, Protocol::Resp2).error(&format!("ERR {message}"));
+        }
+        // A proxy would otherwise send the same request again.
+        self.outbox.kill(Close::AfterFlush);
+        if is_between_messages && self.outbox.is_killed() {
+            self.out.extend_from_slice(Notice::KILLED);
         }
     }
 

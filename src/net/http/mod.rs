@@ -134,6 +134,20 @@ impl Service {
     }
 }
 
+/// Serves the routes of another daemon in plaintext, with the same timeouts, until the runtime ends.
+pub(crate) async fn serve_router(listener: TcpListener, router: axum::Router, connections_max: usize) {
+    let slots = Arc::new(Semaphore::new(connections_max));
+    let slot_is_needed = watch::Sender::new(false);
+    while let Some((stream, _, slot)) = accept(&listener, &slots, &slot_is_needed).await {
+        let service = TowerToHyperService::new(router.clone());
+        let must_close = must_close(CancellationToken::new(), slot_is_needed.subscribe());
+        tokio::spawn(async move {
+            serve_connection(stream.into(), service, must_close).await;
+            drop(slot);
+        });
+    }
+}
+
 /// Accepts a connection and waits for its slot. Further connections queue in the listen backlog meanwhile.
 async fn accept(
     listener: &TcpListener,

@@ -125,7 +125,7 @@ impl<S: Service> Thread<S> {
                     Some(_) => self.service.open(peer, local, outbox.clone()),
                     None => self.service.open_plaintext(peer, local, outbox.clone()),
                 };
-                (Socket::new(stream.into(), tls), peer, opened)
+                (Socket::new(stream.into(), tls.map(|tls| Box::new((*tls).into()))), peer, opened)
             }
             Accepted::Unix(stream, path) => {
                 let opened = self.service.open_unix(&path, outbox.clone());

@@ -107,7 +107,7 @@ impl MemoryUsage {
 }
 
 /// Formats a size like Redis's `*_human` fields.
-fn human(bytes: u64) -> String {
+pub(crate) fn human(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["K", "M", "G", "T", "P", "E"];
     if bytes < 1024 {
         return format!("{bytes}B");

@@ -6,7 +6,7 @@ pub mod config;
 pub(super) mod debug;
 pub mod digest;
 pub(super) mod info;
-pub(super) mod memory;
+pub(crate) mod memory;
 pub(super) mod rewrite;
 pub mod shutdown;
 pub(super) mod time;

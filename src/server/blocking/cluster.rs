@@ -30,14 +30,16 @@ impl Blocking {
         unserved: Vec<(SessionId, Option<String>)>,
         has_timed_out: bool,
     ) -> bool {
-        let (redirected, mut stalled): (Vec<_>, Vec<_>) =
-            unserved.into_iter().partition(|(_, error)| error.is_some());
-        for (id, error) in redirected {
-            self.end_wait(cx, id, error.as_deref());
+        let mut stalled = Vec::new();
+        for (id, redirection) in unserved {
+            match redirection {
+                Some(error) => self.refuse_wait(cx, id, &error),
+                None => stalled.push(id),
+            }
         }
         if has_timed_out {
-            for (id, _) in stalled.drain(..) {
-                self.end_wait(cx, id, Some(CLUSTER_DOWN));
+            for id in stalled.drain(..) {
+                self.refuse_wait(cx, id, CLUSTER_DOWN);
                 if let Some(session) = cx.hub.session(id) {
                     session.outbox.close(Close::AfterFlush);
                 }

@@ -45,7 +45,7 @@ impl<'a> Request<'a> {
 }
 
 /// Parses a timeout in fractional seconds. 0 means no timeout.
-fn parse_timeout(word: &[u8]) -> Result<Option<Duration>, CommandError> {
+pub(crate) fn parse_timeout(word: &[u8]) -> Result<Option<Duration>, CommandError> {
     let seconds =
         read_f64(word).filter(|s| s.is_finite()).ok_or("ERR timeout is not a float or out of range")?;
     if seconds < 0.0 {

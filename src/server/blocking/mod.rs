@@ -15,11 +15,12 @@ mod waits;
 use crate::commands::CommandError;
 use crate::model::Address;
 use crate::model::info::InfoWriter;
-use crate::resp::Writer;
+use crate::resp::{Protocol, Writer};
 #[doc(hidden)]
 pub use crate::server::compat::in_blocking::*;
 use crate::server::context::Context;
 use crate::server::pipeline::admit::redirect_error;
+use crate::server::proxied;
 use crate::session::acl::catalogue;
 use crate::session::memory::watch_bytes;
 use crate::session::{Close, Session, SessionId};
@@ -27,6 +28,7 @@ use crate::stdx::time::{Instant, Now};
 use bytes::Bytes;
 pub(crate) use commands::Request;
 pub(crate) use kind::Kind;
+use std::sync::Arc;
 pub use waits::Blocking;
 pub(crate) use waits::{BlockedCommand, ReadyKey};
 
@@ -45,10 +47,13 @@ impl Blocking {
         request: Request<'_>,
     ) {
         let Request { kind, argv, keys, timeout, claims } = request;
-        let argv = match kind {
+        let argv: Arc<[Box<[u8]>]> = match kind {
             Kind::Read { .. } => reads::resolve_last_ids(&cx.keyspace, now, session.db, argv).into(),
             _ => self.store_argv(session.db, keys.first().copied().unwrap_or_default(), kind, argv),
         };
+        if session.is_attached && kind == (Kind::Read { group: false }) {
+            proxied::report_stream_ids(session, &argv[argv.len() - keys.len()..]);
+        }
         let argv_bytes: usize = argv.iter().map(|arg| size_of_val(arg) + arg.len()).sum();
         let key_bytes: usize = keys.iter().map(|key| watch_bytes(key)).sum();
         let wakeup = self.next_wakeup().map_or(next_tick, |wakeup| wakeup.min(next_tick));
@@ -80,6 +85,16 @@ impl Blocking {
         true
     }
 
+    /// Ends any wait of a client that this server can no longer serve.
+    fn refuse_wait(&mut self, cx: &mut Context, id: SessionId, error: &str) {
+        self.forget(id);
+        if !proxied::refuse_blocked(cx, id, error) {
+            let mut reply = Vec::new();
+            Writer::new(&mut reply, Protocol::Resp2).error(error);
+            cx.unblock(id, Bytes::from(reply), None);
+        }
+    }
+
     pub(crate) fn expire(&mut self, cx: &mut Context, now: Now) {
         while let Some(&(deadline, id)) = self.deadlines.first() {
             if deadline > now.mono {
@@ -97,7 +112,7 @@ impl Blocking {
             |id: &SessionId| cx.hub.session(*id).is_some_and(|session| session.follows_redirects);
         let ids: Vec<_> = self.waits.keys().copied().filter(follows_redirects).collect();
         for id in ids {
-            self.end_wait(cx, id, Some(&error));
+            self.refuse_wait(cx, id, &error);
         }
     }
 
@@ -139,14 +154,12 @@ impl Blocking {
             if is_planned {
                 outbox.begin_graceful_close();
             }
-            if cut_off {
+            if cut_off && !session.is_attached {
                 // Closed before it resumes, or the next request's reply would be taken for this one's.
                 session.answers_nobody = true;
                 outbox.close(if is_planned { Close::AfterFlush } else { Close::Now });
             }
-            if !self.end_wait(cx, id, Some(DEMOTED)) {
-                cx.unblock(id, Bytes::from(format!("-{DEMOTED}\r\n")), None);
-            }
+            self.refuse_wait(cx, id, DEMOTED);
             outbox.close(Close::AfterFlush);
         }
     }

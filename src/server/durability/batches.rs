@@ -91,7 +91,7 @@ impl Batches {
 
     /// Makes the open batch wait for `offset`, even if it has no write.
     pub(super) fn require_offset(&mut self, offset: Offset) {
-        self.required_offset = Some(offset);
+        self.required_offset = self.required_offset.max(Some(offset));
     }
 
     pub(super) fn held_bytes(&self) -> usize {

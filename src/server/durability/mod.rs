@@ -120,6 +120,11 @@ impl Commits {
         !self.batches.is_empty() && !self.is_refusing()
     }
 
+    /// The batch of the newest write.
+    pub(crate) fn last_write(&self) -> BatchNumber {
+        self.batches.last_write()
+    }
+
     pub(crate) fn last_committed(&self) -> BatchNumber {
         self.batches.committed()
     }
@@ -148,6 +153,14 @@ impl Commits {
         let keys = command.into_iter().flat_map(|command| command.key_positions(argv));
         self.batches.note_write(keys.filter_map(|at| argv.get(at).copied()));
         self.needed = Some(self.batches.open_number());
+    }
+
+    /// Makes the open batch wait for a completion record. Unlike a write, it delays no read.
+    pub(crate) fn note_record(&mut self) {
+        if self.is_active() {
+            // A batch with any required offset also waits for the stream's last write, which is the record.
+            self.batches.require_offset(0);
+        }
     }
 
     /// Starts or stops tracking commits when the role or the group's mode has changed. Returns the new mode.

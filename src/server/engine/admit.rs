@@ -2,9 +2,10 @@
 
 use super::Server;
 use crate::commands::CommandError;
-use crate::resp::spec::{LOADING, NO_AUTH, WRITE};
+use crate::resp::spec::{LOADING, NO_AUTH, PUBSUB, WRITE};
 use crate::server::group_state::command::is_shared_command;
 use crate::server::pipeline::admit::{self, Candidate, Origin, Rejection, Verdict, refuse_if, refuse_with};
+use crate::server::proxied::NOT_MASTER;
 use crate::server::replication::READ_ONLY;
 use crate::server::shared::table::CommandId;
 use crate::server::supervised::commands::is_map_command;
@@ -27,8 +28,12 @@ impl Server {
             if !matches!(refusal, Rejection::Held) {
                 self.cx.metrics.stats.calls[self.cx.table.slot(id, argv)].rejected += 1;
                 self.cluster.end_hold(session.id);
+                session.link.slots = None;
             }
-            return Err(refusal);
+            return Err(match refusal {
+                Rejection::Unavailable(error) if !session.is_attached => Rejection::Error(error),
+                other => other,
+            });
         }
         Ok(id)
     }
@@ -64,6 +69,10 @@ impl Server {
         };
 
         if is_client {
+            // Precedes the login and the ACL, because a server that is not the master may have outdated users.
+            if session.is_attached && (self.replication.is_replica() || self.access().awaits_supervision()) {
+                return Err(Rejection::Unavailable(NOT_MASTER.into()));
+            }
             if session.authenticated && !entry.spec.has(NO_AUTH) {
                 admit::check_permissions(&mut self.cx, now, session, candidate)?;
             }
@@ -86,11 +95,16 @@ impl Server {
             refuse_if(candidate.has(WRITE) && self.replication.is_replica(), READ_ONLY)?;
         }
         if !matches!(origin, Origin::Exec) && may_refuse_write {
-            self.check_persistence(candidate)?;
-            self.check_writable(now, candidate)?;
+            self.check_persistence(candidate).map_err(Rejection::Unavailable)?;
+            self.check_writable(now, candidate).map_err(Rejection::Unavailable)?;
             if is_client {
                 admit::check_not_stale(&self.replication, candidate)?;
-                refuse_with(self.refuse_unsafe_read(now, session, id, argv))?;
+                refuse_with(self.refuse_unsafe_read(now, session, id, argv))
+                    .map_err(Rejection::Unavailable)?;
+                let is_kept_message = candidate.has(PUBSUB) && self.messages.has_history();
+                if is_kept_message || (session.is_attached && !candidate.has(WRITE)) {
+                    self.check_possible_write(now, session, id, argv).map_err(Rejection::Unavailable)?;
+                }
             }
             admit::check_memory(&self.cx, &self.memory, session, candidate)?;
         }
@@ -111,17 +125,18 @@ impl Server {
 
     /// Rejects requests while the data set is loading or a long script is running.
     #[inline]
-    fn check_not_busy(&self, session: &Session, candidate: &Candidate<'_>) -> Verdict {
+    fn check_not_busy(&self, session: &Session, candidate: &Candidate<'_>) -> Result<(), Rejection> {
         let Candidate { command, name, argv, flags, .. } = *candidate;
         if !self.scripting.is_busy() {
             let is_refused = self.persistence.is_loading()
                 && !candidate.has(LOADING)
                 && !(name == "vedette" && (is_map_command(argv) || is_shared_command(argv)));
-            return refuse_if(is_refused, "LOADING Redis is loading the dataset in memory");
+            return refuse_if(is_refused, "LOADING Redis is loading the dataset in memory")
+                .map_err(Rejection::Unavailable);
         }
         let is_allowed = self.is_supervision_command(session, name, argv)
             || admit::is_allowed_while_busy(command, flags, argv);
-        if is_allowed { Ok(()) } else { Err(self.scripting.busy_error()) }
+        if is_allowed { Ok(()) } else { Err(self.scripting.busy_error().into()) }
     }
 
     /// Also rejects a client's PING, as in Redis, so that sentinels notice that this master cannot write and
@@ -136,6 +151,18 @@ impl Server {
     #[inline]
     fn check_writable(&self, now: Now, candidate: &Candidate<'_>) -> Verdict {
         if candidate.has(WRITE) { refuse_with(self.access().refuse_write(now)) } else { Ok(()) }
+    }
+
+    /// Scripts and some subcommands normally fail only when they try to write. A proxy cannot repeat them then, because
+    /// a script can catch that error or return the same text by itself.
+    fn check_possible_write(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) -> Verdict {
+        let may_write = || self.may_write_data(session, &self.cx.table.entry(id).spec, argv);
+        refuse_with(self.attached_write_refusal(now).filter(|_| may_write()))
+    }
+
+    /// Why a write must go to another master or wait: the disk, the role, the lease or the replicas.
+    pub(super) fn attached_write_refusal(&self, now: Now) -> Option<CommandError> {
+        self.disk_write_refusal().or_else(|| self.access().refuse_write(now))
     }
 
     pub(crate) fn disk_write_refusal(&self) -> Option<CommandError> {

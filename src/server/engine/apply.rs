@@ -46,6 +46,11 @@ impl Server {
             self.flush_log(now);
             self.replication.flush(now);
             self.replication.stream_failed(&mut self.cx, now, fault, progress.is_partial);
+            if progress.is_partial {
+                self.forget_sessions();
+            }
+            // The messages of an unfinished transaction would be counted again.
+            self.messages.reset(&mut self.cx);
         }
         self.serve_ready(now);
         self.end_of_turn(now);
@@ -144,6 +149,17 @@ impl Server {
                     Some(StateRecord::Restored(id)) => {
                         self.restore.confirm(&self.cx, &mut self.persistence, now.mono, id)
                     }
+                    Some(record @ StateRecord::Completion(_)) => {
+                        self.apply_record(record, true);
+                        // It would only be noise in MONITOR, the slow log and the statistics.
+                        return Ok(None);
+                    }
+                    Some(StateRecord::Messages(record)) => {
+                        self.messages.apply_checkpoint(&mut self.cx, now.mono, record);
+                        self.log_messages();
+                        // MONITOR and the slow log must not show its key.
+                        return Ok(None);
+                    }
                     Some(record) => self.apply_record(record, true),
                     None => self.apply_verify_marker(now, argv),
                 }
@@ -177,6 +193,10 @@ impl Server {
     /// from NOSCRIPT.
     pub(super) fn apply_record(&mut self, record: StateRecord<'_>, should_log: bool) {
         let has_changed = match record {
+            StateRecord::Completion(record) => {
+                self.apply_completion(record);
+                true
+            }
             StateRecord::ScanOrder(order) => self.cx.keyspace.reconcile_scan_order(order),
             _ => self.scripting.apply(&mut self.cx, record).unwrap_or_else(|_| {
                 // The error may quote the script.
@@ -338,6 +358,8 @@ LinkFault::Stale })?;
         self.verification.interrupt(&mut self.cx.keyspace, "a full sync replaced the data set");
         self.replication.replace_data(&mut self.cx, data, replid, offset, self.persistence.aof().is_on());
         self.restore.on_full_sync();
+        self.install_loaded_sessions();
+        self.messages.reset(&mut self.cx);
         self.apply_loaded_records(false);
         // The AOF on disk describes the old data set.
         self.invalidate_aof(now);

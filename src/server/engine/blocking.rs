@@ -6,8 +6,8 @@ use crate::model::cluster::key_slot;
 use crate::resp::Writer;
 use crate::server::blocking::{BlockedCommand, Kind, ReadyKey, Request, commands};
 use crate::server::cluster::routing::Access;
-use crate::server::{Handler, ServerRow};
-use crate::session::Session;
+use crate::server::{Handler, ServerRow, proxied};
+use crate::session::{Session, SessionId};
 use crate::stdx::time::{Instant, Now};
 use bytes::Bytes;
 
@@ -117,9 +117,17 @@ impl Server {
         }
         let mut reply = Vec::new();
         let mut out = Writer::new(&mut reply, protocol);
+        let (is_nested, writes) = (self.begin_deferred_recording(id), self.propagation.writes);
         let result =
             self.try_without_blocking(now, ready.db, kind, &kind.for_single_key(&argv, &ready.key), &mut out);
-        if ready.complete_retry(&self.cx, kind, result, &mut out) {
+        let is_served = ready.complete_retry(&self.cx, kind, result, &mut out);
+        if self.propagation.is_recording {
+            if is_served && self.propagation.writes != writes {
+                self.cx.completions.push_deferred_write(id, &reply);
+            }
+            self.end_deferred_recording(id, ready.db, is_nested);
+        }
+        if is_served {
             self.blocking.forget(id);
             // A supervised replica never has a lease, so a gated reply to XREAD would never be sent.
             let gated = (self.replication.is_master() || !self.is_supervised())
@@ -142,7 +150,13 @@ impl Server {
             .slots(&self.cx.hub)
             .filter(|&(_, slot, access)| !self.router(now).serves_slot(slot, access))
             .map(|(session, slot, _)| {
-                (session.id, self.cluster.redirection(&self.cx, &self.replication, session, slot))
+                // A proxy finds the successor by itself.
+                let refusal = (session.is_attached && self.replication.is_replica())
+                    .then(|| proxied::NOT_MASTER.to_owned());
+                (
+                    session.id,
+                    refusal.or_else(|| self.cluster.redirection(&self.cx, &self.replication, session, slot)),
+                )
             })
             .collect();
         let deadline = self.cluster.blocked_deadline(&self.replication, now);
@@ -162,16 +176,24 @@ impl Server {
     /// error would reach the application, because cluster clients cannot redirect a command without keys.
     pub(crate) fn end_acknowledgement_waits(&mut self) {
         for id in self.replication.take_waits() {
-            self.cx.unblock(id, Bytes::from_static(b":0\r\n"), None);
+            self.end_acknowledgement_wait(id, b":0\r\n");
         }
         for id in self.persistence.aof_mut().waits.take_all() {
-            self.cx.unblock(id, Bytes::from_static(b"*2\r\n:0\r\n:0\r\n"), None);
+            self.end_acknowledgement_wait(id, b"*2\r\n:0\r\n:0\r\n");
+        }
+    }
+
+    /// A proxy repeats the wait on the successor.
+    fn end_acknowledgement_wait(&mut self, id: SessionId, reply: &'static [u8]) {
+        if !proxied::refuse_blocked(&mut self.cx, id, proxied::NOT_MASTER) {
+            self.cx.unblock(id, Bytes::from_static(reply), None);
         }
     }
 
     /// CLIENT UNBLOCK id [TIMEOUT|ERROR].
     pub(crate) fn client_unblock(&mut self, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
         let (id, error) = commands::parse_unblock(argv)?;
+        let id = self.cx.hub.client_ids.session_id(id);
         let done = match error {
             Some(error)
                 if self.replication.forget_wait(id) || self.persistence.aof_mut().waits.forget(id) =>

@@ -1,6 +1,7 @@
 //! Cluster mode in the engine: the order in which a new slot map or role takes effect, and the command adapters.
 
-use crate::commands::CommandError;
+use crate::commands::scan::scan_slots;
+use crate::commands::{CommandError, Handler};
 use crate::model::cluster::{ClusterMap, ServerReport, Slot, SlotSet, key_slot};
 use crate::resp::Writer;
 use crate::server::cluster::commands::{self, require_cluster_mode};
@@ -11,6 +12,7 @@ use crate::server::cluster::routing::{CLUSTER_DOWN, Lease, node_id};
 use crate::server::cluster::{MapRequest, trim};
 use crate::server::pipeline::admit::Rejection;
 use crate::server::pipeline::route::{self, Router};
+use crate::server::proxied::slots;
 use crate::server::shared::table::CommandId;
 use crate::server::{Server, ServerRow};
 use crate::session::Session;
@@ -179,7 +181,7 @@ impl Server {
                 }
                 // A closed connection makes clients fetch the map from another server.
                 session.close = true;
-                return Err(CommandError::from(CLUSTER_DOWN).into());
+                return Err(Rejection::Unavailable(CLUSTER_DOWN.into()));
             }
             if session.multi.is_none() {
                 self.check_cluster_rules(id, argv)?;
@@ -187,6 +189,31 @@ impl Server {
         }
         self.cluster.end_hold(session.id);
         Ok(())
+    }
+
+    /// Runs a data command of an attached link. One for all keys covers the slots by which it was routed.
+    pub(super) fn call_data_by_slots(
+        &mut self,
+        now: Now,
+        session: &mut Session,
+        id: CommandId,
+        handler: Handler,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> Done {
+        let spec = &self.cx.table.entry(id).spec;
+        if spec.name == "scan" {
+            return self.call_data(now, session.db, scan_slots, argv, out);
+        }
+        let covered = session.link.slots.take_if(|_| slots::covers_all_keys(spec.name));
+        let hidden = covered.and_then(|covered| slots::hidden_during_and_after(&self.cluster, &covered));
+        let Some((during, after)) = hidden else {
+            return self.call_data(now, session.db, handler, argv, out);
+        };
+        self.cx.keyspace.set_hidden_slots(&during);
+        let result = self.call_data(now, session.db, handler, argv, out);
+        self.cx.keyspace.set_hidden_slots(&after);
+        result
     }
 
     pub(crate) fn route_script_call(

@@ -1,7 +1,10 @@
 //! Opens and closes sessions, and defines the users that they log in as.
 
+use crate::commands::CommandError;
+use crate::resp::Writer;
+use crate::resp::proxy::{Request, RequestError};
 use crate::server::group_state::{Change, Peers};
-use crate::server::{Level, Server};
+use crate::server::{Level, Server, proxied};
 use crate::session::acl::Order;
 use crate::session::{Outbox, Refusal, Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
@@ -73,8 +76,48 @@ impl Server {
         self.cx.log(Level::Warning, format!("refused {peer} ({count} so far): {reason}"));
     }
 
+    /// Handles the `VPROXY` commands that concern only the connection.
+    pub(super) fn link_command(
+        &mut self,
+        now: Now,
+        session: &mut Session,
+        request: Result<Request<'_>, RequestError>,
+        out: &mut Writer<'_>,
+    ) {
+        let invalid = |error: RequestError| CommandError::Text(error.to_string());
+        let result = request.map_err(invalid).and_then(|request| match request {
+            Request::Attach { client, credentials } => proxied::attach(
+                &mut self.cx,
+                self.replication.supervision(),
+                now,
+                session,
+                client,
+                credentials,
+                out,
+            ),
+            Request::Continue if session.is_attached => {
+                if std::mem::take(&mut session.link.is_halted) {
+                    self.transactions.end(session);
+                    session.link.slots = None;
+                }
+                Ok(())
+            }
+            Request::Slots { ranges } if session.is_attached => {
+                session.link.slots =
+                    Some(ranges.parse().map_err(|_| invalid(RequestError::InvalidArguments))?);
+                Ok(())
+            }
+            _ => Err("ERR VPROXY ATTACH must come first; only 'vedette proxy' uses this command".into()),
+        });
+        if let Err(error) = result {
+            out.error(&error.to_string());
+        }
+    }
+
     /// Releases all state of a closed connection.
     pub fn close(&mut self, id: SessionId) {
+        let is_killed = self.cx.hub.session(id).is_some_and(|session| session.outbox.is_killed());
+        self.cx.completions.on_close(id, is_killed);
         self.transactions.forget(id);
         self.cx.metrics.session_closed(id);
         self.cluster.forget_session(id);

@@ -1,11 +1,16 @@
-//! Connects synchronous commits to the other components.
+//! Connects synchronous commits and the message history to the other components.
 
 use super::Server;
 use crate::commands::CommandError;
+use crate::model::carrier::StateRecord;
+use crate::resp::Writer;
+use crate::resp::proxy_messages::{MessageNotice, MessageRequest, SubscriptionCommand};
 use crate::server::durability::command::{DURABILITY, durability};
 use crate::server::durability::{Access, ReadRefusal};
+use crate::server::messages::published_message;
+use crate::server::pipeline::capture::TO_REPLICAS;
 use crate::server::shared::table::CommandId;
-use crate::server::{InjectedBugs, Level, ServerRow};
+use crate::server::{InjectedBugs, Level, ServerRow, proxied};
 use crate::session::Session;
 use crate::stdx::time::{Instant, Now};
 
@@ -112,5 +117,148 @@ impl Server {
             ReadRefusal::Error(error) => error,
             ReadRefusal::Isolated => self.isolation_error(session),
         })
+    }
+}
+
+/// The message history, which makes a message as durable as a write.
+impl Server {
+    /// Whether a pub/sub command is admitted like a write.
+    pub(super) fn is_message_write(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
+        let is_sync = self.commits.is_active();
+        match published_message(name, argv) {
+            Some(_) => session.is_attached || (is_sync && self.messages.has_history()),
+            None => is_sync && self.starts_message_history(session, name),
+        }
+    }
+
+    /// A cluster has no history, because its messages do not pass through one replication stream.
+    pub(super) fn starts_message_history(&self, session: &Session, name: &str) -> bool {
+        self.cx.hub.client_ids.has_stable_id(session.id)
+            && !self.messages.has_history()
+            && !self.cx.config.cluster.enabled
+            && SubscriptionCommand::parse(name.as_bytes()).is_some_and(|command| command.subscribes)
+    }
+
+    #[inline]
+    pub(super) fn before_session_command(
+        &mut self,
+        now: Now,
+        session: &Session,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) {
+        if !(session.is_attached
+            || session.in_script
+            || self.propagation.is_recording
+            || self.messages.has_history())
+        {
+            return;
+        }
+        let name = self.cx.table.entry(id).spec.name;
+        if let Some((channel, payload)) = published_message(name, argv) {
+            self.before_publish(session, name == "spublish", channel, payload);
+        } else if self.cx.hub.client_ids.has_stable_id(session.id)
+            && let Some(command) = SubscriptionCommand::parse(name.as_bytes())
+        {
+            // A suspended script may have delivered messages that are not in the stream yet.
+            if self.starts_message_history(session, name)
+                && self.may_extend_stream(now)
+                && !self.scripting.is_busy()
+            {
+                let checkpoint = self.messages.start(&mut self.cx, now.mono);
+                self.commits.note_record();
+                self.feed_replicas(session.db, &[b"PING", &StateRecord::Messages(&checkpoint).encode()]);
+                self.log_messages();
+            }
+            self.messages.issue_ticket(&mut self.cx, session, command, &argv[1..]);
+        }
+    }
+
+    fn before_publish(&mut self, session: &Session, is_sharded: bool, channel: &[u8], payload: &[u8]) {
+        // What a replica's own clients publish stays on that replica.
+        let is_kept = self.messages.has_history() && (self.replication.is_master() || session.id == 0);
+        if is_kept {
+            self.messages.append(&mut self.cx, is_sharded, channel, payload);
+            if let Some(capture) = &mut self.propagation.capture {
+                // Overrides `redis.set_repl`, or the replicas would compute other positions.
+                capture.targets |= TO_REPLICAS;
+            } else {
+                self.log_messages();
+            }
+        }
+        // A script that was suspended continues outside the recording.
+        let is_recorded = self.propagation.is_recording || self.cx.completions.has_session(session.id);
+        // A replica counts it too, so that it ranks above a restarted master that has lost the message.
+        if is_recorded || (is_kept && (self.commits.is_active() || session.id == 0)) {
+            self.propagation.writes += 1;
+            self.commits.note_record();
+        }
+    }
+
+    /// A script's messages are logged with its effects, so that a restart has both or neither.
+    #[inline]
+    pub(super) fn log_messages(&mut self) {
+        if self.messages.is_in_use() && !self.scripting.is_busy() && !self.persistence.is_loading() {
+            let (aof, is_atomic) = (self.persistence.aof_mut(), self.propagation.is_atomic());
+            // Messages are accepted while the disk fails, so they could fill the AOF's queue without limit.
+            let keeps_history = self.cx.config.aof.enabled && aof.refuse_write().is_none();
+            self.messages.write_log(keeps_history, |record| {
+                aof.feed_record(&self.replication, StateRecord::Messages(record), is_atomic);
+            });
+        }
+    }
+
+    /// Runs the `VPROXY` subcommands for pub/sub and tracking.
+    pub(super) fn message_command(
+        &mut self,
+        now: Now,
+        session: &mut Session,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) {
+        match MessageRequest::parse(argv) {
+            Err(error) => out.error(&error.to_string()),
+            Ok(MessageRequest::Id { .. }) if session.is_subscribed() => {
+                out.error("ERR VPROXY ID must precede SUBSCRIBE")
+            }
+            Ok(MessageRequest::Id { secret }) => self.cx.hub.set_stable_id(session, secret),
+            Ok(_) if !session.authenticated => out.error("NOAUTH Authentication required."),
+            Ok(MessageRequest::Invalidate) => {
+                self.cx.hub.notify_redirect_target(session.id, MessageNotice::Flush);
+                out.ok();
+            }
+            // Only the current master can tell that a position is lost.
+            Ok(MessageRequest::Resubscribe(_))
+                if !self.replication.is_master()
+                    || self.replication.lacks_lease(now.mono)
+                    || self.access().awaits_supervision() =>
+            {
+                proxied::refuse(session, &proxied::NOT_MASTER.into(), out);
+            }
+            Ok(MessageRequest::Resubscribe(request)) => {
+                match self.messages.resubscribe(&mut self.cx, now, session, request) {
+                    Ok(()) => out.ok(),
+                    Err(error) => out.error(&error.to_string()),
+                }
+            }
+        }
+    }
+
+    /// Waits for a suspended script, whose messages have positions but are not in the stream yet.
+    #[inline]
+    pub(super) fn end_message_turn(&mut self, now: Now) {
+        if !self.messages.is_in_use() || self.scripting.is_busy() {
+            return;
+        }
+        let is_serving = self.replication.is_master() && !self.replication.lacks_lease(now.mono);
+        let has_master = is_serving || self.replication.upstream().is_some_and(|upstream| upstream.is_up());
+        self.messages.end_turn(&mut self.cx, now.mono, has_master);
+        self.log_messages();
+        if is_serving
+            && self.may_extend_stream(now)
+            && let Some(checkpoint) = self.messages.take_checkpoint(&self.cx, now.mono)
+        {
+            self.replication.feed_control(&[b"PING", &StateRecord::Messages(&checkpoint).encode()]);
+        }
     }
 }

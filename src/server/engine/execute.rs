@@ -1,9 +1,10 @@
 //! The hot path: a batch of requests of one session, run in one call under the engine's lock.
 
+use super::proxy::ProxyOutcome;
 use crate::commands::{CommandContext, CommandError};
 use crate::config::server::compatibility::Compatibility;
 use crate::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, SUPERVISOR, WRITE};
-use crate::resp::{Batch, Writer};
+use crate::resp::{Batch, Writer, proxy};
 use crate::server::group_state::Change;
 use crate::server::metrics::calls::Call;
 use crate::server::pipeline::admit::{Rejection, unknown};
@@ -11,7 +12,7 @@ use crate::server::pipeline::prefetch;
 use crate::server::pipeline::route::is_routing_error;
 use crate::server::pipeline::transaction::bypasses_queue;
 use crate::server::shared::table::{CommandId, Run};
-use crate::server::{Action, Level, Server};
+use crate::server::{Action, Level, Server, proxied};
 use crate::session::open_batch::BatchNumber;
 use crate::session::outbox::{Drained, Hold};
 use crate::session::pause::PauseReason;
@@ -42,17 +43,40 @@ impl Server {
             let stop = Stop::Close;
             return Turn { executed: 0, stop, gated: None, authenticated: false };
         };
-        session.last_interaction = now.mono;
+        let turn = match session.is_attached {
+            false => self.run_batch::<false>(now, &mut session, batch, buffer, stopwatch, out),
+            true => self.run_batch::<true>(now, &mut session, batch, buffer, stopwatch, out),
+        };
+        self.cx.hub.put_back(session);
+        self.end_of_turn(now);
+        turn
+    }
+
+    /// Compiled twice, so that other clients pay nothing per request for the links of a proxy.
+    fn run_batch<const IS_ATTACHED: bool>(
+        &mut self,
+        now: Now,
+        session: &mut Session,
+        batch: &Batch,
+        buffer: &[u8],
+        stopwatch: &dyn Fn() -> Instant,
+        out: &mut Vec<u8>,
+    ) -> Turn {
+        let id = session.id;
+        if !IS_ATTACHED {
+            session.last_interaction = now.mono;
+        }
         let mut lap = now.mono;
         let out_before = out.len();
         // Messages already queued for this session precede its replies.
-        let drained = drain_before_reply(&session, out);
+        let drained = drain_before_reply(session, out);
         session.close |= drained.close.is_some();
         let mut gated = drained.gated;
         // A forcibly closed session may have received a partial message, so nothing may follow it.
         let is_closed =
             drained.close.is_some_and(|how| how == Close::Now || session.outbox.closes_gracefully());
-        let mut stop = if is_closed { Stop::Close } else { Stop::No };
+        let mut stop =
+            if is_closed || (IS_ATTACHED && session.outbox.is_closed_now()) { Stop::Close } else { Stop::No };
         let (mut executed, mut argv) = (0, SmallVec::<[_; INLINE_ARGS]>::new());
         while executed < batch.len() && stop == Stop::No {
             self.prefetch_batch(session.db, batch, executed, buffer);
@@ -62,13 +86,29 @@ impl Server {
             if argv.is_empty() {
                 continue;
             }
+            if IS_ATTACHED {
+                if proxy::is_command(argv[0]) {
+                    match self.proxy_command(now, session, &argv, out) {
+                        ProxyOutcome::Done(hold) => {
+                            gated = Hold::join(gated, hold);
+                            stop = stop_after_request(session, out, executed < batch.len());
+                        }
+                        ProxyOutcome::Postponed => (executed, stop) = (executed - 1, Stop::Blocked),
+                    }
+                    continue;
+                }
+                if session.link.is_halted {
+                    continue;
+                }
+                session.last_interaction = now.mono;
+            }
             let request_bytes = batch.bytes_of(executed) - batch.bytes_of(executed - 1);
             if self.cx.config.clients_bytes_max() > 0 {
                 // A reused buffer may have far more capacity than this client needs.
                 let output_bytes = out.capacity().min(2 * out.len());
                 let unreported = output_bytes.saturating_sub(session.outbox.output_buffer_bytes())
                     + buffer.len().saturating_sub(session.outbox.input());
-                self.evict_clients(Some((&mut session, unreported)));
+                self.evict_clients(Some((session, unreported)));
                 if session.outbox.is_closed_now() {
                     stop = Stop::Close;
                     break;
@@ -76,12 +116,12 @@ impl Server {
             }
             let admission = match self.renames.translate(&mut argv) {
                 false => Some(Err(unknown(&argv).into())),
-                true if self.cx.hub.is_leaving() && self.must_wait_for_master(&session, &argv) => None,
-                true => Some(self.admit(now, &mut session, &argv)),
+                true if self.cx.hub.is_leaving() && self.must_wait_for_master(session, &argv) => None,
+                true => Some(self.admit(now, session, &argv)),
             };
             // Admission may evict keys, and their invalidations precede a reply that shows them as missing.
             if session.tracks && session.outbox.has_pending() {
-                let drained = drain_before_reply(&session, out);
+                let drained = drain_before_reply(session, out);
                 gated = Hold::join(gated, drained.gated);
                 session.close |= drained.close.is_some();
             }
@@ -90,9 +130,23 @@ impl Server {
             let mut writer = Writer::with_room(out, session.protocol, room_bytes);
             writer.set_latest_forms(self.cx.config.compatibility.has_latest_forms());
             let ran = match admission {
-                Some(Ok(command)) => self.request(now, &mut session, command, &argv, &mut writer),
+                Some(Ok(command)) => self.request::<IS_ATTACHED>(now, session, command, &argv, &mut writer),
+                // VPROXY is not in the command table.
+                Some(Err(Rejection::Error(_))) if !is_replica && proxy::is_command(argv[0]) => {
+                    self.link_command(now, session, proxy::Request::parse(&argv), &mut writer);
+                    stop = match stop_after_request(session, out, false) {
+                        // The remaining requests may belong to an attached link.
+                        Stop::No if executed < batch.len() => Stop::Yield,
+                        stop => stop,
+                    };
+                    break;
+                }
+                Some(Err(Rejection::Unavailable(refusal))) => {
+                    proxied::refuse(session, &refusal, &mut writer);
+                    RequestOutcome::Refused
+                }
                 Some(Err(Rejection::Error(refusal))) => {
-                    self.refuse(&mut session, &argv, &refusal, &mut writer);
+                    self.refuse(session, &argv, &refusal, &mut writer);
                     RequestOutcome::Refused
                 }
                 Some(Err(Rejection::Held)) => RequestOutcome::Held,
@@ -100,19 +154,23 @@ impl Server {
             };
             let is_truncated = writer.is_full();
             match ran {
-                RequestOutcome::Done { command, wrote, batch: shown } => {
+                RequestOutcome::Done { command, wrote, batch: shown, .. } => {
                     gated = Hold::join(
                         gated,
-                        self.commits.reply_hold(&self.cx, &self.persistence, &session, wrote, shown),
+                        self.commits.reply_hold(&self.cx, &self.persistence, session, wrote, shown),
                     );
                     let end = stopwatch();
                     let call =
                         Call { command, took: end.since(lap), request_bytes, reply_bytes: out.len() - mark };
                     match session.blocked {
                         true => self.cx.recorder().record_blocked_call(now, id, call, &argv),
-                        false => self.cx.recorder().record_client_call(now, &session, call, &argv),
+                        false => self.cx.recorder().record_client_call(now, session, call, &argv),
                     }
                     lap = end;
+                }
+                // CLIENT CACHING NO must not pass on to the next request, whose keys the client will cache.
+                RequestOutcome::Refused if session.multi.is_none() || session.link.is_halted => {
+                    self.cx.hub.tracking.command_ended(id);
                 }
                 RequestOutcome::Refused | RequestOutcome::Queued => {}
                 RequestOutcome::Paused | RequestOutcome::Held => {
@@ -126,7 +184,7 @@ impl Server {
             }
             // After a rolled-back switchover a pop can block here, and a closed session would lose its element.
             session.close |= session.leaves && !session.blocked;
-            apply_reply_mode(&mut session, out, mark);
+            apply_reply_mode(session, out, mark);
             if is_replica {
                 // A reply to a replica would corrupt the RDB transfer or count as replication stream bytes.
                 out.truncate(mark);
@@ -134,41 +192,37 @@ impl Server {
             if is_truncated || out.len() - mark > room_bytes {
                 out.truncate(mark);
                 session.close = true;
+                session.outbox.kill(Close::AfterFlush);
                 let peer = session.peer_text();
                 self.cx.log(
                     Level::Warning,
                     format!("closed {peer}: one reply is larger than client-output-buffer-limit allows"),
                 );
             }
+            if IS_ATTACHED && !session.blocked && !session.link.is_halted {
+                self.record_reply(id, matches!(ran, RequestOutcome::Done { changed: true, .. }), out, mark);
+            }
             // Messages that this request sent to its own session follow its reply. PUBLISH is the exception:
             // Redis delivers the message first and then replies with the count.
             if session.outbox.has_pending() {
                 let publishes = matches!(session.last_command, "publish" | "spublish");
                 let reply = if publishes { out.split_off(mark) } else { Vec::new() };
-                let drained = drain_before_reply(&session, out);
+                let drained = drain_before_reply(session, out);
                 out.extend_from_slice(&reply);
                 gated = Hold::join(gated, drained.gated);
                 session.close |= drained.close.is_some();
             }
-            stop = if session.close {
-                Stop::Close
-            } else if session.blocked {
-                Stop::Blocked
-            } else if out.len() > REPLY_BYTES_MAX && executed < batch.len() {
-                Stop::Yield
-            } else {
-                Stop::No
-            };
+            stop = stop_after_request(session, out, executed < batch.len());
+        }
+        if IS_ATTACHED {
+            self.end_recording(id, session.db);
         }
         self.cx.metrics.stats.input_bytes += batch.bytes_of(executed) as u64;
         self.cx.metrics.stats.output_bytes += (out.len() - out_before) as u64;
         if gated.is_some_and(|hold| !self.commits.is_committed(hold.batch)) {
             self.commits.count_held_bytes(out.len() - out_before);
         }
-        let authenticated = session.authenticated;
-        self.cx.hub.put_back(session);
-        self.end_of_turn(now);
-        Turn { executed, stop, gated, authenticated }
+        Turn { executed, stop, gated, authenticated: session.authenticated }
     }
 
     /// Prefetches the memory that the first request in each of `inputs` is likely to need.
@@ -192,7 +246,7 @@ impl Server {
     }
 
     /// Queues, postpones or runs an admitted request.
-    fn request(
+    fn request<const IS_ATTACHED: bool>(
         &mut self,
         now: Now,
         session: &mut Session,
@@ -212,7 +266,9 @@ impl Server {
             let exempt = session.class == Class::Replica
                 || self.cluster.is_bus_request(&self.cx, session, spec.name, argv)
                 || self.is_exempt_from_pause(session, spec.name, argv);
-            let writes = flags & (WRITE | MAY_REPLICATE) != 0 || self.is_read_paused(now, session, id, argv);
+            let writes = flags & (WRITE | MAY_REPLICATE) != 0
+                || self.is_read_paused(now, session, id, argv)
+                || self.starts_message_history(session, spec.name);
             if !exempt && self.cx.hub.is_paused(now.mono, writes) {
                 return RequestOutcome::Paused;
             }
@@ -223,6 +279,9 @@ impl Server {
         if self.access().reads_need_lease() && self.must_wait_for_commits(now.mono, session, id, argv) {
             self.hold_request_until_retry(now.mono, session, &spec);
             return RequestOutcome::Held;
+        }
+        if IS_ATTACHED {
+            self.begin_recording(session, id);
         }
         self.commits.begin_request();
         let (mark, wrote_before) = (out.len(), self.propagation.writes);
@@ -237,6 +296,7 @@ impl Server {
         let (changed, batch) = (self.propagation.writes != wrote_before, self.commits.batch_of_request());
         self.serve_ready(now);
         if changed && spec.name == "flushall" && self.persistence.defer_flush_reply(&mut self.cx, session) {
+            self.cx.completions.push_deferred_write(session.id, out.since(mark));
             out.truncate(mark);
         }
         // A new cluster map can delete keys. A sentinel whose reply waited for an AOF base would start a failover.
@@ -247,7 +307,7 @@ impl Server {
         } else if self.replication.is_replica() && spec.has(READONLY) {
             session.reads_replica = true;
         }
-        RequestOutcome::Done { command: id, wrote, batch }
+        RequestOutcome::Done { command: id, wrote, changed, batch }
     }
 
     /// Runs an admitted command, alone or inside EXEC.
@@ -270,6 +330,9 @@ impl Server {
             self.cx.recorder().show_script(now, session, id, argv);
         }
         let result = match self.cx.table.entry(id).run {
+            Run::Data(handler) if session.is_attached && self.cx.config.cluster.enabled => {
+                self.call_data_by_slots(now, session, id, handler, argv, out)
+            }
             Run::Data(handler) => self.call_data(now, session.db, handler, argv, out),
             Run::Session(_) if Change::is_command(argv) && session.id != 0 && self.shares_users() => {
                 Change::parse(argv)
@@ -282,6 +345,7 @@ impl Server {
                 if argv[0].eq_ignore_ascii_case(b"client") {
                     self.replication.describe_master_link(&mut self.cx);
                 }
+                self.before_session_command(now, session, id, argv);
                 let result = handler(&mut self.cx.hub, session, now, argv, out);
                 if result.is_ok() {
                     self.after_session_command(now, session, argv);
@@ -426,6 +490,19 @@ impl Server {
     }
 }
 
+#[inline]
+fn stop_after_request(session: &Session, out: &[u8], has_more: bool) -> Stop {
+    if session.close {
+        Stop::Close
+    } else if session.blocked {
+        Stop::Blocked
+    } else if out.len() > REPLY_BYTES_MAX && has_more {
+        Stop::Yield
+    } else {
+        Stop::No
+    }
+}
+
 /// Drains the outbox, so that a reply neither splits a message nor precedes an older invalidation. A replica
 /// gets no replies, so it is only partly drained: each ACK would otherwise copy its whole backlog.
 fn drain_before_reply(session: &Session, out: &mut Vec<u8>) -> Drained {
@@ -439,6 +516,8 @@ enum RequestOutcome {
     Done {
         command: CommandId,
         wrote: bool,
+        /// Unlike `wrote`, false for a write command without effects.
+        changed: bool,
         /// On a synchronous master, the newest batch that the reply shows.
         batch: Option<BatchNumber>,
     },

@@ -15,8 +15,8 @@ impl Server {
         self.memory.set_meter(meter, machine_bytes);
     }
 
-    /// Bytes buffered for replicas, the disk and the next tracking broadcast. They are excluded from the limit,
-    /// because evicting would only grow them.
+    /// Bytes buffered for replicas, proxies, the disk and the next tracking broadcast. They are excluded from the
+    /// limit, because evicting would not shrink them.
     pub(crate) fn not_counted_bytes(&self) -> u64 {
         let replication = &self.replication;
         let waiting = replication.replicas().readers().map(|replica| replica.waiting_bytes()).max();
@@ -31,6 +31,8 @@ impl Server {
             + self.restore.staging_bytes()
             + (stream
                 + snapshots
+                + self.cx.completions.memory_bytes()
+                + self.messages.memory_bytes()
                 + self.cluster.moves().buffer_bytes()
                 + self.cx.hub.tracking.pending_bytes()) as u64
     }

@@ -10,11 +10,11 @@ pub(super) mod commands;
 mod connections;
 pub(super) mod durability;
 mod execute;
-mod info;
 mod memory;
 pub(super) mod moves;
 pub(super) mod persistence;
 mod propagate;
+mod proxy;
 mod replay;
 pub(super) mod replication;
 mod roles;
@@ -46,6 +46,7 @@ pub struct Server {
     shutdown: server::admin::shutdown::ShutdownState,
 
     cluster: server::cluster::Cluster,
+    messages: server::messages::Messages,
     migrations: server::migrate::Migrations,
 
     blocking: server::blocking::Blocking,
@@ -151,6 +152,7 @@ impl Server {
             self.replication.end_timestamp_turn(&self.cx, now, is_held, |it| self.cluster.owned_slots(it));
         }
         self.cx.hub.broadcast_changes();
+        self.end_message_turn(now);
         self.flush_log(now);
         self.replication.flush(now);
         self.end_commit_turn(now);

@@ -40,6 +40,7 @@ impl Server {
         let input = ExportInput {
             scripts: &mut self.scripting.sources_after(&last_script),
             libraries: &mut self.functions.texts(),
+            commits: &self.commits,
             is_migrate_running: self.migrations.is_running(),
         };
         self.cluster.step_export(&mut self.cx, &self.replication, now.mono, input)

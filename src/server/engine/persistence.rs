@@ -56,8 +56,11 @@ pub(crate) const SNAPSHOT_ROWS: &[ServerRow] = &[
 pub(super) fn state_records<'a>(
     keyspace: &Keyspace,
     scripting: &'a Scripting,
+    sessions: &'a [Vec<u8>],
 ) -> impl Iterator<Item = StateRecord<'a>> + use<'a> {
-    std::iter::once(StateRecord::ScanOrder(keyspace.scan_order())).chain(scripting.records())
+    std::iter::once(StateRecord::ScanOrder(keyspace.scan_order()))
+        .chain(scripting.records())
+        .chain(sessions.iter().map(|record| StateRecord::Completion(record)))
 }
 
 impl Server {
@@ -68,7 +71,8 @@ impl Server {
         self.replication.check_files_intact()?;
         self.verification.interrupt(&mut self.cx.keyspace, "a snapshot interrupted the scan");
         let position = self.replication.position();
-        let records = state_records(&self.cx.keyspace, &self.scripting);
+        let sessions = self.cx.completions.snapshot();
+        let records = state_records(&self.cx.keyspace, &self.scripting, &sessions);
         self.persistence.begin_save(
             &mut self.cx,
             now,
@@ -217,11 +221,14 @@ impl Server {
     }
 
     fn begin_rewrite(&mut self, now: Now) -> bool {
+        let sessions = self.cx.completions.snapshot();
         let (libraries, is_busy) = (self.functions.texts(), self.scripting.is_busy());
-        let records = state_records(&self.cx.keyspace, &self.scripting);
+        let records = state_records(&self.cx.keyspace, &self.scripting, &sessions);
         let began =
             self.persistence.begin_rewrite(&mut self.cx, &self.replication, now, libraries, records, is_busy);
         if began {
+            self.messages.on_aof_rewrite(&self.cx, now.mono);
+            self.log_messages();
             self.log_policy_changed();
             self.blocking.stirred = true;
         }

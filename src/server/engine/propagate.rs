@@ -122,7 +122,7 @@ impl Server {
     }
 
     pub(crate) fn feed_log(&mut self, db: usize, argv: &[&[u8]]) {
-        self.persistence.aof_mut().feed(db, argv, self.propagation.in_exec);
+        self.persistence.aof_mut().feed(db, argv, self.propagation.is_atomic());
     }
 
     pub(crate) fn feed_replicas(&mut self, db: usize, argv: &[&[u8]]) {
@@ -132,7 +132,7 @@ impl Server {
     /// Makes a change outside the keyspace reach the data files.
     pub(super) fn log_record(&mut self, record: StateRecord<'_>) {
         self.cx.metrics.stats.dirty += u64::from(record.is_write() && self.replication.stream().is_active());
-        self.persistence.aof_mut().feed_record(&self.replication, record, self.propagation.in_exec);
+        self.persistence.aof_mut().feed_record(&self.replication, record, self.propagation.is_atomic());
     }
 
     /// Sends a change outside the keyspace to the replicas. The reply of a write waits only for a synchronous commit,
@@ -171,6 +171,11 @@ impl Server {
     /// Closes the open MULTI in the replication stream when the role changes inside EXEC, so that the
     /// commands run so far form a complete transaction.
     pub(crate) fn end_exec_for_replicas(&mut self) {
+        if self.propagation.in_exec
+            && let Some(removal) = self.cx.completions.abandon_request()
+        {
+            self.propagate_completion(0, &removal);
+        }
         if self.propagation.take_open_multi() {
             self.replication.feed_control(&[b"EXEC"]);
         }
@@ -178,6 +183,10 @@ impl Server {
 
     pub(crate) fn end_exec(&mut self, db: usize) {
         self.propagation.in_exec = false;
+        if self.propagation.is_recording {
+            // The completion record must follow first.
+            return;
+        }
         self.persistence.aof_mut().end_exec();
         if self.propagation.take_open_multi() {
             self.replication.feed(db, &[b"EXEC"]);

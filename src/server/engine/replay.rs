@@ -83,6 +83,10 @@ impl Server {
         let result =
             replay.feed(piece, &mut checksum, |replay, at, argv| self.replay_command(replay, now, at, argv));
         *self.persistence.aof_mut().checksum_mut() = checksum;
+        if replay.take_lacks_records() {
+            self.forget_sessions();
+            self.messages.reset(&mut self.cx);
+        }
         self.replication.set_files_modified(replay.is_modified(self.is_supervised()));
         result
     }
@@ -104,11 +108,13 @@ impl Server {
     ) -> Result<(), ReplayFault> {
         match resolve(&self.cx, at, argv)? {
             Resolved::Cluster(record) => self.apply_cluster_record(record),
-            Resolved::StateRecord => {
-                if let Some(record) = StateRecord::parse(argv[1]) {
-                    self.apply_record(record, false);
+            Resolved::StateRecord => match StateRecord::parse(argv[1]) {
+                Some(StateRecord::Messages(record)) => {
+                    self.messages.load_record(&mut self.cx, now.mono, record)
                 }
-            }
+                Some(record) => self.apply_record(record, false),
+                None => {}
+            },
             Resolved::Command(id) => {
                 let (session, mut reply) = (replay.session(), Vec::new());
                 let mut out = Writer::new(&mut reply, session.protocol);

@@ -31,10 +31,12 @@ impl Server {
     fn serve_sync(&mut self, session: &mut Session, now: Now, wanted: Option<(&str, u64)>) -> CommandResult {
         match self.replication.attach_replica(&mut self.cx, session, now, wanted)? {
             Resync::Partial => {
+                self.messages.repeat_checkpoint();
                 self.cluster.repeat_slots_record();
                 // The replica may have run an earlier release, which skips state records.
                 if self.replication.takes_records(session.id) {
                     self.scripting.begin_resend();
+                    self.cx.completions.begin_resend();
                 }
             }
             Resync::Full => self.advance_full_sync(now),
@@ -66,9 +68,11 @@ impl Server {
         }
         if self.replication.is_full_sync_due(now) && !self.replication.is_loading() {
             self.verification.interrupt(&mut self.cx.keyspace, "a full sync interrupted the scan");
-            let records = state_records(&self.cx.keyspace, &self.scripting);
+            let sessions = self.cx.completions.snapshot();
+            let records = state_records(&self.cx.keyspace, &self.scripting, &sessions);
             if self.replication.start_full_sync(&mut self.cx, now, self.functions.texts(), records) {
                 self.cluster.repeat_slots_record();
+                self.messages.repeat_checkpoint();
             }
         }
         self.replication.continue_full_sync(&mut self.cx, now);
@@ -97,7 +101,7 @@ impl Server {
         self.replication.hold_request(session, spec, lacks_lease);
     }
 
-    /// PUBLISH is not held: sentinels publish on the connection that also carries the lease.
+    /// A sentinel's PUBLISH is never held, because its connection also carries the lease.
     pub(crate) fn may_write_data(&self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
         match spec.name {
             "exec" => self.transactions.flags(session.id) & (WRITE | MAY_REPLICATE) != 0,
@@ -108,7 +112,7 @@ impl Server {
             }),
             "script" => self.commits.is_active() && changes_cache(argv),
             _ if spec.has(RUNS_SCRIPT) => self.flags_of_request(spec, argv) & MAY_REPLICATE != 0,
-            _ => spec.has(WRITE),
+            _ => spec.has(WRITE) || self.is_message_write(session, spec.name, argv),
         }
     }
 

@@ -88,6 +88,7 @@ impl Server {
             self.unblock_all(should_disconnect);
             self.replication.resume_held_writes(&mut self.cx, should_disconnect);
         }
+        self.cx.hub.resume_attached_links();
         self.replication.end_stream(&mut self.cx);
         if should_disconnect {
             self.replication.end_replies(self.commits.last_committed());
@@ -130,7 +131,7 @@ impl Server {
 
     /// Whether the command accesses data and so must wait while the new master is being chosen.
     pub(crate) fn must_wait_for_master(&self, session: &Session, argv: &[&[u8]]) -> bool {
-        if self.replication.is_replica_or_sentinel(session) {
+        if session.is_attached || self.replication.is_replica_or_sentinel(session) {
             return false;
         }
         let flags = self.cx.table.find(argv[0]).map_or(0, |id| self.cx.table.entry(id).spec.flags);

@@ -92,6 +92,7 @@ impl Server {
         self.consider_save_points(now);
         self.log_cron(now);
         self.resend_records(now);
+        self.tick_sessions(now);
         self.cluster.tick_bus(&mut self.cx, now);
         for peer in self.cx.hub.close_over_limit(now.mono) {
             self.cx.log(
@@ -108,9 +109,10 @@ impl Server {
         self.replication.disconnect_replica_readers(&mut self.cx, now);
         let timeout = Duration::from_secs(self.cx.config.timeout_s);
         if !timeout.is_zero() {
-            self.cx.hub.close_where(|session| {
+            self.cx.hub.kill_where(|session| {
                 let is_exempt = session.blocked
                     || session.monitors
+                    || crate::server::proxied::is_exempt_from_timeout(&self.cx, session)
                     || self.cx.hub.waits_for_end_of_pause(session.id)
                     || self.replication.write_hold().contains(session.id)
                     || self.restore.is_holding(session.id)

@@ -15,7 +15,7 @@ use crate::server::script::channel::{ScriptRequest, ScriptResponse};
 use crate::server::script::eval::{EVAL, EVAL_RO, EVALSHA, EVALSHA_RO, SCRIPT, changes_cache};
 use crate::server::script::machine::{Outcome, Step};
 use crate::server::script::{self, CacheChange, Kind, Machine, Run, ScriptCall, shebang};
-use crate::session::{Session, SessionId};
+use crate::session::{Close, Session, SessionId};
 use crate::stdx::time::{Instant, Now};
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -360,6 +360,7 @@ impl Server {
                 self.feed_log(*db, &argv);
             }
         }
+        self.log_messages();
         if needs_multi {
             self.end_exec(db);
         }
@@ -380,6 +381,12 @@ impl Server {
             self.scripting.suspend_again(run);
             return true;
         };
+        // After a demotion, the result may come from a refused call. Only the successor knows whether the script counts.
+        if self.replication.is_replica()
+            && let Some(link) = self.cx.hub.session(run.caller).filter(|session| session.is_attached)
+        {
+            link.outbox.close(Close::Now);
+        }
         self.replication.set_script_finishing(!run.obeys);
         let is_suspended = self.finish_suspended_script(now, *run, outcome);
         self.replication.set_script_finishing(false);
@@ -390,6 +397,7 @@ impl Server {
     /// suspended.
     fn finish_suspended_script(&mut self, now: Now, mut run: Run, outcome: Outcome) -> bool {
         let (caller, protocol) = (run.caller, run.protocol);
+        let (db, is_nested) = (run.speaker.db, self.begin_deferred_recording(caller));
         let mut wrote = run.wrote;
         let rest = run.rest.take();
         let mut reply = Vec::new();
@@ -403,9 +411,16 @@ impl Server {
             self.finish_transaction(now, caller, rest, &mut out);
             if self.scripting.is_busy() {
                 // Another script of the same transaction.
+                self.end_deferred_recording(caller, db, is_nested);
                 return true;
             }
         }
+        if self.propagation.is_recording && self.propagation.writes != self.propagation.writes_before_script {
+            wrote = true;
+            self.cx.completions.push_deferred_write(caller, &reply);
+        }
+        self.end_deferred_recording(caller, db, is_nested);
+        self.cx.completions.end_request();
         self.apply_loaded_records(true);
         self.serve_ready(now);
         let gated = (wrote || self.commits.is_active()).then(|| self.persistence.hold(&self.cx));

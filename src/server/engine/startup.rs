@@ -40,6 +40,7 @@ impl Server {
             shutdown: Default::default(),
 
             cluster: Default::default(),
+            messages: Default::default(),
             migrations: Default::default(),
 
             blocking: Default::default(),
@@ -67,6 +68,7 @@ impl Server {
         let old = std::mem::replace(&mut self.cx.keyspace, loaded.keyspace);
         self.cx.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
         self.take_functions(&loaded.functions);
+        self.install_loaded_sessions();
         self.apply_loaded_records(false);
         let is_master = self.drops_expired_at_load();
         self.persistence.rdb_loaded(&self.cx, now, loaded.position, loaded.expired, is_master);
@@ -142,6 +144,11 @@ impl Server {
     pub fn take_up_role(&mut self, now: Now, position: Option<Position>) {
         let following = self.cx.config.replicaof.clone().filter(|_| !self.is_supervised());
         let master = self.replication.is_master() && following.is_none();
+        // Nothing shows that such files have a record for each write, and a write for each record.
+        if position.is_none() || self.replication.holds_modified_data() {
+            self.forget_sessions();
+            self.messages.reset(&mut self.cx);
+        }
         // With a library missing, the data does not match the replication offset.
         let is_complete = !self.functions.is_incomplete();
         if self.replication.restore_position(&mut self.cx, position, is_complete, master) && master {

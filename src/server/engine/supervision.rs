@@ -3,6 +3,7 @@
 use super::Server;
 use super::roles::stays_connected;
 use crate::commands::{CommandError, CommandResult};
+use crate::model::carrier::StateRecord;
 use crate::model::restore::RestoreId;
 use crate::model::{Epoch, GroupId};
 use crate::resp::Writer;
@@ -237,7 +238,9 @@ impl Server {
             job::Event::Loaded(Ok(data)) => {
                 if data.linked_base.is_some() {
                     self.persistence.aof_mut().adopt_base(&self.cx, &self.replication, now);
-                    for record in self.scripting.records() {
+                    let sessions = self.cx.completions.snapshot();
+                    let sessions = sessions.iter().map(|record| StateRecord::Completion(record));
+                    for record in self.scripting.records().chain(sessions) {
                         self.persistence.aof_mut().feed_record(&self.replication, record, false);
                     }
                 }
@@ -272,6 +275,11 @@ fn vedette(
     argv: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> CommandResult {
+    if argv[1].eq_ignore_ascii_case(b"PROXY") {
+        // Admission has checked the right, which is all that this subcommand is for.
+        out.ok();
+        return Ok(());
+    }
     if argv[1].eq_ignore_ascii_case(b"VERIFY") {
         return server.verify_command(now, &argv[2..], out);
     }

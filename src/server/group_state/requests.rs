@@ -177,7 +177,7 @@ impl Requests {
         let Some(client) = client else { return };
         cx.unblock(client, Bytes::from(reply), None);
         if let Some(session) = cx.hub.session(client).filter(|session| cx.hub.is_forbidden(session)) {
-            session.outbox.close(Close::AfterFlush);
+            session.outbox.kill(Close::AfterFlush);
         }
     }
 }

@@ -100,7 +100,7 @@ impl Users {
                 self.uncounted_deletions.insert(name);
             }
         }
-        cx.hub.close_where(|session| Some(session.id) != client && cx.hub.is_forbidden(session));
+        cx.hub.kill_where(|session| Some(session.id) != client && cx.hub.is_forbidden(session));
     }
 
     pub(super) fn count_deletions(&mut self, names: &[String]) -> usize {

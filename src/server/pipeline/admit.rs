@@ -62,6 +62,9 @@ impl Candidate<'_> {
 pub(crate) enum Rejection {
     #[error(transparent)]
     Error(#[from] CommandError),
+    /// Another server, or this one later, may run the command. A proxy hides this error from its client.
+    #[error(transparent)]
+    Unavailable(CommandError),
     /// Cluster mode holds the request and admits it again later. Only a client's request can be held.
     #[error("{CLUSTER_DOWN}")]
     Held,

@@ -14,10 +14,10 @@ pub(crate) fn publish_event(cx: &Context, class: Classes, event: &str, db: usize
     if enabled & KEYSPACE != 0 {
         let mut channel = format!("__keyspace@{db}__:").into_bytes();
         channel.extend_from_slice(key);
-        cx.hub.pubsub.publish(&channel, event.as_bytes(), bytes_max);
+        cx.hub.pubsub.publish_keyspace_event(&channel, event.as_bytes(), bytes_max);
     }
     if enabled & KEYEVENT != 0 {
         let channel = format!("__keyevent@{db}__:{event}");
-        cx.hub.pubsub.publish(channel.as_bytes(), key, bytes_max);
+        cx.hub.pubsub.publish_keyspace_event(channel.as_bytes(), key, bytes_max);
     }
 }

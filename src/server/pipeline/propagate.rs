@@ -13,6 +13,10 @@ pub struct Propagation {
     pub no_touch: bool,
     /// Inside EXEC: propagated commands are wrapped in MULTI and EXEC.
     pub in_exec: bool,
+    /// Effects are wrapped in one transaction until their completion record follows.
+    pub(crate) is_recording: bool,
+    /// The value of `writes` when the last recorded script or transaction began.
+    pub(crate) writes_before_script: u64,
     multi_written: bool,
     /// A command called by a script has failed. A caller that reads this flag resets it before running the
     /// script.
@@ -22,6 +26,12 @@ pub struct Propagation {
 }
 
 impl Propagation {
+    /// Whether propagated commands belong inside MULTI and EXEC.
+    #[inline]
+    pub(crate) fn is_atomic(&self) -> bool {
+        self.in_exec | self.is_recording
+    }
+
     /// Propagates one command to replicas only, such as a command that changes no data.
     #[inline]
     pub(crate) fn feed_replicas(&mut self, replication: &mut Replicator, db: usize, argv: &[&[u8]]) {
@@ -29,7 +39,7 @@ impl Propagation {
             let targets = capture.targets & TO_REPLICAS;
             return capture.effects.push(Captured::new(db, argv, targets));
         }
-        if self.in_exec && !self.multi_written {
+        if self.is_atomic() && !self.multi_written {
             self.multi_written = true;
             replication.feed(db, &[b"MULTI"]);
         }

@@ -1,6 +1,7 @@
 //! The admission checks of cluster mode: finds the slot of a request, a transaction or a script's call, and
 //! rejects commands that need several databases or unrelated keys.
 
+use super::admit::Rejection;
 use super::transaction::{Transactions, bypasses_queue};
 use crate::commands::CommandError;
 use crate::model::cluster::{Slot, key_slot};
@@ -11,6 +12,7 @@ use crate::server::cluster::Cluster;
 use crate::server::cluster::commands::reads_map;
 use crate::server::cluster::routing::{Access, Lease};
 use crate::server::context::Context;
+use crate::server::proxied::slots::routing_slot;
 use crate::server::replication::Replicator;
 use crate::server::shared::table::{CommandId, Entry};
 use crate::session::Session;
@@ -31,16 +33,12 @@ struct Demand {
 }
 
 impl Demand {
-    fn add(&mut self, entry: &Entry, argv: &[&[u8]]) -> Result<(), &'static str> {
+    fn add(&mut self, entry: &Entry, argv: &[&[u8]]) -> Result<(), CommandError> {
         let channels = entry.command.key_specs.first().filter(|spec| spec.has(NOT_KEY));
         let positions = channels.and_then(|spec| spec.positions(argv));
         for at in positions.unwrap_or_else(|| entry.command.key_positions(argv)) {
             let Some(key) = argv.get(at) else { break };
-            let slot = key_slot(key);
-            if *self.slot.get_or_insert(slot) != slot {
-                return Err(CROSS_SLOT);
-            }
-            self.has_keys |= channels.is_none();
+            self.add_slot(key_slot(key), channels.is_none())?;
         }
         self.writes |= entry.spec.has(WRITE);
         self.replaces_all_keys |= match entry.spec.name {
@@ -49,6 +47,11 @@ impl Demand {
             _ => false,
         };
         Ok(())
+    }
+
+    fn add_slot(&mut self, slot: Slot, has_keys: bool) -> Result<(), CommandError> {
+        self.has_keys |= has_keys;
+        if *self.slot.get_or_insert(slot) == slot { Ok(()) } else { Err(CROSS_SLOT.into()) }
     }
 
     fn access(&self, session: &Session) -> Access {
@@ -90,18 +93,26 @@ impl Router<'_> {
         id: CommandId,
         argv: &[&[u8]],
         request_flags: impl FnOnce() -> Flags,
-    ) -> Result<bool, CommandError> {
+    ) -> Result<bool, Rejection> {
         let entry = self.cx.table.entry(id);
         let name = entry.spec.name;
         let mut demand = Demand::default();
         let is_exec = session.multi.is_some() && name == "exec";
+        let mut add = |entry: &Entry, argv: &[&[u8]]| {
+            if session.is_attached
+                && let Some(slot) = routing_slot(self.cx, self.cluster, session, entry.spec.name, argv)
+            {
+                demand.add_slot(slot, true)?;
+            }
+            demand.add(entry, argv)
+        };
         if is_exec {
             for (command, args) in transactions.queued(session.id) {
                 let argv: Argv<'_> = args.iter().map(|arg| &**arg).collect();
-                demand.add(self.cx.table.entry(command), &argv)?;
+                add(self.cx.table.entry(command), &argv)?;
             }
         } else {
-            demand.add(entry, argv)?;
+            add(entry, argv)?;
         }
         if let Some(slot) =
             demand.slot.filter(|&slot| !self.cluster.serves_slot_fully(self.replication, slot))
@@ -116,7 +127,7 @@ impl Router<'_> {
                 return self
                     .cluster
                     .redirection(self.cx, self.replication, session, slot)
-                    .map_or(Ok(false), |text| Err(CommandError::Text(text)));
+                    .map_or(Ok(false), |text| Err(Rejection::Unavailable(CommandError::Text(text))));
             }
         }
         if session.multi.is_some() && !bypasses_queue(name) {

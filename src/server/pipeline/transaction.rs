@@ -262,7 +262,7 @@ impl Transactions {
         self.by_session.remove(&id);
     }
 
-    fn end(&mut self, session: &mut Session) {
+    pub(crate) fn end(&mut self, session: &mut Session) {
         self.forget(session.id);
         session.multi = None;
         session.multi_bytes = 0;

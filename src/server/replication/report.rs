@@ -10,7 +10,7 @@ use crate::server::supervised::record::list;
 use crate::stdx::time::{Duration, Instant, Now};
 
 /// Protocol extensions that a sentinel may use with this server.
-const CAPABILITIES: &str = "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify,restore,shared-state";
+const CAPABILITIES: &str = "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify,restore,shared-state,proxy";
 
 /// What INFO shows besides the state in [`Replication`].
 #[derive(Default)]

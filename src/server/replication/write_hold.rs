@@ -102,7 +102,11 @@ impl Replicator {
 
     /// Queues the session until the lease is renewed or, without `awaits_lease`, until writes can be committed.
     pub(crate) fn hold_request(&mut self, session: &Session, spec: &CommandSpec, awaits_lease: bool) {
-        self.master.write_hold.sessions.insert(session.id, spec.has(RUNS_SCRIPT));
+        self.hold_session(session.id, spec.has(RUNS_SCRIPT), awaits_lease);
+    }
+
+    pub(crate) fn hold_session(&mut self, id: SessionId, is_script: bool, awaits_lease: bool) {
+        self.master.write_hold.sessions.insert(id, is_script);
         self.master.write_hold.awaits_lease |= awaits_lease;
     }
 

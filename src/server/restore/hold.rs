@@ -42,7 +42,7 @@ impl Hold {
             return Ok(());
         }
         if now >= self.refuses_at {
-            return Err(Rejection::Error("LOADING Redis is loading the dataset in memory".into()));
+            return Err(Rejection::Unavailable("LOADING Redis is loading the dataset in memory".into()));
         }
         self.sessions.insert(id);
         Err(Rejection::Held)

@@ -109,6 +109,7 @@ const SUBCOMMANDS: &[Command] = &[
     Command::new("vedette|noswitchover", AtLeast(4), ADMIN,
         "Declines the switchover that a stopping master asked for."),
     Command::new("vedette|promote", AtLeast(4), ADMIN, "Makes the server the master."),
+    Command::new("vedette|proxy", Exactly(2), ADMIN, "Tests the right to pass on the addresses of a proxy's clients."),
     Command::new("vedette|release", AtLeast(3), ADMIN, "Ends supervision."),
     Command::new("vedette|restore", AtLeast(3), ADMIN, "Stages the data of a restore."),
     Command::new("vedette|setshared", AtLeast(4), ADMIN, "Gives the server its group's users and settings."),

@@ -166,12 +166,12 @@ impl Hub {
     /// allowed.
     pub fn drop_forbidden_listeners(&mut self, running: &mut Session) {
         self.close_if_forbidden(running);
-        self.close_where(|session| self.is_forbidden(session));
+        self.kill_where(|session| self.is_forbidden(session));
     }
 
     pub(crate) fn close_if_forbidden(&self, running: &mut Session) {
         if self.is_forbidden(running) {
-            running.outbox.close(Close::AfterFlush);
+            running.outbox.kill(Close::AfterFlush);
             running.close = true;
         }
     }
@@ -201,7 +201,7 @@ impl Hub {
                     .filter(|session| self.auth.acl.user(&session.user).is_none())
                     .map(|session| session.id)
                     .collect();
-                self.close_where(|session| gone.contains(&session.id));
+                self.kill_where(|session| gone.contains(&session.id));
                 Ok(())
             }
             (super::Order::Save { .. }, Ok(_)) => Ok(()),

@@ -67,9 +67,9 @@ fn acl(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &mut
             }
             let names: Vec<String> = argv[2..].iter().map(|name| text(name)).collect();
             let deleted: Vec<String> = names.into_iter().filter(|name| hub.auth.acl.delete(name)).collect();
-            hub.close_where(|other| deleted.contains(&other.user));
+            hub.kill_where(|other| deleted.contains(&other.user));
             if deleted.contains(&session.user) {
-                session.outbox.close(Close::AfterFlush);
+                session.outbox.kill(Close::AfterFlush);
                 session.close = true;
             }
             out.integer(deleted.len() as i64);

@@ -2,8 +2,10 @@
 
 use super::Mode;
 use crate::resp::Writer;
-use crate::session::{Hub, Session, SessionError};
+use crate::resp::proxy_messages::MessageNotice;
+use crate::session::{Hub, Session, SessionError, client_ids};
 use crate::stdx::number::parse_i64;
+use std::sync::{Arc, Weak};
 
 type Done = Result<(), SessionError>;
 
@@ -35,9 +37,12 @@ pub fn tracking(hub: &mut Hub, session: &mut Session, args: &[&[u8]], out: &mut 
             let id = parse_i64(value).ok_or(SessionError::NotInteger)?;
             let id = u64::try_from(id).unwrap_or(0);
             let outbox = if id == session.id {
-                Some(session.outbox.clone())
+                Some(Arc::downgrade(&session.outbox))
+            } else if client_ids::is_stable(id) {
+                // After a failover, the target may reconnect later than this client.
+                (session.is_attached || hub.client_ids.outbox(id).is_some()).then(Weak::new)
             } else {
-                hub.session(id).map(|other| other.outbox.clone())
+                hub.session(id).map(|other| Arc::downgrade(&other.outbox))
             };
             let outbox = outbox.ok_or("ERR The client ID you want redirect to does not exist")?;
             redirect = Some((id, outbox));
@@ -79,6 +84,7 @@ pub fn tracking(hub: &mut Hub, session: &mut Session, args: &[&[u8]], out: &mut 
         check_overlaps(current.into_iter().flat_map(|tracker| tracker.prefixes.iter()), &prefixes)?;
     }
     hub.tracking.start(session, mode, redirect, &prefixes);
+    hub.notify_redirect_target(session.id, MessageNotice::RedirectTarget);
     session.tracks = true;
     session.memory.tracking_prefixes = hub.tracking.prefix_bytes(session.id);
     out.ok();

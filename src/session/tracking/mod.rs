@@ -5,6 +5,7 @@
 //! databases or sockets.
 
 pub mod command;
+mod redirect;
 
 use super::memory::subscription_bytes;
 use super::{Hub, Outbox, Session, SessionId};
@@ -37,8 +38,8 @@ struct Tracker {
     outbox: Arc<Outbox>,
     protocol: Protocol,
     mode: Mode,
-    /// The session that receives this tracker's invalidation messages. Weak, so that its backlog is freed when it
-    /// disconnects.
+    /// The client that receives this tracker's invalidation messages. Weak, so that its backlog is freed when it
+    /// disconnects. The outbox of a stable ID is looked up for each message instead.
     redirect: Option<(SessionId, Weak<Outbox>)>,
     is_redirect_broken: bool,
     /// CLIENT CACHING was sent for the next command.
@@ -50,6 +51,8 @@ struct Tracker {
 pub struct Tracking {
     pub keys_max: usize,
     trackers: BTreeMap<SessionId, Tracker>,
+    /// The target and the session of each tracker that redirects.
+    redirects: BTreeSet<(u64, SessionId)>,
     table: BTreeMap<Key, Vec<SessionId>>,
     items: usize,
     /// The last evicted key. Eviction continues after it.
@@ -67,6 +70,7 @@ impl Default for Tracking {
         Tracking {
             keys_max: KEYS_MAX,
             trackers: BTreeMap::new(),
+            redirects: BTreeSet::new(),
             table: BTreeMap::new(),
             items: 0,
             eviction_cursor: Key::default(),
@@ -120,7 +124,7 @@ impl Tracking {
         &mut self,
         session: &Session,
         mode: Mode,
-        redirect: Option<(SessionId, Arc<Outbox>)>,
+        redirect: Option<(SessionId, Weak<Outbox>)>,
         prefixes: &[&[u8]],
     ) {
         let tracker = self.trackers.entry(session.id).or_insert_with(|| Tracker {
@@ -132,7 +136,10 @@ impl Tracking {
             caching: false,
             prefixes: BTreeSet::new(),
         });
-        let redirect = redirect.map(|(id, outbox)| (id, Arc::downgrade(&outbox)));
+        if let Some((target, _)) = tracker.redirect {
+            self.redirects.remove(&(target, session.id));
+        }
+        self.redirects.extend(redirect.as_ref().map(|(target, _)| (*target, session.id)));
         (tracker.mode, tracker.redirect, tracker.is_redirect_broken) = (mode, redirect, false);
         if mode.broadcast {
             let all: &[&[u8]] = if prefixes.is_empty() { &[b""] } else { prefixes };
@@ -147,6 +154,9 @@ impl Tracking {
     /// IDs accumulate.
     pub fn forget(&mut self, id: SessionId) {
         let Some(tracker) = self.trackers.remove(&id) else { return };
+        if let Some((target, _)) = tracker.redirect {
+            self.redirects.remove(&(target, id));
+        }
         for prefix in tracker.prefixes {
             if let Some(sessions) = self.prefixes.get_mut(&prefix) {
                 sessions.remove(&id);
@@ -387,16 +397,18 @@ impl Hub {
         let (outbox, protocol, is_subscribed) = match &tracker.redirect {
             None => (tracker.outbox.clone(), tracker.protocol, false),
             Some((target, outbox)) => {
-                let target_state = match (self.sessions.get(target), self.running) {
+                let session_id = self.client_ids.session_id(*target);
+                let outbox = self.client_ids.outbox(*target).cloned().or_else(|| outbox.upgrade());
+                let target_state = match (self.sessions.get(&session_id), self.running) {
                     // A client that sent QUIT receives nothing more, even if its connection is still open.
                     (Some(Some(session)), _) if session.has_left() => None,
                     (Some(Some(session)), _) => Some((session.protocol, session.is_subscribed())),
-                    (Some(None), Some((running, protocol, is_subscribed))) if running == *target => {
+                    (Some(None), Some((running, protocol, is_subscribed))) if running == session_id => {
                         Some((protocol, is_subscribed))
                     }
                     _ => None,
                 };
-                match target_state.zip(outbox.upgrade()) {
+                match target_state.zip(outbox) {
                     Some(((protocol, is_subscribed), outbox)) => (outbox, protocol, is_subscribed),
                     None => {
                         tracker.is_redirect_broken = true;

@@ -186,6 +186,28 @@ impl Keyspace {
         }
     }
 
+    /// The end of the range of visible slots that begins at `slot`, or `slot` itself if it is hidden.
+    pub(crate) fn last_visible_slot_from(&self, slot: Slot) -> Slot {
+        let ranges = &self.hidden.ranges;
+        let next_hidden = ranges.get(ranges.partition_point(|&(_, last)| last < slot));
+        next_hidden.map_or(SLOT_COUNT as Slot, |&(first, _)| first).saturating_sub(1).max(slot)
+    }
+
+    /// Like [`Keyspace::scan`], but the next cursor is at most the start of the slot after `last`.
+    pub(crate) fn scan_through_slot(
+        &self,
+        last: Slot,
+        cursor: u64,
+        count: usize,
+        mut visit: impl FnMut(&Entry),
+    ) -> u64 {
+        self.dbs[0].table.scan_until(positions_of(last, last).end, cursor, count, |entry| {
+            if !self.hidden.has_key(entry.key()) {
+                visit(entry);
+            }
+        })
+    }
+
     /// Returns a random key outside hidden slots.
     pub fn random(&self, db: usize, rng: &mut Rng) -> Option<&Entry> {
         let table = &self.dbs[db].table;

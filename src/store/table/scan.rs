@@ -61,6 +61,21 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         (ours, theirs, reversed(until))
     }
 
+    /// Like [`Table::scan`], but neither the page nor the next cursor goes beyond the position `end`.
+    pub(in crate::store) fn scan_until<'t>(
+        &'t self,
+        end: u64,
+        cursor: u64,
+        count: usize,
+        visit: impl FnMut(&'t T),
+    ) -> u64 {
+        let skip = |position| if position < end { position } else { PREFIX_MASK + 1 };
+        match self.scan_skipping(cursor, count, skip, visit) {
+            next if next != 0 && reversed(next) < end => next,
+            _ => reversed(end),
+        }
+    }
+
     /// Like [`Table::scan`], but leaves out ranges of positions. `skip` returns the first included position at or
     /// after its argument. A page ends early if it meets many entries that are left out.
     pub(in crate::store) fn scan_skipping<'t>(

@@ -121,6 +121,8 @@ impl Directory {
 struct Outgoing {
     /// The work of the loader thread, which outlasts its link.
     load: Option<DiskLoad>,
+    /// When the process first read a replication stream after its start or its last full sync.
+    streaming_since: Option<Instant>,
     effects: Vec<Effect>,
     last_connection: ConnectionId,
 }
@@ -136,6 +138,7 @@ impl Outgoing {
 pub struct Process {
     server: Server,
     local: SocketAddr,
+    started_at: Instant,
     pub directory: Directory,
     pub is_disk_full: bool,
     pub has_exited: bool,
@@ -176,6 +179,7 @@ impl Process {
         config.replica_announce_ip = (!address.is_ip()).then(|| address.host.clone());
         let mut server = Server::new(config, seed, now);
         server.inject_bugs(options.bugs);
+        server.inject_completion_bugs(options.completion_bugs);
         let (record, group_id) = directory.state.clone().unzip();
         server.restore(now, record);
         server.restore_group_id(group_id.flatten());
@@ -200,6 +204,7 @@ impl Process {
         Process {
             server,
             local: socket_address(address),
+            started_at: now.mono,
             directory,
             is_disk_full: false,
             has_exited: false,
@@ -214,7 +219,12 @@ impl Process {
             replica_links: Vec::new(),
             cluster_links: BTreeMap::new(),
             snapshot_in_progress: None,
-            out: Outgoing { load: None, effects: Vec::new(), last_connection: first_connection },
+            out: Outgoing {
+                load: None,
+                streaming_since: None,
+                effects: Vec::new(),
+                last_connection: first_connection,
+            },
         }
     }
 
@@ -224,6 +234,11 @@ impl Process {
 
     pub fn is_supervised(&self) -> bool {
         self.server.gate().is_supervised()
+    }
+
+    /// Since when the process has seen every message of its group.
+    pub fn has_messages_since(&self) -> Instant {
+        self.out.streaming_since.unwrap_or(self.started_at)
     }
 
     pub fn next_wakeup(&self, now: Now) -> Option<Instant> {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use vedette::config::server::ServerConfig;
 use vedette::model::Address;
-use vedette::server::InjectedBugs;
+use vedette::server::{CompletionBugs, InjectedBugs};
 
 /// In a cache, each key with a TTL counts as this much memory.
 pub(super) const CACHED_KEY_BYTES: u64 = 1 << 20;
@@ -54,6 +54,7 @@ pub struct Options {
     pub has_large_syncs: bool,
     pub installation: Option<&'static str>,
     pub bugs: InjectedBugs,
+    pub completion_bugs: CompletionBugs,
 }
 
 impl Options {

@@ -282,7 +282,7 @@ impl ReplicaLink {
                 let chunk = receiver.take(&std::mem::take(input));
                 image.extend(chunk.image);
                 let Some(rest) = chunk.rest else { return Ok(false) };
-                *input = rest;
+                (*input, out.streaming_since) = (rest, None);
                 let loaded = rdb::load(&image[..], server.link_seed(), None)?;
                 if self.has_large_syncs && server.key_count() > 0 {
                     // The offset varies the duration without a draw from the world's RNG.
@@ -319,6 +319,7 @@ impl ReplicaLink {
     }
 
     fn begin_stream(&mut self, now: Now, server: &mut Server, out: &mut Outgoing) -> Result<(), LinkFault> {
+        out.streaming_since.get_or_insert(now.mono);
         self.state = State::Streaming { heard_at: now.mono, is_overdue: false };
         (self.deadline, self.acknowledges_fsyncs) = (now.mono + LAST_READ, false);
         self.acknowledge(server, out)

@@ -8,6 +8,45 @@
 {{ if has (include "vedette.tlsStep" .) (list "use" "finish") }}true{{ end }}
 {{- end }}
 
+{{/* Not empty if the release has transparent proxies. An upgrade with --reuse-values may have no `proxy.mode`. */}}
+{{- define "vedette.transparentProxy" -}}
+{{ if and .Values.proxy.enabled (eq (.Values.proxy.mode | default "relay") "transparent") }}true{{ end }}
+{{- end }}
+
+{{/* The options of a transparent proxy. They are variables, so that `proxy.extraEnv` can replace them. */}}
+{{- define "vedette.transparentProxyEnv" -}}
+{{- $downAfter := get .Values.group.settings "down-after-milliseconds" | int | default 5000 }}
+{{- $options := dict
+  "MODE" "transparent"
+  "WAIT" (div $downAfter 1000 | add 25 | min 3600)
+  "SERVER_PASSWORD_FILE" "/etc/vedette/secrets/data.pass"
+}}
+{{- if .Values.metrics.enabled }}
+  {{- $_ := set $options "HTTP" "0.0.0.0:26378" }}
+{{- end }}
+{{- if .Values.tls.enabled }}
+  {{- $_ := set $options "LISTEN_CERT" "/etc/vedette/tls/tls.crt" }}
+  {{- $_ := set $options "LISTEN_KEY" "/etc/vedette/tls/tls.key" }}
+  {{- if .Values.tls.requireClientCertificate }}
+    {{- $_ := set $options "LISTEN_CA" "/etc/vedette/tls/ca.crt" }}
+  {{- end }}
+  {{- if include "vedette.dialsTls" . }}
+    {{- $_ := set $options "SERVER_TLS" true }}
+  {{- end }}
+  {{- if ne (include "vedette.tlsStep" .) "finish" }}
+    {{- $_ := set $options "LISTEN_ALLOW_PLAINTEXT" true }}
+  {{- end }}
+{{- end }}
+{{- range .Values.proxy.extraEnv }}
+  {{- if hasPrefix "VEDETTE_PROXY_" .name }}
+    {{- $_ := unset $options (trimPrefix "VEDETTE_PROXY_" .name) }}
+  {{- end }}
+{{- end }}
+{{- range $name, $value := $options }}
+- { name: VEDETTE_PROXY_{{ $name }}, value: {{ quote $value }} }
+{{- end }}
+{{- end }}
+
 {{- define "vedette.serverConfig" -}}
 bind * -::*
 dir /data

@@ -31,7 +31,11 @@ data:
   {{- $ca = genCA (printf "%s CA" $name) 7300 }}
 {{- end }}
 {{- $names := list (printf "*.%s" (include "vedette.serverDomain" .)) (printf "*.%s" (include "vedette.sentinelDomain" .)) }}
-{{- range list "sentinel" (ternary "cluster" "master" (gt (int .Values.shards) 0)) }}
+{{- $services := list "sentinel" (ternary "cluster" "master" (gt (int .Values.shards) 0)) }}
+{{- if include "vedette.transparentProxy" . }}
+  {{- $services = append $services "master" | uniq }}
+{{- end }}
+{{- range $services }}
   {{- $service := printf "%s-%s" $name . }}
   {{- $qualified := printf "%s.%s" $service $.Release.Namespace }}
   {{- $names = concat $names (list $service $qualified (printf "%s.svc" $qualified) (printf "%s.%s" $service (include "vedette.domain" $))) }}

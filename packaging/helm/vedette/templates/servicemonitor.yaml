@@ -18,4 +18,21 @@ spec:
     # Only the headless Service has a port of this name, so each sentinel is scraped once.
     - port: metrics
       interval: {{ quote .Values.metrics.serviceMonitor.interval }}
+{{- if include "vedette.transparentProxy" . }}
+---
+{{- /* Without jobLabel, so that the dashboard does not count the proxies as sentinels. */}}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ include "vedette.fullname" . }}-proxy
+  namespace: {{ quote .Release.Namespace }}
+  {{- $labels := include "vedette.labels" (list . "proxy") | fromYaml }}
+  labels: {{- merge $labels .Values.metrics.serviceMonitor.labels | toYaml | nindent 4 }}
+spec:
+  selector:
+    matchLabels: {{- include "vedette.selector" (list . "proxy") | nindent 6 }}
+  endpoints:
+    - port: metrics
+      interval: {{ quote .Values.metrics.serviceMonitor.interval }}
+{{- end }}
 {{- end }}

@@ -10,6 +10,7 @@ use crate::cli::init::certs::{CertificateOptions, issued_names};
 use crate::cli::init::folder::Folder;
 use crate::cli::init::host::Host;
 use crate::cli::init::layout::SENTINEL_PORT;
+use crate::cli::init::proxy;
 use crate::cli::init::templates::{self, Archiver, InstallScript};
 use crate::cli::rotate::config_text::{ConfigText, Syntax};
 use crate::model::{Address, NodeId};
@@ -58,6 +59,9 @@ impl NewHost<'_> {
             let header = self.header(&format!("The archiver of {name}"), &format!("archive@{name}"));
             files.push((file.clone(), header + without_header(&self.source.read(&file)?)));
         }
+        for name in self.source.proxies() {
+            files.push((proxy::options_file(name), self.proxy_file(name)?));
+        }
         if files.iter().any(|(_, text)| references(text).any(|name| name == "tls/host.crt")) {
             self.add_certificate(fleet_dir, tls, &mut folder)?;
         } else if tls.certificate.is_given() || tls.tls_dir.is_some() {
@@ -68,7 +72,7 @@ impl NewHost<'_> {
         for Archiver { name, credentials, .. } in &archives {
             files.extend(self.source.archive_credentials(name)?.map(|text| (credentials.clone(), text)));
         }
-        files.extend(templates::units(&archives)?);
+        files.extend(templates::units(&archives, self.source.proxies().next().is_some())?);
         for (name, text) in files {
             folder.add(self.path(&name), text);
         }
@@ -93,7 +97,18 @@ impl NewHost<'_> {
     pub(super) fn units(&self) -> Vec<String> {
         let servers = self.servers.iter().map(|server| format!("vedette-server@{}", server.port));
         let archivers = self.source.archives().map(|name| format!("vedette-archive@{name}"));
-        servers.chain([format!("vedette-sentinel@{}", self.id)]).chain(archivers).collect()
+        let proxies = self.source.proxies().map(proxy::unit);
+        servers.chain([format!("vedette-sentinel@{}", self.id)]).chain(archivers).chain(proxies).collect()
+    }
+
+    pub(super) fn proxy_ports(&self) -> Result<Vec<u16>, Failure> {
+        let mut ports = Vec::new();
+        for name in self.source.proxies() {
+            ports.extend(
+                proxy_listeners(&self.read_proxy_options(name)?).into_iter().map(|(_, address)| address.port),
+            );
+        }
+        Ok(ports)
     }
 
     pub(super) fn archives(&self) -> Result<Vec<Archiver>, Failure> {
@@ -155,6 +170,26 @@ impl NewHost<'_> {
         Ok(Vec::from_iter(words).join(" "))
     }
 
+    fn own_listener(&self, Address { host, port }: Address) -> Result<Address, Failure> {
+        let any = if self.host.is_ipv6() { "::" } else { "0.0.0.0" };
+        let host = if host == "0.0.0.0" { any.to_owned() } else { self.own_addresses(&host)? };
+        Ok(Address::new(host, port))
+    }
+
+    fn read_proxy_options(&self, name: &str) -> Result<ConfigText, Failure> {
+        Ok(ConfigText::new(Syntax::Environment, self.source.read(&proxy::options_file(name))?))
+    }
+
+    fn proxy_file(&self, name: &str) -> Result<String, Failure> {
+        let mut config = self.read_proxy_options(name)?;
+        for (variable, address) in proxy_listeners(&config) {
+            let text = config.with(&[(variable, Some(self.own_listener(address)?.to_string()))]);
+            config = ConfigText::new(Syntax::Environment, text);
+        }
+        Ok(self.header(&format!("The proxy of {name}"), &format!("proxy@{name}"))
+            + without_header(config.text()))
+    }
+
     fn read_yaml(&self, name: &str) -> Result<Mapping, Failure> {
         serde_yaml::from_str(&self.source.read(name)?).map_err(|_| self.source.invalid(name))
     }
@@ -188,11 +223,8 @@ impl NewHost<'_> {
                 }
                 ("bind", Value::String(hosts)) => *hosts = self.own_addresses(hosts)?,
                 ("http", Value::String(listener)) => {
-                    if let Ok(Address { host, port }) = listener.parse() {
-                        let any = if self.host.is_ipv6() { "::" } else { "0.0.0.0" };
-                        let host =
-                            if host == "0.0.0.0" { any.to_owned() } else { self.own_addresses(&host)? };
-                        *listener = Address::new(host, port).to_string();
+                    if let Ok(address) = listener.parse() {
+                        *listener = self.own_listener(address)?.to_string();
                     }
                 }
                 // The path of a credential contains the name of the unit.
@@ -375,6 +407,10 @@ impl NewHost<'_> {
         names.retain(|name| !hosts.contains(name.as_str()));
         Ok(names)
     }
+}
+
+fn proxy_listeners(config: &ConfigText) -> Vec<(&'static str, Address)> {
+    proxy::LISTENERS.into_iter().filter_map(|name| Some((name, config.get(name)?.parse().ok()?))).collect()
 }
 
 /// The paths below `/etc/vedette` that `text` names outside comments, relative to that directory.

@@ -109,7 +109,7 @@ impl<'a> Preparation<'a> {
             "replaces": old.map(Host::as_str),
             "sentinel_id": id,
             "servers": Vec::from_iter(servers),
-            "ports": Vec::from_iter(ports),
+            "ports": Vec::from_iter(ports.chain(new.proxy_ports()?)),
             "units": new.units(),
             "archive_directories": Vec::from_iter(new.archives()?.into_iter().filter_map(|archive| archive.directory)),
             "raised_sync_quorums": raised,

@@ -6,6 +6,7 @@ use super::{HostOptions, voters};
 use crate::cli::admin::failover::switch_over;
 use crate::cli::init::host::Host;
 use crate::cli::init::layout::{HOSTS_MIN, SERVERS_PER_SHARD};
+use crate::cli::init::proxy;
 use crate::cli::{Failure, confirm, print_result};
 use crate::model::Address;
 use crate::model::status::{GroupStatus, InstanceStatus};
@@ -96,7 +97,8 @@ pub(super) fn retire(fleet: &mut Fleet, source: &Source, host: &Host) -> Result<
         note(&format!("{}: removed {}", group.name, server.address));
     }
     let servers = Vec::from_iter(leaving.iter().map(|(_, server)| server.address.clone()));
-    let mut units = Vec::from_iter(source.archives().map(|name| format!("vedette-archive@{name}")));
+    let mut units = Vec::from_iter(source.proxies().map(proxy::unit));
+    units.extend(source.archives().map(|name| format!("vedette-archive@{name}")));
     units.extend(servers.iter().map(|address| format!("vedette-server@{}", address.port)));
     units.extend(state.sentinel_on(host).map(|peer| format!("vedette-sentinel@{}", peer.id)));
     Ok(Retired { host: host.to_string(), servers, units })

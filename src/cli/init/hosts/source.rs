@@ -71,6 +71,11 @@ impl Source {
         between(&self.names, "archive-", ".env")
     }
 
+    /// The groups and clusters that have a `proxy-NAME.env`.
+    pub(super) fn proxies(&self) -> impl Iterator<Item = &str> {
+        between(&self.names, "proxy-", ".env")
+    }
+
     pub(super) fn cluster_secret(&self) -> Result<String, Failure> {
         match self.is_installed {
             true => read(&self.credential("cluster-secret")),

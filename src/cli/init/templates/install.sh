@@ -102,7 +102,7 @@ install_files() {
     [ -d /etc/credstore ] || install -d -m 700 /etc/credstore
     put secrets/cluster.secret /etc/credstore/vedette.cluster-secret 600 root
     for file in secrets/*.pass secrets/*.extra tls/* server-*.conf; do put "$file" "/etc/vedette/$file" 640 vedette; done
-    for file in cli.yaml "sentinel-$id.yaml"; do put "$file" "/etc/vedette/$file" 644 root; done
+    for file in cli.yaml "sentinel-$id.yaml" proxy-*.env; do put "$file" "/etc/vedette/$file" 644 root; done
     for file in systemd/*.d/*.conf; do put "$file" "/etc/systemd/system/${file#systemd/}" 644 root; done
     for file in "${further_files[@]}"; do
         [[ $file != secrets/*.pass && $file != secrets/*.extra && $file != tls/* ]] || continue

@@ -101,6 +101,12 @@ impl Monitor {
         let Urgency { urgent, degraded, is_follower } = urgency_of(&instance.group);
         // A failover may pause writes on the master or on a replica, and PUBLISH would hold up the link until then.
         let failing_over = group.failing_over();
+        // A stock master stays paused after the switch, and CLIENT UNPAUSE would wait behind a PUBLISH.
+        let may_be_paused = !group.bundled
+            && group
+                .failover
+                .as_ref()
+                .is_some_and(|open| open.cause.planned() && open.old_master == *address);
         let healthy = !urgent && !degraded;
         // Only the leader acts on the state of a replica, so the others save most of those probes.
         let rarely = healthy && is_follower && group.master != *address;
@@ -120,6 +126,7 @@ impl Monitor {
         let hello_due = instance.latest_info().is_some()
             && instance.next_hello <= now + slack
             && !failing_over
+            && !may_be_paused
             && !instance.retired;
         // Redis Sentinel trusts the highest epoch it hears, so a hello from a stale sentinel could point it
         // at an old master.

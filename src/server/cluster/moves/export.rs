@@ -14,6 +14,8 @@ use crate::resp::reply;
 use crate::server::Action;
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId, LinkIds};
 use crate::server::context::Context;
+use crate::server::durability::Commits;
+use crate::session::open_batch::BatchNumber;
 use crate::stdx::time::{Duration, Instant};
 
 const HANDSHAKE_RETRY_PERIOD: Duration = Duration::from_millis(10);
@@ -22,6 +24,10 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Shorter, because clients are waiting. A few round trips are added.
 const FROZEN_TIMEOUT: Duration = Duration::from_secs(1);
 const FROZEN_ROUND_TRIPS: u32 = 4;
+/// Shorter than the time for which clients of the frozen slots are held.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
+/// An fsync can complete a commit without causing a step.
+const COMMIT_POLL_PERIOD: Duration = Duration::from_millis(2);
 /// A longer gap between steps is a stall of this server, which must not count against the target.
 const STEP_GAP_MAX: Duration = Duration::from_millis(500);
 /// The slots are frozen if at most this much was written while a barrier was confirmed. The limit doubles
@@ -48,6 +54,7 @@ pub(crate) struct ExportInput<'a, 'b> {
     /// The cached scripts after `Cluster::last_exported_script`: digest, source, and whether it can be evicted.
     pub(crate) scripts: &'a mut dyn Iterator<Item = (&'b str, &'b [u8], bool)>,
     pub(crate) libraries: &'a mut dyn Iterator<Item = &'b [u8]>,
+    pub(crate) commits: &'a Commits,
     pub(crate) is_migrate_running: bool,
 }
 
@@ -66,6 +73,12 @@ enum State {
     },
     /// The target is nearly caught up, so the next step freezes the slots.
     CaughtUp,
+    /// Frozen, until this shard has committed the writes that the target has received. Otherwise a write could survive
+    /// on the target while a failover here loses its completion record, and a proxy would run it again.
+    Committing {
+        batch: BatchNumber,
+        deadline: Instant,
+    },
     /// The key counts have been sent if a barrier is pending.
     Frozen,
     Confirmed,
@@ -154,7 +167,7 @@ impl Export {
             State::Connecting { .. } => ExportPhase::Connecting,
             State::Scripts { .. } | State::Copying => ExportPhase::Copying,
             State::Streaming { .. } | State::CaughtUp => ExportPhase::Streaming,
-            State::Frozen | State::Confirmed => ExportPhase::Frozen,
+            State::Committing { .. } | State::Frozen | State::Confirmed => ExportPhase::Frozen,
             State::Sealed => ExportPhase::Sealed,
             State::Failed(failure) if failure.is_permanent => ExportPhase::Refused,
             State::Failed(_) => ExportPhase::Failed,
@@ -337,7 +350,9 @@ impl Export {
                 self.state = State::Streaming { rounds: 0 }
             }
             State::CaughtUp => {
-                (self.state, self.is_frozen) = (State::Frozen, true);
+                self.state =
+                    State::Committing { batch: input.commits.last_write(), deadline: now + COMMIT_TIMEOUT };
+                self.is_frozen = true;
                 self.last_progress_at = now;
             }
             State::Confirmed if hold != Some(HoldPoint::Sealed) => self.state = State::Sealed,
@@ -347,6 +362,7 @@ impl Export {
         {
             self.state = State::Streaming { rounds: 0 };
         }
+        self.check_commit(input.commits, now);
         self.queue_barrier(cx, input, hold);
         if !self.is_transferring() {
             self.close(cx);
@@ -354,6 +370,19 @@ impl Export {
             self.send_chunks(cx, now);
         }
         self.is_throttled = self.queue.must_throttle();
+    }
+
+    fn check_commit(&mut self, commits: &Commits, now: Instant) {
+        let State::Committing { batch, deadline } = self.state else { return };
+        if !commits.is_active() || commits.is_committed(batch) {
+            (self.state, self.last_progress_at) = (State::Frozen, now);
+        } else if now >= deadline || commits.is_refusing() {
+            self.fail(Failure::transient("the source cannot commit its last writes; check its replicas"));
+        }
+    }
+
+    pub(super) fn awaits_commit(&self) -> bool {
+        matches!(self.state, State::Committing { .. })
     }
 
     fn check_timeout(&mut self, now: Instant) {
@@ -492,6 +521,7 @@ impl Export {
             State::Scripts { .. } => self.queue.has_room_for_copy().then_some(now),
             State::Copying => self.next_slice_at(hold),
             State::CaughtUp => Some(now),
+            State::Committing { .. } => Some(self.last_step_at + COMMIT_POLL_PERIOD),
             State::Streaming { .. } | State::Frozen => None,
         };
         let timers_at = self.last_step_at + HEARTBEAT_PERIOD / 2;

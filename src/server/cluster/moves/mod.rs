@@ -95,7 +95,7 @@ impl Moves {
     #[inline]
     pub(crate) fn needs_tick(&self) -> bool {
         self.is_step_due
-            || self.export.as_ref().is_some_and(|export| export.needs_step())
+            || self.export.as_ref().is_some_and(|export| export.needs_step() || export.awaits_commit())
             || self.import.as_ref().is_some_and(|import| import.has_barrier())
     }
 

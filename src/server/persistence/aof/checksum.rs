@@ -66,6 +66,11 @@ impl Verifier {
         self.stated = Some(hex.to_owned());
     }
 
+    /// Whether the next `#P` line has a checksum.
+    pub(super) fn has_checksum(&self) -> bool {
+        self.stated.is_some()
+    }
+
     pub(super) fn begin_batch(&mut self, end: u64) {
         self.batch_end = Some(end);
     }

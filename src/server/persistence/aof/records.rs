@@ -19,8 +19,13 @@ pub(super) fn is_logged(replication: &Replicator, record: StateRecord<'_>) -> bo
 pub(super) fn write(out: &mut Vec<u8>, record: StateRecord<'_>) {
     let bytes = record.encode();
     for (index, part) in bytes.chunks(PART_BYTES).enumerate() {
-        let (offset, text) = (index * PART_BYTES, BASE64_STANDARD.encode(part));
-        out.extend_from_slice(format!("{PREFIX}{offset}:{}:{text}\r\n", bytes.len()).as_bytes());
+        out.extend_from_slice(PREFIX.as_bytes());
+        for number in [index * PART_BYTES, bytes.len()] {
+            out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+            out.push(b':');
+        }
+        out.extend_from_slice(BASE64_STANDARD.encode(part).as_bytes());
+        out.extend_from_slice(b"\r\n");
     }
 }
 

@@ -95,6 +95,7 @@ pub struct Replay {
     failed: u64,
     verifier: Verifier,
     records: RecordReader,
+    lacks_records: bool,
 }
 
 impl Replay {
@@ -118,6 +119,7 @@ impl Replay {
             failed: 0,
             verifier: Verifier::default(),
             records: RecordReader::default(),
+            lacks_records: false,
         }
     }
 
@@ -204,6 +206,8 @@ impl Replay {
             self.offset_and_db =
                 place.and_then(|(offset, db)| Some((offset.parse().ok()?, db.parse().ok()?)));
             self.batch = 0..0;
+            // The releases that write no checksum also leave out the state records of their master.
+            self.lacks_records |= !self.verifier.has_checksum();
             self.verifier.check_position(self.offset_and_db.map_or(0, |(offset, _)| offset), end);
         }
     }
@@ -290,6 +294,11 @@ impl Replay {
     /// Whether the content so far contradicts its checksums.
     pub(crate) fn is_modified(&self, is_supervised: bool) -> bool {
         self.verifier.is_modified(self.offset_and_db.is_some(), is_supervised)
+    }
+
+    /// Whether commands were replayed since the last call that may lack their state records.
+    pub(crate) fn take_lacks_records(&mut self) -> bool {
+        std::mem::take(&mut self.lacks_records)
     }
 
     pub(crate) fn session(&mut self) -> &mut Session {

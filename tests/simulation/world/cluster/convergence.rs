@@ -13,11 +13,11 @@ use vedette::sentinel::ledger::Group;
 use vedette::stdx::sha1;
 
 impl World {
-    fn committed_group(&self, group: usize) -> Option<&Group> {
+    pub(super) fn committed_group(&self, group: usize) -> Option<&Group> {
         self.newest_ledger()?.group(&group_name(group))
     }
 
-    pub(super) fn start_blocker(&mut self) -> Option<String> {
+    pub fn start_blocker(&mut self) -> Option<String> {
         let replicas = self.cluster().plan.group_size - 1;
         let is_complete = |group: &Group| group.sets.len() == 1 && group.sync_set().members.len() == replicas;
         match (0..self.group_count()).find(|group| !self.committed_group(*group).is_some_and(is_complete)) {

@@ -8,6 +8,7 @@ mod dns;
 mod durability;
 mod faults;
 mod processes;
+mod proxy;
 mod restore;
 mod shared_state;
 mod transport;
@@ -93,8 +94,9 @@ pub struct Cluster {
     workload: Option<durability::Workload>,
     /// Replaces `clients` in combined worlds.
     combined: Option<combined::Combined>,
-    /// The client connections of `workload` or `combined`.
+    /// The client connections of `workload`, `combined` or the proxy.
     connections: BTreeMap<ConnectionId, transport::Connection>,
+    proxy_inbox: proxy::ProxyInbox,
     /// By server. Unused if the servers are modelled.
     processes: Vec<processes::ProcessHost>,
     /// Faults that wait for a step of a move: the earliest time, the step and the index in the schedule.
@@ -176,6 +178,7 @@ impl World {
                 .clone()
                 .map(|combined| combined::Combined::new(combined, groups, plan.keys)),
             connections: BTreeMap::new(),
+            proxy_inbox: Default::default(),
             step_faults: Vec::new(),
             source: None,
             targets: BTreeMap::new(),
@@ -210,7 +213,7 @@ impl World {
     }
 
     /// Runs until the cluster serves with full sync sets.
-    fn await_start(&mut self) {
+    pub fn await_start(&mut self) {
         while let Some(reason) = self.start_blocker().filter(|_| !self.checkers.failed()) {
             if self.now_us > START_MAX_US {
                 self.checkers.fail(format!("P6: the cluster does not start: {reason}"));
@@ -231,7 +234,7 @@ impl World {
         self.arm_schedule();
     }
 
-    fn arm_schedule(&mut self) {
+    pub fn arm_schedule(&mut self) {
         self.note("--- faults begin ---".into());
         for index in 0..self.faults.len() {
             let at_us = self.now_us + self.faults[index].at_ms * MS;

@@ -111,16 +111,16 @@ impl World {
             return self.combined_options(node);
         }
         let durability = self.plan.durability.as_ref();
-        let is_append_only = durability.is_some_and(|plan| plan.append_only);
         Options {
             is_clustered: self.cluster().plan.shards > 0,
             sends_notifications: durability.is_some(),
             persistence: match self.plan.restore {
                 Some((_, persistence)) => persistence,
-                None if is_append_only => Persistence::AppendOnly,
+                None if durability.is_some_and(|plan| plan.append_only) => Persistence::AppendOnly,
                 None => Persistence::None,
             },
             bugs: durability.map(|plan| plan.bugs).unwrap_or_default(),
+            completion_bugs: self.plan.proxy.as_ref().map(|plan| plan.server_bugs()).unwrap_or_default(),
             ..Options::default()
         }
     }
@@ -215,7 +215,7 @@ impl World {
     }
 
     /// Runs a command without the network.
-    pub(super) fn query_process(&mut self, node: usize, argv: &[&str]) -> Option<Reply> {
+    pub fn query_process(&mut self, node: usize, argv: &[&str]) -> Option<Reply> {
         let now = self.process_now(node);
         self.process_host(node).process.as_mut()?.query(now, argv)
     }

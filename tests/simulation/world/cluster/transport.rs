@@ -1,4 +1,4 @@
-//! Carries the byte streams between the clients of a durability or combined world and the servers.
+//! Carries the byte streams between the clients of a durability, combined or proxy world and the servers.
 
 use crate::simulation::process::ConnectionId;
 use crate::simulation::world::cluster::ClusterEvent;
@@ -82,6 +82,9 @@ impl World {
         let Connection { client, server, server_closed_us, .. } = *self.client_connection(connection);
         let (node, id) = (server.0, id_at_process(connection));
         match (to_server, content) {
+            (None, content) if self.plan.proxy.is_some() => {
+                self.cluster_mut().proxy_inbox.push_back((client, connection, content))
+            }
             (None, content) if self.is_combined() => self.writer_receives(client, connection, content),
             (None, Content::Data(bytes)) => self.client_receives(client, connection, &bytes),
             (None, _) => self.on_closed_by_server(client, connection),

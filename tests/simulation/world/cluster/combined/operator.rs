@@ -177,6 +177,10 @@ impl World {
 
     /// A clean exit excuses a loss only if the server cannot save.
     pub(in crate::simulation::world::cluster) fn on_process_exit(&mut self, node: usize) {
+        if !self.is_combined() {
+            self.kill_node(node, true);
+            return self.restart_later(self.node_host(node), 100 * MS);
+        }
         let down_us = self.operator_state().stopping.remove(&node).unwrap_or(0);
         if self.combined().plan.persistence == Persistence::None || self.nodes[node].node.disk_full {
             return self.crash(node, Damage::None, down_us);

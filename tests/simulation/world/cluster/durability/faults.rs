@@ -4,6 +4,7 @@ use crate::simulation::cluster::{CLUSTER, group_name};
 use crate::simulation::durability::coverage::is_protected;
 use crate::simulation::durability::draw::SETTINGS;
 use crate::simulation::network::{Host, NetworkFault};
+use crate::simulation::process::Process;
 use crate::simulation::schedule::{Fault, Kind, Who};
 use crate::simulation::world::{MS, PROBE_US, World};
 use vedette::model::{Address, RunId};
@@ -24,6 +25,10 @@ impl World {
             (Kind::SlowFsync, Some(host)) if host >= first_server => {
                 self.note(format!("{}: an fsync takes up to {} ms", self.host_name(host), fault.size));
                 self.slow_down_fsyncs(host - first_server, fault.size as u64 * MS, for_us);
+            }
+            (Kind::Terminate, Some(host)) if host >= first_server && !self.is_stalled(host) => {
+                self.note(format!("operator: SIGTERM to {}", self.host_name(host)));
+                self.at_process(host - first_server, Process::terminate);
             }
             (Kind::PowerCut, _) => self.cut_all_power(for_us),
             (Kind::SetDurability, _) => {

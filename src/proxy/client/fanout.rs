@@ -1,0 +1,71 @@
+//! Runs a request that goes to several shards. It is the client's only request until its parts are answered.
+
+use super::links::Links;
+use crate::proxy::cluster::{Fanout, Merged, Target};
+use crate::proxy::context::{Context, Source};
+use crate::proxy::framing::with_argv;
+use crate::proxy::request::{Delivery, Effect, Request, Route};
+use crate::proxy::topology::HOME;
+use crate::proxy::{CloseReason, Outcome};
+
+pub(super) struct RunningFanout {
+    plan: Box<Fanout>,
+    request: Request,
+    /// A server has run a part.
+    has_run: bool,
+}
+
+impl RunningFanout {
+    pub(super) fn start(cx: &mut Context, links: &mut Links, plan: Box<Fanout>, request: Request) -> Self {
+        let mut fanout = RunningFanout { plan, request, has_run: false };
+        fanout.send_round(cx, links);
+        fanout
+    }
+
+    /// Returns whether the client has its reply.
+    pub(super) fn poll(&mut self, cx: &mut Context, links: &mut Links) -> Outcome<bool> {
+        while links.iter().all(|link| link.oldest_request().is_none()) {
+            let mut parts = std::mem::take(&mut cx.parts);
+            self.has_run |= parts.iter().any(|part| part.source != Source::Proxy);
+            if let Some(timeout) = parts.iter().find(|part| part.source == Source::Proxy) {
+                // The error would say that nothing was executed.
+                if self.has_run && self.request.effect != Effect::None {
+                    return Err(CloseReason::OutcomeUnknown);
+                }
+                cx.replies.complete(self.request.sequence, &timeout.reply);
+                return Ok(true);
+            }
+            parts.sort_by_key(|part| (part.part, part.shard));
+            let replies = Vec::from_iter(parts.into_iter().map(|part| part.reply));
+            let mut reply = Vec::new();
+            if let Merged::Done = self.plan.merge(&replies, &cx.shared.scripts, &mut reply) {
+                drop(replies);
+                cx.replies.complete(self.request.sequence, &reply);
+                return Ok(true);
+            }
+            self.send_round(cx, links);
+        }
+        Ok(false)
+    }
+
+    fn send_round(&mut self, cx: &mut Context, links: &mut Links) {
+        for (index, part) in (0..).zip(self.plan.take_parts()) {
+            let mut request = self.request.clone();
+            request.command = with_argv(&part.request, |argv| cx.shared.commands.classify(argv));
+            (request.bytes, request.delivery) = (part.request.into(), Delivery::Part(index));
+            let shards;
+            (request.route, shards) = match part.target {
+                Target::Slot(slot) => (Route::Slot(slot), Vec::new()),
+                Target::Owners(slots) => (Route::Slots(Box::new(slots)), Vec::new()),
+                Target::AllShards => (Route::Shard, (0..cx.topology.shards().len()).collect()),
+                Target::Connected if links.iter().next().is_none() => (Route::Shard, vec![HOME]),
+                Target::Connected => (Route::Shard, links.used_shards()),
+            };
+            if request.route == Route::Shard {
+                shards.into_iter().for_each(|shard| links.get_or_create(cx, shard).push(request.clone()));
+            } else {
+                links.route(cx, request);
+            }
+        }
+    }
+}

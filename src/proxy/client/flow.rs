@@ -1,0 +1,121 @@
+//! Back-pressure: which of a client's sockets may be read, given its buffers and the budget of all clients.
+
+use super::links::Links;
+use super::reader::RequestReader;
+use super::transaction::Transaction;
+use crate::proxy::budget::Reservation;
+use crate::proxy::context::Context;
+use crate::proxy::link::Link;
+use crate::proxy::{CloseReason, Outcome, Shared};
+use crate::stdx::time::{Duration, Instant};
+
+/// What a client may buffer even when the budget is used up, so that others cannot stop it.
+const GUARANTEED_BYTES: usize = 32 << 10;
+/// Nothing signals that another client has freed memory.
+const BUDGET_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// A client that needs more memory to make progress is closed after this time.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct FlowControl {
+    reservation: Reservation,
+    /// The present limit on unanswered requests, and on unwritten replies.
+    bytes_max: usize,
+    reads_client: bool,
+    /// Whether replies that cannot be forwarded yet may grow.
+    reads_links: bool,
+    stalled_since: Option<Instant>,
+    deadline: Option<Instant>,
+}
+
+impl FlowControl {
+    pub(super) fn new(shared: &Shared) -> Self {
+        FlowControl {
+            reservation: Reservation::new(shared.budget.clone()),
+            bytes_max: shared.settings.client_bytes_max,
+            reads_client: true,
+            reads_links: true,
+            stalled_since: None,
+            deadline: None,
+        }
+    }
+
+    pub(super) fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    pub(super) fn reads_client(&self) -> bool {
+        self.reads_client
+    }
+
+    pub(super) fn reads_link(&self, cx: &Context, links: &Links, link: &Link) -> bool {
+        if cx.replies.output().len() >= self.bytes_max {
+            return link.is_in_handshake();
+        }
+        if cx.replies.held_bytes() + link.input_bytes() < self.bytes_max && cx.parts.is_empty() {
+            return true;
+        }
+        let is_next = link
+            .oldest_request()
+            .map_or(cx.replies.held_bytes() == 0, |request| cx.replies.is_next(request.sequence));
+        // An earlier request may be waiting for the new slot map, which waits for this link's replies.
+        link.is_in_handshake() || (self.reads_links && (is_next || links.is_rerouting()))
+    }
+
+    /// The client has read some of its replies.
+    pub(super) fn note_progress(&mut self) {
+        self.stalled_since = None;
+    }
+
+    pub(super) fn update(
+        &mut self,
+        cx: &Context,
+        reader: &RequestReader,
+        links: &Links,
+        transaction: &Transaction,
+    ) -> Outcome {
+        let (settings, replies) = (&cx.shared.settings, &cx.replies);
+        let partial_bytes = links.iter().map(Link::input_bytes).sum::<usize>()
+            + cx.parts.iter().map(|part| part.reply.len()).sum::<usize>();
+        let held_bytes = partial_bytes + replies.held_bytes();
+        let request_bytes =
+            reader.bytes() + replies.request_bytes() + transaction.bytes() + cx.pushes.heap_bytes();
+        let bytes = request_bytes + held_bytes + replies.output().len();
+        self.reservation.resize(bytes);
+        let guaranteed = GUARANTEED_BYTES.min(settings.client_bytes_max);
+        let is_trusted = cx.requires_login.is_some() && !cx.lacks_login();
+        let needs_more_input = reader.is_incomplete() || transaction.is_open();
+        if bytes < settings.client_bytes_max {
+            self.reservation.release_exemption();
+        }
+        if bytes >= guaranteed
+            && !self.reservation.may_grow()
+            && is_trusted
+            && (needs_more_input || held_bytes > 0)
+        {
+            self.reservation.request_exemption();
+        }
+        let may_grow = bytes < guaranteed || self.reservation.may_grow();
+        self.bytes_max = if may_grow { settings.client_bytes_max } else { guaranteed };
+        self.reads_links = may_grow || held_bytes < 4 * settings.client_bytes_max.max(GUARANTEED_BYTES);
+
+        // Many clients write a whole pipeline before they read. Refusing their input would be a deadlock.
+        let is_output_full = replies.output().len() >= self.bytes_max;
+        let input_max = match (reader.is_incomplete(), is_output_full && is_trusted) {
+            (true, _) => usize::MAX,
+            (false, true) => settings.total_bytes_max / 2,
+            (false, false) => guaranteed,
+        };
+        self.reads_client = reader.bytes() < input_max && (may_grow || request_bytes < guaranteed);
+
+        let is_stalled = !self.reads_links
+            || (!self.reads_client && (is_output_full || (replies.is_empty() && !may_grow)));
+        self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or(cx.now));
+        let stall_deadline = self.stalled_since.map(|since| since + STALL_TIMEOUT);
+        self.deadline = if may_grow { stall_deadline } else { Some(cx.now + BUDGET_POLL_INTERVAL) };
+        if stall_deadline.is_some_and(|at| cx.now >= at) { Err(CloseReason::BufferLimit) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,308 @@
+//! The state machine of one client connection. It owns the components and routes inputs between them.
+
+mod decision;
+mod dispatcher;
+mod fanout;
+mod flow;
+mod links;
+mod reader;
+mod transaction;
+
+use super::context::Context;
+use super::link::Link;
+use super::topology::HOME;
+use super::{Action, CloseReason, Counter, Input, LinkId, Outcome, Shared, Socket, Topology};
+use crate::stdx::time::{Duration, Instant};
+use dispatcher::Dispatcher;
+use flow::FlowControl;
+use links::Links;
+use reader::RequestReader;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+/// How long after any traffic the proxy confirms replies and frees spare memory.
+const CLEANUP_DELAY: Duration = Duration::from_millis(500);
+/// A client that half-closes does so right after its last request. A later end of file means that it gave up.
+const HALF_CLOSE_WINDOW: Duration = Duration::from_millis(100);
+/// The same as on a bundled server.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// After each [`Client::handle`], the actions, output, read interest and deadline may have changed.
+pub struct Client {
+    cx: Context,
+    reader: RequestReader,
+    dispatcher: Dispatcher,
+    links: Links,
+    flow: FlowControl,
+    /// When the reader last stopped being empty.
+    first_input_at: Instant,
+    last_input_at: Instant,
+    last_output_at: Instant,
+    eof_at: Option<Instant>,
+    login_deadline: Option<Instant>,
+    cleanup_at: Option<Instant>,
+    is_draining: bool,
+    is_closed: bool,
+}
+
+impl Client {
+    /// `seed` must be random and secret, because session IDs are derived from it.
+    pub fn new(
+        shared: Arc<Shared>,
+        peer: SocketAddr,
+        seed: [u8; 16],
+        topology: Arc<Topology>,
+        now: Instant,
+    ) -> Self {
+        Client {
+            reader: RequestReader::default(),
+            dispatcher: Dispatcher::default(),
+            links: Links::new(&topology),
+            flow: FlowControl::new(&shared),
+            cx: Context::new(shared, peer, seed, topology, now),
+            first_input_at: now,
+            last_input_at: now,
+            last_output_at: now,
+            eof_at: None,
+            login_deadline: None,
+            cleanup_at: Some(now + CLEANUP_DELAY),
+            is_draining: false,
+            is_closed: false,
+        }
+    }
+
+    pub fn handle(&mut self, now: Instant, input: Input<'_>) {
+        self.cx.now = now;
+        if self.is_closed && !matches!(input, Input::Written(..)) {
+            return;
+        }
+        if let Err(reason) = self.handle_input(input) {
+            self.is_closed = true;
+            self.links.iter_mut().for_each(Link::end_session);
+            self.cx.actions.push_back(Action::Close(reason));
+        }
+    }
+
+    pub fn poll_action(&mut self) -> Option<Action> {
+        self.cx.actions.pop_front()
+    }
+
+    /// The next bytes to write. More may follow once they are written.
+    pub fn output(&self, socket: Socket) -> &[u8] {
+        match socket {
+            Socket::Client => self.cx.replies.output().front(),
+            Socket::Link(id) => self.links.find(id).map_or(&[], Link::output),
+        }
+    }
+
+    pub fn wants_read(&self, socket: Socket) -> bool {
+        match socket {
+            _ if self.is_closed => false,
+            Socket::Client => self.eof_at.is_none() && self.flow.reads_client() && !self.refuses_requests(),
+            Socket::Link(id) => {
+                self.links.find(id).is_some_and(|link| self.flow.reads_link(&self.cx, &self.links, link))
+            }
+        }
+    }
+
+    pub fn deadline(&self) -> Option<Instant> {
+        let own = [
+            self.cleanup_at,
+            self.login_deadline,
+            self.flow.deadline(),
+            self.topology_deadline(),
+            self.blocked_deadline(),
+            self.idle_deadline(),
+        ];
+        own.into_iter()
+            .chain(self.links.iter().map(Link::deadline))
+            .flatten()
+            .min()
+            .filter(|_| !self.is_closed)
+    }
+
+    fn handle_input(&mut self, input: Input<'_>) -> Outcome {
+        let now = self.cx.now;
+        if matches!(input, Input::Received(..) | Input::Written(Socket::Client, _))
+            && self.cleanup_at.is_none()
+        {
+            self.cleanup_at = Some(now + CLEANUP_DELAY);
+        }
+        match input {
+            Input::Received(Socket::Client, bytes) => {
+                if self.reader.is_empty() {
+                    self.first_input_at = now;
+                }
+                self.last_input_at = now;
+                self.reader.extend(bytes);
+            }
+            Input::Received(Socket::Link(id), bytes) => self.receive(id, bytes)?,
+            Input::Written(Socket::Client, count) => {
+                self.cx.replies.consume(count);
+                self.flow.note_progress();
+                self.last_output_at = now;
+                if self.is_closed {
+                    return Ok(());
+                }
+                if self.reader.is_empty() {
+                    return self.update_flow();
+                }
+            }
+            Input::Written(Socket::Link(id), count) => {
+                if let Some(link) = self.links.find_mut(id) {
+                    link.consume(count);
+                }
+                return Ok(());
+            }
+            Input::ClientEof => self.eof_at = self.eof_at.or(Some(now)),
+            Input::Closed(Socket::Client) => return Err(CloseReason::ClientLeft),
+            Input::Closed(Socket::Link(id)) => {
+                if let Some(link) = self.links.find_mut(id) {
+                    link.on_closed(&mut self.cx)?;
+                }
+            }
+            Input::Connected { link, is_loopback } => {
+                if let Some(link) = self.links.find_mut(link) {
+                    link.on_connected(&self.cx, is_loopback);
+                }
+            }
+            Input::Topology(topology) => {
+                self.links.set_topology(&mut self.cx, topology)?;
+                if self.cx.requires_login.is_none() {
+                    self.cleanup_at.get_or_insert(now + CLEANUP_DELAY);
+                }
+            }
+            Input::Timer if self.idle_deadline().is_some_and(|at| now >= at) => {
+                return Err(CloseReason::Killed);
+            }
+            Input::Timer => self.maybe_clean_up(),
+            Input::Drain => self.is_draining = true,
+        }
+        self.advance()
+    }
+
+    fn receive(&mut self, id: LinkId, mut bytes: &[u8]) -> Outcome {
+        while let Some(link) = self.links.find_mut(id) {
+            link.receive(&mut self.cx, std::mem::take(&mut bytes))?;
+            if !self.inspect_reply()? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a link had left a reply to inspect.
+    fn inspect_reply(&mut self) -> Outcome<bool> {
+        let Some(inspected) = self.cx.inspected.take() else { return Ok(false) };
+        self.dispatcher.inspect(&mut self.cx, &mut self.links, &inspected).map(|()| true)
+    }
+
+    fn advance(&mut self) -> Outcome {
+        // A client that gave up may have retried elsewhere, and its old request could overwrite the new one.
+        let has_given_up = self.eof_at.is_some_and(|at| at >= self.last_input_at + HALF_CLOSE_WINDOW);
+        if has_given_up && (!self.cx.topology.is_known() || self.links.iter().any(Link::is_delayed)) {
+            return Err(CloseReason::ClientLeft);
+        }
+        loop {
+            self.cx.needs_another_pass = false;
+            self.links.maybe_reroute(&mut self.cx)?;
+            if self.topology_deadline().is_none() {
+                self.dispatcher.poll(
+                    &mut self.cx,
+                    &mut self.reader,
+                    &mut self.links,
+                    self.flow.bytes_max(),
+                )?;
+            }
+            if self.reader.is_incomplete() {
+                self.ensure_link();
+            }
+            self.links.poll(&mut self.cx)?;
+            if !self.inspect_reply()? && !self.cx.needs_another_pass {
+                break;
+            }
+        }
+        self.check_login()?;
+        let gaps = self.cx.pushes.take_gaps();
+        self.cx.shared.add(Counter::SubscriptionGaps, gaps);
+        self.update_flow()
+    }
+
+    /// Time in which the login may be waiting for a master does not count.
+    fn check_login(&mut self) -> Outcome {
+        if !self.cx.lacks_login() || self.links.iter().any(Link::is_delayed) {
+            self.login_deadline = None;
+        } else if self.cx.now >= *self.login_deadline.get_or_insert(self.cx.now + LOGIN_TIMEOUT) {
+            return Err(CloseReason::Killed);
+        }
+        Ok(())
+    }
+
+    /// Applies back-pressure, or closes a client that is finished.
+    fn update_flow(&mut self) -> Outcome {
+        let is_answered =
+            self.cx.replies.is_empty() && (self.reader.is_empty() || self.reader.is_incomplete());
+        let is_finished = is_answered && self.cx.replies.output().len() == 0;
+        if (is_finished && self.eof_at.is_some())
+            || self.blocked_deadline().is_some_and(|at| self.cx.now >= at)
+        {
+            return Err(CloseReason::ClientLeft);
+        }
+        if is_answered && self.refuses_requests() {
+            return Err(CloseReason::Drained);
+        }
+        self.flow.update(&self.cx, &self.reader, &self.links, self.dispatcher.transaction())
+    }
+
+    /// A draining proxy reads only the rest of a request or transaction. It also watches a blocked client, so that
+    /// no element is popped for one that has left.
+    fn refuses_requests(&self) -> bool {
+        let transaction = self.dispatcher.transaction();
+        self.is_draining
+            && !(self.reader.is_incomplete() || transaction.is_open() || transaction.is_watching())
+            && self.links.iter().all(|link| link.blocked_at().is_none())
+    }
+
+    /// Requests cannot be routed until a sentinel says whether the name is a group or a cluster.
+    fn topology_deadline(&self) -> Option<Instant> {
+        let is_waiting = !self.cx.topology.is_known() && !self.reader.is_empty();
+        is_waiting.then(|| self.first_input_at + self.cx.wait()).filter(|&at| self.cx.now < at)
+    }
+
+    /// Like a server, the proxy drops a blocked client at its end of file. It cannot see whether a command has blocked,
+    /// so it allows time for an immediate reply.
+    fn blocked_deadline(&self) -> Option<Instant> {
+        self.eof_at?;
+        self.links.iter().find_map(Link::blocked_at).map(|at| at + HALF_CLOSE_WINDOW)
+    }
+
+    /// No shard sees all of a client's requests, so the proxy applies the servers' `timeout`.
+    fn idle_deadline(&self) -> Option<Instant> {
+        let timeout = self.cx.idle_timeout?;
+        let is_waiting = !self.cx.replies.is_empty()
+            || self.cx.replies.output().len() > 0
+            || self.cx.pushes.is_subscribed()
+            || self.links.iter().any(Link::is_monitor);
+        (!is_waiting).then(|| self.last_input_at.max(self.last_output_at) + timeout)
+    }
+
+    /// The server's limits on clients that are idle or not logged in must also apply to one that completes no request.
+    fn ensure_link(&mut self) {
+        if self.cx.requires_login.is_none()
+            && self.cx.topology.is_known()
+            && self.links.iter().next().is_none()
+        {
+            self.links.get_or_create(&mut self.cx, HOME);
+        }
+    }
+
+    fn maybe_clean_up(&mut self) {
+        if self.cleanup_at.take_if(|at| self.cx.now >= *at).is_some() {
+            self.ensure_link();
+            self.reader.release_memory();
+            self.cx.replies.release_memory();
+            self.cx.actions.shrink_to_fit();
+            self.links.iter_mut().for_each(Link::release_memory);
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! A request that runs as several parts. Each part is an ordinary request on its shard, and so runs exactly once.
+
+use super::merge::Merge;
+use crate::model::cluster::{Slot, SlotSet};
+use crate::proxy::commands::{ScriptCache, encode_request};
+use crate::proxy::framing::{is_error, string};
+use crate::resp::{Protocol, Writer};
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Target {
+    Slot(Slot),
+    /// Each shard that owns some of these slots. It is told which, so that a move neither hides nor repeats a slot.
+    Owners(SlotSet),
+    /// Also the shards without slots. The home shard comes first.
+    AllShards,
+    /// The shards that the client has used.
+    Connected,
+}
+
+#[derive(Debug)]
+pub(crate) struct Part {
+    pub(crate) target: Target,
+    pub(crate) request: Vec<u8>,
+}
+
+impl Part {
+    pub(super) fn new(target: Target, argv: &[&[u8]]) -> Self {
+        Part { target, request: encode_request(argv) }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Merged {
+    /// The client's reply is written.
+    Done,
+    /// There is another round of parts.
+    Again,
+}
+
+#[derive(Debug)]
+pub(crate) struct Fanout {
+    parts: Vec<Part>,
+    merge: Merge,
+    /// Sent if the first round succeeds.
+    second_round: Option<Part>,
+    has_effects: bool,
+}
+
+impl Fanout {
+    pub(super) fn new(parts: Vec<Part>, merge: Merge) -> Self {
+        Fanout { parts, merge, second_round: None, has_effects: false }
+    }
+
+    pub(super) fn unchanged(target: Target, argv: &[&[u8]], merge: Merge) -> Self {
+        Fanout::new(vec![Part::new(target, argv)], merge)
+    }
+
+    pub(super) fn followed_by(self, target: Target, argv: &[&[u8]]) -> Self {
+        Fanout { second_round: Some(Part::new(target, argv)), ..self }
+    }
+
+    /// The requests of the current round.
+    pub(crate) fn take_parts(&mut self) -> Vec<Part> {
+        std::mem::take(&mut self.parts)
+    }
+
+    /// Takes the replies of a round in the order of its parts, one for each shard that a part went to.
+    pub(crate) fn merge(
+        &mut self,
+        replies: &[impl AsRef<[u8]>],
+        scripts: &ScriptCache,
+        out: &mut Vec<u8>,
+    ) -> Merged {
+        let (errors, values): (Vec<&[u8]>, Vec<&[u8]>) =
+            replies.iter().map(AsRef::as_ref).partition(|reply| is_error(reply));
+        self.has_effects |= values.iter().any(|value| self.merge.shows_effect(value));
+        let error = errors.iter().find(|error| !self.merge.ignores(error));
+        if let Some(error) = error.or(errors.first().filter(|_| values.is_empty())) {
+            self.write_error(error, out);
+        } else if let Some(part) = self.second_round.take() {
+            self.parts.push(part);
+            return Merged::Again;
+        } else {
+            let start = out.len();
+            if self.merge.write(&values, scripts, out).is_none() {
+                out.truncate(start);
+                self.write_error(b"-ERR the proxy cannot merge the replies of the shards\r\n", out);
+            }
+        }
+        Merged::Done
+    }
+
+    /// A plain error would mean that nothing has changed.
+    fn write_error(&self, error: &[u8], out: &mut Vec<u8>) {
+        if self.has_effects {
+            let cause = String::from_utf8_lossy(string(error).unwrap_or_default());
+            let text = format!("PARTIAL The command took effect in only a part of the cluster: {cause}");
+            Writer::new(out, Protocol::Resp2).error(&text);
+        } else {
+            out.extend_from_slice(error);
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! The state that begins and ends with one server connection.
+
+use crate::model::Address;
+use crate::proxy::LinkId;
+use crate::proxy::buffer::OutputBuffer;
+use crate::proxy::commands::{ConnectionState, LinkScripts};
+use crate::proxy::context::Context;
+use crate::proxy::framing::ReplyFramer;
+use crate::proxy::request::Generation;
+use crate::proxy::subscriptions::LinkPushes;
+use crate::resp::proxy::SessionToken;
+use crate::stdx::time::Instant;
+use std::sync::Arc;
+
+/// The client's requests are sent only in `Ready`. Counts are of the replies that are still to come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Stage {
+    #[default]
+    Disconnected,
+    Connecting,
+    Attaching,
+    /// Asks a plain server whether it requires a login.
+    Probing,
+    LoggingIn(usize),
+    /// Asks a plain server that has refused a request whether it is still a master.
+    CheckingRole,
+    /// RESUME is to be sent, after any pause.
+    Unresumed,
+    Resuming,
+    /// Receives stored replies.
+    Recovering(usize),
+    /// Applies the client's settings.
+    Restoring(usize),
+    Opening(SessionToken),
+    /// Asks a plain server what `$` means in the next XREAD.
+    ResolvingIds(usize),
+    Ready,
+}
+
+pub(super) struct Connection {
+    pub(super) id: LinkId,
+    pub(super) address: Option<Address>,
+    pub(super) stage: Stage,
+    pub(super) started_at: Instant,
+    pub(super) generation: Generation,
+    pub(super) output: OutputBuffer,
+    /// Received bytes that have not been processed.
+    pub(super) input: Vec<u8>,
+    pub(super) framer: ReplyFramer,
+    /// The client's state as the server has it, or will have it after the handshake.
+    pub(super) state: Arc<ConnectionState>,
+    pub(super) pushes: LinkPushes,
+    pub(super) scripts: LinkScripts,
+    /// `Some` once the IDs for the next XREAD were requested.
+    pub(super) id_replies: Option<Vec<Vec<u8>>>,
+    /// When the unanswered blocking command was sent.
+    pub(super) blocked_at: Option<Instant>,
+    /// When the topology named another master.
+    pub(super) replaced_at: Option<Instant>,
+    /// Large replies were arriving when the master was replaced.
+    pub(super) has_backlog: bool,
+    pub(super) is_loopback: bool,
+    pub(super) is_attached: bool,
+    /// The server numbers this connection's requests for the link's session.
+    pub(super) has_session: bool,
+    pub(super) has_watch: bool,
+    pub(super) is_monitor: bool,
+    /// `@W` announced the next reply.
+    pub(super) is_reply_recorded: bool,
+    /// The client has been sent part of the next reply.
+    pub(super) is_streaming: bool,
+    /// The last reply reported a protocol error, so a close that follows is deliberate.
+    pub(super) has_protocol_error: bool,
+}
+
+impl Connection {
+    pub(super) fn new(cx: &mut Context) -> Self {
+        let id = cx.next_id();
+        Connection {
+            id: LinkId(id),
+            address: None,
+            stage: Stage::Disconnected,
+            started_at: cx.now,
+            generation: Generation(id),
+            output: OutputBuffer::default(),
+            input: Vec::new(),
+            framer: ReplyFramer::default(),
+            state: cx.state.clone(),
+            pushes: LinkPushes::default(),
+            scripts: LinkScripts::default(),
+            id_replies: None,
+            blocked_at: None,
+            replaced_at: None,
+            has_backlog: false,
+            is_loopback: false,
+            is_attached: false,
+            has_session: false,
+            has_watch: false,
+            is_monitor: false,
+            is_reply_recorded: false,
+            is_streaming: false,
+            has_protocol_error: false,
+        }
+    }
+
+    /// The server discards the connection's WATCH and MULTI.
+    pub(super) fn end_generation(&mut self, cx: &mut Context) {
+        self.generation = Generation(cx.next_id());
+        self.has_watch = false;
+        self.scripts = LinkScripts::default();
+    }
+}

@@ -1,0 +1,67 @@
+//! The time for which a link has been unable to serve its client, and the pauses between its attempts.
+
+use crate::stdx::time::{Duration, Instant};
+
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// A request that breaks every connection must not be repeated forever.
+const RESTARTS_MAX: u8 = 8;
+const CAUSE_BYTES_MAX: usize = 200;
+
+#[derive(Default)]
+pub(super) struct Outage {
+    since: Option<Instant>,
+    /// The first and last failure since the topology changed.
+    failures: Option<(Instant, Instant)>,
+    cause: Option<String>,
+    restarts: u8,
+}
+
+impl Outage {
+    /// Returns the start of the outage, which is `now` if there was none.
+    pub(super) fn begin(&mut self, now: Instant) -> Instant {
+        *self.since.get_or_insert(now)
+    }
+
+    #[inline]
+    pub(super) fn end(&mut self) {
+        if self.since.is_some() {
+            *self = Self::default();
+        }
+    }
+
+    /// A working connection broke, so the wait for a master starts again.
+    pub(super) fn restart(&mut self, now: Instant) {
+        if self.restarts < RESTARTS_MAX {
+            self.restarts += 1;
+            self.since = Some(now);
+        }
+    }
+
+    pub(super) fn note_failure(&mut self, now: Instant, cause: &[u8]) {
+        self.begin(now);
+        self.failures = Some((self.failures.map_or(now, |(first, _)| first), now));
+        let text = cause.strip_prefix(b"-").unwrap_or(cause).iter().take(CAUSE_BYTES_MAX);
+        self.cause =
+            Some(text.take_while(|byte| matches!(byte, b' '..=b'~')).map(|&byte| char::from(byte)).collect());
+    }
+
+    pub(super) fn retry_at_once(&mut self) {
+        self.failures = None;
+    }
+
+    /// The end of the current pause. Pauses grow with the outage, so they add little to a short one.
+    pub(super) fn paused_until(&self, now: Instant) -> Option<Instant> {
+        let (first, last) = self.failures?;
+        let pause = (last.since(first) / 16).clamp(PAUSE_MIN, PAUSE_MAX);
+        Some(last + pause).filter(|&until| now < until)
+    }
+
+    pub(super) fn has_lasted(&self, now: Instant, duration: Duration) -> bool {
+        self.since.is_some_and(|since| now >= since + duration)
+    }
+
+    pub(super) fn cause(&self) -> Option<&str> {
+        self.cause.as_deref()
+    }
+}

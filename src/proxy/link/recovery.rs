@@ -1,0 +1,252 @@
+//! When a link connects, disconnects and gives up, and what each means for its requests.
+
+use super::connection::{Connection, Stage};
+use super::{Link, UnconfirmedWrites};
+use crate::proxy::context::{Context, Source};
+use crate::proxy::request::{Delivery, Effect, Step};
+use crate::proxy::{Action, CloseReason, Counter, Outcome};
+use crate::resp::proxy::Request as Command;
+use crate::stdx::time::Duration;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a replaced master may take for replies that its successor cannot give.
+const REPLACED_TIMEOUT: Duration = Duration::from_secs(2);
+/// From this size of undelivered replies, more are probably on their way.
+const BACKLOG_BYTES: usize = 64 << 10;
+/// A blocking command that was not refused within this time had reached a working master.
+const BLOCKED_MIN: Duration = Duration::from_millis(100);
+
+impl Link {
+    /// Does all that is due. Without `may_send`, the client's requests stay queued.
+    pub(in crate::proxy) fn poll(&mut self, cx: &mut Context, may_send: bool) -> Outcome {
+        self.deadline = None;
+        self.check_connection(cx)?;
+        let has_pushes = cx.pushes.wants_link(cx.link_info(self.shard));
+        let is_idle = self.queue.is_empty() && !has_pushes;
+        // A session is resumed even without a request, or it would expire.
+        if is_idle
+            && self.session.is_none()
+            && cx.requires_login.is_some()
+            && self.connection.stage == Stage::Disconnected
+        {
+            self.outage.end();
+            return Ok(());
+        }
+        let is_urgent = !self.queue.is_empty() || !may_send || (has_pushes && cx.pushes.is_used());
+        let is_reconnecting = matches!(self.connection.stage, Stage::Disconnected | Stage::Unresumed);
+        let pause = if is_reconnecting && !is_urgent {
+            self.interrupted_at.map(|at| at + cx.idle_pause()).filter(|&until| cx.now < until)
+        } else {
+            self.outage.paused_until(cx.now)
+        };
+        match (pause, self.connection.stage) {
+            (Some(until), _) => self.wake_at(until),
+            (None, Stage::Disconnected) => self.connect(cx),
+            (None, Stage::Unresumed) => self.resume(),
+            (None, Stage::Ready) => self.send(cx, may_send)?,
+            (None, _) => {}
+        }
+        let is_serving = match self.connection.stage {
+            Stage::Ready => pause.is_none(),
+            Stage::Recovering(_) | Stage::ResolvingIds(_) => true,
+            _ => false,
+        };
+        if !is_serving {
+            return self.enforce_wait(cx, has_pushes);
+        }
+        if self.queue.is_empty() && !self.connection.pushes.is_waiting() {
+            self.outage.end();
+        }
+        Ok(())
+    }
+
+    fn check_connection(&mut self, cx: &mut Context) -> Outcome {
+        if let Some(at) = self.connection.replaced_at
+            && (!self.needs_old_master(cx) || self.is_due(cx.now, at + REPLACED_TIMEOUT))
+        {
+            self.outage.retry_at_once();
+            return self.disconnect(cx);
+        }
+        if self.connection.stage == Stage::Connecting
+            && self.is_due(cx.now, self.connection.started_at + CONNECT_TIMEOUT)
+        {
+            return self.fail(cx, b"the master does not answer");
+        }
+        Ok(())
+    }
+
+    /// Whether the replaced master may have replies that its successor cannot give. Records omit large replies.
+    fn needs_old_master(&mut self, cx: &Context) -> bool {
+        let waiting_bytes = self.connection.input.len() + cx.replies.output().len() + cx.replies.held_bytes();
+        self.connection.has_backlog |=
+            waiting_bytes >= BACKLOG_BYTES && self.connection.stage == Stage::Ready;
+        self.check_recoverable().is_err()
+            || (self.connection.has_backlog && self.queue.effect_in_doubt() != Effect::None)
+    }
+
+    fn connect(&mut self, cx: &mut Context) {
+        let Some(address) = self.master.clone() else { return };
+        self.connection.address = Some(address.clone());
+        (self.connection.stage, self.connection.started_at) = (Stage::Connecting, cx.now);
+        cx.actions.push_back(Action::Connect { link: self.connection.id, address });
+        self.wake_at(cx.now + CONNECT_TIMEOUT);
+    }
+
+    fn resume(&mut self) {
+        if let Some(session) = &mut self.session {
+            session.write_resume(self.connection.output.tail());
+            self.connection.stage = Stage::Resuming;
+        }
+    }
+
+    pub(in crate::proxy) fn on_closed(&mut self, cx: &mut Context) -> Outcome {
+        if self.connection.has_protocol_error {
+            return Err(CloseReason::ProtocolError);
+        }
+        self.fail(cx, b"the connection to the master failed")
+    }
+
+    /// Drops the connection, and pauses before the next.
+    pub(super) fn fail(&mut self, cx: &mut Context, cause: &[u8]) -> Outcome {
+        self.disconnect(cx)?;
+        self.note_failure(cx, cause);
+        Ok(())
+    }
+
+    pub(super) fn note_failure(&mut self, cx: &mut Context, cause: &[u8]) {
+        // Before the first refusal, the time may have gone into a slow request.
+        if self.connection.stage == Stage::Ready && self.outage.cause().is_none() {
+            self.outage.restart(cx.now);
+        }
+        self.interrupted_at = Some(cx.now);
+        self.outage.note_failure(cx.now, cause);
+        cx.actions.push_back(Action::RefreshTopology);
+    }
+
+    pub(in crate::proxy) fn disconnect(&mut self, cx: &mut Context) -> Outcome {
+        if cx.shared.settings.bugs.repeats_without_resume {
+            self.queue.take_back(cx, 0);
+        }
+        self.check_recoverable()?;
+        self.end_blocking(cx);
+        if self.connection.stage == Stage::Ready && self.queue.refused().is_empty() {
+            self.outage.restart(cx.now);
+        }
+        if self.session.is_none() {
+            self.abandon_session(cx)?;
+        } else if self.queue.effect_in_doubt() == Effect::None {
+            self.queue.take_back(cx, 0);
+        }
+        let old = std::mem::replace(&mut self.connection, Connection::new(cx));
+        if old.stage != Stage::Disconnected {
+            cx.actions.push_back(Action::Disconnect(old.id));
+        }
+        cx.with_pushes(self.shard, |pushes, at, out| pushes.on_link_lost(old.pushes, at.protocol, out))
+    }
+
+    /// Whether another connection could continue where this one is.
+    fn check_recoverable(&self) -> Outcome {
+        let recoverable = if self.session.is_some() { Effect::Recorded } else { Effect::None };
+        if self.connection.is_streaming {
+            Err(CloseReason::ReplyLost)
+        } else if self.connection.is_monitor {
+            Err(CloseReason::StateLost)
+        } else if self.queue.effect_in_doubt() > recoverable {
+            Err(CloseReason::OutcomeUnknown)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Continues without any record of what earlier connections did.
+    pub(super) fn abandon_session(&mut self, cx: &mut Context) -> Outcome {
+        self.session = None;
+        self.check_recoverable()?;
+        self.queue.take_back(cx, 0);
+        if self.writes == UnconfirmedWrites::OnMaster {
+            self.writes = UnconfirmedWrites::Unknown;
+        }
+        Ok(())
+    }
+
+    /// The server has executed neither the oldest unanswered request nor any later one.
+    pub(super) fn on_refused(&mut self, cx: &mut Context, error: &[u8]) -> Outcome {
+        cx.shared.add(Counter::Refusals, 1);
+        match self.connection.stage {
+            // The requests of the earlier connection are still in doubt.
+            Stage::Resuming => self.connection.stage = Stage::Unresumed,
+            Stage::Ready | Stage::Opening(_) => {
+                self.connection.stage = Stage::Ready;
+                self.queue.take_back(cx, 0);
+            }
+            _ => return self.fail(cx, error),
+        }
+        // A demoted master soon closes the connection. A write that was sent again would then be in doubt, and could
+        // not follow its slot to another shard. On a new connection, RESUME finds out when a master is back.
+        if cx.topology.is_cluster()
+            && self.connection.has_session
+            && self.session.as_ref().is_some_and(|session| !session.is_sync())
+            && error.starts_with(b"READONLY")
+        {
+            return self.fail(cx, error);
+        }
+        cx.pushes.on_refused(&mut self.connection.pushes);
+        Command::Continue.encode(self.connection.output.tail());
+        self.connection.end_generation(cx);
+        self.end_blocking(cx);
+        self.note_failure(cx, error);
+        Ok(())
+    }
+
+    fn end_blocking(&mut self, cx: &Context) {
+        if self.connection.blocked_at.take().is_some_and(|at| cx.now >= at + BLOCKED_MIN) {
+            self.outage.end();
+        }
+    }
+
+    /// Gives up on whatever has been without a master for `--wait`.
+    fn enforce_wait(&mut self, cx: &mut Context, has_pushes: bool) -> Outcome {
+        let (since, wait) = (self.outage.begin(cx.now), cx.wait());
+        if !self.is_due(cx.now, since + wait) {
+            return Ok(());
+        }
+        if let Some(reason) = self.rejection {
+            return Err(reason);
+        }
+        if self.queue.sent_count() > 0 {
+            return if self.connection.stage == Stage::Ready {
+                Ok(())
+            } else {
+                Err(CloseReason::OutcomeUnknown)
+            };
+        }
+        if has_pushes && self.is_due(cx.now, cx.pushes_wait_from + wait) {
+            (cx.pushes_wait_from, cx.needs_another_pass) = (cx.now, true);
+            if cx.pushes.on_wait_expired()? {
+                cx.answer_push_request(&self.timeout_reply(cx));
+            }
+        }
+        while let Some(received_at) = self.queue.next_unsent().map(|request| request.received_at)
+            && self.is_due(cx.now, received_at + wait)
+            && let Some(request) = self.queue.pop_unsent()
+        {
+            let reply = match request.step {
+                // If MULTI failed, the rest of a pipelined transaction could run outside of it.
+                Step::Multi | Step::Discard | Step::AbortedExec => b"+OK\r\n".to_vec(),
+                _ if request.delivery == Delivery::Dropped => b"+QUEUED\r\n".to_vec(),
+                _ if request.details().must_stay_on_shard => return Err(CloseReason::OutcomeUnknown),
+                _ => self.timeout_reply(cx),
+            };
+            self.queue.answer(cx, self.shard, request, &reply, Source::Proxy)?;
+            cx.needs_another_pass = true;
+        }
+        Ok(())
+    }
+
+    fn timeout_reply(&self, cx: &Context) -> Vec<u8> {
+        cx.timeout_reply(match self.master {
+            Some(_) => self.outage.cause().unwrap_or("the master does not answer"),
+            None => "no sentinel names a master",
+        })
+    }
+}

@@ -1,0 +1,199 @@
+//! Sends queued requests on a ready connection, with the proxy's own requests that must precede them.
+
+use super::connection::Stage;
+use super::{DISCARD, Link, UnconfirmedWrites};
+use crate::proxy::cluster::SCAN_UNSUPPORTED;
+use crate::proxy::commands::{Class, Preload, blocking};
+use crate::proxy::context::Context;
+use crate::proxy::framing::with_argv;
+use crate::proxy::request::{Effect, Request, Route, Step};
+use crate::proxy::{CloseReason, Counter, Outcome};
+use crate::resp::proxy::Request as Command;
+use crate::stdx::time::Duration;
+use bytes::Bytes;
+use std::sync::Arc;
+
+const UNWATCH: &[u8] = b"*1\r\n$7\r\nUNWATCH\r\n";
+/// A plain server keeps no messages, so publishers give subscribers this long to reconnect.
+const PUBLISH_DELAY: Duration = Duration::from_millis(200);
+
+impl Link {
+    pub(super) fn send(&mut self, cx: &mut Context, may_send: bool) -> Outcome {
+        if let Some(session) = self.session.as_mut().filter(|session| session.needs_ack_now()) {
+            session.write_ack(self.connection.output.tail());
+        }
+        let is_ending = self.connection.replaced_at.is_some() || !self.queue.refused().is_empty();
+        if is_ending || !self.update_connection(cx)? || !may_send || self.queue.next_unsent().is_none() {
+            return Ok(());
+        }
+        while self.prepare_next(cx)
+            && let Some(request) = self.queue.pop_unsent()
+        {
+            self.send_request(cx, request)?;
+        }
+        if let Some(session) = self.session.as_ref().filter(|_| cx.shared.settings.bugs.acks_unanswered) {
+            session.write_ack_ahead(self.queue.sent_count(), self.connection.output.tail());
+        }
+        Ok(())
+    }
+
+    /// Gives the server the client's settings and subscriptions. Returns whether requests may be sent.
+    fn update_connection(&mut self, cx: &mut Context) -> Outcome<bool> {
+        if self.connection.pushes.is_waiting() {
+            return Ok(false);
+        }
+        let is_current = Arc::ptr_eq(&self.connection.state, &cx.state);
+        if is_current && !cx.pushes.has_work(&self.connection.pushes, cx.link_info(self.shard)) {
+            return Ok(true);
+        }
+        if self.queue.sent_count() > 0 {
+            return Ok(false);
+        }
+        if self.queue.is_in_multi(self.connection.generation) {
+            return Ok(true);
+        }
+        if !is_current {
+            let count = cx.state.write_changes(&self.connection.state, self.connection.output.tail());
+            self.connection.state = cx.state.clone();
+            self.await_settings(count);
+            return Ok(count == 0 && self.update_connection(cx)?);
+        }
+        let (link, output) = (&mut self.connection.pushes, self.connection.output.tail());
+        cx.with_pushes(self.shard, |pushes, at, messages| pushes.next_request(link, at, output, messages))?;
+        cx.needs_another_pass = true;
+        Ok(!self.connection.pushes.is_waiting())
+    }
+
+    /// Returns whether the next request can be sent now. If not, starts what it has to wait for.
+    #[inline]
+    fn prepare_next(&mut self, cx: &mut Context) -> bool {
+        self.queue.restore_transaction(self.connection.generation);
+        let Some(request) = self.queue.next_unsent().filter(|_| !self.queue.awaits_repeated_multi()) else {
+            return false;
+        };
+        if !self.connection.is_attached {
+            return self.prepare_next_on_plain_link(cx);
+        }
+        let may_write = request.step == Step::Multi
+            || (request.step == Step::Outside && request.effect == Effect::Recorded);
+        if self.session.is_some() || !may_write || cx.lacks_login() {
+            return true;
+        }
+        if self.queue.sent_count() == 0 {
+            let session = cx.next_session_token();
+            Command::Open { session }.encode(self.connection.output.tail());
+            self.connection.stage = Stage::Opening(session);
+        }
+        false
+    }
+
+    fn prepare_next_on_plain_link(&mut self, cx: &Context) -> bool {
+        let Some(request) = self.queue.next_unsent_mut() else { return false };
+        match request.command.name() {
+            "publish" | "spublish" if self.connection_count > 1 => {
+                return self.is_due(cx.now, self.connection.started_at + PUBLISH_DELAY);
+            }
+            "scan" if cx.topology.is_cluster() => {
+                request.replace_with_failure();
+                request.details_mut().reply = Some(SCAN_UNSUPPORTED.to_vec());
+            }
+            _ => {}
+        }
+        if request.command.class != Class::BlockingRead || !request.may_block() {
+            return true;
+        }
+        let was_asked = self.connection.id_replies.take().is_some();
+        let is_resolved = !request.details().stream_ids.is_empty()
+            || !with_argv(&request.bytes, blocking::has_unresolved_ids);
+        // Repeating an XREAD with `$` could skip entries.
+        request.effect = if is_resolved { Effect::None } else { Effect::Unrecorded };
+        if is_resolved || was_asked {
+            return true;
+        }
+        let reads = with_argv(&request.bytes, blocking::last_id_requests);
+        if !reads.is_empty() {
+            self.connection.output.tail().extend(reads.iter().flatten());
+            self.connection.stage = Stage::ResolvingIds(reads.len());
+        }
+        reads.is_empty()
+    }
+
+    #[inline]
+    fn send_request(&mut self, cx: &Context, mut request: Request) -> Outcome {
+        let is_write = request.effect != Effect::None;
+        if let Some(session) = self.session.as_mut().filter(|session| session.needs_ack_before(is_write)) {
+            session.write_ack(self.connection.output.tail());
+        }
+        if !matches!(request.command.class, Class::Read | Class::Write) {
+            // The master would confirm its own offset, which says nothing about writes that it may never have had.
+            if request.command.class == Class::Wait && self.writes == UnconfirmedWrites::Unknown {
+                return Err(CloseReason::OutcomeUnknown);
+            }
+            self.check_watch(cx, &mut request);
+        }
+        let replacement =
+            if request.command.uses_scripts() { self.preload_script(cx, &request) } else { None };
+        if let Some(prefix) = request.details().prefix {
+            self.send_own(prefix);
+        }
+        let output = &mut self.connection.output;
+        if let (Route::Slots(slots), true) = (&request.route, self.connection.is_attached) {
+            Command::Slots { ranges: &slots.to_string() }.encode(output.tail());
+        }
+        if request.may_block() {
+            let (elapsed, ids) = (cx.now.since(request.received_at), &request.details().stream_ids);
+            with_argv(&request.bytes, |argv| blocking::rewrite(argv, elapsed, ids, output.tail()));
+            self.connection.blocked_at = Some(cx.now);
+        } else {
+            output.push(replacement.as_ref().unwrap_or(&request.bytes));
+        }
+        self.queue.push_sent(Some(request));
+        Ok(())
+    }
+
+    /// Makes an EXEC depend on exactly the keys that the client watches.
+    fn check_watch(&mut self, cx: &Context, request: &mut Request) {
+        let watch = request.details().watch;
+        let is_held = watch == Some(self.connection.generation);
+        match (request.step, request.command.class) {
+            (Step::Multi, _) | (Step::Outside, Class::Watch) => {
+                // These keys were watched for a transaction that ended on another shard.
+                if !is_held && std::mem::take(&mut self.connection.has_watch) {
+                    self.send_own(UNWATCH);
+                }
+                self.connection.has_watch |= request.step == Step::Outside;
+            }
+            (Step::Exec, _) => {
+                self.connection.has_watch = false;
+                if watch.is_some() && !is_held && !cx.shared.settings.bugs.forgets_watch {
+                    request.bytes = Bytes::from_static(DISCARD);
+                    (request.step, request.effect) = (Step::AbortedExec, Effect::None);
+                    cx.shared.add(Counter::WatchAborts, 1);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns a request to send in place of this one.
+    fn preload_script(&mut self, cx: &Context, request: &Request) -> Option<Bytes> {
+        // Bundled servers replicate scripts within a group, but do not get them from a plain master.
+        let is_replicated = !cx.topology.is_cluster() && cx.shared.count(Counter::PlainLinks) == 0;
+        if is_replicated || request.command.class == Class::Invalid || cx.lacks_login() {
+            return None;
+        }
+        let (scripts, in_multi) = (&mut self.connection.scripts, request.step == Step::Queued);
+        match with_argv(&request.bytes, |argv| scripts.prepare(&cx.shared.scripts, argv, in_multi))? {
+            Preload::Before(load) => {
+                self.send_own(&load);
+                None
+            }
+            Preload::Instead(replacement) => Some(replacement.into()),
+        }
+    }
+
+    fn send_own(&mut self, request: &[u8]) {
+        self.connection.output.tail().extend_from_slice(request);
+        self.queue.push_sent(None);
+    }
+}

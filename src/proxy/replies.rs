@@ -1,0 +1,123 @@
+//! Puts replies into the order of their requests. The reply to the oldest request goes straight to the output.
+
+use super::buffer::OutputBuffer;
+use std::collections::VecDeque;
+
+/// The position of a reply among all that a client gets.
+pub(super) type Sequence = u64;
+
+#[derive(Default)]
+pub(super) struct ReplyQueue {
+    output: OutputBuffer,
+    /// The first entry has no reply yet.
+    entries: VecDeque<Entry>,
+    first: Sequence,
+    request_bytes: usize,
+    held_bytes: usize,
+    /// Part of the first reply has arrived, so push messages must follow it.
+    is_first_started: bool,
+}
+
+struct Entry {
+    request_bytes: usize,
+    /// CLIENT REPLY suppresses the reply.
+    is_muted: bool,
+    reply: Option<Vec<u8>>,
+}
+
+impl ReplyQueue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn is_next(&self, sequence: Sequence) -> bool {
+        sequence <= self.first
+    }
+
+    /// The size of the requests whose replies are not in the output yet.
+    pub(super) fn request_bytes(&self) -> usize {
+        self.request_bytes
+    }
+
+    /// The size of the replies that wait for an earlier one.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.held_bytes
+    }
+
+    pub(super) fn output(&self) -> &OutputBuffer {
+        &self.output
+    }
+
+    pub(super) fn consume(&mut self, count: usize) {
+        self.output.consume(count);
+    }
+
+    #[inline]
+    pub(super) fn reserve(&mut self, request_bytes: usize, is_muted: bool) -> Sequence {
+        self.request_bytes += request_bytes;
+        self.entries.push_back(Entry { request_bytes, is_muted, reply: None });
+        self.first + self.entries.len() as u64 - 1
+    }
+
+    /// Delivers the next reply in spite of CLIENT REPLY.
+    pub(super) fn unmute_next(&mut self) {
+        if let Some(entry) = self.entries.front_mut() {
+            entry.is_muted = false;
+        }
+    }
+
+    /// Appends the beginning of the next reply. [`ReplyQueue::complete`] adds the rest.
+    #[inline]
+    pub(super) fn start_next(&mut self, bytes: &[u8]) {
+        self.is_first_started = true;
+        if self.entries.front().is_some_and(|entry| !entry.is_muted) {
+            self.output.tail().extend_from_slice(bytes);
+        }
+    }
+
+    #[inline]
+    pub(super) fn complete(&mut self, sequence: Sequence, reply: &[u8]) {
+        if sequence != self.first {
+            if let Some(entry) = self.entries.get_mut(sequence.wrapping_sub(self.first) as usize) {
+                self.held_bytes += reply.len();
+                entry.reply = Some(reply.to_vec());
+            }
+            return;
+        }
+        self.finish_next(reply);
+        while let Some(reply) = self.entries.front_mut().and_then(|entry| entry.reply.take()) {
+            self.held_bytes -= reply.len();
+            self.finish_next(&reply);
+        }
+    }
+
+    /// Delivers bytes that answer no request. They follow every reply that has arrived, because an invalidation
+    /// that overtook its value would leave a stale cache.
+    pub(super) fn push_message(&mut self, message: &[u8]) {
+        if self.held_bytes == 0 && !self.is_first_started {
+            self.output.tail().extend_from_slice(message);
+        } else if !message.is_empty() {
+            let sequence = self.reserve(0, false);
+            self.complete(sequence, message);
+        }
+    }
+
+    pub(super) fn release_memory(&mut self) {
+        self.output.release_memory();
+        self.entries.shrink_to_fit();
+    }
+
+    #[inline]
+    fn finish_next(&mut self, reply: &[u8]) {
+        self.start_next(reply);
+        self.is_first_started = false;
+        if let Some(entry) = self.entries.pop_front() {
+            self.request_bytes -= entry.request_bytes;
+            self.first += 1;
+        }
+    }
+}

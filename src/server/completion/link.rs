@@ -1,0 +1,93 @@
+//! The connection that currently has a session: numbers its replies, and buffers them until they are confirmed or
+//! recorded.
+
+use super::record::{Header, Record, Reply, State};
+use super::secret::{Name, Secret};
+
+/// Capacity that an empty buffer retains.
+const IDLE_BYTES_MAX: usize = 512;
+
+pub(super) struct Link {
+    secret: Secret,
+    attempt: u32,
+    confirmed: u64,
+    /// The replies after number `before_buffer`, up to number `last`.
+    buffer: Vec<u8>,
+    before_buffer: u64,
+    last: u64,
+    /// The last request whose effects lack a record: its number, and the end of its reply in the buffer.
+    unrecorded: Option<(u64, usize)>,
+    /// The reply of the blocked request already has its number and its record.
+    pub(super) is_deferred_reply_recorded: bool,
+}
+
+impl Link {
+    /// The next request gets the number after `last`.
+    pub(super) fn new(secret: Secret, header: Header, last: u64) -> Self {
+        Link {
+            secret,
+            attempt: header.attempt,
+            confirmed: header.confirmed,
+            buffer: Vec::new(),
+            before_buffer: last,
+            last,
+            unrecorded: None,
+            is_deferred_reply_recorded: false,
+        }
+    }
+
+    pub(super) fn name(&self) -> Name {
+        self.secret.name
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.buffer.len()
+    }
+
+    /// Beyond `bytes_max`, the oldest replies are dropped: the proxy is most likely to have those.
+    pub(super) fn push(&mut self, reply: Reply<'_>, bytes_max: usize) {
+        if self.buffer.len() + reply.frame.len() > bytes_max {
+            // Dropping half keeps the cost of moving the rest linear.
+            self.drop_oldest_while(|_, bytes| bytes > bytes_max / 2);
+        }
+        reply.append_to(&mut self.buffer);
+        self.last += 1;
+        if reply.had_effects {
+            self.unrecorded = Some((self.last, self.buffer.len()));
+        }
+    }
+
+    /// Returns the highest confirmed number.
+    pub(super) fn confirm(&mut self, number: u64) -> u64 {
+        self.confirmed = self.confirmed.max(number.min(self.last));
+        self.drop_oldest_while(|oldest, _| oldest <= number);
+        self.confirmed
+    }
+
+    /// The record for the effects since the last one, if there were any.
+    pub(super) fn take_record(&mut self) -> Option<Record<'static>> {
+        let (highest, end) = self.unrecorded.take()?;
+        let replies = self.secret.encrypt(self.attempt, highest, &self.buffer[..end]).unwrap_or_default();
+        self.before_buffer = self.before_buffer.max(highest);
+        self.drop_bytes(end);
+        let header = Header { state: State::Open, attempt: self.attempt, highest, confirmed: self.confirmed };
+        Some(Record { name: self.name(), header, replies: replies.into() })
+    }
+
+    /// `should_drop` gets the number of the oldest reply and the size of the buffer.
+    fn drop_oldest_while(&mut self, should_drop: impl Fn(u64, usize) -> bool) {
+        let mut rest = self.buffer.as_slice();
+        while should_drop(self.before_buffer + 1, rest.len()) && Reply::take_from(&mut rest).is_some() {
+            self.before_buffer += 1;
+        }
+        self.drop_bytes(self.buffer.len() - rest.len());
+    }
+
+    fn drop_bytes(&mut self, count: usize) {
+        self.buffer.drain(..count);
+        self.buffer.shrink_to(IDLE_BYTES_MAX.max(2 * self.buffer.len()));
+        if let Some((_, end)) = &mut self.unrecorded {
+            *end = end.saturating_sub(count);
+        }
+    }
+}

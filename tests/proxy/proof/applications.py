@@ -1,0 +1,78 @@
+"""Starts the applications, and compares their journals with what the servers hold.
+
+Each application gets its role as an argument, and PROOF_HOST, PROOF_PORT, PROOF_PASSWORD and PROOF_JOURNAL. It stops writing
+once the file PROOF_STOP exists. The lines of a journal are:
+
+    ack ID [KEY LENGTH]   a write was acknowledged; for RPUSH, with its reply
+    got ID                a job ran, or a message arrived
+    error TEXT            a call failed
+    closed                an established connection was lost
+    stopped               the last write has returned
+"""
+
+import collections
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+from deployments import PROXY_PORT, Deployment
+from wire import PASSWORD, ROOT, Connection
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+PYTHON = [os.path.join(ROOT, "target", "venv", "bin", "python"), os.path.join(HERE, "python_apps.py")]
+NODE = ["node", os.path.join(HERE, "node_apps.js")]
+# The processes of each application.
+PLAIN = {"redis-py": [[*PYTHON, "plain"]], "ioredis": [[*NODE, "plain"]], "redis-rb": [["ruby", os.path.join(HERE, "plain.rb")]]}
+GROUP_ONLY = {"BullMQ": [[*NODE, "bullmq"]], "RQ": [[*PYTHON, "producer"], [*PYTHON, "worker"]], "subscriber": [[*NODE, "pubsub"]]}
+
+
+@dataclass
+class Counts:
+    acknowledged: int
+    errors: int
+    closed: int
+    lost: int
+    doubled: int
+    wrong_replies: int
+
+
+class Application:
+    def __init__(self, deployment: Deployment, name: str, commands: list[list[str]]) -> None:
+        self.name, self.commands, self.machine = name, commands, deployment.proxy
+        self.journal, self.stop_file = (Path(deployment.lab.dir, f"{name}.{suffix}") for suffix in ("journal", "stop"))
+        self.journal.touch()
+        self.position = 0
+        self.lines: dict[str, list[list[str]]] = collections.defaultdict(list)
+
+    def supervise(self) -> None:
+        """Starts the processes, restarts them as a process manager does, and reads the journal's new lines."""
+        environment = [
+            *("env", f"PROOF_HOST={self.machine.ip}", f"PROOF_PORT={PROXY_PORT}", f"PROOF_PASSWORD={PASSWORD}"),
+            *(f"PROOF_JOURNAL={self.journal}", f"PROOF_STOP={self.stop_file}", f"NODE_PATH={ROOT}/target/node/node_modules"),
+        ]
+        for number, command in enumerate(self.commands):
+            name = f"{self.name}-{number}"
+            process = self.machine.processes.get(name)
+            if process is None or process.poll() is not None:
+                if process:
+                    self.lines["error"].append([name, "has exited"])
+                self.machine.spawn(name, environment + command)
+        with self.journal.open("rb") as file:
+            file.seek(self.position)
+            for line in file.read().split(b"\n")[:-1]:
+                self.position += len(line) + 1
+                kind, *fields = line.decode().split()
+                self.lines[kind].append(fields)
+
+    def is_drained(self) -> bool:
+        return self.name in PLAIN or {ack[0] for ack in self.lines["ack"]} <= {got[0] for got in self.lines["got"]}
+
+    def count(self, connection: Connection) -> Counts:
+        acks, wrong = self.lines["ack"], 0
+        effects = collections.Counter(got[0] for got in self.lines["got"])
+        if self.name in PLAIN:
+            lists = {key: connection.call("LRANGE", key, 0, -1) for key in {ack[1] for ack in acks}}
+            effects.update(item for items in lists.values() for item in items)
+            wrong = sum(item in effects and lists[key][int(length) - 1 : int(length)] != [item] for item, key, length in acks)
+        lost, doubled = sum(ack[0] not in effects for ack in acks), sum(times > 1 for times in effects.values())
+        return Counts(len(acks), len(self.lines["error"]), len(self.lines["closed"]), lost, doubled, wrong)

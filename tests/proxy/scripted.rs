@@ -1,0 +1,280 @@
+//! The proxy's core against a scripted server, for limits and timeouts that real servers rarely reach.
+
+use std::sync::Arc;
+use vedette::model::Address;
+use vedette::model::cluster::SlotSet;
+use vedette::proxy::{Action, Client, CloseReason, Input, LinkId, Settings, Shard, Shared, Socket, Topology};
+use vedette::stdx::time::{Duration, Instant};
+
+const ATTACHED: &str = "+OK id=1 address=trusted login=0 bulk-max=536870912\r\n";
+
+struct Script {
+    client: Client,
+    now: Instant,
+    link: Option<LinkId>,
+    closed: Option<CloseReason>,
+}
+
+fn master() -> Option<Address> {
+    Some(Address::new("127.0.0.1", 1))
+}
+
+fn small_buffers() -> Arc<Shared> {
+    Arc::new(Shared::new(Settings {
+        client_bytes_max: 1000,
+        total_bytes_max: 100_000,
+        ..Settings::default()
+    }))
+}
+
+impl Script {
+    fn new(shared: &Arc<Shared>, peer: &str, topology: Topology) -> Self {
+        let client =
+            Client::new(shared.clone(), peer.parse().unwrap(), [7; 16], Arc::new(topology), Instant::ZERO);
+        Script { client, now: Instant::ZERO, link: None, closed: None }
+    }
+
+    fn group() -> Self {
+        Script::new(&small_buffers(), "127.0.0.1:9", Topology::group(master(), 1))
+    }
+
+    fn attached(shared: &Arc<Shared>) -> Self {
+        let mut script = Script::new(shared, "127.0.0.1:9", Topology::group(master(), 1));
+        script.accept(&[ATTACHED]);
+        script
+    }
+
+    fn handle(&mut self, input: Input<'_>) {
+        self.client.handle(self.now, input);
+        while let Some(action) = self.client.poll_action() {
+            match action {
+                Action::Connect { link, .. } => self.link = Some(link),
+                Action::Disconnect(_) => self.link = None,
+                Action::Close(reason) => self.closed = Some(reason),
+                Action::RefreshTopology => {}
+            }
+        }
+    }
+
+    fn sleep(&mut self, seconds: u64) {
+        let end = self.now + Duration::from_secs(seconds);
+        while let Some(at) = self.client.deadline().filter(|&at| at <= end) {
+            assert!(at > self.now, "a deadline in the past would spin the shell");
+            self.now = at;
+            self.handle(Input::Timer);
+        }
+        self.now = end;
+    }
+
+    fn server(&self) -> Socket {
+        Socket::Link(self.link.unwrap())
+    }
+
+    fn take(&mut self, socket: Socket) -> String {
+        let mut text = String::new();
+        while let output @ [_, ..] = self.client.output(socket) {
+            text += str::from_utf8(output).unwrap();
+            self.handle(Input::Written(socket, output.len()));
+        }
+        text
+    }
+
+    fn request(&mut self, text: &str) {
+        self.handle(Input::Received(Socket::Client, text.as_bytes()));
+    }
+
+    /// Returns what the proxy sends to the server next.
+    fn reply(&mut self, text: &str) -> String {
+        let server = self.server();
+        self.take(server);
+        self.handle(Input::Received(server, text.as_bytes()));
+        self.take(server)
+    }
+
+    fn accept(&mut self, replies: &[&str]) -> String {
+        self.sleep(1);
+        self.handle(Input::Connected { link: self.link.unwrap(), is_loopback: true });
+        replies.iter().fold(String::new(), |_, reply| self.reply(reply))
+    }
+
+    fn accept_plain(&mut self) -> String {
+        self.accept(&["-ERR unknown command 'VPROXY'\r\n", "+PONG\r\n"])
+    }
+
+    fn cut(&mut self) {
+        self.handle(Input::Closed(self.server()));
+    }
+}
+
+#[test]
+fn transaction_that_timed_out_in_part_never_runs() {
+    let mut script = Script::group();
+    script.request("MULTI\nINCR a\n");
+    script.sleep(11);
+    assert!(script.take(Socket::Client).starts_with("+OK\r\n-MASTERDOWN "));
+    script.request("INCR b\nEXEC\n");
+    assert_eq!(script.accept(&[ATTACHED, "+OK sync\r\n"]), "MULTI\n");
+    let sent = script.reply("+OK\r\n");
+    assert!(sent.starts_with("*1\r\n$4\r\nECHO\r\n") && sent.ends_with("INCR b\nEXEC\n"), "{sent}");
+    script.reply("-ERR arity\r\n+QUEUED\r\n-EXECABORT\r\n");
+    assert_eq!((&*script.take(Socket::Client), script.closed), ("+QUEUED\r\n-EXECABORT\r\n", None));
+}
+
+#[test]
+fn nothing_runs_after_a_select_that_timed_out() {
+    for topology in [Topology::unknown(), Topology::group(None, 0)] {
+        let mut script = Script::new(&small_buffers(), "127.0.0.1:9", topology);
+        script.request("SELECT 1\nFLUSHDB\n");
+        script.sleep(11);
+        assert_eq!(script.take(Socket::Client).matches("-MASTERDOWN ").count(), 1);
+        assert_eq!(script.closed, Some(CloseReason::StateLost));
+    }
+}
+
+#[test]
+fn write_in_doubt_gets_no_error_reply() {
+    let mut script = Script::attached(&small_buffers());
+    script.request("INCR a\n");
+    assert_eq!(script.reply("+OK sync\r\n"), "INCR a\n");
+    script.cut();
+    script.accept(&[ATTACHED, "@R READONLY\r\n"]);
+    script.sleep(10);
+    assert_eq!((&*script.take(Socket::Client), script.closed), ("", Some(CloseReason::OutcomeUnknown)));
+}
+
+#[test]
+fn interrupted_read_is_repeated_unless_it_was_streamed() {
+    let mut script = Script::attached(&small_buffers());
+    script.request("GET a\n");
+    script.reply(&format!("$30000\r\n{}", "x".repeat(10_000)));
+    script.cut();
+    assert_eq!(script.take(Socket::Client), "");
+    assert!(script.accept(&[ATTACHED]).ends_with("GET a\n"));
+    script.reply(&format!("$30000\r\n{}", "x".repeat(20_000)));
+    assert!(!script.client.wants_read(script.server()));
+    assert_eq!(script.take(Socket::Client).len(), 20_008);
+    script.cut();
+    assert_eq!(script.closed, Some(CloseReason::ReplyLost));
+}
+
+#[test]
+fn one_request_may_exceed_the_budget_and_small_clients_go_on() {
+    let shared = small_buffers();
+    let [mut first, mut second, mut small] = [(); 3].map(|()| Script::attached(&shared));
+    let start = format!("*2\r\n$4\r\nECHO\r\n$900000\r\n{}", "x".repeat(200_000));
+    first.request(&start);
+    second.request(&start);
+    assert_eq!([&first, &second, &small].map(|it| it.client.wants_read(Socket::Client)), [true, false, true]);
+    small.request("PING\n");
+    small.reply("+PONG\r\n");
+    assert_eq!(small.take(Socket::Client), "+PONG\r\n");
+    drop(first);
+    second.sleep(1);
+    assert!(second.client.wants_read(Socket::Client));
+    drop(second);
+    assert_eq!(shared.buffered_bytes(), 0);
+}
+
+#[test]
+fn client_that_never_reads_is_bounded_and_then_closed() {
+    let mut script = Script::attached(&small_buffers());
+    script.request("GET a\n");
+    script.reply(&format!("+{}\r\n", "x".repeat(2000)));
+    for _ in 0..10 {
+        assert!(script.client.wants_read(Socket::Client));
+        script.request(&"PING\n".repeat(1000));
+    }
+    assert!(!script.client.wants_read(Socket::Client));
+    assert_eq!(script.take(script.server()), "");
+    script.sleep(31);
+    assert_eq!(script.closed, Some(CloseReason::BufferLimit));
+}
+
+#[test]
+fn request_of_a_client_that_gave_up_is_dropped() {
+    for (seconds, closed) in [(0, None), (1, Some(CloseReason::ClientLeft))] {
+        let mut script = Script::group();
+        script.request("SET a 1\n");
+        script.sleep(seconds);
+        script.handle(Input::ClientEof);
+        assert_eq!(script.closed, closed);
+    }
+}
+
+#[test]
+fn silent_client_must_log_in() {
+    let mut script = Script::group();
+    script.accept(&[&ATTACHED.replace("login=0", "login=1")]);
+    script.sleep(11);
+    assert_eq!(script.closed, Some(CloseReason::Killed));
+}
+
+#[test]
+fn plain_link_does_not_bypass_protected_mode() {
+    let mut script = Script::new(&small_buffers(), "192.0.2.1:9", Topology::group(master(), 1));
+    script.request("GET a\n");
+    assert_eq!(script.accept_plain(), "");
+    assert!(script.take(Socket::Client).starts_with("-DENIED "));
+}
+
+#[test]
+fn plain_link_keeps_the_order_after_a_refusal_and_then_attaches() {
+    let mut script = Script::group();
+    script.request("SET a 1\nGET a\n");
+    script.accept_plain();
+    script.reply("-READONLY replica\r\n$-1\r\n");
+    assert_eq!(script.accept(&[ATTACHED, "+OK sync\r\n"]), "SET a 1\nGET a\n");
+    assert_eq!(script.take(Socket::Client), "");
+}
+
+#[test]
+fn refused_write_returns_to_a_plain_server_only_if_that_is_a_master() {
+    let mut script = Script::group();
+    script.request("INCR a\n");
+    script.accept_plain();
+    script.reply("-READONLY replica\r\n");
+    for (role, sent) in [("$7\r\nreplica", ""), ("$6\r\nmaster", "INCR a\n")] {
+        assert!(script.accept_plain().ends_with("HELLO\r\n"));
+        assert_eq!(script.reply(&format!("*2\r\n$4\r\nrole\r\n{role}\r\n")), sent);
+    }
+}
+
+#[test]
+fn wait_does_not_confirm_writes_of_a_lost_plain_link() {
+    let mut script = Script::group();
+    script.request("SET a 1\nWAIT 1 0\n");
+    script.accept_plain();
+    script.reply("+OK\r\n");
+    script.cut();
+    assert_eq!((&*script.accept_plain(), script.closed), ("", Some(CloseReason::OutcomeUnknown)));
+}
+
+#[test]
+fn refused_request_stays_outside_a_later_transaction() {
+    let shard = Shard { name: "one".into(), master: master(), epoch: 1, slots: SlotSet::all() };
+    let mut script = Script::new(&small_buffers(), "127.0.0.1:9", Topology::cluster(vec![shard]));
+    script.request("INCR a\nMULTI\nINCR b\n");
+    script.accept_plain();
+    script.reply("-MOVED 15495 127.0.0.1:2\r\n+OK\r\n+QUEUED\r\n");
+    script.request("EXEC\n");
+    script.accept_plain();
+    assert_eq!(script.reply("*2\r\n$4\r\nrole\r\n$6\r\nmaster\r\n"), "INCR a\nMULTI\n");
+}
+
+#[test]
+fn idle_session_follows_a_new_master_later_than_a_busy_one() {
+    for is_busy in [false, true] {
+        let mut script = Script::attached(&small_buffers());
+        script.request("INCR a\n");
+        script.reply("+OK sync\r\n");
+        script.reply("@W\r\n:1\r\n");
+        script.handle(Input::Topology(Arc::new(Topology::group(Some(Address::new("127.0.0.1", 2)), 2))));
+        assert_eq!(script.link, None);
+        if is_busy {
+            script.request("PING\n")
+        } else {
+            script.sleep(3)
+        }
+        assert!(script.link.is_some());
+    }
+}

@@ -1,0 +1,62 @@
+//! The seed sweep of proxy worlds. `VEDETTE_PROXY_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first.
+
+use super::application::{Role, USUAL_ROLES};
+use crate::simulation::run;
+use crate::simulation::schedule::{Plan, draw, read, write};
+use crate::simulation::sweep::{number, sweep_all};
+use vedette::proxy::Counter;
+
+#[test]
+fn clients_notice_faults_only_as_pauses() {
+    let (first, seeds) = (number("VEDETTE_FIRST").unwrap_or(1), number("VEDETTE_PROXY_SEEDS").unwrap_or(12));
+    let (failures, totals) = sweep_all(first, Plan::proxy, |totals| totals.seeds >= seeds);
+    let (failovers, moves) = (totals.durability.checked_failovers, totals.cluster.moves_committed);
+    let counts = totals.proxy;
+    println!("{} seeds, {failovers} changes of master, {moves} slot moves, {counts:?}", totals.seeds);
+    for (plan, outcome) in &failures {
+        println!("seed {}: {}", plan.seed, outcome.failure.as_deref().unwrap_or_default());
+    }
+    assert!(
+        failures.is_empty(),
+        "replay: VEDETTE_SHAPE=proxy VEDETTE_SEED=N VEDETTE_CLIENT=N tests/run simulation::replay --ignored --nocapture"
+    );
+    assert!(failovers > 2 * seeds && moves > seeds, "too few changes of master or slot moves");
+    let of_proxy = [
+        Counter::SessionsResumed,
+        Counter::RepliesRecovered,
+        Counter::RequestsRepeated,
+        Counter::Refusals,
+        Counter::WatchAborts,
+        Counter::WaitTimeouts,
+        Counter::PlainLinks,
+    ];
+    let of_world = [
+        "cut_requests",
+        "cut_replies",
+        "late_deliveries",
+        "back_pressure",
+        "cache_flushes",
+        "waits_for_freed_records",
+        "justified_closes",
+    ];
+    for name in [&of_proxy.map(Counter::name)[..], &of_world, &USUAL_ROLES.map(Role::counter)].concat() {
+        assert!(counts.get(name) > 0, "no world has {name}");
+    }
+}
+
+#[test]
+fn same_seed_gives_same_digest() {
+    for seed in [1, 2] {
+        let plan = Plan { chaos_ms: 1_500, ..Plan::proxy(seed) };
+        let (first, second) = (run(plan.clone(), draw(&plan)), run(plan.clone(), draw(&plan)));
+        assert_eq!(first.digest, second.digest, "seed {seed} is not deterministic");
+    }
+}
+
+#[test]
+fn schedule_round_trips() {
+    for plan in (1..50).map(Plan::proxy) {
+        let (seed, faults) = (plan.seed, draw(&plan));
+        assert_eq!(read(&write(&plan, &faults)), Ok((plan, faults)), "seed {seed}");
+    }
+}
