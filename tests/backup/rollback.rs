@@ -27,7 +27,7 @@ fn saved_files(operator: &Operator) -> Vec<String> {
 fn failed_restore_is_rolled_back_or_reported() {
     let fleet = start(Data::Stock, 2);
     let (operator, master) = (Operator::of(&fleet), fleet.data[0].port);
-    std::fs::write(operator.dir.join("new.rdb"), dump_of(10_000)).unwrap();
+    std::fs::write(operator.dir.join("new.rdb"), dump_of(20_000)).unwrap();
     fill(master, false);
     let mut wire = Wire::connect(master);
     run(&mut wire, &["MSET key:1 old key:other old", "SELECT 3", "SET key:1 elsewhere"]);
@@ -39,7 +39,11 @@ fn failed_restore_is_rolled_back_or_reported() {
     };
     operator.fails("restore mymaster new.rdb --yes --temp-dir missing", 1, "cannot save the current data");
 
-    // Memory runs out after a part of the keys.
+    // Memory runs out after a part of the keys. The buffer of a lagging replica would raise the limit by megabytes.
+    run(&mut wire, &["WAIT 1 0"]);
+    eventually("the replication buffer is freed", || {
+        info_field(master, "mem_not_counted_for_evict").unwrap().parse::<u64>().unwrap() < 100_000
+    });
     let used: u64 = info_field(master, "used_memory").unwrap().parse().unwrap();
     run(&mut wire, &[&format!("CONFIG SET maxmemory {}", used + 1_000_000)]);
     operator.fails("restore mymaster new.rdb --yes --match key:*", 1, "was rolled back");
