@@ -2,7 +2,7 @@
 //! stock server at a group address.
 
 use super::configuration_errors::wait_for_exit;
-use crate::support::fleet::{Daemon, Data, Fleet, GROUP};
+use crate::support::fleet::{Daemon, Data, Fleet, GROUP, info_field};
 use crate::support::{DEADLINE, Wire, free_port, free_ports, vedette};
 use std::fs;
 use std::io::Write;
@@ -293,4 +293,18 @@ fn a_stock_server_that_moved_here_with_its_data_is_left_alone() {
     });
     assert_eq!(role(port).as_deref(), Some("master"));
     assert_eq!(integer(port, &["DBSIZE"]), Some(50), "the foreign server must keep its data");
+}
+
+#[test]
+fn a_lone_master_that_crashes_after_its_first_lease_is_not_foreign() {
+    let builder = Fleet::builder().nodes(1).sentinels(1).append_only().directive("appendfsync", "always");
+    let mut fleet = builder.data_only();
+    let master = fleet.data[0].port;
+    fleet.write(master, &["SET", "n", "1"]);
+    builder.add_sentinels(&mut fleet);
+    fleet
+        .wait("it is supervised", DEADLINE, || info_field(master, "vedette_group").as_deref() == Some(GROUP));
+    fleet.data[0].kill();
+    fleet.data[0].start();
+    fleet.wait("it accepts writes", DEADLINE, || integer(master, &["INCR", "n"]) >= Some(2));
 }

@@ -7,7 +7,7 @@ use crate::support::{DEADLINE, Wire};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use vedette::model::Address;
 use vedette::proxy::{Action, Client, CloseReason, Input, LinkId, Settings, Shared, Socket, Topology};
 use vedette::resp::{Batch, Limits, Parser, Reply, encode, reply};
@@ -429,13 +429,6 @@ fn master_that_restarts_and_keeps_its_role_keeps_its_subscribers() {
     for requests in ["PING", "PUBLISH news 1|EVAL \"redis.call('spublish','news',2)\" 0"] {
         fleet.wait("the master serves", DEADLINE, || {
             Wire::once(master, &["SET", "k", "v"]).is_some_and(|it| it.is_ok())
-        });
-        // The sentinel recognizes a restarted master without replicas only by its replication ID.
-        let serving_since = Instant::now();
-        fleet.wait("the sentinel has seen the replication ID", DEADLINE, || {
-            let served_ms = serving_since.elapsed().as_millis();
-            let info_age_ms = fleet.group_field(fleet.sentinels[0].port, "info-refresh");
-            info_age_ms.parse().is_ok_and(|age_ms: u128| age_ms + 500 < served_ms)
         });
         let mut publisher = Wire::connect(master);
         publisher.send_raw(&lines(&format!("{requests}|SET k v")));

@@ -60,6 +60,16 @@ pub(crate) fn changed(
             (None, Some(facts)) => {
                 let held = FrozenReplica::from_facts(facts).and_then(|copy| copy.holds(group));
                 record.absence.take_if(|absence| held > Some(absence.up_to));
+                // The first lease changes the replication ID, so only its node ID identifies a lone master that
+                // restarts before the new ID is committed.
+                let is_lone_master = group.replicas.is_empty() && facts.replicas.is_empty();
+                if is_lone_master
+                    && record.node.is_none()
+                    && facts.node().is_some()
+                    && facts.run_id == group.run_id
+                {
+                    note_identity(group, registry, address, facts, &mut record);
+                }
             }
             (None, None) => {}
         }
