@@ -101,8 +101,9 @@ impl Keyspace {
     /// Prefetches for up to [`AHEAD_MAX`] requests. `arg(request, index)` returns an argument.
     pub fn look_ahead<'k>(&self, db: usize, requests: usize, arg: impl Fn(usize, usize) -> Option<&'k [u8]>) {
         let table = &self.dbs[db].table;
-        let Some(first) = arg(0, 1) else { return };
-        if !table.is_far() || arg(1, 1) == Some(first) {
+        // MULTI and EXEC have no key.
+        let Some((at, first)) = (0..requests).find_map(|at| Some((at, arg(at, 1)?))) else { return };
+        if !table.is_far() || (at + 1 < requests && arg(at + 1, 1) == Some(first)) {
             // The key is cached or soon will be, so only a collection's members are worth prefetching.
             if let Some(far) = self.get(db, first).and_then(LargeTable::of) {
                 let same = (0..requests).filter(|&request| arg(request, 1) == Some(first));
