@@ -5,18 +5,18 @@ use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 
-/// Whether the memory is freed in the background.
-fn is_lazy(ctx: &CommandContext<'_>, argv: &[&[u8]]) -> Result<bool, CommandError> {
+/// Whether the request asks for the memory to be freed in the background. `None` if it names no mode.
+pub(crate) fn parse_lazy(argv: &[&[u8]]) -> Result<Option<bool>, CommandError> {
     match argv {
-        [_] => Ok(ctx.keyspace.lazy.flushed),
-        [_, mode] if is(mode, "async") => Ok(true),
-        [_, mode] if is(mode, "sync") => Ok(false),
+        [_] => Ok(None),
+        [_, mode] if is(mode, "async") => Ok(Some(true)),
+        [_, mode] if is(mode, "sync") => Ok(Some(false)),
         _ => Err(CommandError::Syntax),
     }
 }
 
 fn flushdb(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let lazy = is_lazy(ctx, argv)?;
+    let lazy = parse_lazy(argv)?.unwrap_or(ctx.keyspace.lazy.flushed);
     // As in Redis, the command is propagated even if the database was empty.
     ctx.effects.dirty += ctx.keyspace.clear(ctx.db).max(1) as u64;
     ctx.effects.replaced.push(ctx.db);
@@ -28,7 +28,7 @@ fn flushdb(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
 }
 
 fn flushall(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
-    let lazy = is_lazy(ctx, argv)?;
+    let lazy = parse_lazy(argv)?.unwrap_or(ctx.keyspace.lazy.flushed);
     ctx.effects.dirty += ctx.keyspace.clear_all() as u64 + 1;
     ctx.effects.replaced.extend(0..ctx.keyspace.databases());
     ctx.effects.flushed = true;

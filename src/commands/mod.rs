@@ -9,7 +9,7 @@ mod bitmap;
 mod compat;
 pub mod effects;
 mod expire;
-mod flush;
+pub(crate) mod flush;
 mod generic;
 mod geo;
 mod geo_search;

@@ -222,7 +222,7 @@ fn scan_page(cluster: &MockCluster, cursor: &mut u64, count: usize) -> Vec<Strin
 
 #[test]
 fn commands_for_all_keys_cover_each_slot_during_a_move() {
-    let mut cluster = MockCluster::start(2, 0);
+    let mut cluster = MockCluster::start(2, 1);
     let mut keys = BTreeSet::new();
     for (slot, count) in [(0, 1), (100, 200), (101, 1), (8191, 1), (8192, 1), (16383, 1)] {
         let tag = key_in_slot(slot);
@@ -258,7 +258,10 @@ fn commands_for_all_keys_cover_each_slot_during_a_move() {
         found.extend(scan_page(&cluster, &mut cursor, 20));
     }
     assert_eq!(found, keys);
-    target.send("VPROXY SLOTS 100; FLUSHALL; DBSIZE").gets("+OK; :0");
+    target.send(&format!("VPROXY OPEN {:032}; VPROXY SLOTS 100; FLUSHALL NOW", 1)).gets("+OK; -ERR");
+    target.send("VPROXY SLOTS 100; FLUSHALL; DBSIZE").gets("@W; +OK; :2");
+    target.send("WAIT 1 0").gets(":1");
+    Link::connect(cluster.replica(1, 0)).send("DBSIZE").gets(":2");
     target.send("ACL SETUSER default -scan; SCAN 0").gets("+OK; -NOPERM");
 }
 

@@ -157,6 +157,8 @@ impl Scanner {
             b"exec" | b"discard" => self.in_transaction = false,
             b"select" => self.db = parse_i64(first).and_then(|db| u32::try_from(db).ok()),
             b"flushall" => return Effect::Flush { all: true, db: None },
+            // Only a proxy's flush shares a transaction with a completion record. The end of a move does not.
+            b"trimslots" if self.in_transaction => return Effect::Flush { all: true, db: None },
             b"flushdb" => return Effect::Flush { all: false, db: self.db },
             b"vedette" if first.eq_ignore_ascii_case(b"restored") => return Effect::Restored,
             b"ping" if !self.in_transaction => {

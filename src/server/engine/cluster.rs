@@ -1,9 +1,10 @@
 //! Cluster mode in the engine: the order in which a new slot map or role takes effect, and the command adapters.
 
 use crate::commands::scan::scan_slots;
-use crate::commands::{CommandError, Handler};
+use crate::commands::{CommandError, Handler, flush};
 use crate::model::cluster::{ClusterMap, ServerReport, Slot, SlotSet, key_slot};
 use crate::resp::Writer;
+use crate::resp::spec::WRITE;
 use crate::server::cluster::commands::{self, require_cluster_mode};
 use crate::server::cluster::link::LinkLogin;
 use crate::server::cluster::moves::is_save_record;
@@ -210,10 +211,26 @@ impl Server {
         let Some((during, after)) = hidden else {
             return self.call_data(now, session.db, handler, argv, out);
         };
+        if spec.has(WRITE) {
+            return self.flush_slots(&during.complement(), argv, out);
+        }
         self.cx.keyspace.set_hidden_slots(&during);
         let result = self.call_data(now, session.db, handler, argv, out);
         self.cx.keyspace.set_hidden_slots(&after);
         result
+    }
+
+    /// FLUSHALL or FLUSHDB for a part of this shard. The other slots get their own request, and may already have new keys.
+    fn flush_slots(&mut self, slots: &SlotSet, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
+        flush::parse_lazy(argv)?;
+        self.cluster.observe_effect(&mut self.cx, argv);
+        self.trim_slots(slots);
+        self.blocking.signal_all();
+        if argv[0].eq_ignore_ascii_case(b"flushall") {
+            self.persistence.on_flushall(&self.cx.config);
+        }
+        out.ok();
+        Ok(())
     }
 
     pub(crate) fn route_script_call(
