@@ -15,10 +15,11 @@ pub enum CloseReason {
     StateLost,
     BadReply,
     BufferLimit,
+    RepeatLimit,
 }
 
 impl CloseReason {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::ClientLeft,
         Self::Drained,
         Self::ProtocolError,
@@ -32,6 +33,7 @@ impl CloseReason {
         Self::StateLost,
         Self::BadReply,
         Self::BufferLimit,
+        Self::RepeatLimit,
     ];
 
     /// The name in metrics.
@@ -50,6 +52,7 @@ impl CloseReason {
             Self::StateLost => "state_lost",
             Self::BadReply => "bad_reply",
             Self::BufferLimit => "buffer_limit",
+            Self::RepeatLimit => "repeat_limit",
         }
     }
 
@@ -68,6 +71,7 @@ impl CloseReason {
             Self::StateLost => "the connection's state could not be restored on the master",
             Self::BadReply => "the server sent a malformed or unexpected reply",
             Self::BufferLimit => "the client's requests or replies exceed the proxy's buffers",
+            Self::RepeatLimit => "two masters in a row failed during its request, which may be the cause",
         }
     }
 

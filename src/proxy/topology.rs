@@ -2,6 +2,7 @@
 
 use crate::model::Address;
 use crate::model::cluster::{ClusterMap, SLOT_COUNT, Slot, SlotSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// The index of the shard that gets requests without keys.
@@ -23,26 +24,29 @@ pub struct Topology {
     shards: Vec<Shard>,
     /// The shard of each slot. Empty for a group.
     owners: Vec<u16>,
+    /// The shards whose master is objectively down.
+    down: BTreeSet<String>,
 }
 
 impl Topology {
     /// No sentinel has said yet whether the name is a group or a cluster.
     pub fn unknown() -> Self {
-        Topology { shards: Vec::new(), owners: Vec::new() }
+        Topology { shards: Vec::new(), owners: Vec::new(), down: BTreeSet::new() }
     }
 
     pub fn group(master: Option<Address>, epoch: u64) -> Self {
         let shard = Shard { name: String::new(), master, epoch, slots: SlotSet::all() };
-        Topology { shards: vec![shard], owners: Vec::new() }
+        Topology { shards: vec![shard], owners: Vec::new(), down: BTreeSet::new() }
     }
 
-    /// `shards` includes those without slots, which may still have completion records.
+    /// `shards` includes those without slots, which may still have completion records. The first gets the requests
+    /// without keys.
     pub fn cluster(shards: Vec<Shard>) -> Self {
         let mut owners = vec![NO_OWNER; SLOT_COUNT];
         for (index, shard) in (0..NO_OWNER).zip(&shards) {
             shard.slots.iter().for_each(|slot| owners[usize::from(slot)] = index);
         }
-        Topology { shards, owners }
+        Topology { shards, owners, down: BTreeSet::new() }
     }
 
     pub fn from_map(map: &ClusterMap) -> Self {
@@ -53,6 +57,17 @@ impl Topology {
             slots: shard.slots.clone(),
         });
         Self::cluster(shards.collect())
+    }
+
+    /// Marks the shards whose master a quorum of sentinels considers down.
+    pub fn with_down_masters(mut self, is_down: impl Fn(&Shard) -> bool) -> Self {
+        self.down =
+            self.shards.iter().filter(|shard| is_down(shard)).map(|shard| shard.name.clone()).collect();
+        self
+    }
+
+    pub(super) fn is_master_down(&self, shard: &str) -> bool {
+        self.down.contains(shard)
     }
 
     pub fn shards(&self) -> &[Shard] {

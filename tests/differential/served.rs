@@ -489,7 +489,8 @@ fn full_server_replies_match_stock_redis() {
 /// Compares whatever listens on `port` with stock Redis.
 pub(super) fn compare_with_stock(port: u16, seeds: u64) {
     let number = |name: &str, usual| std::env::var(name).ok().and_then(|n| n.parse().ok()).unwrap_or(usual);
-    let (first, seeds) = (number("VEDETTE_DIFFERENTIAL_FIRST", 1), number("VEDETTE_DIFFERENTIAL_SEEDS", seeds));
+    let (first, seeds) =
+        (number("VEDETTE_DIFFERENTIAL_FIRST", 1), number("VEDETTE_DIFFERENTIAL_SEEDS", seeds));
     let (mut ours, mut theirs) = (Stock::connect(port), Stock::start());
     let (mut compared, mut differences) = (0, Vec::new());
     for seed in first..first + seeds {

@@ -53,8 +53,7 @@ fn every_documented_limit_has_the_value_of_its_constant() {
         let source =
             fs::read_to_string(root().join("src").join(&file)).unwrap_or_else(|_| panic!("no {file}"));
         let found = constants(&source).find(|(known, _)| *known == name);
-        let (_, expression) =
-            found.unwrap_or_else(|| panic!("{file} has no {name}; correct its row"));
+        let (_, expression) = found.unwrap_or_else(|| panic!("{file} has no {name}; correct its row"));
         let (number, unit) = shown.split_once(' ').unwrap_or((&shown, ""));
         let second = if name.contains("_MS") { 1000 } else { 1 };
         let factor = match unit {

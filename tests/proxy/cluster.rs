@@ -4,6 +4,7 @@ use super::support::Proxy;
 use crate::support::fleet::{CLUSTER, Cluster, field, info_field};
 use crate::support::scan::{self, Scan};
 use crate::support::{Wire, eventually};
+use rustix::process::{Pid, Signal, kill_process};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
@@ -49,6 +50,24 @@ fn a_cluster_answers_like_one_server() {
     assert_eq!(info_field(proxy.port, "maxmemory_human").unwrap(), "3.00G");
     let strict = Proxy::start(CLUSTER, &fleet.sentinels, "--cross-slot refuse");
     expect(&mut strict.connect(), "MSET a 1 b 2; MSET a 1 {a}2 2", "-CROSSSLOT; OK");
+}
+
+#[test]
+fn requests_without_keys_leave_a_hung_shard() {
+    let fleet = Cluster::start("--shards 2 --replicas 0 --sentinels 1");
+    let proxy = Proxy::start(CLUSTER, &fleet.sentinels, "");
+    let [mut writer, mut subscriber] = [(); 2].map(|()| proxy.connect());
+    expect(&mut writer, "MSET a 1 b 1", "OK");
+    expect(&mut subscriber, "SUBSCRIBE news", "[subscribe news 1]");
+    let pid = info_field(fleet.master(&fleet.layout()[0].0), "process_id").unwrap();
+    let pid = Pid::from_raw(pid.parse().unwrap()).unwrap();
+    kill_process(pid, Signal::STOP).unwrap();
+    expect(&mut writer, "PING; INCR a", "PONG; 2");
+    expect(&mut proxy.connect(), "CLIENT SETNAME new; GET a", "OK; 2");
+    eventually("the subscriber has moved", || writer.line("PUBLISH news 1").as_integer() == Some(1));
+    assert_eq!(show(&subscriber.next().unwrap()), "[message news 1]");
+    kill_process(pid, Signal::CONT).unwrap();
+    expect(&mut writer, "INCR b", "2");
 }
 
 fn check_keys(proxy: &Proxy) {

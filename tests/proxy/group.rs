@@ -75,6 +75,10 @@ fn connection_state_survives_a_change_of_master() {
     let proxy = Proxy::before(&fleet, "");
     let mut admin = proxy.connect();
     expect(&mut admin, "ACL SETUSER app on >secret ~app:* +@all", "OK");
+    // redis-py sends this on every RESP3 connection.
+    let mut library = proxy.connect();
+    library.line("HELLO 3");
+    expect(&mut library, "CLIENT MAINT_NOTIFICATIONS ON", "OK");
     let keys: BTreeSet<String> = (0..200).map(|number| format!("key:{number}")).collect();
     expect(&mut admin, &keys.iter().fold("MSET".to_owned(), |line, key| line + " " + key + " 1"), "OK");
     let digest = flat(&admin.ask(&["SCRIPT", "LOAD", "return redis.error_reply('READONLY from a script')"]));

@@ -1,8 +1,8 @@
 //! The transparent proxy on real processes.
 
 mod attach;
-mod daemon;
 mod cluster;
+mod daemon;
 mod group;
 mod pubsub;
 mod scripted;

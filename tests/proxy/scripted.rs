@@ -143,6 +143,81 @@ fn write_in_doubt_gets_no_error_reply() {
 }
 
 #[test]
+fn request_that_two_masters_left_unanswered_reaches_no_third() {
+    for request in ["KEYS *\n", "EVAL x 0\n"] {
+        let mut script = Script::attached(&small_buffers());
+        script.request("INCR a\n");
+        script.reply("+OK sync\r\n");
+        script.reply("@W\r\n:1\r\n");
+        script.request(request);
+        // Further breaks under the same master do not count.
+        for epoch in [1, 1, 2, 2, 3] {
+            script.cut();
+            script.handle(Input::Topology(Arc::new(Topology::group(master(), epoch))));
+            let sent = script.accept(&[ATTACHED, "+RESUMED 1 sync\r\n"]);
+            assert_eq!(sent.contains(request), epoch < 3, "{sent}");
+        }
+        assert_eq!(script.closed, Some(CloseReason::RepeatLimit));
+    }
+}
+
+#[test]
+fn wait_applies_to_a_slow_request_only_while_its_master_is_down() {
+    for (request, closed) in [("GET a\n", None), ("INCR a\n", Some(CloseReason::OutcomeUnknown))] {
+        let mut script = Script::group();
+        script.accept_plain();
+        script.request(request);
+        script.sleep(60);
+        script.handle(Input::Topology(Arc::new(Topology::group(master(), 1).with_down_masters(|_| true))));
+        script.sleep(9);
+        assert_eq!((&*script.take(Socket::Client), script.closed), ("", None));
+        script.sleep(1);
+        assert_eq!(script.take(Socket::Client).starts_with("-MASTERDOWN "), closed.is_none());
+        assert_eq!(script.closed, closed);
+    }
+}
+
+#[test]
+fn write_of_a_client_that_gave_up_does_not_reach_the_next_master() {
+    let mut script = Script::attached(&small_buffers());
+    script.request("INCR a\n");
+    assert_eq!(script.reply("+OK sync\r\n"), "INCR a\n");
+    script.sleep(5);
+    script.handle(Input::ClientEof);
+    script.handle(Input::Topology(Arc::new(Topology::group(Some(Address::new("127.0.0.1", 2)), 2))));
+    assert!(!script.accept(&[ATTACHED, "+RESUMED 0 sync\r\n"]).contains("INCR"));
+    assert_eq!(script.closed, Some(CloseReason::ClientLeft));
+}
+
+#[test]
+fn changed_password_closes_the_client_before_the_end_of_wait() {
+    let mut script = Script::attached(&small_buffers());
+    script.request("AUTH app old\n");
+    script.reply("+OK\r\n");
+    script.cut();
+    script.request("PING\n");
+    for _ in 0..6 {
+        assert_eq!(script.closed, None);
+        script.accept(&[ATTACHED, "-WRONGPASS invalid\r\n"]);
+    }
+    assert_eq!(script.closed, Some(CloseReason::LoginRefused));
+}
+
+#[test]
+fn scans_start_again_on_a_new_stock_master() {
+    let mut script = Script::group();
+    script.request("HSCAN h 5\nSCAN 7 COUNT 3\n");
+    assert_eq!(script.accept_plain(), "HSCAN h 5\nSCAN 7 COUNT 3\n");
+    script.cut();
+    script.handle(Input::Topology(Arc::new(Topology::group(master(), 2))));
+    let sent = script.accept_plain();
+    let words = Vec::from_iter(sent.lines().filter(|line| !line.starts_with(['*', '$'])));
+    assert_eq!(words.join(" "), "HSCAN h 0 SCAN 0 COUNT 3");
+    script.request("SCAN 9\n");
+    assert_eq!(script.take(script.server()), "SCAN 9\n");
+}
+
+#[test]
 fn interrupted_read_is_repeated_unless_it_was_streamed() {
     let mut script = Script::attached(&small_buffers());
     script.request("GET a\n");

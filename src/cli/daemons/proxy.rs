@@ -20,6 +20,7 @@ const DEFAULT_THREADS_MAX: usize = 8;
 
 #[derive(clap::Args, Clone, Debug)]
 #[command(group(ArgGroup::new("any_tls").args(["tls", "server_tls"]).multiple(true)))]
+#[expect(clippy::duplicated_attributes, reason = "two arguments get the same change")]
 #[command(mut_arg("cacert", requires_any_tls), mut_arg("sni", requires_any_tls))]
 pub(in crate::cli) struct ProxyOptions {
     /// Group name, for example `mymaster`; with --mode transparent, also a cluster name

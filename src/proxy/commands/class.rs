@@ -66,7 +66,7 @@ impl Class {
             "subscribe" | "psubscribe" | "ssubscribe" | "unsubscribe" | "punsubscribe" | "sunsubscribe" => {
                 Class::Subscription
             }
-            "sync" | "psync" | "replconf" | "script|debug" | "client|maint_notifications" => Class::Refused,
+            "sync" | "psync" | "replconf" | "script|debug" => Class::Refused,
             "script|load" | "script|flush" => Class::Write,
             "migrate" | "script|kill" | "function|kill" => Class::NeverRepeated,
             // Administrative commands that only report.

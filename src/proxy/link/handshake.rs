@@ -35,7 +35,12 @@ impl Link {
         match self.connection.stage {
             Stage::Attaching => self.on_attach_reply(cx, reply),
             Stage::Probing => self.on_probe_reply(cx, reply),
-            Stage::LoggingIn(_) if is_error(reply) => self.on_rejected(cx, CloseReason::LoginRefused),
+            Stage::LoggingIn(_) if is_error(reply) => {
+                if reply.starts_with(b"-WRONGPASS") && !self.outage.note_wrong_password() {
+                    return Err(CloseReason::LoginRefused);
+                }
+                self.on_rejected(cx, CloseReason::LoginRefused)
+            }
             Stage::LoggingIn(count) => {
                 self.await_login(count - 1);
                 Ok(())

@@ -9,6 +9,7 @@ mod outage;
 mod queue;
 mod receive;
 mod recovery;
+mod scans;
 mod send;
 mod session;
 
@@ -21,6 +22,7 @@ use crate::stdx::time::Instant;
 use connection::{Connection, Stage};
 use outage::Outage;
 use queue::RequestQueue;
+use scans::PlainScans;
 use session::Session;
 
 const DISCARD: &[u8] = b"*1\r\n$7\r\nDISCARD\r\n";
@@ -31,12 +33,17 @@ pub(super) struct Link {
     shard: usize,
     master: Option<Address>,
     epoch: u64,
+    /// Since when the sentinels have reported the master as down.
+    down_since: Option<Instant>,
     /// The epoch in which the session was last opened or resumed.
     session_epoch: u64,
+    /// The epoch in which a request was last sent.
+    sent_epoch: u64,
     connection: Connection,
     session: Option<Session>,
     queue: RequestQueue,
     outage: Outage,
+    scans: PlainScans,
     /// The last failure or change of master.
     interrupted_at: Option<Instant>,
     writes: UnconfirmedWrites,
@@ -69,11 +76,14 @@ impl Link {
             shard,
             master: listed.master.clone(),
             epoch: listed.epoch,
+            down_since: cx.topology.is_master_down(&listed.name).then_some(cx.now),
             session_epoch: listed.epoch,
+            sent_epoch: listed.epoch,
             connection,
             session: None,
             queue: RequestQueue::default(),
             outage: Outage::default(),
+            scans: PlainScans::new(listed.epoch),
             interrupted_at: None,
             writes: UnconfirmedWrites::None,
             rejection: None,
@@ -124,7 +134,8 @@ impl Link {
 
     /// Whether requests are waiting for a master.
     pub(super) fn is_delayed(&self) -> bool {
-        !self.queue.is_empty() && (self.outage.cause().is_some() || !self.is_connected())
+        !self.queue.is_empty()
+            && (self.outage.has_failure() || self.down_since.is_some() || !self.is_connected())
     }
 
     pub(super) fn is_monitor(&self) -> bool {
@@ -148,8 +159,10 @@ impl Link {
         if (&self.master, self.epoch) != (&shard.master, shard.epoch) {
             (self.master, self.epoch) = (shard.master.clone(), shard.epoch);
             self.interrupted_at = Some(now);
+            self.down_since = None;
             self.outage.retry_at_once();
         }
+        self.down_since = topology.is_master_down(&self.name).then(|| self.down_since.unwrap_or(now));
         if let (Some(master), Some(address)) = (&self.master, &self.connection.address) {
             // Only a resume shows whether a restarted master has lost writes, whose slots may move away.
             let must_resume = topology.is_cluster()
@@ -171,7 +184,9 @@ impl Link {
         }
         let may_have_lost_write = is_unresumed
             && self.session.as_ref().is_some_and(Session::has_async_write)
-            && next.position(&self.name).is_some()
+            && next.position(&self.name).is_some_and(|index| {
+                !cx.topology.shards()[self.shard].slots.is_subset(&next.shards()[index].slots)
+            })
             && !self.outage.has_lasted(cx.now, cx.wait());
         // A blocking command is the client's only request, and may never end.
         self.queue.sent().all(|request| request.may_block() && stays(request))

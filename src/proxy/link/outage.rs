@@ -6,6 +6,11 @@ const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// A request that breaks every connection must not be repeated forever.
 const RESTARTS_MAX: u8 = 8;
+/// A request that hangs or crashes its master must not reach every server of the group.
+const FAILED_MASTERS_MAX: u8 = 2;
+/// A new master may get a recent user a moment late. Each attempt adds to its ACL log and login throttle.
+const WRONG_PASSWORDS_MAX: u8 = 6;
+const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(500);
 const CAUSE_BYTES_MAX: usize = 200;
 
 #[derive(Default)]
@@ -15,6 +20,9 @@ pub(super) struct Outage {
     failures: Option<(Instant, Instant)>,
     cause: Option<String>,
     restarts: u8,
+    wrong_passwords: u8,
+    /// The number of epochs in which a master neither answered nor refused the requests, and the last of them.
+    unanswered: Option<(u8, u64)>,
 }
 
 impl Outage {
@@ -38,12 +46,35 @@ impl Outage {
         }
     }
 
+    pub(super) fn backdate(&mut self, since: Instant) {
+        self.since = Some(self.begin(since).min(since));
+    }
+
     pub(super) fn note_failure(&mut self, now: Instant, cause: &[u8]) {
         self.begin(now);
         self.failures = Some((self.failures.map_or(now, |(first, _)| first), now));
         let text = cause.strip_prefix(b"-").unwrap_or(cause).iter().take(CAUSE_BYTES_MAX);
         self.cause =
             Some(text.take_while(|byte| matches!(byte, b' '..=b'~')).map(|&byte| char::from(byte)).collect());
+    }
+
+    /// Returns whether the login may be tried again.
+    pub(super) fn note_wrong_password(&mut self) -> bool {
+        self.wrong_passwords = self.wrong_passwords.saturating_add(1);
+        self.wrong_passwords < WRONG_PASSWORDS_MAX
+    }
+
+    pub(super) fn note_unanswered(&mut self, epoch: u64) {
+        let count = self.unanswered.map_or(1, |(count, last)| count.saturating_add(u8::from(last != epoch)));
+        self.unanswered = Some((count, epoch));
+    }
+
+    pub(super) fn clear_unanswered(&mut self) {
+        self.unanswered = None;
+    }
+
+    pub(super) fn allows_sending_in(&self, epoch: u64) -> bool {
+        self.unanswered.is_none_or(|(count, last)| count < FAILED_MASTERS_MAX || last == epoch)
     }
 
     pub(super) fn retry_at_once(&mut self) {
@@ -53,12 +84,20 @@ impl Outage {
     /// The end of the current pause. Pauses grow with the outage, so they add little to a short one.
     pub(super) fn paused_until(&self, now: Instant) -> Option<Instant> {
         let (first, last) = self.failures?;
-        let pause = (last.since(first) / 16).clamp(PAUSE_MIN, PAUSE_MAX);
+        let pause = match self.wrong_passwords {
+            0 => (last.since(first) / 16).clamp(PAUSE_MIN, PAUSE_MAX),
+            _ => WRONG_PASSWORD_PAUSE,
+        };
         Some(last + pause).filter(|&until| now < until)
     }
 
     pub(super) fn has_lasted(&self, now: Instant, duration: Duration) -> bool {
         self.since.is_some_and(|since| now >= since + duration)
+    }
+
+    /// False during a first handshake in which nothing has failed.
+    pub(super) fn has_failure(&self) -> bool {
+        self.cause.is_some() || self.restarts > 0
     }
 
     pub(super) fn cause(&self) -> Option<&str> {

@@ -6,7 +6,7 @@ use crate::proxy::context::{Context, Source};
 use crate::proxy::request::{Delivery, Effect, Step};
 use crate::proxy::{Action, CloseReason, Counter, Outcome};
 use crate::resp::proxy::Request as Command;
-use crate::stdx::time::Duration;
+use crate::stdx::time::{Duration, Instant};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a replaced master may take for replies that its successor cannot give.
@@ -21,6 +21,9 @@ impl Link {
     pub(in crate::proxy) fn poll(&mut self, cx: &mut Context, may_send: bool) -> Outcome {
         self.deadline = None;
         self.check_connection(cx)?;
+        if let Some(since) = self.down_since {
+            self.check_down_master(cx, since, !may_send)?;
+        }
         let has_pushes = cx.pushes.wants_link(cx.link_info(self.shard));
         let is_idle = self.queue.is_empty() && !has_pushes;
         // A session is resumed even without a request, or it would expire.
@@ -71,6 +74,27 @@ impl Link {
             && self.is_due(cx.now, self.connection.started_at + CONNECT_TIMEOUT)
         {
             return self.fail(cx, b"the master does not answer");
+        }
+        Ok(())
+    }
+
+    /// A hung master keeps its connections open, so only the sentinels can tell it from a slow request.
+    fn check_down_master(&mut self, cx: &mut Context, down_since: Instant, is_rerouting: bool) -> Outcome {
+        let asked_at = self.queue.oldest().map(|request| request.received_at);
+        let asked_at = asked_at.or(cx.push_request.map(|_| cx.pushes_wait_from));
+        let is_awaited = match self.connection.stage {
+            Stage::Ready => self.queue.sent_count() > 0 || self.connection.pushes.is_waiting(),
+            Stage::Recovering(_) | Stage::ResolvingIds(_) => true,
+            _ => false,
+        };
+        let Some(since) = asked_at.filter(|_| is_awaited).map(|at| at.max(down_since)) else { return Ok(()) };
+        // An unanswered read would keep the client from using another shard.
+        let blocks_rerouting =
+            is_rerouting && self.queue.effect_in_doubt() == Effect::None && self.check_recoverable().is_ok();
+        if blocks_rerouting || self.is_due(cx.now, since + cx.wait()) {
+            self.fail(cx, b"the master is down")?;
+            self.outage.backdate(since);
+            cx.needs_another_pass = true;
         }
         Ok(())
     }
@@ -131,6 +155,9 @@ impl Link {
         self.end_blocking(cx);
         if self.connection.stage == Stage::Ready && self.queue.refused().is_empty() {
             self.outage.restart(cx.now);
+            if self.queue.sent().any(|request| !request.command.class.is_blocking()) {
+                self.outage.note_unanswered(self.sent_epoch);
+            }
         }
         if self.session.is_none() {
             self.abandon_session(cx)?;
@@ -238,6 +265,7 @@ impl Link {
                 _ => self.timeout_reply(cx),
             };
             self.queue.answer(cx, self.shard, request, &reply, Source::Proxy)?;
+            self.outage.clear_unanswered();
             cx.needs_another_pass = true;
         }
         Ok(())

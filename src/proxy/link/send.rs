@@ -26,6 +26,10 @@ impl Link {
         if is_ending || !self.update_connection(cx)? || !may_send || self.queue.next_unsent().is_none() {
             return Ok(());
         }
+        if !self.outage.allows_sending_in(self.epoch) {
+            return Err(CloseReason::RepeatLimit);
+        }
+        self.sent_epoch = self.epoch;
         while self.prepare_next(cx)
             && let Some(request) = self.queue.pop_unsent()
         {
@@ -97,7 +101,7 @@ impl Link {
                 request.replace_with_failure();
                 request.details_mut().reply = Some(SCAN_UNSUPPORTED.to_vec());
             }
-            _ => {}
+            _ => self.scans.reset_stale_cursor(request, self.epoch),
         }
         if request.command.class != Class::BlockingRead || !request.may_block() {
             return true;

@@ -31,7 +31,7 @@ class ObservedConnection(redis.Connection):
             # The library probes for optional features when it connects.
             if "unknown subcommand" not in str(error).lower():
                 error.is_recorded = True
-                record("error", repr(error))
+                record("error", type(error).__name__, ascii(str(error)))
             if self.is_established and isinstance(error, redis.ConnectionError | redis.TimeoutError):
                 self.is_established = False
                 record("closed")
@@ -69,7 +69,7 @@ def repeat(write, pause):
             write(number)
         except redis.RedisError as error:
             if not getattr(error, "is_recorded", False):
-                record("error", repr(error))
+                record("error", type(error).__name__, ascii(str(error)))
             time.sleep(0.25)
         time.sleep(pause)
     record("stopped")

@@ -290,7 +290,10 @@ impl<'a> Run<'a> {
         if rng.u8(..100) == 0 && !self.world.faults.is_empty() {
             self.topology_outage_us = now_us + rng.u64(..2 * SECOND);
         }
-        let newer = self.world.ask_for_topology().filter(|(index, _)| *index > self.topology_index);
+        let newer = self
+            .world
+            .ask_for_topology(&self.shell.topology)
+            .filter(|(index, _)| *index > self.topology_index);
         let Some((index, topology)) = newer else { return };
         self.topology_index = index;
         if topology != *self.shell.topology {

@@ -7,7 +7,7 @@ use crate::model::cluster::status::ClusterStatus;
 use crate::model::{Address, Epoch};
 use crate::net::client::{Client, ClientError};
 use crate::resp::{RedisError, Reply};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(2);
@@ -35,6 +35,8 @@ pub(super) struct Report {
     pub(super) layout: Option<Layout>,
     /// By group. Empty if the sentinel did not answer.
     pub(super) masters: BTreeMap<String, Answer>,
+    /// The groups whose master is objectively down.
+    pub(super) down: BTreeSet<String>,
     pub(super) problem: Option<String>,
 }
 
@@ -68,6 +70,10 @@ impl<'a> Query<'a> {
                     }
                     _ => master_of(client, &group, &replies[0], &replies[1]).await?,
                 };
+                let flags = field(&replies[0], "flags").and_then(Reply::as_str).unwrap_or_default();
+                if flags.split(',').any(|flag| flag == "o_down") {
+                    report.down.insert(group.clone());
+                }
                 report.masters.insert(group, answer);
                 report.problem = report.problem.or(problem);
             }

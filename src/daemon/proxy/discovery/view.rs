@@ -5,7 +5,10 @@ use super::query::{Layout, Report};
 use crate::proxy::{Shard, Topology};
 use slog::{Logger, info, warn};
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// How long the home shard's master may be down before another shard takes over. Most failovers end sooner.
+const HOME_CHANGE_DELAY: Duration = Duration::from_secs(2);
 
 pub(in crate::daemon::proxy) struct View {
     name: String,
@@ -17,6 +20,10 @@ pub(in crate::daemon::proxy) struct View {
     only_older_since: Option<Instant>,
     /// One for each group of the layout.
     choices: BTreeMap<String, Choice>,
+    /// The groups whose master is down, and since when.
+    down_since: BTreeMap<String, Instant>,
+    /// The shard for requests without keys. It does not change back, because subscribers can miss messages in a change.
+    home: Option<String>,
     /// Rises whenever the topology changes.
     version: u64,
     master_changes: u64,
@@ -31,6 +38,8 @@ impl View {
             layout: None,
             only_older_since: None,
             choices: BTreeMap::from([(name.to_owned(), Choice::new(sentinels))]),
+            down_since: BTreeMap::new(),
+            home: None,
             version: 0,
             master_changes: 0,
         }
@@ -44,7 +53,8 @@ impl View {
         let master = |group: &str| self.choices[group].route().for_new_connections().cloned();
         match &self.layout {
             None => Topology::unknown(),
-            Some(Layout::Group) => Topology::group(master(&self.name), self.choices[&self.name].epoch()),
+            Some(Layout::Group) => Topology::group(master(&self.name), self.choices[&self.name].epoch())
+                .with_down_masters(|_| self.down_since.contains_key(&self.name)),
             Some(Layout::Cluster { shards, .. }) => {
                 let shards = shards.iter().map(|(name, slots)| Shard {
                     name: name.clone(),
@@ -52,7 +62,9 @@ impl View {
                     epoch: self.choices[name].epoch(),
                     slots: slots.clone(),
                 });
-                Topology::cluster(shards.collect())
+                let mut shards = Vec::from_iter(shards);
+                shards.sort_by_key(|shard| self.home.as_ref() != Some(&shard.name));
+                Topology::cluster(shards).with_down_masters(|shard| self.down_since.contains_key(&shard.name))
             }
         }
     }
@@ -90,6 +102,38 @@ impl View {
                 None => warn!(self.logger, "the sentinels name no master{of}; new connections wait"),
             }
         }
+        self.update_down_masters(now);
+        self.update_home(now);
+    }
+
+    /// A sentinel that lags or lacks a quorum does not count.
+    fn update_down_masters(&mut self, now: Instant) {
+        let old = std::mem::take(&mut self.down_since);
+        for (group, choice) in &self.choices {
+            let reports_down = |report: &Report| match report.masters.get(group) {
+                Some(Answer::Master(_, epoch)) => *epoch == choice.epoch() && report.down.contains(group),
+                Some(Answer::NoMaster) => report.down.contains(group),
+                _ => false,
+            };
+            if self.reports.iter().any(reports_down) {
+                self.down_since.insert(group.clone(), old.get(group).copied().unwrap_or(now));
+            }
+        }
+        self.version += u64::from(self.down_since != old);
+    }
+
+    fn update_home(&mut self, now: Instant) {
+        let Some(Layout::Cluster { shards, .. }) = &self.layout else { return };
+        let names = || shards.iter().map(|(name, _)| name);
+        let home = names().find(|name| self.home.as_ref() == Some(name)).or(names().next());
+        let down_since = home.and_then(|home| self.down_since.get(home));
+        if down_since.is_some_and(|since| now - *since >= HOME_CHANGE_DELAY)
+            && let Some(next) = names().find(|name| !self.down_since.contains_key(*name))
+        {
+            info!(self.logger, "requests without keys now go to {next}");
+            self.home = Some(next.clone());
+            self.version += 1;
+        }
     }
 
     /// Accepts a newer layout at once. An older one must persist, as it does after a cluster was created again.
@@ -123,7 +167,6 @@ fn revision(layout: &Layout) -> Option<u64> {
 mod tests {
     use super::*;
     use crate::model::Address;
-    use std::time::Duration;
 
     /// A cluster in which the shard `owner` has all slots.
     fn cluster(revision: u64, owner: &str) -> Report {
@@ -131,7 +174,7 @@ mod tests {
         Report {
             layout: Some(Layout::Cluster { revision, shards }),
             masters: BTreeMap::from([(owner.to_owned(), Answer::Master(Address::new(owner, 1), 1))]),
-            problem: None,
+            ..Report::default()
         }
     }
 

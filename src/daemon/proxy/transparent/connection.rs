@@ -40,13 +40,12 @@ pub(super) struct Endpoint {
     pub(super) socket: Socket,
     /// `None` for the client's socket.
     pub(super) server: Option<SocketAddr>,
-    has_received: bool,
     is_shut_down: bool,
 }
 
 impl Endpoint {
     fn new(id: SocketId, socket: Socket, server: Option<SocketAddr>) -> Self {
-        Endpoint { id, socket, server, has_received: false, is_shut_down: false }
+        Endpoint { id, socket, server, is_shut_down: false }
     }
 
     fn shut_down(&mut self) {
@@ -219,8 +218,8 @@ impl Connection {
             }
             Ok(_) if self.closing.is_some() => {}
             Ok(bytes) => {
-                if let Some(endpoint) = self.endpoint_mut(id) {
-                    endpoint.has_received = true;
+                if !self.context.has_server_replied.load(Relaxed) && id != SocketId::Client {
+                    self.context.has_server_replied.store(true, Relaxed);
                 }
                 self.handle(now, Input::Received(id, bytes));
             }
@@ -322,13 +321,13 @@ impl Connection {
 
     /// Logs only the causes that an ordinary failover does not explain.
     fn log_lost_link(&self, id: SocketId, error: Option<io::Error>) {
-        let Some(Endpoint { server: Some(server), has_received, socket, .. }) = self.endpoint(id) else {
+        let Some(Endpoint { server: Some(server), socket, .. }) = self.endpoint(id) else {
             return;
         };
         let cause = match error.as_ref().and_then(tls::fault_of) {
             Some(fault) => fault.sentence(),
             None if error.is_some_and(|error| error.kind() == ErrorKind::TimedOut) => "it timed out",
-            None if !has_received && socket.is_plain() => {
+            None if !self.context.has_server_replied.load(Relaxed) && socket.is_plain() => {
                 "it closed before the first reply; if that is a TLS port, add --server-tls"
             }
             None => return,

@@ -61,6 +61,7 @@ struct Context {
     connect_threads: Handle,
     workers: Vec<Arc<Inbox>>,
     knows_masters: AtomicBool,
+    has_server_replied: AtomicBool,
     is_draining: AtomicBool,
     metrics: Metrics,
     warnings: Warnings,
@@ -114,6 +115,7 @@ pub(crate) fn run(
             .collect::<io::Result<_>>()
             .map_err(cannot_start)?,
         knows_masters: AtomicBool::new(false),
+        has_server_replied: AtomicBool::new(false),
         is_draining: AtomicBool::new(false),
         metrics: Metrics::new(clients_max),
         warnings: Warnings::new(logger),

@@ -6,7 +6,7 @@ use crate::simulation::cluster::{CLUSTER, Key};
 use crate::simulation::process::ConnectionId;
 use crate::simulation::world::{MS, World};
 use std::collections::VecDeque;
-use vedette::proxy::Topology;
+use vedette::proxy::{Shard, Topology};
 use vedette::resp::Reply;
 
 /// Differs from the IDs of the proxy's connections, which count from 0.
@@ -45,16 +45,25 @@ impl World {
     }
 
     /// The applied index and the topology of a random sentinel, if it answers the proxy.
-    pub fn ask_for_topology(&mut self) -> Option<(u64, Topology)> {
+    pub fn ask_for_topology(&mut self, current: &Topology) -> Option<(u64, Topology)> {
         let index = self.rng.usize(..self.plan.sentinels);
         let (master, epoch) =
             self.answer(index).filter(|_| self.network.reachable(self.client_host(), index))?;
         let ledger = self.sentinels[index].core.as_ref()?.ledger();
+        let is_down = |shard: &Shard| {
+            ledger.groups.values().any(|group| group.odown && Some(&group.master) == shard.master.as_ref())
+        };
         let topology = match ledger.clusters.get(CLUSTER) {
-            Some(cluster) => Topology::from_map(&cluster.map),
+            Some(cluster) => {
+                // Unlike the real proxy, this one leaves its home shard at once, so that short outages test the change.
+                let home = current.shards().first().map(|shard| &shard.name);
+                let mut shards = Topology::from_map(&cluster.map).shards().to_vec();
+                shards.sort_by_key(|shard| (is_down(shard), Some(&shard.name) != home));
+                Topology::cluster(shards)
+            }
             None => Topology::group(Some(master), epoch),
         };
-        Some((ledger.applied, topology))
+        Some((ledger.applied, topology.with_down_masters(is_down)))
     }
 
     /// Rises from the start of each failover.
