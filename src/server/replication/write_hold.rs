@@ -128,7 +128,8 @@ impl Replicator {
         if !self.lacks_lease(now) {
             let hold = &mut self.master.write_hold;
             hold.reset_timer();
-            if awaits_commits && !hold.awaits_lease && hold.scripts_resume_at.is_none() {
+            // A resumed write would be held again, and its batch can ask for the next tick at once.
+            if awaits_commits && !hold.awaits_lease && hold.scripts_resume_at.is_none_or(|at| now < at) {
                 return;
             }
             let due = hold.take_due(now);
