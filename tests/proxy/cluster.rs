@@ -54,19 +54,23 @@ fn a_cluster_answers_like_one_server() {
 
 #[test]
 fn requests_without_keys_leave_a_hung_shard() {
-    let fleet = Cluster::start("--shards 2 --replicas 0 --sentinels 1");
+    let fleet = Cluster::start("--shards 2 --replicas 1 --sentinels 1");
     let proxy = Proxy::start(CLUSTER, &fleet.sentinels, "");
     let [mut writer, mut subscriber] = [(); 2].map(|()| proxy.connect());
-    expect(&mut writer, "MSET a 1 b 1", "OK");
+    expect(&mut writer, "MSET a 1 b 1; WAIT 1 0", "OK; 1");
     expect(&mut subscriber, "SUBSCRIBE news", "[subscribe news 1]");
-    let pid = info_field(fleet.master(&fleet.layout()[0].0), "process_id").unwrap();
-    let pid = Pid::from_raw(pid.parse().unwrap()).unwrap();
-    kill_process(pid, Signal::STOP).unwrap();
+    let home = Some(fleet.layout().remove(0).0);
+    let ports = fleet.servers.iter().filter(|&&port| info_field(port, "vedette_group") == home);
+    let pids = Vec::from_iter(ports.map(|&port| info_field(port, "process_id").unwrap().parse().unwrap()));
+    assert_eq!(pids.len(), 2);
+    let signal =
+        |signal| pids.iter().for_each(|&pid| kill_process(Pid::from_raw(pid).unwrap(), signal).unwrap());
+    signal(Signal::STOP);
     expect(&mut writer, "PING; INCR a", "PONG; 2");
     expect(&mut proxy.connect(), "CLIENT SETNAME new; GET a", "OK; 2");
     eventually("the subscriber has moved", || writer.line("PUBLISH news 1").as_integer() == Some(1));
     assert_eq!(show(&subscriber.next().unwrap()), "[message news 1]");
-    kill_process(pid, Signal::CONT).unwrap();
+    signal(Signal::CONT);
     expect(&mut writer, "INCR b", "2");
 }
 

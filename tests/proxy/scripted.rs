@@ -143,19 +143,19 @@ fn write_in_doubt_gets_no_error_reply() {
 }
 
 #[test]
-fn request_that_two_masters_left_unanswered_reaches_no_third() {
-    for request in ["KEYS *\n", "EVAL x 0\n"] {
+fn request_that_masters_leave_unanswered_is_not_repeated_forever() {
+    for (request, masters) in [("KEYS *\n", 2), ("EVAL x 0\n", 2), ("INCR a\n", 5)] {
         let mut script = Script::attached(&small_buffers());
         script.request("INCR a\n");
         script.reply("+OK sync\r\n");
         script.reply("@W\r\n:1\r\n");
         script.request(request);
         // Further breaks under the same master do not count.
-        for epoch in [1, 1, 2, 2, 3] {
+        for epoch in (1..=masters).flat_map(|epoch| [epoch; 2]).chain([masters + 1]) {
             script.cut();
             script.handle(Input::Topology(Arc::new(Topology::group(master(), epoch))));
             let sent = script.accept(&[ATTACHED, "+RESUMED 1 sync\r\n"]);
-            assert_eq!(sent.contains(request), epoch < 3, "{sent}");
+            assert_eq!(sent.contains(request), epoch <= masters, "{sent}");
         }
         assert_eq!(script.closed, Some(CloseReason::RepeatLimit));
     }
@@ -215,6 +215,27 @@ fn scans_start_again_on_a_new_stock_master() {
     assert_eq!(words.join(" "), "HSCAN h 0 SCAN 0 COUNT 3");
     script.request("SCAN 9\n");
     assert_eq!(script.take(script.server()), "SCAN 9\n");
+}
+
+#[test]
+fn transaction_moves_to_its_first_key_only_after_it_was_restored() {
+    let shard = |name: &str, slots| Shard { name: name.into(), master: master(), epoch: 1, slots };
+    let (low, high) = (shard("low", SlotSet::range(0, 8191)), shard("high", SlotSet::range(8192, 16383)));
+    let topology = Topology::cluster(vec![high.clone(), low.clone()]);
+    let mut script = Script::new(&small_buffers(), "127.0.0.1:9", topology);
+    script.request("MULTI\n");
+    script.accept(&[ATTACHED, "+OK sync\r\n", "+OK\r\n"]);
+    let owner = script.link;
+    // The new home shard gets the MULTI, and the key is on the old one.
+    script.handle(Input::Topology(Arc::new(Topology::cluster(vec![low, high]))));
+    let home = std::mem::replace(&mut script.link, owner);
+    script.request("INCR a\n");
+    assert!(!script.reply("+OK\r\n").contains("INCR"), "it would run outside the transaction");
+    script.link = home;
+    script.accept(&[ATTACHED, "+OK sync\r\n", "+OK\r\n"]);
+    script.link = owner;
+    assert!(script.take(script.server()).ends_with("MULTI\n"));
+    assert!(script.reply("+OK\r\n").ends_with("INCR a\n"));
 }
 
 #[test]

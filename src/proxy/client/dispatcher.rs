@@ -83,7 +83,8 @@ impl Dispatcher {
         let command = cx.shared.commands.classify(&next.argv);
         let mut decision = Decision::new(cx, &self.transaction, command, &next);
         self.is_at_barrier = decision.is_barrier(command, &self.transaction);
-        if self.is_at_barrier && !cx.replies.is_empty() {
+        // A link can still be restoring a transaction for which the client has all replies.
+        if self.is_at_barrier && !(cx.replies.is_empty() && links.are_idle()) {
             return Ok(false);
         }
         let (mut prefix, is_cluster) = (None, cx.topology.is_cluster());

@@ -24,7 +24,7 @@ impl RunningFanout {
 
     /// Returns whether the client has its reply.
     pub(super) fn poll(&mut self, cx: &mut Context, links: &mut Links) -> Outcome<bool> {
-        while links.iter().all(|link| link.oldest_request().is_none()) {
+        while links.are_idle() {
             let mut parts = std::mem::take(&mut cx.parts);
             self.has_run |= parts.iter().any(|part| part.source != Source::Proxy);
             if let Some(timeout) = parts.iter().find(|part| part.source == Source::Proxy) {

@@ -41,6 +41,10 @@ impl Links {
         (0..self.by_shard.len()).filter(|&shard| self.by_shard[shard].is_some()).collect()
     }
 
+    pub(super) fn are_idle(&self) -> bool {
+        self.iter().all(|link| link.oldest_request().is_none())
+    }
+
     pub(super) fn is_rerouting(&self) -> bool {
         self.next.is_some()
     }

@@ -6,9 +6,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// A request that breaks every connection must not be repeated forever.
 const RESTARTS_MAX: u8 = 8;
-/// A request that hangs or crashes its master must not reach every server of the group.
-const FAILED_MASTERS_MAX: u8 = 2;
-/// A new master may get a recent user a moment late. Each attempt adds to its ACL log and login throttle.
+/// A new master may get a recent user a moment late. Each attempt adds to its ACL log.
 const WRONG_PASSWORDS_MAX: u8 = 6;
 const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(500);
 const CAUSE_BYTES_MAX: usize = 200;
@@ -73,8 +71,9 @@ impl Outage {
         self.unanswered = None;
     }
 
-    pub(super) fn allows_sending_in(&self, epoch: u64) -> bool {
-        self.unanswered.is_none_or(|(count, last)| count < FAILED_MASTERS_MAX || last == epoch)
+    /// How many masters before that of `epoch` have left the requests unanswered.
+    pub(super) fn failed_masters(&self, epoch: u64) -> u8 {
+        self.unanswered.map_or(0, |(count, last)| count - u8::from(last == epoch))
     }
 
     pub(super) fn retry_at_once(&mut self) {

@@ -26,13 +26,14 @@ impl Link {
         if is_ending || !self.update_connection(cx)? || !may_send || self.queue.next_unsent().is_none() {
             return Ok(());
         }
-        if !self.outage.allows_sending_in(self.epoch) {
-            return Err(CloseReason::RepeatLimit);
-        }
+        let failed_masters = self.outage.failed_masters(self.epoch);
         self.sent_epoch = self.epoch;
         while self.prepare_next(cx)
             && let Some(request) = self.queue.pop_unsent()
         {
+            if failed_masters > 0 && failed_masters >= failed_masters_max(&request) {
+                return Err(CloseReason::RepeatLimit);
+            }
             self.send_request(cx, request)?;
         }
         if let Some(session) = self.session.as_ref().filter(|_| cx.shared.settings.bugs.acks_unanswered) {
@@ -200,4 +201,11 @@ impl Link {
         self.connection.output.tail().extend_from_slice(request);
         self.queue.push_sent(None);
     }
+}
+
+/// A request that hangs or crashes its master must not cause one failover after another. Commands that are unlikely to
+/// be the cause get more attempts.
+fn failed_masters_max(request: &Request) -> u8 {
+    let name = request.command.name();
+    if name == "keys" || name.starts_with("eval") || name.starts_with("fcall") { 2 } else { 5 }
 }

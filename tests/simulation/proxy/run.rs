@@ -340,6 +340,11 @@ impl<'a> Run<'a> {
                     && plan.cut_period_ms > 0;
                 may_have_lost_write || may_have_moved || plan.has_short_wait || plan.has_plain_links
             }
+            CloseReason::RepeatLimit => {
+                let role = self.connections[&id].application.role;
+                matches!(role, Role::Mixed | Role::ShortLived | Role::Bulk)
+                    && self.world.sum_of_epochs() >= self.first_epochs[id] + 2
+            }
             CloseReason::StateLost => plan.has_short_wait,
             CloseReason::MessagesLost if !self.context.is_cluster() => {
                 let silence_us = self.world.now_us - self.connections[&id].application.last_message_us;

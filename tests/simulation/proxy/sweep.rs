@@ -44,6 +44,14 @@ fn clients_notice_faults_only_as_pauses() {
     }
 }
 
+/// In the first, a transaction moves while it is being restored. In the second, a move and held writes await a commit together.
+#[test]
+fn seeds_with_rare_coincidences_pass() {
+    for plan in [139, 695].map(Plan::proxy) {
+        assert_eq!(run(plan.clone(), draw(&plan)).failure, None, "seed {}", plan.seed);
+    }
+}
+
 #[test]
 fn same_seed_gives_same_digest() {
     for seed in [1, 2] {

@@ -132,7 +132,9 @@ impl World {
         }
         self.note(format!("kill {}", self.nodes[index].node.address));
         self.nodes[index].paused = false;
-        self.nodes[index].deferred.clear();
+        for event in std::mem::take(&mut self.nodes[index].deferred) {
+            self.reset_unaccepted_link(event);
+        }
         self.nodes[index].supervisors.clear();
         self.newest_copy.stopped(index);
         if self.has_real_servers() {

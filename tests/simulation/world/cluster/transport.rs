@@ -77,6 +77,16 @@ impl World {
         }
     }
 
+    /// The kernel resets the connections that a killed process had not accepted. Only the proxy depends on that.
+    pub(in crate::simulation::world) fn reset_unaccepted_link(&mut self, deferred: Event) {
+        if let Event::Cluster(ClusterEvent::ClientSegment(segment)) = deferred
+            && matches!(segment.content, Content::Open)
+            && self.plan.proxy.is_some()
+        {
+            self.send_to_client(segment.connection, Content::Close);
+        }
+    }
+
     pub(super) fn on_client_segment(&mut self, segment: ClientSegment) {
         let ClientSegment { connection, to_server, content } = segment;
         let Connection { client, server, server_closed_us, .. } = *self.client_connection(connection);
