@@ -179,14 +179,18 @@ fn wait_applies_to_a_slow_request_only_while_its_master_is_down() {
 
 #[test]
 fn write_of_a_client_that_gave_up_does_not_reach_the_next_master() {
-    let mut script = Script::attached(&small_buffers());
-    script.request("INCR a\n");
-    assert_eq!(script.reply("+OK sync\r\n"), "INCR a\n");
-    script.sleep(5);
-    script.handle(Input::ClientEof);
-    script.handle(Input::Topology(Arc::new(Topology::group(Some(Address::new("127.0.0.1", 2)), 2))));
-    assert!(!script.accept(&[ATTACHED, "+RESUMED 0 sync\r\n"]).contains("INCR"));
-    assert_eq!(script.closed, Some(CloseReason::ClientLeft));
+    for has_session in [false, true] {
+        let mut script = Script::attached(&small_buffers());
+        script.request("INCR a\n");
+        if has_session {
+            assert_eq!(script.reply("+OK sync\r\n"), "INCR a\n");
+        }
+        script.sleep(5);
+        script.handle(Input::ClientEof);
+        assert_eq!(script.closed, None);
+        script.handle(Input::Topology(Arc::new(Topology::group(Some(Address::new("127.0.0.1", 2)), 2))));
+        assert_eq!(script.closed, Some(CloseReason::ClientLeft));
+    }
 }
 
 #[test]

@@ -132,10 +132,14 @@ impl Link {
             && !self.connection.pushes.is_used()
     }
 
-    /// Whether requests are waiting for a master.
+    /// Whether requests are waiting for a master, or have had to.
     pub(super) fn is_delayed(&self) -> bool {
-        !self.queue.is_empty()
-            && (self.outage.has_failure() || self.down_since.is_some() || !self.is_connected())
+        self.queue.oldest().is_some_and(|request| {
+            self.interrupted_at > Some(request.received_at)
+                || self.outage.cause().is_some()
+                || self.down_since.is_some()
+                || !self.is_connected()
+        })
     }
 
     pub(super) fn is_monitor(&self) -> bool {

@@ -94,11 +94,6 @@ impl Outage {
         self.since.is_some_and(|since| now >= since + duration)
     }
 
-    /// False during a first handshake in which nothing has failed.
-    pub(super) fn has_failure(&self) -> bool {
-        self.cause.is_some() || self.restarts > 0
-    }
-
     pub(super) fn cause(&self) -> Option<&str> {
         self.cause.as_deref()
     }
