@@ -298,6 +298,10 @@ impl<'a> Run<'a> {
         self.topology_index = index;
         if topology != *self.shell.topology {
             self.world.note(format!("proxy: the topology of index {index}"));
+            if self.shell.topology.shards().first().is_some_and(|home| home.name != topology.shards()[0].name)
+            {
+                self.context.counts.count("home_changes");
+            }
             self.shell.topology = Arc::new(topology);
             for connection in self.connections.values_mut() {
                 connection.set_topology(self.world.now_us, self.shell.topology.clone());
@@ -342,7 +346,7 @@ impl<'a> Run<'a> {
             }
             CloseReason::RepeatLimit => {
                 let role = self.connections[&id].application.role;
-                matches!(role, Role::Mixed | Role::ShortLived | Role::Bulk)
+                matches!(role, Role::Mixed | Role::ShortLived | Role::Bulk | Role::Producer(_))
                     && self.world.sum_of_epochs() >= self.first_epochs[id] + 2
             }
             CloseReason::StateLost => plan.has_short_wait,

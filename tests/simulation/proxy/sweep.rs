@@ -36,6 +36,7 @@ fn clients_notice_faults_only_as_pauses() {
         "late_deliveries",
         "back_pressure",
         "cache_flushes",
+        "home_changes",
         "waits_for_freed_records",
         "justified_closes",
     ];
