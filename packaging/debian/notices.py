@@ -14,6 +14,7 @@ COMMON_LICENCES = {
         re.DOTALL,
     ),
     "GFDL-1.2": re.compile(r"[ \t]*GNU Free Documentation License\s+Version 1\.2, November 2002.*", re.DOTALL),
+    "GPL-2": re.compile(r"[ \t]*GNU GENERAL PUBLIC LICENSE\s+Version 2, June 1991.*", re.DOTALL),
     "MPL-2.0": re.compile(r"Mozilla Public License,? [Vv]ersion 2\.0\s+=*\s*1\. Definitions.*", re.DOTALL),
 }
 RULE = "-" * 78
