@@ -45,13 +45,10 @@ fn evictions_keep_used_memory_at_maxmemory_and_reach_the_replica() {
     let info = wire.line("INFO memory");
     let used = info_number(&info, "used_memory") - info_number(&info, "mem_not_counted_for_evict");
     assert!(used < max + (1 << 20), "{used} of {max}");
-    // Background ticks evict the remaining excess.
-    let mut size = 0;
-    eventually("every key is there or was evicted", || {
-        size = number(&wire.line("DBSIZE"));
-        let evicted = field(&mut wire, "stats", "evicted_keys");
-        size as u64 + evicted == 20_000 && number(&wire.line("DBSIZE")) == size
-    });
+    // At the limit, any allocation makes the next tick evict more keys, so the counts below would keep changing.
+    assert!(wire.line("CONFIG SET maxmemory 0").is_ok());
+    let size = number(&wire.line("DBSIZE"));
+    assert_eq!(size as u64 + field(&mut wire, "stats", "evicted_keys"), 20_000);
     assert!((3_000..15_000).contains(&size), "four megabytes hold {size} keys of about 500 bytes");
     assert_eq!(number(&wire.line("EXISTS key:19999")), 1, "the newest stays");
     eventually("the replica has deleted the evicted keys", || number(&other.line("DBSIZE")) == size);
