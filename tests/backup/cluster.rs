@@ -36,7 +36,7 @@ fn backups_fit_any_layout_and_have_each_key_once_while_slots_move() {
     operator.fails("backup shard-1 -o all.tar", 2, "name its cluster, mycluster");
 
     // The target of a slow move has hidden copies of keys that the source still owns.
-    fleet.ok("set mycluster move-rate 4kb");
+    fleet.ok("set mycluster move-rate 1kb");
     fleet.ok("move mycluster --slots 0-8000 --to shard-2 --no-wait");
     fleet.eventually("keys are copied", || fleet.cluster().moves.iter().any(|it| it.keys_sent > 1));
     let report = operator.ok("backup mycluster -o all.tar --json").json();

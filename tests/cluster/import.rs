@@ -66,6 +66,8 @@ fn start_old_cluster(start_node: impl Fn(&[&str]) -> Process) -> Vec<Process> {
     eventually("the old cluster is up", || {
         let is_up = |node: &Process| {
             node.connect().line("CLUSTER INFO").as_str().unwrap().contains("cluster_state:ok")
+                // Masters ignore a failover request until gossip tells them that its sender is a replica.
+                && node.connect().line("CLUSTER NODES").as_str().unwrap().contains("slave")
         };
         nodes.iter().all(is_up) && has_field(&nodes[3], "master_link_status", "up")
     });

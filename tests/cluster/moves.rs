@@ -392,6 +392,8 @@ fn append_only_files_restore_both_sides() {
 
     begin(&mut cluster);
     commit(&mut cluster);
+    // The source deletes its keys only after the target has stored the map.
+    await_stored_keys(&cluster.shards[0], 0);
     // The reply to a write waits for the earlier records of the file.
     let own_key = cluster.key(0, 0);
     run(cluster.master(0), &format!("SET {own_key} 1"));

@@ -77,6 +77,8 @@ fn a_move_outlasts_its_command_and_can_be_cancelled_or_joined() {
     Client::new(&fleet.servers).assert_filled(&keys);
 
     let command = fleet.spawn_at(fleet.sentinels[1], args);
+    // The source may still report the export of the cancelled move.
+    fleet.eventually("the second move is queued", || states().len() == 2);
     wait_for_export();
     fleet.ok(&format!("cancel mycluster {}", fleet.cluster().moves[1].id));
     let ended = Ended::of(command);

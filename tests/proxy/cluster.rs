@@ -3,7 +3,7 @@
 use super::support::Proxy;
 use crate::support::fleet::{CLUSTER, Cluster, field, info_field};
 use crate::support::scan::{self, Scan};
-use crate::support::{Wire, eventually};
+use crate::support::{Wire, all_threads_stopped, eventually};
 use rustix::process::{Pid, Signal, kill_process};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -66,6 +66,9 @@ fn requests_without_keys_leave_a_hung_shard() {
     let signal =
         |signal| pids.iter().for_each(|&pid| kill_process(Pid::from_raw(pid).unwrap(), signal).unwrap());
     signal(Signal::STOP);
+    eventually("the shard is stopped", || {
+        pids.iter().copied().map(i32::unsigned_abs).all(all_threads_stopped)
+    });
     expect(&mut writer, "PING; INCR a", "PONG; 2");
     expect(&mut proxy.connect(), "CLIENT SETNAME new; GET a", "OK; 2");
     eventually("the subscriber has moved", || writer.line("PUBLISH news 1").as_integer() == Some(1));

@@ -162,7 +162,10 @@ mod tests {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         let program = dir.path().join("program");
-        std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
+        // If this process wrote the file, another test's child could inherit the descriptor and cause ETXTBSY.
+        let mut writer = std::process::Command::new("sh");
+        writer.args(["-c", r#"printf '#!/bin/sh\n%s\n' "$1" >"$2""#, "sh", script]).arg(&program);
+        assert!(writer.status().unwrap().success());
         std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o700)).unwrap();
         let (sender, receiver) = mpsc::unbounded_channel();
         let (stop_sender, stop) = watch::channel(false);

@@ -56,7 +56,17 @@ async fn timeout_kills_process_group_and_reaps_child() {
     let dir = tempfile::tempdir().unwrap();
     let path = script(dir.path(), "sleeps", "sleep 600 & echo $! > \"$1\"; wait");
     let note = dir.path().join("child");
-    let ran = run(&path, &[note.to_str().unwrap()], 1000).await;
+    // The time limit starts after this callback, so a slow shell is not killed before it has a child.
+    let await_child = |_: u32| {
+        let began = std::time::Instant::now();
+        while !std::fs::read_to_string(&note).is_ok_and(|text| text.ends_with('\n')) {
+            assert!(began.elapsed() < Duration::from_secs(60), "the script did not start its child");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    };
+    let args = [&path, &note].map(|file| file.display().to_string());
+    let ran =
+        run_program(Path::new("/bin/sh"), &args, &[], Duration::from_millis(100), await_child).await.unwrap();
     assert_eq!(ran.ending, Ending::TimedOut);
     let child = std::fs::read_to_string(&note).unwrap();
     let stat = format!("/proc/{}/stat", child.trim());

@@ -85,13 +85,17 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("secret");
         std::fs::write(&path, "one").unwrap();
+        let (polls, mut polls_begun) = tokio::sync::watch::channel(0_u32);
         let mut reloads = watch({
             let paths = vec![path.clone(), dir.path().join("absent")];
-            move || paths.clone()
+            move || {
+                polls.send_modify(|count| *count += 1);
+                paths.clone()
+            }
         })
         .unwrap();
-        // Wait for the first poll. An earlier write would not count as a change.
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        // A write before the end of the first poll would not count as a change.
+        polls_begun.wait_for(|count| *count >= 2).await.unwrap();
         std::fs::write(&path, "two and more").unwrap();
         let why = tokio::time::timeout(Duration::from_secs(20), reloads.recv()).await.unwrap();
         assert_eq!(why, Some(ReloadReason::Changed));

@@ -132,6 +132,8 @@ async fn every_route_responds_with_security_headers() {
         ("GET /events?view=x-ray", 400, "'view' must be"),
         ("GET /\nContent-Length: 5\r\n", 413, "A body is not expected"),
     ] {
+        // On a busy machine, one status would become stale before the last request.
+        served.status.send_replace(Arc::new(sample::healthy()));
         let (got, answer) = served.ask(request).await;
         assert_eq!(got, code, "{request}: {answer}");
         assert!(answer.contains(text), "{request}: {answer}");

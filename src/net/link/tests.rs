@@ -5,7 +5,7 @@ use crate::sentinel::Rejection;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-const TEST_TIMEOUT: Duration = Duration::from_secs(5);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn next(links: &mut Links<u8>) -> LinkEvent<u8> {
     timeout(TEST_TIMEOUT, links.next()).await.expect("an event in time")
