@@ -69,6 +69,8 @@ fn format_reply(reply: &[u8]) -> String {
 fn vedette_matches_golden_scripts() {
     for path in scripts() {
         let mut executor = Executor::new(1);
+        // The scripts expect exact replies to TTL.
+        executor.frozen_ms = Some(super::executor::wall_clock_ms());
         for step in steps(&std::fs::read_to_string(&path).expect("a script")) {
             let (protocol, argv) = request(&step);
             let reply = format_reply(&executor.execute(&argv, protocol));
@@ -84,21 +86,31 @@ fn stock_redis_matches_golden_scripts() {
     for path in scripts() {
         stock.reset(Protocol::Resp2);
         let mut current_protocol = Protocol::Resp2;
-        let mut blessed = String::new();
-        for step in steps(&std::fs::read_to_string(&path).expect("a script")) {
-            let (protocol, argv) = request(&step);
-            let mut reply = step.reply.clone();
-            if !step.vedette_only {
-                if protocol != current_protocol {
-                    stock.send(if protocol == Protocol::Resp3 { b"HELLO 3\r\n" } else { b"HELLO 2\r\n" });
-                    stock.receive();
-                    current_protocol = protocol;
-                }
-                let mut bytes = Vec::new();
-                vedette::resp::encode::command(&mut bytes, &argv);
-                stock.send(&bytes);
-                reply = format_reply(&stock.receive());
+        let script = steps(&std::fs::read_to_string(&path).expect("a script"));
+        // One pipeline, so that a stall of this thread cannot change the replies to TTL.
+        let (mut requests, mut is_compared) = (Vec::new(), Vec::new());
+        for (protocol, argv) in script.iter().filter(|step| !step.vedette_only).map(request) {
+            if protocol != current_protocol {
+                let version = if protocol == Protocol::Resp3 { "3" } else { "2" };
+                vedette::resp::encode::command(&mut requests, &["HELLO", version]);
+                is_compared.push(false);
+                current_protocol = protocol;
             }
+            vedette::resp::encode::command(&mut requests, &argv);
+            is_compared.push(true);
+        }
+        stock.send(&requests);
+        let mut replies = Vec::new();
+        for is_compared in is_compared {
+            let reply = stock.receive();
+            if is_compared {
+                replies.push(format_reply(&reply));
+            }
+        }
+        let mut replies = replies.into_iter();
+        let mut blessed = String::new();
+        for step in script {
+            let reply = if step.vedette_only { step.reply.clone() } else { replies.next().expect("a reply") };
             if bless {
                 blessed += &format!("{}{}\n{}", step.head, step.request, reply);
             } else {

@@ -1,7 +1,7 @@
 //! A synchronous master that cannot commit, loses its lease or loses its role.
 
 use super::server_support::{Master, MockReplica, assert_error, assert_silent, grant, number};
-use crate::support::{Process, Wire, eventually};
+use crate::support::{Process, WAIT_FOR_CLIENTS_SCRIPT, Wire, eventually};
 use vedette::resp::Reply;
 
 fn await_blocked(wire: &mut Wire, count: usize) {
@@ -221,13 +221,13 @@ fn a_suspended_script_shows_nothing_and_gets_no_reply_after_a_fence() {
     let mut master = Master::start("sync", &["--busy-reply-threshold", "1"]);
     let (mut caller, mut subscriber) = (master.connect(), master.connect());
     assert_eq!(subscriber.line("SUBSCRIBE news").error(), None);
-    let script = "redis.call('SET', 'k', 1) redis.call('PUBLISH', 'news', 'x') \
-                  local function now() local t = redis.call('TIME') return t[1] * 1e6 + t[2] end \
-                  local start = now() while now() - start < 1e6 do end";
-    caller.send(&["EVAL", script, "0"]);
+    let script =
+        format!("redis.call('SET', 'k', 1) redis.call('PUBLISH', 'news', 'x') {WAIT_FOR_CLIENTS_SCRIPT}");
+    caller.send(&["EVAL", &script, "1", "k", "20"]);
     eventually("the script is busy", || master.sentinel.line("PING").error().is_some());
     master.commit();
     assert_silent([&mut caller, &mut subscriber]);
     assert_eq!(master.sentinel.line("VEDETTE FENCE g 2").error(), None);
+    let _awaited = [(); 20].map(|()| master.connect());
     assert_eq!((caller.rest(), subscriber.rest()), (Vec::new(), Vec::new()));
 }

@@ -1,6 +1,6 @@
 //! Guarantee P18: in a planned switchover, each request is answered or not executed.
 
-use super::server_support::Master;
+use super::server_support::{Master, number};
 use crate::replication::info;
 use crate::support::fleet::{Cluster, Daemon, Data, Fleet, GROUP, PATIENT_RAFT, info_field};
 use crate::support::{DEADLINE, Ended, Process, Wire, eventually, free_port, spawn_vedette, vedette};
@@ -92,7 +92,9 @@ fn the_fence_of_a_paused_master_keeps_only_committed_replies() {
     master.write(&format!("SETRANGE job {} x", VALUE_BYTES - 1));
     let (mut committed, mut uncommitted) = (SlowReader(master.connect()), master.connect());
     master.execute(&mut committed.0, &["GETDEL", "job"]);
+    let wrote = number(&mut master.sentinel, "vedette_wrote");
     master.commit();
+    eventually("GETDEL is committed", || number(&mut master.sentinel, "vedette_commit_offset") >= wrote);
     committed.0.send_raw(b"BLPOP empty 0\r\nPING\r\n");
     master.execute(&mut uncommitted, &["SET", "k", "1"]);
     eventually("the pop blocks", || {
@@ -113,6 +115,7 @@ fn a_terminated_master_answers_slow_readers_directly_and_through_the_proxy() {
     let args = args.split(' ').map(String::from).collect();
     let _proxy =
         Daemon::new("proxy".into(), port, vedette(), args, fleet.dir.path().join("proxy.log")).started();
+    eventually("the proxy serves", || Wire::once(port, &["EXISTS", "proxied"]) == Some(Reply::Integer(0)));
     let readers = [SlowReader::start(master, "direct"), SlowReader::start(port, "proxied")];
     let mut idle = Wire::connect(master);
     fleet.data[0].signal(Signal::TERM);

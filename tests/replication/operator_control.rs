@@ -74,6 +74,8 @@ fn a_paused_replica_does_not_apply_the_stream() {
 fn a_transaction_finishes_its_writes_before_a_demotion() {
     let (master, replica) = pair(&[]);
     let mut wire = master.connect();
+    // A demotion discards the stream of a replica that has not acknowledged its snapshot yet.
+    assert_eq!(wire.line("WAIT 1 0"), Reply::Integer(1));
     run(&mut wire, &["MULTI", "SET a 1", "REPLICAOF 127.0.0.1 0", "SET b 2", "ROLE"]);
     let replies = wire.line("EXEC");
     let replies = replies.as_array().unwrap();

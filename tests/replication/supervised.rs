@@ -208,6 +208,10 @@ fn a_replica_gets_the_end_of_a_fenced_masters_stream() {
     lease(&mut sentinel, 2, 60_000, 0, 0, "");
     assert!(to_replica.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", master.port)).is_ok());
     eventually("it follows", || follows(&replica));
+    // The master sends the stream only after the first acknowledgement.
+    eventually("the replica is online", || {
+        info(&mut sentinel, "slave0").is_some_and(|line| line.contains("state=online"))
+    });
     signal(&replica, "-STOP");
     eventually("all threads are stopped", || all_threads_stopped(replica.pid()));
     assert!(master.connect().ask(&["SET", "big", &"x".repeat(BIG_BYTES)]).is_ok());
@@ -417,18 +421,20 @@ fn writes_of_script_running_at_fence_are_discarded() {
     assert!(to_new.line(&format!("VEDETTE FOLLOW g 1 127.0.0.1 {}", old.port)).is_ok());
     assert!(to_old.line("SET shared 1").is_ok());
     assert_eq!(to_old.line("WAIT 1 20000"), Reply::Integer(1));
-    let script = "redis.call('set', 'ghost', 1) \
-                  local function now() local t = redis.call('time') return t[1] * 1000 + t[2] / 1000 end \
-                  local stop = now() + 1500 while now() < stop do end redis.call('incr', 'ghost')";
-    caller.send(&["EVAL", script, "0"]);
+    let script = format!(
+        "local function wait() {WAIT_FOR_CLIENTS_SCRIPT} end wait() redis.call('append', KEYS[1], 'y')"
+    );
+    caller.send(&["EVAL", &script, "1", "ghost", "20"]);
+    let mut other = old.connect();
     eventually("the server replies BUSY", || {
-        old.connect().line("PING").error().is_some_and(|text| text.starts_with("BUSY"))
+        other.line("PING").error().is_some_and(|text| text.starts_with("BUSY"))
     });
     assert!(to_old.line("VEDETTE FENCE g 2").as_array().is_some());
     assert!(to_new.line("VEDETTE PROMOTE g 2").is_ok());
     let (stamp, _) = lease(&mut to_new, 2, 60_000, 0, 0, "");
     assert!(lease(&mut to_new, 2, 60_000, stamp, 0, "").1);
     let order = format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", new.port);
+    let _awaited = [(); 20].map(|()| old.connect());
     eventually("the script is over", || old.connect().line(&order).is_ok());
     assert!(to_new.line("SET elsewhere 1").is_ok());
     eventually("it follows", || old.connect().line("GET elsewhere").as_str() == Some("1"));

@@ -114,7 +114,9 @@ fn change_a_little(master: &Process) {
 
 #[test]
 fn replicas_resync_by_replid2_after_promotion() {
-    let (master, first, second) = (Process::vedette(&[]), Process::vedette(&[]), Process::vedette(&[]));
+    // A ping after the promotion would put the second replica ahead of the first and force a full sync.
+    let master = Process::vedette(&["--repl-ping-replica-period", "3600"]);
+    let (first, second) = (Process::vedette(&[]), Process::vedette(&[]));
     fill(&master);
     follow(&first, &master);
     follow(&second, &master);

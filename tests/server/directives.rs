@@ -166,12 +166,13 @@ fn server_end(server: &Process, wire: &mut Wire) -> String {
 }
 
 /// The kind and the remaining seconds of the socket's timer in `/proc/net/tcp`.
-fn keepalive_timer(end: &str) -> (u32, u64) {
+/// The table is read in parts, so it can miss a socket while others close.
+fn keepalive_timer(end: &str) -> Option<(u32, u64)> {
     let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
-    let line = table.lines().find(|line| line.contains(end)).expect("the connection is there");
+    let line = table.lines().find(|line| line.contains(end))?;
     let timer = line.split_whitespace().nth(5).unwrap();
     let (kind, ticks) = timer.split_once(':').unwrap();
-    (kind.parse().unwrap(), u64::from_str_radix(ticks, 16).unwrap() / 100)
+    Some((kind.parse().unwrap(), u64::from_str_radix(ticks, 16).unwrap() / 100))
 }
 
 #[test]
@@ -180,15 +181,15 @@ fn tcp_keepalive_follows_latest_setting() {
     let mut first = server.connect();
     // The retransmission timer runs until the last reply is acknowledged, so send nothing meanwhile.
     let end = server_end(&server, &mut first);
-    eventually("the default holds", || matches!(keepalive_timer(&end), (2, 101..=300)));
+    eventually("the default holds", || matches!(keepalive_timer(&end), Some((2, 101..=300))));
     assert!(set(&mut first, "tcp-keepalive", "100").is_ok());
     let mut second = server.connect();
     let end = server_end(&server, &mut second);
-    eventually("the shorter keepalive applies", || matches!(keepalive_timer(&end), (2, 0..=100)));
+    eventually("the shorter keepalive applies", || matches!(keepalive_timer(&end), Some((2, 0..=100))));
     assert!(set(&mut first, "tcp-keepalive", "0").is_ok());
     let mut third = server.connect();
     let end = server_end(&server, &mut third);
-    eventually("keepalive is disabled", || keepalive_timer(&end).0 == 0);
+    eventually("keepalive is disabled", || matches!(keepalive_timer(&end), Some((0, _))));
 }
 
 #[test]

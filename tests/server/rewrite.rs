@@ -27,7 +27,8 @@ fn started(program: &str, file: &Path) -> (Daemon, Wire) {
         || process.log(),
         || {
             wire = Wire::try_connect(port);
-            wire.as_mut().is_some_and(|wire| wire.try_ask(&["PING"]).is_some())
+            let reply = wire.as_mut().and_then(|wire| wire.try_ask(&["PING"]));
+            reply.is_some_and(|reply| !reply.error().is_some_and(|error| error.starts_with("LOADING")))
         },
     );
     (process, wire.unwrap())

@@ -2,7 +2,7 @@
 //! long-running scripts.
 
 use crate::replication::{content, follows, offset};
-use crate::support::{Process, eventually};
+use crate::support::{Process, WAIT_FOR_CLIENTS_SCRIPT, eventually};
 use vedette::resp::Reply;
 
 /// One script per line (`\n` is a line break within it), or a plain request after `> `.
@@ -114,12 +114,16 @@ fn evictions_and_expirations_propagate_after_a_long_script() {
     let limit = (used + 2_000_000).to_string();
     let args = ["CONFIG", "SET", "maxmemory", &limit, "maxmemory-policy", "allkeys-random"];
     assert!(other.ask(&args).is_ok());
-    let script = "redis.call('set', 'k', '41', 'px', 100) \
-                  for i = 1, 4000 do redis.call('set', 'k' .. i, string.rep('x', 1000)) end \
-                  local function now() local t = redis.call('time') return t[1] * 1000 + t[2] / 1000 end \
-                  local stop = now() + 1000 while now() < stop do end return redis.call('dbsize')";
-    caller.send(&["EVAL", script, "0"]);
+    let script = format!(
+        "redis.call('set', 'k', '41', 'px', 100) \
+         for i = 1, 4000 do redis.call('set', 'k' .. i, string.rep('x', 1000)) end \
+         local function now() local t = redis.call('time') return t[1] * 1000 + t[2] / 1000 end \
+         local function wait() {WAIT_FOR_CLIENTS_SCRIPT} end \
+         local stop = now() + 1000 wait() while now() < stop do end return redis.call('dbsize')"
+    );
+    caller.send(&["EVAL", &script, "1", "k1", "10"]);
     eventually("other clients get BUSY", || other.line("PING").error().is_some());
+    let _awaited = [(); 10].map(|()| master.connect());
     while other.line("PING").error().is_some() {
         assert!(other.line("WATCH k").is_ok());
         std::thread::sleep(std::time::Duration::from_millis(20));

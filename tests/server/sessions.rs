@@ -91,8 +91,11 @@ fn write_pause_allows_no_writes_scripts() {
 fn pause_hides_expired_keys_without_deleting_them() {
     for server in both(&[]) {
         let mut wire = server.connect();
-        assert!(wire.line("SET k v PX 50").is_ok());
-        assert!(wire.line("CLIENT PAUSE 1000000 WRITE").is_ok());
+        // One transaction, so that the key cannot be deleted before the pause begins.
+        for line in ["MULTI", "SET k v PX 50", "CLIENT PAUSE 1000000 WRITE"] {
+            assert_eq!(wire.line(line).error(), None, "{line}");
+        }
+        assert!(wire.line("EXEC").as_array().unwrap().iter().all(Reply::is_ok));
         eventually("the key has expired", || wire.line("GET k") == Reply::Null);
         assert_eq!(wire.line("DBSIZE"), Reply::Integer(1), "a read does not delete the key during the pause");
         assert!(wire.line("INFO stats").as_str().unwrap().contains("expired_keys:0\r\n"));

@@ -36,14 +36,28 @@ fn unix_socket_clients_are_listed_as_in_redis() {
     let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let ours = start(Process::vedette, here.path(), &[]);
     let theirs = start(Process::redis, there.path(), &[]);
-    let output = |(_process, socket): &(Process, PathBuf)| {
+    let output = |(process, socket): &(Process, PathBuf)| {
         let file = std::fs::symlink_metadata(socket).unwrap();
         let mut output =
             vec![format!("{} {:o}", file.file_type().is_socket(), file.permissions().mode() & 0o777)];
         output.push(client_fields(&cli(socket, &["CLIENT", "INFO"]), socket));
-        output.push(client_fields(&cli(socket, &["CLIENT", "LIST"]), socket));
+        // A client stays listed until the server has noticed that it disconnected.
+        let mut list = String::new();
+        eventually("earlier clients are removed", || {
+            list = cli(socket, &["CLIENT", "LIST"]);
+            list.lines().count() == 1
+        });
+        output.push(client_fields(&list, socket));
+        let mut observer = process.connect();
+        let mut await_disconnect = || {
+            eventually("only the observer is connected", || {
+                observer.line("CLIENT LIST").as_str().unwrap().lines().count() == 1
+            });
+        };
         let path = format!("{}:0", socket.display());
+        await_disconnect();
         output.push(cli(socket, &["CLIENT", "KILL", "ADDR", &path]));
+        await_disconnect();
         output.push(cli(socket, &["CLIENT", "KILL", "ADDR", &path, "SKIPME", "no"]));
         output.push(cli(socket, &["CONFIG", "GET", "unixsocketperm"]));
         output.push(cli(socket, &["CONFIG", "SET", "unixsocket", "/elsewhere"]));
