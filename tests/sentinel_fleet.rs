@@ -9,8 +9,9 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-fn launch(nodes: usize) -> Fleet {
-    let builder = Fleet::builder().data(Data::Stock).nodes(nodes).down_after_ms(1000).minimal_config();
+fn launch(nodes: usize, down_after_ms: u64) -> Fleet {
+    let builder =
+        Fleet::builder().data(Data::Stock).nodes(nodes).down_after_ms(down_after_ms).minimal_config();
     // By default, Redis waits for more replicas before a diskless sync.
     builder.directive("repl-diskless-sync-delay", "0").directive("repl-ping-replica-period", "1").launch()
 }
@@ -35,7 +36,8 @@ fn master_is(sentinel: u16, port: u16) -> bool {
 
 #[test]
 fn three_sentinels_announce_new_master() {
-    let mut fleet = launch(2);
+    // The only replica must stay in the sync set during a stall. A crash is detected before down-after.
+    let mut fleet = launch(2, 5000);
     let (master, replica) = (fleet.data[0].port, fleet.data[1].port);
 
     fleet.await_sentinels("an answer", |port| ask(port, "PING").starts_with("+PONG"));
@@ -90,7 +92,7 @@ fn three_sentinels_announce_new_master() {
 
 #[test]
 fn a_sentinel_that_lost_its_log_gets_its_vote_back() {
-    let mut fleet = launch(0);
+    let mut fleet = launch(0, 1000);
     fleet.await_sentinels("a leader", |port| {
         let raft = ask(port, "INFO raft");
         raft.contains("vedette_fresh:yes") && ask(port, "INFO sentinel").contains("sentinel_masters:1")

@@ -68,6 +68,9 @@ fn delivers_the_replies_of_a_replaced_master_and_then_closes() {
     // The reply is larger than the socket buffers, so it is still in flight when the master changes.
     assert_eq!(busy.line("SETRANGE key 29999999 x").as_integer(), Some(30_000_000));
     busy.send(&["GET", "key"]).unwrap();
+    proxy.until("the request has reached the master", || {
+        flat(&old.connect().line("INFO commandstats")).contains("cmdstat_get:")
+    });
     let mut admin = sentinel.connect();
     assert!(admin.line("SENTINEL REMOVE m").is_ok());
     assert!(admin.line(&format!("SENTINEL MONITOR m 127.0.0.1 {} 1", new.port)).is_ok());

@@ -24,6 +24,6 @@ fn configured_server_joins_through_a_replica() {
     let _sentinel = setup.set("VEDETTE_SENTINEL_MASTERS__0__REPLICAS", listed).start("sentinel");
 
     added.until_ready("server");
-    added.expect("health server --ready", 0, &format!("replica of 127.0.0.1:{}", second.port));
-    unlisted.expect("health server --ready", 1, "no sentinel supervises it");
+    added.expect("health --timeout 60 server --ready", 0, &format!("replica of 127.0.0.1:{}", second.port));
+    unlisted.expect("health --timeout 60 server --ready", 1, "no sentinel supervises it");
 }

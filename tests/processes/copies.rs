@@ -104,7 +104,15 @@ fn a_copy_is_refused_until_restored_and_then_keeps_the_newest_data() {
     assert_eq!(live.group_status().replicas.len(), 1);
 
     let ids = |fleet: &Fleet| {
-        let field = |name| info_field(fleet.data[0].port, name).unwrap();
+        // A restarted server disconnects its clients when it is assigned a role.
+        let field = |name: &str| {
+            let mut value = None;
+            fleet.wait(name, DEADLINE, || {
+                value = info_field(fleet.data[0].port, name);
+                value.is_some()
+            });
+            value.unwrap()
+        };
         [field("vedette_node"), field("vedette_group_id"), fleet.status().cluster_id]
     };
     let new_ids = ids(&copy);
@@ -131,7 +139,8 @@ fn a_restored_cluster_keeps_its_slots() {
     for server in &live.data {
         let map = live.dir.path().join(format!("{}/vedette-{}.slots", server.name, server.port));
         live.wait("the new map is stored", DEADLINE, || {
-            let map = vedette::model::cluster::ClusterMap::decode(&fs::read(&map).unwrap()).unwrap();
+            let Ok(stored) = fs::read(&map) else { return false };
+            let map = vedette::model::cluster::ClusterMap::decode(&stored).unwrap();
             map.shards[1].slots.iter().next() == Some(5061)
         });
     }

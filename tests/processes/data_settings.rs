@@ -196,7 +196,13 @@ fn remedies_make_the_shards_of_a_cluster_equal() {
             send(port, "CONFIG SET share-users auto");
         }
     }
-    let [users, settings] = ["users-differ", "settings-differ"].map(|kind| await_problem(follower, kind));
+    // A sentinel that polled a server while it had `share-users no` offers no adoption until its next poll.
+    let mut users = None;
+    cluster.eventually("the adoption of one server's users is offered", || {
+        users = problem(follower, "users-differ").filter(|found| found.remedy.contains("--from 127.0.0.1"));
+        users.is_some()
+    });
+    let (users, settings) = (users.unwrap(), await_problem(follower, "settings-differ"));
     assert_eq!(users.cluster.as_deref(), Some(CLUSTER));
     expect(follower, "vedette config set shard-1 timeout 900", 2, "name its cluster");
     expect(follower, &settings.commands[0], 0, "In force on");

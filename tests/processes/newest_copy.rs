@@ -57,11 +57,10 @@ fn check_catch_up_from_priority_zero_replica(master: Data, behind: Data, ahead: 
     fleet.data[1].resume();
     assert_eq!(fleet.await_switch(old, DEADLINE).0, local);
     assert_eq!(get(local, "last").as_deref(), Some("yes"));
-    assert!(
-        fleet.has_logged("-failover-abort-caught-up") && !fleet.has_logged("+data-loss-risk"),
-        "{}",
-        fleet.logs()
-    );
+    fleet.wait("the catch-up and the switch are logged", DEADLINE, || {
+        fleet.has_logged("-failover-abort-caught-up") && fleet.has_logged("+switch-master")
+    });
+    assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
     fleet.wait("the source follows the new master", DEADLINE, || {
         info(remote, "master_port") == Some(local.to_string())
     });
@@ -159,8 +158,7 @@ fn a_replica_that_cannot_apply_leaves_the_sync_set_and_says_why() {
 fn an_emptied_master_with_an_append_only_file_is_demoted_although_it_was_written_to() {
     let mut fleet = Fleet::builder().append_only().down_after_ms(5000).start();
     let old = fleet.master().unwrap();
-    fleet.write(old, &["SET", "kept", "1"]);
-    assert_eq!(Wire::once(old, &["WAIT", "2", "1000"]).and_then(|reply| reply.as_integer()), Some(2));
+    confirm(&fleet, old, "kept", "1", 2);
     let index = fleet.index_of(old);
     fleet.sentinels.iter().for_each(|sentinel| sentinel.stop());
     fleet.data[index].kill();

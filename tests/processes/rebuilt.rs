@@ -164,7 +164,7 @@ fn backup_is_restored_when_all_servers_start_from_it() {
     assert!(Wire::once(master, &["SAVE"]).unwrap().is_ok());
     let home = |server: &Daemon| fleet.dir.path().join(&server.name);
     let backup = fs::read(home(&fleet.data[fleet.index_of(master)]).join("dump.rdb")).unwrap();
-    assert!(Wire::once(master, &["FLUSHALL"]).unwrap().is_ok());
+    fleet.write(master, &["FLUSHALL"]);
     fleet.write(master, &["SET", "new", "1"]);
     let homes: Vec<_> = fleet.data.iter().map(home).collect();
     fleet.data.iter_mut().for_each(Daemon::kill);

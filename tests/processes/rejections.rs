@@ -47,9 +47,10 @@ fn a_server_that_closes_each_connection_after_the_login_is_redialled_with_back_o
     listener.set_nonblocking(true).unwrap();
     let port = listener.local_addr().unwrap().port().to_string();
     let began = Instant::now();
-    let reply =
-        Wire::once(fleet.sentinels[0].port, &["SENTINEL", "MONITOR", "closing", "127.0.0.1", &port, "2"]);
-    assert_eq!(reply.as_ref().and_then(|reply| reply.as_str()), Some("OK"));
+    fleet.sentinel_command(
+        fleet.sentinels[0].port,
+        &["SENTINEL", "MONITOR", "closing", "127.0.0.1", &port, "2"],
+    );
     let mut connections = 0;
     while connections < CONNECTIONS {
         assert!(began.elapsed() < DEADLINE, "only {connections} connections\n{}", fleet.logs());

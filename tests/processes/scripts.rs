@@ -71,16 +71,18 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     // The dead master is also reported down as a replica, and its return is reported as a replica's.
     let replica_sdown =
         format!("+sdown|slave 127.0.0.1:{first} 127.0.0.1 {first} @ {GROUP} 127.0.0.1 {second}");
+    let sdown = format!("+sdown|master {GROUP} 127.0.0.1 {first}");
+    // Scripts run concurrently, so the script of a later event can finish first.
     fleet.wait("the scripts have run", DEADLINE, || {
         ended("told.log") > 0
-            && lines(&at("told.log")).contains(&replica_sdown)
+            && [&sdown, &switched, &replica_sdown]
+                .into_iter()
+                .all(|line| lines(&at("told.log")).contains(line))
             && !lines(&at("moved.log")).is_empty()
             && !lines(&at("done.log")).is_empty()
     });
     let all = lines(&at("told.log"));
     assert_eq!(all.iter().filter(|line| **line == switched).count(), 1, "{all:#?}");
-    let sdown = format!("+sdown|master {GROUP} 127.0.0.1 {first}");
-    assert!(all.contains(&sdown), "{all:#?}");
     assert!(!all.iter().any(|line| line.starts_with("+slave|")), "only warnings: {all:#?}");
     let expected = format!("{GROUP} leader start 127.0.0.1 {first} 127.0.0.1 {second}");
     assert_eq!(lines(&at("moved.log")), [expected.as_str()]);

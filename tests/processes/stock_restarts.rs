@@ -127,7 +127,10 @@ fn a_forced_failover_unfreezes_an_empty_master() {
     pair.first.restart();
     pair.wait("the empty master is frozen", || is_frozen(&pair.first));
     pair.run("failover m --force");
-    pair.wait("a write", || pair.first.connect().line("SET k w").is_ok());
+    // The promotion disconnects clients.
+    pair.wait("a write", || {
+        Wire::once(pair.first.port, &["SET", "k", "w"]).is_some_and(|reply| reply.is_ok())
+    });
 }
 
 #[test]

@@ -21,6 +21,9 @@ fn sigterm_to_the_master_is_a_switchover_that_loses_no_write() {
         }
         acknowledged
     });
+    fleet.wait("the writer has started", DEADLINE, || {
+        Wire::once(old, &["GET", "n"]).and_then(|reply| reply.as_integer()) > Some(0)
+    });
     fleet.data[0].terminate();
     let log = fleet.data[0].log();
     assert!(log.contains("another server is master now"), "{log}");

@@ -1,7 +1,7 @@
 //! Address handling with NAT, host names and an unresponsive resolver.
 
 use super::one::{sentinel, sentinel_with_wrapper};
-use crate::support::{Process, eventually_with_logs, free_ports, vedette};
+use crate::support::{Process, eventually_with_logs, free_port, free_ports, vedette};
 use std::fs;
 use std::net::UdpSocket;
 use std::time::Duration;
@@ -84,11 +84,13 @@ fn resolve_hostnames_no_rejects_host_names_at_runtime() {
     let dir = tempfile::tempdir().unwrap();
     let one = sentinel(dir.path(), 1, &free_ports(1), "resolve-hostnames: no\n");
     let ask = |words: &[&str]| one.ask(words).map(|reply| super::flat(&reply)).unwrap_or_default();
+    // The sentinel supervises whatever listens on these ports, so no other test may use them.
+    let [near_port, named_port] = [free_port(), free_port()].map(|port| port.to_string());
     // An IP address is accepted once the single-sentinel fleet has a leader.
-    let monitor = ["SENTINEL", "MONITOR", "near", "127.0.0.1", "7001", "1"];
+    let monitor = ["SENTINEL", "MONITOR", "near", "127.0.0.1", &near_port, "1"];
     eventually_with_logs("an IP address is accepted", || one.process.log(), || ask(&monitor) == "OK");
     assert_eq!(ask(&["SENTINEL", "CONFIG", "GET", "resolve-hostnames"]).trim(), "resolve-hostnames no");
-    let named = ["SENTINEL", "MONITOR", "named", "localhost", "7002", "1"];
+    let named = ["SENTINEL", "MONITOR", "named", "localhost", &named_port, "1"];
     assert!(ask(&named).contains("Invalid IP address or hostname"), "{}", ask(&named));
     assert_eq!(ask(&["SENTINEL", "CONFIG", "SET", "resolve-hostnames", "yes"]), "OK");
     assert_eq!(ask(&named), "OK");

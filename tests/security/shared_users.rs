@@ -27,8 +27,20 @@ fn ok(port: u16, line: &str) {
     assert_eq!(ask(port, line), "OK", "{line} on {port}");
 }
 
+/// Sends read-only commands on one connection and returns the last reply. Starts over after a disconnect, because
+/// a restarted server closes its client connections when it is assigned a role.
+fn query(port: u16, lines: &[&str]) -> String {
+    let mut replies: Option<Vec<_>> = None;
+    eventually("the server replies", || {
+        let mut wire = connect(port);
+        replies = lines.iter().map(|line| wire.try_ask(&Vec::from_iter(line.split_whitespace()))).collect();
+        replies.is_some()
+    });
+    flat(replies.unwrap().last().unwrap())
+}
+
 fn accepts(port: u16, login: &str) -> bool {
-    ask(port, &format!("AUTH {login}")) == "OK"
+    query(port, &[&format!("AUTH {login}")]) == "OK"
 }
 
 fn logged_in(port: u16, login: &str) -> Wire {
@@ -81,6 +93,9 @@ fn users_survive_a_failover_and_restarts() {
     ok(master, "ACL SETUSER late on >late-secret (%R~a) +ping");
     fleet.data[0].start();
     fleet.wait("the returning server has the user", DEADLINE, || accepts(servers[0], "late late-secret"));
+    fleet.wait("the returning server is a replica", DEADLINE, || {
+        info_field(servers[0], "vedette_role").as_deref() == Some("replica")
+    });
 
     let users = ask(master, "ACL LIST");
     (0..3).for_each(|index| await_stored(&fleet, index, &mut connect(servers[index])));
@@ -101,7 +116,7 @@ fn users_survive_a_failover_and_restarts() {
     fs::remove_file(stored_file(&fleet, 2)).unwrap();
     fleet.data[2].start();
     fleet.sentinels.iter_mut().for_each(Daemon::start);
-    fleet.wait("the sentinels send the users again", DEADLINE, || ask(servers[2], "ACL LIST") == users);
+    fleet.wait("the sentinels send the users again", DEADLINE, || query(servers[2], &["ACL LIST"]) == users);
 }
 
 #[test]
@@ -207,7 +222,7 @@ fn lockouts_are_refused_and_password_changes_work() {
     fleet.data[1].start();
     for port in [master, replica] {
         assert!(!accepts(port, "first") && !accepts(port, "extra"));
-        assert!(flat(&logged_in(port, "second").line("ACL GETUSER default")).contains("-flushall -keys"));
+        assert!(query(port, &["AUTH second", "ACL GETUSER default"]).contains("-flushall -keys"));
     }
     let fingerprint = &hex::encode(Sha256::digest("second"))[..4];
     assert!(

@@ -247,8 +247,12 @@ fn a_cluster_is_identical_while_slots_move() {
     let fleet = Cluster::start("--shards 2 --replicas 1");
     fleet.wait_until_healthy();
     // The tag is in slot 3300.
-    let mut wire = Wire::connect(fleet.master("shard-1"));
-    (0..1000).for_each(|n| run(&mut wire, &[&format!("SET {{b}}{n} {}", "x".repeat(400))]));
+    let pairs = Vec::from_iter((0..1000).map(|n| format!("{{b}}{n} {}", "x".repeat(400)))).join(" ");
+    let write = Vec::from_iter(["MSET"].into_iter().chain(pairs.split(' ')));
+    // A master whose lease lapsed refuses writes briefly.
+    fleet.eventually("the keys are written", || {
+        Wire::once(fleet.master("shard-1"), &write).is_some_and(|reply| reply.is_ok())
+    });
     fleet.ok("set mycluster move-rate 4kb");
     fleet.ok("move mycluster --slots 3300 --to shard-2 --no-wait");
     fleet.eventually("keys are copied", || fleet.cluster().moves.iter().any(|it| it.keys_sent > 1));
