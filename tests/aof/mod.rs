@@ -1,6 +1,7 @@
 //! AOF tests with real processes: crash recovery, Redis compatibility and disk failures.
 
 mod crash;
+mod creation;
 mod damaged;
 pub(crate) mod disk_full;
 mod exchange;

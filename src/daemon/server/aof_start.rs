@@ -81,7 +81,7 @@ pub(super) fn open(loader: &Loader) -> Result<Opened, LoadError> {
             }
             manifest
         }
-        None if folder.has_files() => {
+        None if folder.needs_manifest() => {
             return Err(LoadError::Damaged {
                 what: format!(
                     "{} contains AOF files, but {} is missing",

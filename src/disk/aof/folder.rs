@@ -80,6 +80,33 @@ impl Folder {
         self.path(&format!("temp-{}.incr.aof", self.stem))
     }
 
+    /// Exists while the first AOF is installed, to distinguish a manifest that was never written from a lost one.
+    fn creation_marker_path(&self) -> PathBuf {
+        self.path(&format!("temp-{}.creating", self.stem))
+    }
+
+    /// Call it before a base file gets its final name.
+    pub(super) fn begin_install(&self) -> io::Result<()> {
+        if self.has_files() || self.manifest_path().exists() {
+            return Ok(());
+        }
+        create(&self.creation_marker_path())?;
+        sync_dir(&self.dir)
+    }
+
+    /// Writes the manifest that lists the new base file.
+    pub(super) fn finish_install(&self, manifest: &Manifest) -> io::Result<()> {
+        self.write_manifest(manifest)??;
+        // The AOF is complete, and the next start removes a marker that is left.
+        let _ = remove(&self.creation_marker_path());
+        Ok(())
+    }
+
+    /// Whether the directory has files that a manifest once listed.
+    pub(crate) fn needs_manifest(&self) -> bool {
+        self.has_files() && !self.creation_marker_path().exists()
+    }
+
     /// Same naming as Redis: the extension gives the format.
     pub(super) fn base_name(&self, seq: u64, kind: BaseKind) -> String {
         format!("{}.{seq}.base.{}", self.stem, kind.suffix())
@@ -168,6 +195,8 @@ impl Folder {
     /// Creates the first AOF. `base` writes the base file to the given path.
     pub fn begin(&self, kind: BaseKind, base: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<Manifest> {
         self.create()?;
+        self.remove_temporary_parts()?;
+        self.begin_install()?;
         let part = Part { name: self.base_name(1, kind), seq: 1 };
         let path = self.path(&part.name);
         // A base file without a manifest is left over from an interrupted attempt.
@@ -178,7 +207,7 @@ impl Folder {
         create(&self.path(&first.name))?;
         sync_dir(&self.dir)?;
         let manifest = Manifest { base: Some(part), increments: vec![first], history: Vec::new() };
-        self.write_manifest(&manifest)??;
+        self.finish_install(&manifest)?;
         Ok(manifest)
     }
 
@@ -197,12 +226,17 @@ impl Folder {
 
     /// Removes the leftovers of an interrupted rewrite and, unless they are kept, the history files.
     pub fn clean(&self, manifest: &mut Manifest, keeps_history: bool) -> io::Result<()> {
-        remove(&self.new_base_path())?;
-        remove(&self.new_increment_path())?;
+        remove(&self.creation_marker_path())?;
+        self.remove_temporary_parts()?;
         if !keeps_history && !manifest.history.is_empty() {
             self.delete_history(manifest)?;
         }
         Ok(())
+    }
+
+    fn remove_temporary_parts(&self) -> io::Result<()> {
+        remove(&self.new_base_path())?;
+        remove(&self.new_increment_path())
     }
 
     pub(super) fn delete_history(&self, manifest: &mut Manifest) -> io::Result<()> {

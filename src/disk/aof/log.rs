@@ -168,6 +168,7 @@ impl Log {
         let (seq, kind) = (self.manifest.next_base(), BaseKind::of(&folder.new_base_path())?);
         let base = Part { name: folder.base_name(seq, kind), seq };
         let mut next = self.manifest.with_base(base.clone(), kept);
+        folder.begin_install()?;
         if self.is_fresh {
             self.sync()?;
             let seq = self.manifest.next_increment();
@@ -177,7 +178,7 @@ impl Log {
         }
         fs::rename(folder.new_base_path(), folder.path(&base.name))?;
         sync_dir(folder.dir())?;
-        folder.write_manifest(&next)??;
+        folder.finish_install(&next)?;
         self.kept = None;
         self.is_fresh = false;
         // The new base is now durable. Files that cannot be deleted now are deleted at the next start.
