@@ -33,6 +33,7 @@ mod up;
 mod verify;
 
 use crate::daemon::process::logging::{LogFormat, LogLevel};
+use crate::daemon::process::reload;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use connection::options::SentinelOptions;
 use std::io::Write;
@@ -330,6 +331,12 @@ pub fn check_command_line(line: &str) -> Result<(), String> {
 fn run(cli: Cli) -> Result<(), Failure> {
     if let Some(parent) = cli.process.parent {
         exit_with_parent(parent)?;
+    }
+    if matches!(
+        cli.command,
+        Command::Server { .. } | Command::Sentinel { .. } | Command::Agent { .. } | Command::Proxy(_)
+    ) {
+        reload::prepare();
     }
     match cli.command {
         Command::Up(options) => up::run(&options),

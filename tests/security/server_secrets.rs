@@ -3,7 +3,9 @@
 use super::tls_server::hangup;
 use crate::support::fleet::Daemon;
 use crate::support::{eventually, free_port, free_ports, redis_cli, vedette};
+use rustix::fs::{CWD, FileType, Mode, OFlags, mknodat, open};
 use std::fs;
+use std::io::Write;
 use std::path::Path;
 
 fn server(dir: &Path, name: &str, port: u16, more: &[&str]) -> Daemon {
@@ -136,4 +138,38 @@ fn password_flags_are_hidden_from_process_list() {
     assert!(hidden.contains(&format!("--port {port} ")) && hidden.ends_with("--timeout 77 "), "{hidden}");
     let (typed, _) = line(&["--set-proc-title", "no"]);
     assert!(typed.contains("canary-1") && typed.contains("canary-3"), "{typed}");
+}
+
+/// Runs `action` while the server, which has read the password file `pass`, waits for a pipe.
+fn start_with_pause(dir: &Path, action: impl FnOnce(&Daemon)) -> Daemon {
+    let [pass, pipe] = ["pass", "pipe"].map(|name| dir.join(name).display().to_string());
+    fs::write(&pass, "first\n").unwrap();
+    mknodat(CWD, &pipe, FileType::Fifo, Mode::RWXU, 0).unwrap();
+    let process =
+        server(dir, "data", free_port(), &["--requirepass-file", &pass, "--masterauth-file", &pipe]);
+    let mut writer = None;
+    eventually("the server has opened the pipe", || {
+        writer = open(&pipe, OFlags::WRONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty()).ok();
+        writer.is_some()
+    });
+    // A reload must not wait for it again.
+    fs::remove_file(&pipe).unwrap();
+    action(&process);
+    fs::File::from(writer.unwrap()).write_all(b"other\n").unwrap();
+    process
+}
+
+#[test]
+fn sighup_during_the_start_causes_a_reload() {
+    let dir = tempfile::tempdir().unwrap();
+    let process = start_with_pause(dir.path(), hangup);
+    process.await_log("reloading certificates and secrets");
+}
+
+#[test]
+fn password_that_changes_during_the_start_is_loaded() {
+    let dir = tempfile::tempdir().unwrap();
+    let process = start_with_pause(dir.path(), |_| fs::write(dir.path().join("pass"), "second\n").unwrap());
+    process.await_log("new secrets loaded: requirepass-file");
+    eventually("the new password is in effect", || login(process.port, "second", &["PING"]) == "PONG");
 }

@@ -1,9 +1,11 @@
 //! Signals that files should be reloaded, on SIGHUP or when one changes. Does not read the files.
 
+use parking_lot::Mutex;
+use rustix::time::{ClockId, Timespec, clock_gettime};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
 /// A change is reported after 2 consecutive polls agree, so that a file is not read while it is being
@@ -20,15 +22,35 @@ pub enum ReloadReason {
 /// be fixed by changing only its owner.
 type FileStamps = Vec<(PathBuf, Option<(u64, i64, i64, u64)>)>;
 
+/// What [`prepare`] keeps for the first [`watch`]. It is global, like the signal handler.
+static STARTUP: Mutex<Option<(Signal, Timespec)>> = Mutex::new(None);
+
+/// Call it before a daemon reads its files. A SIGHUP or a change during the start then causes a reload as soon as
+/// [`watch`] runs. Otherwise the signal would end the process, and the change would be missed.
+pub(crate) fn prepare() {
+    // File times come from the coarse clock, which lags behind the precise one.
+    let started = clock_gettime(ClockId::RealtimeCoarse);
+    // Any later runtime delivers the signal. It also meets and reports the same errors.
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_io().build() else { return };
+    let _entered = runtime.enter();
+    *STARTUP.lock() = signal(SignalKind::hangup()).ok().map(|hangup| (hangup, started));
+}
+
 /// Sends a message whenever a reload is due. `paths` is called for each poll. Needs a tokio runtime, and
 /// stops when the receiver is dropped.
 pub fn watch(
     paths: impl Fn() -> Vec<PathBuf> + Send + Sync + 'static,
 ) -> std::io::Result<mpsc::Receiver<ReloadReason>> {
-    let mut hangup = signal(SignalKind::hangup())?;
+    let (hangup, started) = STARTUP.lock().take().unzip();
+    let mut hangup = hangup.map_or_else(|| signal(SignalKind::hangup()), Ok)?;
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
         let mut known = stat_files(paths()).await;
+        if let Some(started) = started
+            && has_changed_since(paths(), started).await
+        {
+            known.clear();
+        }
         let mut unsettled: Option<FileStamps> = None;
         loop {
             let why = tokio::select! {
@@ -61,6 +83,15 @@ pub fn watch(
         }
     });
     Ok(receiver)
+}
+
+/// Ignores pipes, which cannot be read again.
+async fn has_changed_since(paths: Vec<PathBuf>, time: Timespec) -> bool {
+    let check = move || {
+        let mut files = paths.iter().flat_map(std::fs::metadata).filter(std::fs::Metadata::is_file);
+        files.any(|meta| (meta.ctime(), meta.ctime_nsec()) >= (time.tv_sec, time.tv_nsec))
+    };
+    tokio::task::spawn_blocking(check).await.unwrap_or_default()
 }
 
 /// Runs on a blocking thread so that a hung file system cannot stall the loop.
