@@ -4,6 +4,7 @@ mod attach;
 mod cluster;
 mod daemon;
 mod group;
+mod late_messages;
 mod pubsub;
 mod scripted;
 mod server;

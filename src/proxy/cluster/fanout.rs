@@ -9,7 +9,7 @@ use crate::resp::{Protocol, Writer};
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Target {
     Slot(Slot),
-    /// Each shard that owns some of these slots. It is told which, so that a move neither hides nor repeats a slot.
+    /// Each shard that owns some of these slots. The request names them, so a move neither hides nor repeats one.
     Owners(SlotSet),
     /// Also the shards without slots. The home shard comes first.
     AllShards,

@@ -7,7 +7,7 @@ use crate::proxy::framing::{elements, is_error, string};
 use crate::resp::Protocol;
 use crate::resp::proxy::NOTICE_PREFIX;
 use crate::resp::proxy_messages::{
-    MessageNotice, MessageRequest, Resubscribe, SubscriptionCommand, SubscriptionKind,
+    MessageId, MessageNotice, MessageRequest, Resubscribe, SubscriptionCommand, SubscriptionKind,
 };
 use smallvec::SmallVec;
 use std::fmt;
@@ -34,6 +34,7 @@ pub(super) enum NextFrame {
     #[default]
     Unknown,
     Message(Position),
+    ClusterMessage(MessageId),
     KeyspaceEvent,
 }
 
@@ -96,6 +97,7 @@ impl Pushes {
     ) -> Handled {
         match MessageNotice::parse(line) {
             Some(MessageNotice::Message(position)) => link.next_frame = NextFrame::Message(position.into()),
+            Some(MessageNotice::ClusterMessage(id)) => link.next_frame = NextFrame::ClusterMessage(id),
             Some(MessageNotice::KeyspaceEvent) => link.next_frame = NextFrame::KeyspaceEvent,
             Some(MessageNotice::Progress(position)) => {
                 if let Some(cursor) = &mut self.cursor {
@@ -154,10 +156,17 @@ impl Pushes {
             _ if !at.topology.is_cluster() => true,
             (Some(kind), Some(name), Some(third)) => {
                 let channel = if kind == SubscriptionKind::Pattern { third } else { name };
-                let is_only_on_this_shard = kind == SubscriptionKind::ShardChannel
+                let is_sharded = kind == SubscriptionKind::ShardChannel;
+                let is_only_on_this_shard = is_sharded
                     || announced == NextFrame::KeyspaceEvent
                     || (!link.is_attached && is_keyspace_channel(channel));
-                self.names.contains(kind, name) && (at.is_home() || is_only_on_this_shard)
+                let is_wanted = self.names.contains(kind, name) && (at.is_home() || is_only_on_this_shard);
+                match announced {
+                    NextFrame::ClusterMessage(id) if is_wanted => {
+                        self.duplicates.admit(&mut link.number, id, is_sharded)
+                    }
+                    _ => is_wanted,
+                }
             }
             // An invalidation, which a RESP2 client without subscriptions would take for a reply.
             _ => at.protocol == Protocol::Resp3 || !self.names.is_empty(),

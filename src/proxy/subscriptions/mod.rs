@@ -4,10 +4,11 @@
 //! that differs is brought up to date before it carries another request of the client. A client's own [`change`]
 //! counts only once it is answered in full, so a lost link never leaves half of one.
 //!
-//! [`requests`] decides what a link sends, [`frames`] handles what it receives, and [`names`] is a set of
-//! subscriptions.
+//! [`requests`] decides what a link sends, [`frames`] handles what it receives, [`duplicates`] drops repeated
+//! messages, and [`names`] is a set of subscriptions.
 
 mod change;
+mod duplicates;
 mod frames;
 mod names;
 mod requests;
@@ -21,6 +22,7 @@ use crate::resp::{Protocol, Writer};
 use crate::session::subscribe::{is_allowed_while_subscribed, subscribe_mode_error};
 use crate::session::tracking::CHANNEL;
 use change::Change;
+use duplicates::{DuplicateFilter, LinkNumber};
 pub(crate) use frames::Handled;
 use frames::{Cursor, NextFrame};
 use names::Names;
@@ -62,6 +64,7 @@ pub(crate) struct LinkPushes {
     is_flush_due: bool,
     pending: Option<Pending>,
     next_frame: NextFrame,
+    number: LinkNumber,
 }
 
 impl LinkPushes {
@@ -84,6 +87,7 @@ pub(crate) struct Pushes {
     names: Names,
     /// `None` while delivery is at most once.
     cursor: Option<Cursor>,
+    duplicates: DuplicateFilter,
     tracking: Option<Tracking>,
     /// The `CLIENT CACHING` that applies to the next request.
     caching: Option<&'static [u8]>,
@@ -102,6 +106,7 @@ impl Pushes {
             id_secret: SessionToken(secret),
             names: Names::default(),
             cursor: None,
+            duplicates: DuplicateFilter::default(),
             tracking: None,
             caching: None,
             is_redirect_target: false,
@@ -215,6 +220,7 @@ impl Pushes {
     pub(crate) fn heap_bytes(&self) -> usize {
         let request_bytes = self.change.as_ref().map_or(0, |change| change.request.len());
         2 * (self.names.heap_bytes() + self.tracking.as_ref().map_or(0, Tracking::heap_bytes) + request_bytes)
+            + self.duplicates.heap_bytes()
     }
 
     /// The reply to a request outside `MULTI` whose shard may lack the state that it depends on.

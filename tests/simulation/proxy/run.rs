@@ -42,6 +42,8 @@ pub(super) struct Run<'a> {
     context: Context,
     /// By client, the sum of the epochs when it connected.
     first_epochs: Vec<u64>,
+    /// By shard, the times at which the proxy got a new epoch.
+    epoch_changes_us: BTreeMap<String, Vec<u64>>,
     /// The index in the sentinels' log that the topology reflects.
     topology_index: u64,
     next_topology_us: u64,
@@ -86,6 +88,7 @@ impl<'a> Run<'a> {
             shell,
             context,
             first_epochs: Vec::new(),
+            epoch_changes_us: BTreeMap::new(),
             topology_index: 0,
             next_topology_us: 0,
             topology_outage_us: 0,
@@ -302,6 +305,17 @@ impl<'a> Run<'a> {
             {
                 self.context.counts.count("home_changes");
             }
+            for new in topology.shards() {
+                if self
+                    .shell
+                    .topology
+                    .shards()
+                    .iter()
+                    .any(|old| old.name == new.name && old.epoch != new.epoch)
+                {
+                    self.epoch_changes_us.entry(new.name.clone()).or_default().push(self.world.now_us);
+                }
+            }
             self.shell.topology = Arc::new(topology);
             for connection in self.connections.values_mut() {
                 connection.set_topology(self.world.now_us, self.shell.topology.clone());
@@ -321,6 +335,9 @@ impl<'a> Run<'a> {
             }
             self.context.counts.count("justified_closes");
             self.context.counts.count(reason.name());
+            if reason == CloseReason::RepeatLimit {
+                self.context.closed_at_repeat_limit.insert(role);
+            }
         }
         self.connections.remove(&id);
         self.context.reference.disconnect(id);
@@ -328,6 +345,17 @@ impl<'a> Run<'a> {
             self.connect(role);
         }
         Ok(())
+    }
+
+    /// Whether one shard has changed its master often enough since the client's oldest unfinished request.
+    fn has_reached_repeat_limit(&self, id: usize) -> bool {
+        let pipeline = &self.connections[&id].application.pipeline;
+        let Some((_, sent_us)) = pipeline.unfinished().next() else { return false };
+        let may_hang = |request: &str| ["EVAL", "FCALL", "KEYS"].iter().any(|name| request.starts_with(name));
+        let limit = if pipeline.unfinished().any(|(request, _)| may_hang(request)) { 2 } else { 5 };
+        self.epoch_changes_us
+            .values()
+            .any(|times| times.iter().filter(|at_us| *at_us >= sent_us).count() >= limit)
     }
 
     fn is_close_justified(&self, id: usize, reason: CloseReason) -> bool {
@@ -344,11 +372,7 @@ impl<'a> Run<'a> {
                     && plan.cut_period_ms > 0;
                 may_have_lost_write || may_have_moved || plan.has_short_wait || plan.has_plain_links
             }
-            CloseReason::RepeatLimit => {
-                let role = self.connections[&id].application.role;
-                matches!(role, Role::Mixed | Role::ShortLived | Role::Bulk | Role::Producer(_))
-                    && self.world.sum_of_epochs() >= self.first_epochs[id] + 2
-            }
+            CloseReason::RepeatLimit => self.has_reached_repeat_limit(id),
             CloseReason::StateLost => plan.has_short_wait,
             CloseReason::MessagesLost if !self.context.is_cluster() => {
                 let silence_us = self.world.now_us - self.connections[&id].application.last_message_us;

@@ -1,6 +1,7 @@
 //! Messages that a synchronous master sends to other servers only once the writes before them are committed.
 
 use super::outbound::Audience;
+use crate::resp::proxy_messages::MessageId;
 use crate::server::cluster::Cluster;
 use crate::server::context::Context;
 use crate::session::GateDecision;
@@ -13,6 +14,7 @@ pub(super) struct HeldMessages {
     pub(super) hold: Option<Hold>,
     pub(super) audience: Audience,
     pub(super) bytes: Bytes,
+    pub(super) first_id: MessageId,
     pub(super) count: u64,
 }
 
@@ -25,12 +27,13 @@ impl Cluster {
             if decision == GateDecision::Wait {
                 return;
             }
-            let Some(HeldMessages { audience, bytes, count, .. }) = self.bus.held.pop_front() else {
+            let Some(HeldMessages { audience, bytes, first_id, count, .. }) = self.bus.held.pop_front()
+            else {
                 return;
             };
             if decision == GateDecision::Open {
                 let (outbound, mut context) = self.outbound_bus(cx, now);
-                outbound.send(&mut context, audience, bytes, count);
+                outbound.send(&mut context, audience, bytes, first_id, count);
             }
         }
     }

@@ -1,6 +1,9 @@
 //! The sending side of the bus: one link and one bounded queue for each other server.
 
+use super::{IDS_ACCEPTED, NEXT_ID};
 use crate::model::Address;
+use crate::resp::encode;
+use crate::resp::proxy_messages::MessageId;
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId, LinkIds};
 use crate::server::{Action, Level};
 use crate::stdx::time::{Duration, Instant};
@@ -53,6 +56,7 @@ pub(super) struct Counters {
 /// Encoded messages that several queues share. They count towards the total until the last queue drops them.
 struct Batch {
     bytes: Bytes,
+    first_id: MessageId,
     messages: u64,
     total_bytes: Arc<AtomicUsize>,
 }
@@ -63,12 +67,18 @@ impl Drop for Batch {
     }
 }
 
+struct QueuedBatch {
+    batch: Arc<Batch>,
+    /// Includes the `vedette-next-id` that the link has sent before the batch, if any.
+    wire_bytes: usize,
+}
+
 #[derive(Default)]
 struct Peer {
     is_in_own_shard: bool,
     link: Option<Link>,
     /// Batches that are not yet completely written, oldest first.
-    queue: VecDeque<Arc<Batch>>,
+    queue: VecDeque<QueuedBatch>,
     queued_bytes: usize,
     is_overflowing: bool,
     backoff: Duration,
@@ -88,6 +98,23 @@ struct Link {
     reply: Vec<u8>,
     /// Opened with settings that have changed since. It is closed as soon as its queue is empty.
     is_outdated: bool,
+    accepts_ids: bool,
+    /// The ID that the receiver will give to the next message.
+    next_id: Option<MessageId>,
+}
+
+impl Link {
+    fn send(&mut self, context: &mut LinkContext<'_>, queued: &mut QueuedBatch) {
+        let batch = &queued.batch;
+        if self.accepts_ids && self.next_id != Some(batch.first_id) {
+            let mut command = Vec::new();
+            encode::command(&mut command, &["REPLCONF", NEXT_ID, &batch.first_id.to_string()]);
+            queued.wire_bytes += command.len();
+            context.link(LinkAction::Send { link: self.id, bytes: command.into() });
+        }
+        self.next_id = Some(batch.first_id.advanced_by(batch.messages));
+        context.link(LinkAction::Send { link: self.id, bytes: batch.bytes.clone() });
+    }
 }
 
 #[derive(Default)]
@@ -136,11 +163,12 @@ impl Outbound {
         context: &mut LinkContext<'_>,
         audience: Audience,
         bytes: Bytes,
+        first_id: MessageId,
         messages: u64,
     ) {
         self.enforce_total_limit(context);
         self.total_bytes.fetch_add(bytes.len(), Relaxed);
-        let batch = Arc::new(Batch { bytes, messages, total_bytes: self.total_bytes.clone() });
+        let batch = Arc::new(Batch { bytes, first_id, messages, total_bytes: self.total_bytes.clone() });
         let mut lacks_link = false;
         for (address, peer) in &mut self.peers {
             if audience != Audience::All && peer.is_in_own_shard != (audience == Audience::OwnShard) {
@@ -160,14 +188,13 @@ impl Outbound {
                 continue;
             }
             peer.queued_bytes += batch.bytes.len();
-            peer.queue.push_back(batch.clone());
-            match &peer.link {
-                Some(link) if link.is_accepted => {
-                    context.link(LinkAction::Send { link: link.id, bytes: batch.bytes.clone() });
-                }
+            let mut queued = QueuedBatch { batch: batch.clone(), wire_bytes: batch.bytes.len() };
+            match &mut peer.link {
+                Some(link) if link.is_accepted => link.send(context, &mut queued),
                 Some(_) => {}
                 None => lacks_link = true,
             }
+            peer.queue.push_back(queued);
         }
         if lacks_link {
             self.retry(context);
@@ -210,6 +237,8 @@ impl Outbound {
                 written_bytes: 0,
                 reply: Vec::new(),
                 is_outdated: false,
+                accepts_ids: false,
+                next_id: None,
             });
             self.addresses.insert(id, address.clone());
             context.link(LinkAction::Open { link: id, address: address.clone() });
@@ -254,7 +283,7 @@ impl Outbound {
             context.link(LinkAction::Close { link: link.id });
         }
         self.counters.dropped +=
-            std::mem::take(&mut peer.queue).iter().map(|batch| batch.messages).sum::<u64>();
+            std::mem::take(&mut peer.queue).iter().map(|queued| queued.batch.messages).sum::<u64>();
         (peer.queued_bytes, peer.is_overflowing) = (0, false);
     }
 }
@@ -272,8 +301,10 @@ impl Peer {
         link.handshake_bytes -= of_handshake;
         link.written_bytes += bytes - of_handshake;
         let mut messages = 0;
-        while let Some(batch) = self.queue.front().filter(|batch| batch.bytes.len() <= link.written_bytes) {
-            link.written_bytes -= batch.bytes.len();
+        while let Some(QueuedBatch { batch, wire_bytes }) = self.queue.front()
+            && *wire_bytes <= link.written_bytes
+        {
+            link.written_bytes -= wire_bytes;
             self.queued_bytes -= batch.bytes.len();
             messages += batch.messages;
             self.queue.pop_front();
@@ -298,14 +329,14 @@ impl Peer {
             return Ok(());
         }
         let reply = std::mem::take(&mut link.reply);
-        if link.is_accepted || reply != b"+OK\r\n" {
+        if link.is_accepted || (reply != b"+OK\r\n" && reply != IDS_ACCEPTED) {
             let text = String::from_utf8_lossy(&reply);
             return Err(format!("it answered {:?}", text.lines().next().unwrap_or_default()));
         }
-        link.is_accepted = true;
+        (link.is_accepted, link.accepts_ids) = (true, reply == IDS_ACCEPTED);
         self.backoff = Duration::ZERO;
-        for batch in &self.queue {
-            context.link(LinkAction::Send { link: link.id, bytes: batch.bytes.clone() });
+        for queued in &mut self.queue {
+            link.send(context, queued);
         }
         if self.failure.take().is_some() {
             context.log(Level::Info, format!("pub/sub messages reach {address} again"));

@@ -2,6 +2,7 @@
 
 use super::outbound::{Audience, Counters, LinkContext, Outbound};
 use crate::model::Address;
+use crate::resp::proxy_messages::MessageId;
 use crate::server::Action;
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId, LinkIds};
 use crate::stdx::time::Instant;
@@ -15,6 +16,7 @@ struct Sender {
     outbound: Outbound,
     link_ids: LinkIds,
     now_ms: u64,
+    last_id: MessageId,
 }
 
 impl Sender {
@@ -42,7 +44,9 @@ impl Sender {
     }
 
     fn send(&mut self, audience: Audience, bytes: usize) -> Vec<LinkAction> {
-        self.run(|outbound, context| outbound.send(context, audience, vec![b'x'; bytes].into(), 1))
+        self.last_id.number += 1;
+        let id = self.last_id;
+        self.run(|outbound, context| outbound.send(context, audience, vec![b'x'; bytes].into(), id, 1))
     }
 
     fn event(&mut self, event: LinkEvent) -> Vec<LinkAction> {
@@ -133,4 +137,20 @@ fn any_reply_but_the_first_ok_closes_the_link() {
         assert_eq!(sender.receive(1, &reply), [LinkAction::Close { link: 1 }]);
         assert_eq!(sender.outbound.buffered_bytes(), 0);
     }
+}
+
+#[test]
+fn next_id_is_sent_at_the_start_and_after_a_gap() {
+    let send = |text: &str| LinkAction::Send { link: 1, bytes: text.to_owned().into() };
+    let next_id = |number| format!("*3\r\n$8\r\nREPLCONF\r\n$15\r\nvedette-next-id\r\n$3\r\n0-{number}\r\n");
+    let mut sender = Sender::with_peers(1);
+    sender.send(Audience::All, 1);
+    assert_eq!(sender.receive(1, b"+OK vedette-ids\r\n"), [send(&next_id(1)), send("x")]);
+    assert_eq!(sender.send(Audience::All, 1), [send("x")]);
+    assert_eq!(sender.send(Audience::OtherShards, 1), []);
+    assert_eq!(sender.send(Audience::All, 1), [send(&next_id(4)), send("x")]);
+    sender.written(1, HANDSHAKE.len() + 2 * next_id(1).len() + 2);
+    assert_eq!((sender.outbound.counters().sent, sender.outbound.buffered_bytes()), (2, 1));
+    sender.written(1, 1);
+    assert_eq!((sender.outbound.counters().sent, sender.outbound.buffered_bytes()), (3, 0));
 }

@@ -87,6 +87,7 @@ pub struct Context {
     pub is_stopping: bool,
     /// The lists to which clients have appended unique values.
     pub logs: Vec<(Key, String)>,
+    pub closed_at_repeat_limit: BTreeSet<Role>,
     cluster: ClusterPlan,
     /// The last number that was sent through each medium.
     produced: BTreeMap<Medium, i64>,
@@ -106,6 +107,7 @@ impl Context {
             has_power_cuts: false,
             is_stopping: false,
             logs: Vec::new(),
+            closed_at_repeat_limit: BTreeSet::new(),
             cluster,
             produced: BTreeMap::new(),
             increments_sent: 0,
@@ -146,6 +148,8 @@ pub struct Pipeline {
     pub interrupted_us: u64,
     /// Each with the time at which it was sent.
     unanswered: VecDeque<(String, u64)>,
+    /// The answered requests of the open transaction.
+    transaction: Vec<(String, u64)>,
 }
 
 impl Pipeline {
@@ -155,6 +159,11 @@ impl Pipeline {
             encode::command(&mut self.unsent, &Vec::from_iter(request.split(' ')));
             self.unanswered.push_back((request.to_owned(), context.now_us));
         }
+    }
+
+    /// The requests that a new master would get, oldest first.
+    pub fn unfinished(&self) -> impl Iterator<Item = &(String, u64)> {
+        self.transaction.iter().chain(&self.unanswered)
     }
 
     fn depth(&self) -> usize {
@@ -279,6 +288,11 @@ impl Runner {
         let Some((request, sent_us)) = self.pipeline.unanswered.pop_front() else {
             return Err(format!("I44: a reply without a request: {}", excerpt(frame)));
         };
+        if matches!(request.as_str(), "EXEC" | "DISCARD" | "RESET") {
+            self.pipeline.transaction.clear();
+        } else if request == "MULTI" || !self.pipeline.transaction.is_empty() {
+            self.pipeline.transaction.push((request.clone(), sent_us));
+        }
         let interrupted_us = self.pipeline.interrupted_us;
         let exchange = Exchange { request: &request, sent_us, interrupted_us, reply, frame };
         let expects_errors =

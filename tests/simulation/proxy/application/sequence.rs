@@ -104,7 +104,9 @@ impl Consumer {
     fn allows_gaps(&self, context: &Context) -> bool {
         context.may_lose_writes
             || context.counts.get(CloseReason::OutcomeUnknown.name()) > 0
-            || context.counts.get(CloseReason::RepeatLimit.name()) > 0
+            || [Role::Producer(self.read.medium()), Role::Consumer(self.read)]
+                .iter()
+                .any(|role| context.closed_at_repeat_limit.contains(role))
             || (context.is_cluster() && self.read.medium() == Medium::Channel)
     }
 
@@ -115,9 +117,7 @@ impl Consumer {
         let allows_repeats = context.may_lose_writes
             && (self.read == Read::NewEntries
                 || (context.is_cluster() && self.read.medium() == Medium::Channel));
-        // A message that the old home shard delivered can still be on its way to the new one.
-        let may_be_late = self.read.medium() == Medium::Channel && context.counts.get("home_changes") > 0;
-        if !self.received.insert(number) && !allows_repeats && !may_be_late {
+        if !self.received.insert(number) && !allows_repeats {
             return Err(format!("I46: {number} arrives twice"));
         }
         if !self.allows_gaps(context) && (!is_in_order || self.next_max.is_some_and(|max| number > max)) {
