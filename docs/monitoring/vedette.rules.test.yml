@@ -550,3 +550,54 @@ tests:
             exp_annotations:
               summary: "orders: 1% of commits take longer than 248.5ms"
               description: "Check the load and the network of the replicas, and with sync-disk the disks."
+  - name: proxies
+    interval: 1m
+    input_series:
+      - series: 'up{instance="p1",job="vedette-proxy"}'
+        values: "1 1 0x20"
+      - series: 'vedette_proxy_ready{instance="p1",job="vedette-proxy"}'
+        values: "1 1 0x20"
+      - series: 'vedette_proxy_sentinels_reachable{instance="p1",job="vedette-proxy"}'
+        values: "3 3 0x20"
+      - series: 'vedette_proxy_wait_timeouts_total{instance="p1",job="vedette-proxy"}'
+        values: "0 0 1x20"
+      - series: 'vedette_proxy_clients_closed_total{reason="write_lost",instance="p1",job="vedette-proxy"}'
+        values: "0 0 1x20"
+      - series: 'vedette_proxy_clients_closed_total{reason="client_left",instance="p1",job="vedette-proxy"}'
+        values: "0+9x20"
+    alert_rule_test:
+      - { alertname: VedetteProxyDown, eval_time: 1m, exp_alerts: [] }
+      - alertname: VedetteProxyDown
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { instance: p1, job: vedette-proxy, severity: critical }
+            exp_annotations:
+              summary: "proxy p1 does not answer"
+      - { alertname: VedetteProxyNotReady, eval_time: 1m, exp_alerts: [] }
+      - alertname: VedetteProxyNotReady
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { instance: p1, job: vedette-proxy, severity: critical }
+            exp_annotations:
+              summary: "proxy p1 lacks the address of a master"
+      - { alertname: VedetteProxyWithoutSentinels, eval_time: 1m, exp_alerts: [] }
+      - alertname: VedetteProxyWithoutSentinels
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { instance: p1, job: vedette-proxy, severity: warning }
+            exp_annotations:
+              summary: "proxy p1 reaches no sentinel, so it cannot follow a failover"
+      - { alertname: VedetteProxyRequestsTimedOut, eval_time: 1m, exp_alerts: [] }
+      - alertname: VedetteProxyRequestsTimedOut
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { instance: p1, job: vedette-proxy, severity: critical }
+            exp_annotations:
+              summary: "proxy p1 answered requests with MASTERDOWN"
+      - { alertname: VedetteProxyClosedClients, eval_time: 1m, exp_alerts: [] }
+      - alertname: VedetteProxyClosedClients
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { instance: p1, job: vedette-proxy, reason: write_lost, severity: warning }
+            exp_annotations:
+              summary: "proxy p1 closed clients: write_lost"

@@ -339,3 +339,34 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "cluster {{ $labels.cluster }}: all servers of {{ $labels.group }} share one host or zone"
+  - name: vedette.proxies
+    rules:
+      - alert: VedetteProxyDown
+        expr: up{job="vedette-proxy"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "proxy {{ $labels.instance }} does not answer"
+      - alert: VedetteProxyNotReady
+        expr: vedette_proxy_ready == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "proxy {{ $labels.instance }} lacks the address of a master"
+      - alert: VedetteProxyWithoutSentinels
+        expr: vedette_proxy_sentinels_reachable == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "proxy {{ $labels.instance }} reaches no sentinel, so it cannot follow a failover"
+      - alert: VedetteProxyRequestsTimedOut
+        expr: increase(vedette_proxy_wait_timeouts_total[5m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "proxy {{ $labels.instance }} answered requests with MASTERDOWN"
+      - alert: VedetteProxyClosedClients
+        expr: >-
+          increase(vedette_proxy_clients_closed_total{reason!~"client_left|drained|protocol_error|killed"}[5m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "proxy {{ $labels.instance }} closed clients: {{ $labels.reason }}"
