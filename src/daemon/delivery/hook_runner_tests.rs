@@ -136,6 +136,8 @@ async fn http_hook_can_deny_and_obeys_address_rules() {
         verdict_of(hook(None, Some(url), 20_000)).await,
         Verdict::Failed("HTTP status 503".to_owned())
     );
-    let inside = hook(None, Some("http://169.254.169.254/".to_owned()), 20_000);
-    assert!(matches!(verdict_of(inside).await, Verdict::Failed(_)));
+    // Without the rules, a request to this address would still stay on loopback.
+    let forbidden = format!("http://0.0.0.0:{port}/");
+    let refusal = Endpoint::parse(&forbidden).map(drop).unwrap_err();
+    assert_eq!(verdict_of(hook(None, Some(forbidden), 20_000)).await, Verdict::Failed(refusal.to_owned()));
 }
