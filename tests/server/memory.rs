@@ -176,7 +176,8 @@ fn hot_keys_survive_as_well_as_in_redis() {
 
 #[test]
 fn idletime_and_freq_follow_eviction_policy() {
-    let server = Process::vedette(&[]);
+    // Otherwise the counter decays when a new minute begins.
+    let server = Process::vedette(&["--lfu-decay-time", "0"]);
     let mut wire = server.connect();
     // Retry, because the 1-second LRU clock may tick between the two commands.
     eventually("the idle time is 0", || {

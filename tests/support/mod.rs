@@ -160,8 +160,13 @@ impl Process {
             if self.child.try_wait().expect("a child can be waited for").is_some() {
                 return false;
             }
-            // NOAUTH counts as ready; LOADING does not.
-            let answer = Wire::try_connect(self.port).and_then(|mut wire| wire.try_ask(&["PING"]));
+            // LOADING is not ready. NOAUTH hides it, and counts as ready only if the password is unknown.
+            let answer = Wire::try_connect(self.port).and_then(|mut wire| {
+                if let Some(pair) = self.arguments.windows(2).rfind(|pair| pair[0] == "--requirepass") {
+                    wire.try_ask(&["AUTH", &pair[1]])?;
+                }
+                wire.try_ask(&["PING"])
+            });
             if answer.is_some_and(|reply| !reply.error().is_some_and(|error| error.starts_with("LOADING"))) {
                 return true;
             }
