@@ -341,8 +341,9 @@ groups:
           summary: "cluster {{ $labels.cluster }}: all servers of {{ $labels.group }} share one host or zone"
   - name: vedette.proxies
     rules:
+      # The chart's job is named after its service, for example vedette-proxy-metrics.
       - alert: VedetteProxyDown
-        expr: up{job="vedette-proxy"} == 0
+        expr: up{job=~".*vedette.*-proxy(-metrics)?"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:

@@ -304,6 +304,9 @@ fn a_lone_master_that_crashes_after_its_first_lease_is_not_foreign() {
     builder.add_sentinels(&mut fleet);
     fleet
         .wait("it is supervised", DEADLINE, || info_field(master, "vedette_group").as_deref() == Some(GROUP));
+    // A server that restarts with keys but without a state file counts as foreign.
+    let state_file = fleet.dir.path().join(format!("data-1/vedette-{master}.state"));
+    fleet.wait("the state file is written", DEADLINE, || state_file.exists());
     fleet.data[0].kill();
     fleet.data[0].start();
     fleet.wait("it accepts writes", DEADLINE, || integer(master, &["INCR", "n"]) >= Some(2));

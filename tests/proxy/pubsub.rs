@@ -3,7 +3,7 @@
 use super::support::{Proxy, crash_master, group, switch_over, sync_group};
 use crate::support::bench::Bench;
 use crate::support::fleet::{CLUSTER, Cluster, Data, info_field};
-use crate::support::{DEADLINE, Wire};
+use crate::support::{DEADLINE, Process, Wire};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -426,6 +426,9 @@ fn master_that_restarts_and_keeps_its_role_keeps_its_subscribers() {
     fleet.wait("the rewrite ends", DEADLINE, || {
         info_field(master, "aof_rewrite_in_progress").as_deref() == Some("0")
     });
+    // A server that restarts with keys but without a state file counts as foreign.
+    let state_file = fleet.dir.path().join(format!("data-1/vedette-{master}.state"));
+    fleet.wait("the state file is written", DEADLINE, || state_file.exists());
     for requests in ["PING", "PUBLISH news 1|EVAL \"redis.call('spublish','news',2)\" 0"] {
         fleet.wait("the master serves", DEADLINE, || {
             Wire::once(master, &["SET", "k", "v"]).is_some_and(|it| it.is_ok())
@@ -438,6 +441,21 @@ fn master_that_restarts_and_keeps_its_role_keeps_its_subscribers() {
     }
     proxy.daemon.resume();
     expect(&mut subscriber, "PING", "message news 1|smessage news 2|pong ");
+}
+
+#[test]
+fn history_that_starts_before_the_replication_stream_survives_a_restart() {
+    let mut master = Process::vedette(&["--appendonly", "yes", "--repl-diskless-sync-delay", "0"]);
+    let mut link = master.connect();
+    link.send_raw(&lines(&format!("VPROXY ATTACH 1 {}|VPROXY ID {}|SUBSCRIBE news", peer(), "7".repeat(32))));
+    assert_eq!(link.next().unwrap().error(), None);
+    expect(&mut link, "", "subscribe news 1");
+    let _replica = Process::vedette(&["--replicaof", &format!("127.0.0.1 {}", master.port)]);
+    expect(&mut master.connect(), "WAIT 1 0|SET k v", "1|OK");
+    master.kill();
+    master.restart();
+    expect(&mut master.connect(), "PUBLISH news 1", "0");
+    assert_ne!(info_field(master.port, "proxy_message_bytes").unwrap(), "0");
 }
 
 #[test]

@@ -173,3 +173,17 @@ fn password_that_changes_during_the_start_is_loaded() {
     process.await_log("new secrets loaded: requirepass-file");
     eventually("the new password is in effect", || login(process.port, "second", &["PING"]) == "PONG");
 }
+
+#[test]
+fn link_to_an_older_password_file_during_the_start_is_followed() {
+    let dir = tempfile::tempdir().unwrap();
+    let [older, pass] = ["older", "pass"].map(|name| dir.path().join(name));
+    fs::write(&older, "second\n").unwrap();
+    // File times advance only with the kernel's tick.
+    std::thread::sleep(std::time::Duration::from_millis(20));
+    let process = start_with_pause(dir.path(), |_| {
+        fs::remove_file(&pass).unwrap();
+        std::os::unix::fs::symlink(&older, &pass).unwrap();
+    });
+    process.await_log("new secrets loaded: requirepass-file");
+}

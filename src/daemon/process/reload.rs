@@ -88,8 +88,17 @@ pub fn watch(
 /// Ignores pipes, which cannot be read again.
 async fn has_changed_since(paths: Vec<PathBuf>, time: Timespec) -> bool {
     let check = move || {
-        let mut files = paths.iter().flat_map(std::fs::metadata).filter(std::fs::Metadata::is_file);
-        files.any(|meta| (meta.ctime(), meta.ctime_nsec()) >= (time.tv_sec, time.tv_nsec))
+        let files = paths.iter().filter(|path| path.is_file());
+        // A new symbolic link can lead to an old file.
+        let links = files
+            .clone()
+            .flat_map(|path| path.ancestors())
+            .flat_map(std::fs::symlink_metadata)
+            .filter(std::fs::Metadata::is_symlink);
+        files
+            .flat_map(std::fs::metadata)
+            .chain(links)
+            .any(|meta| (meta.ctime(), meta.ctime_nsec()) >= (time.tv_sec, time.tv_nsec))
     };
     tokio::task::spawn_blocking(check).await.unwrap_or_default()
 }

@@ -20,7 +20,10 @@ impl Link {
     /// Does all that is due. Without `may_send`, the client's requests stay queued.
     pub(in crate::proxy) fn poll(&mut self, cx: &mut Context, may_send: bool) -> Outcome {
         self.deadline = None;
-        self.check_connection(cx)?;
+        if self.queue.is_empty() {
+            self.outage.clear_unanswered();
+        }
+        self.check_connection(cx, !may_send)?;
         if let Some(since) = self.down_since {
             self.check_down_master(cx, since, !may_send)?;
         }
@@ -63,9 +66,9 @@ impl Link {
         Ok(())
     }
 
-    fn check_connection(&mut self, cx: &mut Context) -> Outcome {
+    fn check_connection(&mut self, cx: &mut Context, is_rerouting: bool) -> Outcome {
         if let Some(at) = self.connection.replaced_at
-            && (!self.needs_old_master(cx) || self.is_due(cx.now, at + REPLACED_TIMEOUT))
+            && (!self.needs_old_master(cx, is_rerouting) || self.is_due(cx.now, at + REPLACED_TIMEOUT))
         {
             self.outage.retry_at_once();
             return self.disconnect(cx);
@@ -100,12 +103,18 @@ impl Link {
     }
 
     /// Whether the replaced master may have replies that its successor cannot give. Records omit large replies.
-    fn needs_old_master(&mut self, cx: &Context) -> bool {
+    fn needs_old_master(&mut self, cx: &Context, is_rerouting: bool) -> bool {
         let waiting_bytes = self.connection.input.len() + cx.replies.output().len() + cx.replies.held_bytes();
         self.connection.has_backlog |=
             waiting_bytes >= BACKLOG_BYTES && self.connection.stage == Stage::Ready;
+        // An asynchronous successor cannot prove that a write did not run before its slot moved away.
+        let needs_refusal = (is_rerouting
+            || self.outage.cause().is_some_and(|cause| cause.starts_with("MOVED")))
+            && self.connection.stage == Stage::Ready
+            && self.session.as_ref().is_some_and(|session| !session.is_sync());
         self.check_recoverable().is_err()
-            || (self.connection.has_backlog && self.queue.effect_in_doubt() != Effect::None)
+            || ((self.connection.has_backlog || needs_refusal)
+                && self.queue.effect_in_doubt() != Effect::None)
     }
 
     fn connect(&mut self, cx: &mut Context) {
@@ -199,6 +208,10 @@ impl Link {
     /// The server has executed neither the oldest unanswered request nor any later one.
     pub(super) fn on_refused(&mut self, cx: &mut Context, error: &[u8]) -> Outcome {
         cx.shared.add(Counter::Refusals, 1);
+        // A request that belongs to another shard cannot be what makes this one's masters fail.
+        if error.starts_with(b"MOVED") {
+            self.outage.clear_unanswered();
+        }
         match self.connection.stage {
             // The requests of the earlier connection are still in doubt.
             Stage::Resuming => self.connection.stage = Stage::Unresumed,

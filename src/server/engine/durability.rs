@@ -203,7 +203,9 @@ impl Server {
         if self.messages.is_in_use() && !self.scripting.is_busy() && !self.persistence.is_loading() {
             let (aof, is_atomic) = (self.persistence.aof_mut(), self.propagation.is_atomic());
             // Messages are accepted while the disk fails, so they could fill the AOF's queue without limit.
-            let keeps_history = self.cx.config.aof.enabled && aof.refuse_write().is_none();
+            let is_writable = self.cx.config.aof.enabled && aof.refuse_write().is_none();
+            // The AOF takes no state records before the replication stream starts.
+            let keeps_history = is_writable && self.replication.stream().is_active();
             self.messages.write_log(keeps_history, |record| {
                 aof.feed_record(&self.replication, StateRecord::Messages(record), is_atomic);
             });

@@ -46,9 +46,10 @@ fn clients_notice_faults_only_as_pauses() {
 }
 
 /// In the first, a transaction moves while it is being restored. In the second, a move and held writes await a commit together.
+/// In the others, a shard changes its master while it redirects a request.
 #[test]
 fn seeds_with_rare_coincidences_pass() {
-    for plan in [139, 695].map(Plan::proxy) {
+    for plan in [139, 695, 79, 187, 999].map(Plan::proxy) {
         assert_eq!(run(plan.clone(), draw(&plan)).failure, None, "seed {}", plan.seed);
     }
 }
