@@ -2,8 +2,8 @@
 //! expression is valid and uses existing metrics, and an alert fires when a master dies.
 
 use super::tools::{escape, eventually, get, get_json, http_port, repository, run, start, succeeded};
-use crate::support::fleet::Fleet;
-use crate::support::free_port;
+use crate::support::fleet::{Fleet, GROUP};
+use crate::support::{free_port, vedette};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -48,11 +48,25 @@ fn metrics(text: &str) -> impl Iterator<Item = &str> {
 fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
     let extra = "webhooks:\n  - { name: ops, url: \"http://127.0.0.1:9/\" }\n".to_owned();
     let mut fleet = Fleet::builder().extra(extra).start();
-    let (code, text) = get(http_port(&fleet, 0), "/metrics").expect("the metrics");
-    assert_eq!(code, 200);
-    let checked = run("promtool", PACKAGE, &["check", "metrics"], &text);
-    let lint_output = succeeded(&checked);
-    assert!(lint_output.trim().is_empty(), "promtool reported problems: {lint_output}");
+    let (proxy_port, proxy_http) = (free_port(), free_port());
+    let args = format!(
+        "proxy {GROUP} --mode transparent --sentinel 127.0.0.1:{} --listen 127.0.0.1:{proxy_port} \
+         --http 127.0.0.1:{proxy_http}",
+        fleet.sentinels[0].port
+    );
+    let args = args.split(' ').map(str::to_owned).collect();
+    let proxy = start("proxy", proxy_port, vedette().to_str().unwrap(), args, fleet.dir.path());
+    eventually("the proxy is ready", &|| proxy.log(), || {
+        matches!(get(proxy_http, "/readyz"), Some((200, _)))
+    });
+    let exporters: Vec<u16> = (0..3).map(|index| http_port(&fleet, index)).chain([proxy_http]).collect();
+    for &exporter in &exporters {
+        let (code, text) = get(exporter, "/metrics").expect("the metrics");
+        assert_eq!(code, 200);
+        let checked = run("promtool", PACKAGE, &["check", "metrics"], &text);
+        let lint_output = succeeded(&checked);
+        assert!(lint_output.trim().is_empty(), "promtool reported problems: {lint_output}");
+    }
 
     let port = free_port();
     let targets: Vec<String> =
@@ -68,9 +82,15 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
         .collect::<Vec<_>>()
         .join("\n")
         .replace("5s", "1s")
+        .replace("# - job_name", "- job_name")
+        .replace("#   ", "  ")
+        .replace(
+            "\"10.0.0.1:26378\", \"10.0.0.2:26378\", \"10.0.0.3:26378\"",
+            &format!("\"127.0.0.1:{proxy_http}\""),
+        )
         .replace("vedette.rules.yml", &rules.display().to_string())
         .replace("\"10.0.0.1:26380\", \"10.0.0.2:26380\", \"10.0.0.3:26380\"", &targets.join(", "));
-    assert!(config.contains(&targets[0]));
+    assert!(config.contains(&targets[0]) && !config.contains("\"10.0.0."), "{config}");
     let path = fleet.dir.path().join("prometheus.yml");
     std::fs::write(&path, config).unwrap();
     let args = vec![
@@ -86,6 +106,9 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
         |expr: &str| -> Option<f64> { query(expr)?["data"]["result"][0]["value"][1].as_str()?.parse().ok() };
     eventually("three sentinels are scraped (Debian's package prometheus)", &report, || {
         value("sum(up{job=\"vedette\"})") == Some(3.0) && value("min(vedette:group_ok:min)") == Some(1.0)
+    });
+    eventually("the proxy is scraped", &report, || {
+        value("vedette_proxy_ready{job=\"vedette-proxy\"}") == Some(1.0)
     });
 
     let dashboard = std::fs::read_to_string(repository("docs/monitoring/grafana.json")).unwrap();
@@ -116,8 +139,7 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
     names.retain(|name| !synchronous.iter().any(|part| name.contains(part)));
     // Some metrics come only from the leader, and there may briefly be no leader.
     let missing = || -> Vec<&str> {
-        let all: String =
-            (0..3).filter_map(|index| Some(get(http_port(&fleet, index), "/metrics")?.1)).collect();
+        let all: String = exporters.iter().filter_map(|&port| Some(get(port, "/metrics")?.1)).collect();
         let shown: BTreeSet<&str> =
             all.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
         names.iter().copied().filter(|name| !shown.contains(name) && !later.contains(name)).collect()

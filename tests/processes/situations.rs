@@ -304,10 +304,46 @@ fn a_lone_master_that_crashes_after_its_first_lease_is_not_foreign() {
     builder.add_sentinels(&mut fleet);
     fleet
         .wait("it is supervised", DEADLINE, || info_field(master, "vedette_group").as_deref() == Some(GROUP));
-    // A server that restarts with keys but without a state file counts as foreign.
-    let state_file = fleet.dir.path().join(format!("data-1/vedette-{master}.state"));
-    fleet.wait("the state file is written", DEADLINE, || state_file.exists());
     fleet.data[0].kill();
     fleet.data[0].start();
     fleet.wait("it accepts writes", DEADLINE, || integer(master, &["INCR", "n"]) >= Some(2));
+}
+
+#[test]
+fn a_lone_master_is_identified_by_its_address_only_until_its_first_lease() {
+    let builder = Fleet::builder().nodes(1).sentinels(1).append_only().directive("appendfsync", "always");
+    let mut fleet = builder.data_only();
+    let master = fleet.data[0].port;
+    let state_file = fleet.dir.path().join(format!("data-1/vedette-{master}.state"));
+    fleet.write(master, &["SET", "n", "1"]);
+    // Delays the first lease until the restart.
+    fleet.write(master, &["ACL", "SETUSER", "default", "-vedette|lease"]);
+    builder.add_sentinels(&mut fleet);
+    fleet.wait("a lease is refused", DEADLINE, || info_field(master, "errorstat_NOPERM").is_some());
+    fleet.data[0].kill();
+    assert!(!state_file.exists());
+    fleet.data[0].start();
+    fleet
+        .wait("it is supervised", DEADLINE, || info_field(master, "vedette_group").as_deref() == Some(GROUP));
+    fleet.wait("it accepts writes", DEADLINE, || integer(master, &["INCR", "n"]) >= Some(2));
+
+    let node = info_field(master, "vedette_node").unwrap();
+    let log = fleet.dir.path().join("sentinel-1/raft.redb");
+    fleet.wait("its node uuid is in the Raft log", DEADLINE, || {
+        String::from_utf8_lossy(&fs::read(&log).unwrap()).contains(&node)
+    });
+    let mut other = builder.data_only();
+    let other_port = other.data[0].port;
+    other.write(other_port, &["SET", "other", "1"]);
+    other.data[0].kill();
+    fleet.data[0].kill();
+    let directory = fleet.dir.path().join("data-1");
+    fs::remove_file(&state_file).unwrap();
+    fs::remove_dir_all(directory.join("appendonlydir")).unwrap();
+    copy(&other.dir.path().join("data-1/appendonlydir"), &directory);
+    fleet.data[0].start();
+    fleet.wait("other data at its address is foreign", DEADLINE, || {
+        has_event(fleet.sentinels[0].port, "master-of-other-group")
+    });
+    assert!(!state_file.exists());
 }

@@ -426,9 +426,11 @@ fn master_that_restarts_and_keeps_its_role_keeps_its_subscribers() {
     fleet.wait("the rewrite ends", DEADLINE, || {
         info_field(master, "aof_rewrite_in_progress").as_deref() == Some("0")
     });
-    // A server that restarts with keys but without a state file counts as foreign.
-    let state_file = fleet.dir.path().join(format!("data-1/vedette-{master}.state"));
-    fleet.wait("the state file is written", DEADLINE, || state_file.exists());
+    // The replication stream, which holds the messages, starts with the first lease.
+    fleet.wait("the master has a lease", DEADLINE, || {
+        info_field(master, "vedette_group").is_some_and(|group| !group.is_empty())
+            && info_field(master, "vedette_vouched").as_deref() == Some("yes")
+    });
     for requests in ["PING", "PUBLISH news 1|EVAL \"redis.call('spublish','news',2)\" 0"] {
         fleet.wait("the master serves", DEADLINE, || {
             Wire::once(master, &["SET", "k", "v"]).is_some_and(|it| it.is_ok())

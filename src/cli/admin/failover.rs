@@ -47,7 +47,7 @@ struct Request {
     /// Roll back if writes stay paused for this long; 10 to 60000 [default: 2000]
     #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(10..=60_000))]
     timeout: Option<u64>,
-    /// Schedule the switchover for this time: Unix seconds, or for example 2026-11-22T03:00:00Z
+    /// Schedule the switchover for this time: Unix seconds, or for example 2030-11-22T03:00:00Z
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "force")]
     at: Option<String>,
     /// Cancel the scheduled switchover
@@ -226,7 +226,7 @@ fn parse_time(text: &str) -> Result<String, String> {
     if is_seconds || chrono::DateTime::parse_from_rfc3339(text).is_ok() {
         return Ok(text.to_owned());
     }
-    Err("expected Unix seconds, or a time with Z or an offset, for example 2026-11-22T03:00:00Z".to_owned())
+    Err("expected Unix seconds, or a time with Z or an offset, for example 2030-11-22T03:00:00Z".to_owned())
 }
 
 fn check_successor(options: &Request, group: &GroupStatus) -> Result<(), Failure> {

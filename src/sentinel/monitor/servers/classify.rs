@@ -9,7 +9,7 @@
 use super::ownership::Verdict;
 use super::{aliases, duplicates, misplaced};
 use crate::model::{Address, GroupId, ReplId};
-use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::ledger::{Group, IDENTITY_LEVEL, Ledger};
 use crate::sentinel::monitor::info::{Bundled, InstanceInfo};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::request::Request;
@@ -175,6 +175,15 @@ impl Rules<'_> {
             || nodes.any(|node| Some(node) == facts.node())
     }
 
+    /// Whether the group is one bundled master that was never seen with a state file. A restart changes all of
+    /// its committed IDs, so only the address that the operator named identifies it.
+    fn awaits_identity(&self) -> bool {
+        self.group.bundled
+            && self.group.replicas.is_empty()
+            && self.ledger.feature_level() >= IDENTITY_LEVEL
+            && self.group.servers.get(&self.group.master).is_none_or(|record| record.node.is_none())
+    }
+
     /// Classifies one of our servers that now holds other data. A replica that was pointed elsewhere by
     /// mistake is reclaimed, as Redis Sentinel does. One that was moved to a group with its own sentinels is
     /// left alone.
@@ -193,7 +202,7 @@ impl Rules<'_> {
         }
         let listed = facts.replicas.iter().map(|listed| &listed.address);
         let mut peers = facts.master.iter().chain(listed).chain(&bundled.last_peers);
-        match facts.keys == 0 || peers.any(|peer| self.is_inside(peer)) {
+        match facts.keys == 0 || self.awaits_identity() || peers.any(|peer| self.is_inside(peer)) {
             true => Verdict::Ours.into(),
             false => foreign("it shares no replication ID and no peer with this group".to_owned()),
         }
@@ -241,7 +250,7 @@ impl Rules<'_> {
         let migrated = *address == self.group.master && !self.group.bundled;
         let unexplained = match facts.bundled {
             Some(_) if replaced => facts.keys > 0,
-            Some(_) => !migrated && !instance.ownership.began_empty(facts),
+            Some(_) => !migrated && !self.awaits_identity() && !instance.ownership.began_empty(facts),
             None => {
                 !was_master
                     && facts.keys > 0

@@ -60,16 +60,6 @@ pub(crate) fn changed(
             (None, Some(facts)) => {
                 let held = FrozenReplica::from_facts(facts).and_then(|copy| copy.holds(group));
                 record.absence.take_if(|absence| held > Some(absence.up_to));
-                // The first lease changes the replication ID, so only its node ID identifies a lone master that
-                // restarts before the new ID is committed.
-                let is_lone_master = group.replicas.is_empty() && facts.replicas.is_empty();
-                if is_lone_master
-                    && record.node.is_none()
-                    && facts.node().is_some()
-                    && facts.run_id == group.run_id
-                {
-                    note_identity(group, registry, address, facts, &mut record);
-                }
             }
             (None, None) => {}
         }
@@ -168,6 +158,10 @@ fn note_identity(
     let mut members = group.sets.iter().filter_map(|set| set.members.get(address));
     if members.any(|member| Some(member) != facts.run_id.as_ref()) {
         // An open sync set still counts the process that was here before.
+        return;
+    }
+    if group.replicas.is_empty() && facts.bundled.is_some() && facts.supervised().is_none() {
+        // Its node uuid is not stored yet. `awaits_identity` recognises a lone master until then.
         return;
     }
     let known = record.listed_as.take().filter(|_| record.run_id == facts.run_id);
