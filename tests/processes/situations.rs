@@ -343,7 +343,7 @@ fn a_lone_master_is_identified_by_its_address_only_until_its_first_lease() {
     copy(&other.dir.path().join("data-1/appendonlydir"), &directory);
     fleet.data[0].start();
     fleet.wait("other data at its address is foreign", DEADLINE, || {
-        has_event(fleet.sentinels[0].port, "master-of-other-group")
+        has_event(fleet.sentinels[0].port, "+foreign-data")
     });
     assert!(!state_file.exists());
 }
