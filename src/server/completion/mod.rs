@@ -76,7 +76,7 @@ pub(crate) struct Completions {
     /// Sessions whose current state the replicas may lack.
     outdated: BTreeSet<Name>,
     /// Sessions whose removal the replicas lack.
-    removed: Vec<Name>,
+    removed: BTreeSet<Name>,
     next_sweep: Instant,
     counters: Counters,
     bugs: CompletionBugs,
@@ -155,6 +155,7 @@ impl Completions {
 
     fn establish(&mut self, link: SessionId, secret: Secret, header: Header) -> Established {
         let name = secret.name;
+        self.removed.remove(&name);
         let replaced = self.table.apply(Record::without_replies(name, header), usize::MAX);
         if let Some(replaced) = replaced {
             self.detach(replaced);
@@ -248,6 +249,7 @@ impl Completions {
     pub(crate) fn apply(&mut self, bytes: &[u8]) -> Vec<SessionId> {
         // An unreadable record could belong to any session.
         let Some(record) = Record::parse(bytes) else { return self.clear() };
+        self.removed.remove(&record.name);
         let link = self.table.apply(record, self.session_bytes_max());
         Vec::from_iter(link.inspect(|&link| _ = self.detach(link)))
     }
@@ -256,11 +258,16 @@ impl Completions {
     pub(crate) fn clear(&mut self) -> Vec<SessionId> {
         (self.table, self.buffered_bytes) = (Table::default(), 0);
         self.outdated.clear();
+        self.removed.clear();
         std::mem::take(&mut self.links).into_keys().collect()
     }
 
     pub(crate) fn snapshot(&self) -> Vec<Vec<u8>> {
-        self.table.snapshot()
+        // Replicas still hold these sessions, so a master that restarts must expire them again. No resume can
+        // exceed this attempt.
+        let header = Header { attempt: u32::MAX, ..Header::default() };
+        let removed = self.removed.iter().map(|&name| Record::without_replies(name, header).encode());
+        self.table.snapshot().into_iter().chain(removed).collect()
     }
 
     /// Schedules an update of every session, for a replica that may have cleared its table or had none.
@@ -349,7 +356,7 @@ impl Completions {
     fn remove(&mut self, name: Name) {
         self.table.remove(name);
         self.outdated.remove(&name);
-        self.removed.push(name);
+        self.removed.insert(name);
     }
 
     fn expire(&mut self, names: impl IntoIterator<Item = Name>) {

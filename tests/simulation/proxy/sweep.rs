@@ -49,7 +49,7 @@ fn clients_notice_faults_only_as_pauses() {
 /// In the others, a shard changes its master while it redirects a request.
 #[test]
 fn seeds_with_rare_coincidences_pass() {
-    for plan in [139, 695, 79, 187, 999].map(Plan::proxy) {
+    for plan in [139, 695, 79, 187, 999, 77].map(Plan::proxy) {
         assert_eq!(run(plan.clone(), draw(&plan)).failure, None, "seed {}", plan.seed);
     }
 }
