@@ -46,7 +46,8 @@ fn clients_notice_faults_only_as_pauses() {
 }
 
 /// In the first, a transaction moves while it is being restored. In the second, a move and held writes await a commit together.
-/// In the others, a shard changes its master while it redirects a request.
+/// In the next three, a shard changes its master while it redirects a request. In the last, a master restarts before it
+/// has replicated the end of a session.
 #[test]
 fn seeds_with_rare_coincidences_pass() {
     for plan in [139, 695, 79, 187, 999, 77].map(Plan::proxy) {
