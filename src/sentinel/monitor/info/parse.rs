@@ -175,7 +175,8 @@ fn began_empty(info: &Info<'_>, keys: u64, is_bundled: bool) -> Option<Duration>
         (is("aof_enabled", 0) || is("aof_base_size", 0))
             && info.offset("total_commands_processed").is_some_and(|commands| keys <= commands)
     };
-    let nothing_read = is("rdb_last_load_keys_loaded", 0) && no_command_replayed;
+    // The counters are not final until loading ends.
+    let nothing_read = !is("loading", 1) && is("rdb_last_load_keys_loaded", 0) && no_command_replayed;
     info.offset("uptime_in_seconds").filter(|_| nothing_read).map(Duration::from_secs)
 }
 

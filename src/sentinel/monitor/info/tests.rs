@@ -139,3 +139,17 @@ fn a_bundled_server_with_a_new_append_only_file_began_empty() {
     };
     assert_eq!([began_empty(0, 74), began_empty(0, 124), began_empty(1, 81)], [true, false, false]);
 }
+
+#[test]
+fn a_loading_server_does_not_count_as_started_empty() {
+    for kind in ["", "vedette_role:master\r\nvedette_epoch:0\r\n"] {
+        let began_empty = |loading: u8| {
+            let text = format!(
+                "role:master\r\n{kind}loading:{loading}\r\nuptime_in_seconds:1\r\naof_enabled:0\r\n\
+                 rdb_last_load_keys_loaded:0\r\ntotal_commands_processed:1\r\n"
+            );
+            InstanceInfo::read(&text, Instant::ZERO, 1).unwrap().began_empty.is_some()
+        };
+        assert_eq!([began_empty(0), began_empty(1)], [true, false], "{kind}");
+    }
+}

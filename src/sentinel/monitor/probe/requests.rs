@@ -18,6 +18,12 @@ pub(crate) fn can_send(instance: &Instance, request: &Request, queued: usize) ->
     instance.up()
         && instance.asked.len() + queued < PENDING_MAX
         && (request.is_probe() || instance.ownership.is_ours())
+        && !(request.is_vedette_command() && is_loading_unsupervised(instance))
+}
+
+/// Such a server may turn out to be foreign, and an order that arrives just after loading would make it a member.
+fn is_loading_unsupervised(instance: &Instance) -> bool {
+    instance.current().is_some_and(|facts| facts.loading && facts.supervised().is_none())
 }
 
 /// Writes one request to an instance whose link is up. Every request passes here, so this is where foreign
