@@ -1,7 +1,7 @@
 //! End-to-end tests of `vedette up`: startup, failover and cleanup.
 
 use crate::support::fleet::Up;
-use crate::support::{eventually, fleet_port_base};
+use crate::support::{eventually, fleet_port_base, python_with_clients};
 use rustix::process::{Pid, Signal, kill_process};
 use std::net::TcpListener;
 use std::os::unix::process::ExitStatusExt;
@@ -253,8 +253,7 @@ fn config_set_changes_the_durability_of_a_cluster_or_says_why_not() {
 
 #[test]
 fn client_library_follows_a_switchover() {
-    let python = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/venv/bin/python");
-    assert!(python.exists(), "{} is missing; tests/run makes it", python.display());
+    let python = python_with_clients();
     let dir = tempfile::tempdir().unwrap();
     let mut up = start_up(dir.path(), fleet_port_base(), "");
     let fleet = up.summary();

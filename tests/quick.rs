@@ -12,6 +12,7 @@ mod consensus;
 mod fuzz;
 mod layers;
 mod released;
+mod runner;
 mod sentinel;
 mod sentinel_api;
 mod support;

@@ -14,5 +14,6 @@ mod install;
 mod package;
 mod page;
 mod programs;
+mod readme;
 mod support;
 mod systemd;

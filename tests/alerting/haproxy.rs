@@ -24,7 +24,7 @@ fn start_haproxy(fleet: &Fleet) -> (Daemon, Vec<u16>) {
     let config = fleet.dir.path().join("haproxy.cfg");
     std::fs::write(&config, &text).unwrap();
     let path = config.display().to_string();
-    succeeded(&run("haproxy", "haproxy", &["-c", "-f", &path], ""));
+    succeeded(&run("haproxy", &["-c", "-f", &path], ""));
     let args = vec!["-db".to_owned(), "-f".to_owned(), path];
     (start("haproxy", own[0], "haproxy", args, fleet.dir.path()), own)
 }

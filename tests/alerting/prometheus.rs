@@ -7,17 +7,15 @@ use crate::support::{free_port, vedette};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-const PACKAGE: &str = "prometheus";
-
 #[test]
 fn the_rules_pass_their_own_tests() {
     let folder = repository("docs/monitoring");
     let rules = folder.join("vedette.rules.yml").display().to_string();
-    succeeded(&run("promtool", PACKAGE, &["check", "rules", &rules], ""));
+    succeeded(&run("promtool", &["check", "rules", &rules], ""));
     let tests = folder.join("vedette.rules.test.yml").display().to_string();
-    succeeded(&run("promtool", PACKAGE, &["test", "rules", &tests], ""));
+    succeeded(&run("promtool", &["test", "rules", &tests], ""));
     let config = folder.join("prometheus.yml").display().to_string();
-    succeeded(&run("promtool", PACKAGE, &["check", "config", "--syntax-only", &config], ""));
+    succeeded(&run("promtool", &["check", "config", "--syntax-only", &config], ""));
 }
 
 /// Every expression of every panel and annotation, as Grafana would send it.
@@ -63,7 +61,7 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
     for &exporter in &exporters {
         let (code, text) = get(exporter, "/metrics").expect("the metrics");
         assert_eq!(code, 200);
-        let checked = run("promtool", PACKAGE, &["check", "metrics"], &text);
+        let checked = run("promtool", &["check", "metrics"], &text);
         let lint_output = succeeded(&checked);
         assert!(lint_output.trim().is_empty(), "promtool reported problems: {lint_output}");
     }

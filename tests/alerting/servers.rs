@@ -138,13 +138,13 @@ fn server_figures_and_certificate_dates_follow_the_servers() {
         }
     }
     assert_eq!((of_file("certificate", &own), of_file("ca", &ca)), (Some(in_days(15)), Some(in_days(20))));
-    assert_eq!(succeeded(&run("promtool", "prometheus", &["check", "metrics"], &scrape())).trim(), "");
+    assert_eq!(succeeded(&run("promtool", &["check", "metrics"], &scrape())).trim(), "");
 
     let address = format!("127.0.0.1:{port}");
     let mut args = vec!["status", "--verbose", "--sentinel", &address];
     args.extend(flags.iter().map(String::as_str));
     // The exit status is 1, because these groups have no replicas.
-    let status = || String::from_utf8(run(&program, "vedette", &args, "").stdout).unwrap();
+    let status = || String::from_utf8(run(&program, &args, "").stdout).unwrap();
     let text = status();
     for expected in [
         format!("The last RDB save of 127.0.0.1:{} failed", servers[1].port),

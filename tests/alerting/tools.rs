@@ -1,11 +1,12 @@
 //! Helpers to run third-party programs on private ports, and a minimal HTTP client for them.
 
+use crate::support::external;
 use crate::support::fleet::{Daemon, Fleet};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::{Duration, Instant};
 
 /// Long because loaded machines are slow. A wait ends as soon as its condition holds.
@@ -26,17 +27,15 @@ pub(super) fn start(name: &str, port: u16, program: &str, args: Vec<String>, dir
 }
 
 /// Runs a program to completion. Its output is shown on failure.
-pub(super) fn run(program: &str, package: &str, args: &[&str], input: &str) -> Output {
+pub(super) fn run(program: &str, args: &[&str], input: &str) -> Output {
     use std::process::Stdio;
-    let mut child = Command::new(program)
+    let mut child = external(program)
         .args(args)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .unwrap_or_else(|error| {
-            panic!("{program} cannot be started: {error}; it is in Debian's package {package}")
-        });
+        .unwrap_or_else(|error| panic!("{program} cannot be started: {error}"));
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
     child.wait_with_output().unwrap()
 }

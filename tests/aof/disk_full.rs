@@ -2,9 +2,9 @@
 
 use super::info;
 use crate::support::fleet::Daemon;
-use crate::support::{DEADLINE, Wire, eventually, free_port};
+use crate::support::{DEADLINE, Wire, eventually, external, free_port};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -21,13 +21,12 @@ impl Disk {
         let dir = tempfile::tempdir().unwrap();
         let script =
             format!("mount -t tmpfs -o size={size} tmpfs \"$0\" && touch \"$0/mounted\" && exec sleep 600");
-        let own_user = (!rustix::process::geteuid().is_root()).then_some("--map-root-user");
-        let holder = Command::new("unshare")
-            .args(own_user)
+        let holder = external("unshare")
+            .arg("--map-root-user")
             .args(["--mount", "--propagation", "private", "sh", "-c", &script])
             .arg(dir.path())
             .spawn()
-            .expect("unshare must be installed for this test: apt-get install util-linux");
+            .unwrap();
         let mut disk = Disk { holder, dir };
         let start = Instant::now();
         while start.elapsed() < DEADLINE {
@@ -56,9 +55,13 @@ impl Disk {
         let (holder, port_text, dir) =
             (self.holder.id().to_string(), port.to_string(), self.dir.path().to_str().unwrap());
         let directives = ["--port", &port_text, "--bind", "127.0.0.1", "--appendonly", "yes", "--dir", dir];
-        let args =
-            [&["--mount", "--target", &holder], command, &directives, &["--repl-diskless-sync-delay", "0"]]
-                .concat();
+        let args = [
+            &["--user", "--preserve-credentials", "--mount", "--target", &holder],
+            command,
+            &directives,
+            &["--repl-diskless-sync-delay", "0"],
+        ]
+        .concat();
         Daemon::new(
             "on-tmpfs".into(),
             port,
@@ -72,15 +75,22 @@ impl Disk {
     fn server(&self, fsync: &str) -> (Child, u16) {
         for _ in 0..5 {
             let port = free_port();
-            let mut child = Command::new("nsenter")
-                .args(["--mount", "--target", &self.holder.id().to_string(), env!("CARGO_BIN_EXE_vedette")])
+            let mut child = external("nsenter")
+                .args([
+                    "--user",
+                    "--preserve-credentials",
+                    "--mount",
+                    "--target",
+                    &self.holder.id().to_string(),
+                    env!("CARGO_BIN_EXE_vedette"),
+                ])
                 .args(["server", "--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""])
                 .args(["--appendonly", "yes", "--appendfsync", fsync, "--dir"])
                 .arg(self.dir.path())
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .spawn()
-                .expect("nsenter must be installed for this test: apt-get install util-linux");
+                .unwrap();
             let start = Instant::now();
             while start.elapsed() < DEADLINE && child.try_wait().is_ok_and(|status| status.is_none()) {
                 let answer = Wire::try_connect(port).and_then(|mut wire| wire.try_ask(&["PING"]));

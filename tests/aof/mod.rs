@@ -16,7 +16,7 @@ mod switch;
 mod sync_fails;
 mod truncation;
 
-use crate::support::{Process, Wire, eventually};
+use crate::support::{Process, Wire, eventually, external};
 use std::path::Path;
 
 /// A field of INFO persistence.
@@ -63,10 +63,7 @@ fn last_increment(server: &Process) -> std::path::PathBuf {
 }
 
 fn check_aof(manifest: &Path) {
-    let output = std::process::Command::new("redis-check-aof")
-        .arg(manifest)
-        .output()
-        .expect("redis-check-aof must be installed for this test: apt-get install redis-tools");
+    let output = external("redis-check-aof").arg(manifest).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success() && text.contains("All AOF files and manifest are valid"), "{text}");
 }

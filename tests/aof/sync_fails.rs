@@ -58,7 +58,7 @@ fn shim(dir: &Path) -> PathBuf {
         .args([&library, &source])
         .arg("-ldl")
         .status()
-        .expect("cc must be installed for this test: apt-get install gcc");
+        .unwrap();
     assert!(built.success());
     library
 }

@@ -1,7 +1,7 @@
 //! A MinIO server on loopback with one bucket, behind the fault proxy. curl is the independent S3 client.
 
 use super::fault_proxy::{Fault, FaultProxy};
-use crate::support::{Authority, eventually_with_logs, free_port, report_skipped};
+use crate::support::{Authority, eventually_with_logs, free_port, require};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -22,19 +22,15 @@ pub(super) struct Minio {
 impl Minio {
     pub(super) const BUCKET: &str = "backups";
 
-    /// If MinIO is not installed, reports the calling test as skipped.
-    pub(super) fn start() -> Option<Minio> {
+    pub(super) fn start() -> Minio {
         Minio::start_with(None)
     }
 
     /// With an authority, the server uses HTTPS and clients connect without the proxy.
-    pub(super) fn start_with(authority: Option<&Authority>) -> Option<Minio> {
+    pub(super) fn start_with(authority: Option<&Authority>) -> Minio {
         let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/peers/minio/bin");
         let program = std::env::var_os("MINIO_BIN").map_or(installed, PathBuf::from).join("minio");
-        if !program.exists() {
-            report_skipped("with MinIO: set MINIO_BIN");
-            return None;
-        }
+        require(&["minio", "curl"]);
         let (dir, port) = (TempDir::new().unwrap(), free_port());
         if let Some(pair) = authority.map(|authority| authority.issue("minio")) {
             fs::copy(pair.certificate, dir.path().join("public.crt")).unwrap();
@@ -68,7 +64,7 @@ impl Minio {
         eventually_with_logs("MinIO creates the bucket", log, || {
             minio.try_curl(&format!("/{}", Minio::BUCKET), &["--request", "PUT"]).status.success()
         });
-        Some(minio)
+        minio
     }
 
     pub(super) fn set(&self, fault: Fault) {

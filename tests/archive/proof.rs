@@ -22,7 +22,7 @@ enum Subject {
 
 impl Subject {
     fn group(data: Data) -> Self {
-        let builder = Fleet::builder().data(data).sentinels(1).down_after_ms(1000);
+        let builder = Fleet::builder().data(data).sentinels(1);
         Subject::Group(builder.directive("repl-diskless-sync-delay", "0").start())
     }
 

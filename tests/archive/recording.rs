@@ -30,7 +30,7 @@ fn start(data: Data, nodes: usize) -> Option<Fleet> {
     if let Data::Peer(peer) = data {
         peer.server_program()?;
     }
-    let builder = Fleet::builder().data(data).nodes(nodes).sentinels(1).down_after_ms(2000);
+    let builder = Fleet::builder().data(data).nodes(nodes).sentinels(1);
     Some(builder.directive("repl-diskless-sync-delay", "0").start())
 }
 

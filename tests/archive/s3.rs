@@ -3,10 +3,9 @@
 use super::{Destination, Fault, Minio};
 use crate::backup::data::{contents, fill};
 use crate::support::fleet::{Fleet, GROUP};
-use crate::support::{Authority, Ended, Process, Wire, eventually_with_logs};
+use crate::support::{Authority, Ended, Process, Wire, eventually_with_logs, external, require};
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 fn start_group() -> (Fleet, u16, u16) {
     let fleet = Fleet::builder().nodes(1).sentinels(1).down_after_ms(10_000).start();
@@ -44,7 +43,7 @@ fn assert_exports_current_data(archive: &Destination, flags: &str, master: u16) 
 
 #[test]
 fn multipart_snapshot_survives_a_refused_part_throttling_and_broken_downloads() {
-    let Some(minio) = Minio::start() else { return };
+    let minio = Minio::start();
     let (archive, (_fleet, master, sentinel)) = (Destination::s3(&minio), start_group());
     write_random(master, 0..17);
     minio.set(Fault::RefuseSecondPart);
@@ -77,7 +76,7 @@ fn multipart_snapshot_survives_a_refused_part_throttling_and_broken_downloads() 
 
 #[test]
 fn more_than_1000_objects_are_listed_and_deleted() {
-    let Some(minio) = Minio::start() else { return };
+    let minio = Minio::start();
     let (archive, (fleet, master, sentinel)) = (Destination::s3(&minio), start_group());
     let mut archiver = archive.archiver(GROUP, sentinel, &[]);
     archive.await_archived(&archiver);
@@ -116,7 +115,7 @@ fn more_than_1000_objects_are_listed_and_deleted() {
 
 #[test]
 fn outage_blocks_no_client_and_the_archiver_recovers_with_bounded_memory() {
-    let Some(minio) = Minio::start() else { return };
+    let minio = Minio::start();
     let (archive, (fleet, master, sentinel)) = (Destination::s3(&minio), start_group());
     let archiver = archive.archiver(GROUP, sentinel, &[]);
     archive.await_archived(&archiver);
@@ -138,12 +137,13 @@ fn outage_blocks_no_client_and_the_archiver_recovers_with_bounded_memory() {
 
 #[test]
 fn snapshot_stored_over_https_opens_with_age_and_zstd() {
+    require(&["age", "zstd"]);
     let certificates = tempfile::tempdir().unwrap();
-    let Some(minio) = Minio::start_with(Some(&Authority::new(certificates.path(), "ca"))) else { return };
+    let minio = Minio::start_with(Some(&Authority::new(certificates.path(), "ca")));
     let (archive, (_fleet, master, sentinel)) = (Destination::s3(&minio), start_group());
     let without_ca = archive.command("archive list URL").env_remove("AWS_CA_BUNDLE").spawn().unwrap();
     let shell = |script: &str| {
-        let output = Command::new("bash")
+        let output = external("bash")
             .args(["-eo", "pipefail", "-c", script])
             .current_dir(archive.scratch())
             .output()
@@ -176,7 +176,7 @@ fn snapshot_stored_over_https_opens_with_age_and_zstd() {
 
 #[test]
 fn configuration_errors_have_a_remedy_and_no_secret() {
-    let Some(minio) = Minio::start() else { return };
+    let minio = Minio::start();
     let archive = Destination::s3(&minio);
     let check = |url: &str, variables: &[(&str, &str)], remedy: &str| {
         let mut command = archive.command(&format!("archive list {url}"));

@@ -1,9 +1,10 @@
 //! Short chaos runs that keep the harness working: a few faults on bundled servers, checked against the
 //! clients' histories. The full runs are `tests/chaos/run` and `tests/chaos/durability`.
 
+use crate::support::{external, require};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 fn here(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/chaos").join(name)
@@ -20,19 +21,16 @@ fn linearizability_checker_detects_injected_violations() {
 }
 
 fn run_unit_tests(file: &str) {
-    let output = Command::new("python3")
-        .arg(here(file))
-        .stdin(Stdio::null())
-        .output()
-        .expect("python3 (the Debian package is 'python3')");
+    let output = external("python3").arg(here(file)).stdin(Stdio::null()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
 fn killed_or_partitioned_master_loses_no_guaranteed_write() {
+    require(&["root", "ip", "nft"]);
     let dir = tempfile::tempdir().unwrap();
     let found = dir.path().join("found.json");
-    let output = Command::new("python3")
+    let output = external("python3")
         .arg(here("run"))
         .args([
             "--only",
@@ -51,7 +49,7 @@ fn killed_or_partitioned_master_loses_no_guaranteed_write() {
         .env_remove("KEEP")
         .stdin(Stdio::null())
         .output()
-        .expect("python3 (the Debian package is 'python3')");
+        .unwrap();
     let report =
         format!("{}\n{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     let text = std::fs::read_to_string(&found).unwrap_or_else(|error| panic!("{error}:\n{report}"));
@@ -94,9 +92,10 @@ fn sync_disk_mode_is_linearizable_across_a_power_cut() {
 
 /// Runs one trial, which must pass, and returns its figures.
 fn durability_trial(mode: &str, scenario: &str) -> Value {
+    require(&["root", "ip", "nft"]);
     let dir = tempfile::tempdir().unwrap();
     let results = dir.path().join("results.json");
-    let output = Command::new("python3")
+    let output = external("python3")
         .arg(here("durability"))
         .args(["--durability", mode, "--scenario", scenario, "--add"])
         .arg(&results)
@@ -105,7 +104,7 @@ fn durability_trial(mode: &str, scenario: &str) -> Value {
         .env_remove("KEEP")
         .stdin(Stdio::null())
         .output()
-        .expect("python3 (the Debian package is 'python3')");
+        .unwrap();
     let report = [output.stdout, output.stderr].concat();
     let report = String::from_utf8_lossy(&report);
     assert!(output.status.success(), "{report}");

@@ -1,7 +1,7 @@
 //! `vedette check`: recognition of files, and findings that depend on this host. `units` compares its verdict
 //! with that of a real systemd.
 
-use crate::support::Authority;
+use crate::support::{Authority, external, require};
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -19,9 +19,10 @@ fn write(dir: &Path, name: &str, text: &str) -> String {
 
 /// Runs in a network namespace in which the only addresses are loopback and 10.0.0.1.
 fn check(args: &[&str]) -> (i32, String) {
+    require(&["ip"]);
     let script = "ip link set lo up && ip address add 10.0.0.1/32 dev lo && exec \"$0\" check \"$@\"";
-    let output = Command::new("unshare")
-        .args(["--net", "sh", "-c", script, env!("CARGO_BIN_EXE_vedette")])
+    let output = external("unshare")
+        .args(["--map-root-user", "--net", "sh", "-c", script, env!("CARGO_BIN_EXE_vedette")])
         .args(args)
         .output()
         .unwrap();
@@ -177,6 +178,7 @@ fn certificates_are_compared_with_their_key_the_date_and_the_host() {
 
 #[test]
 fn verdicts_on_installed_files_agree_with_systemd() {
+    require(&["root", "systemd", "ip", "redis-cli", "openssl"]);
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let output = Command::new(root.join("tests/systemd/sandbox"))
         .arg(root.join("systemd"))

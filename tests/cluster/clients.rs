@@ -3,8 +3,8 @@
 //! The programs in `tests/clients/cluster` write without pause. For each line on stdin, a program completes 50
 //! more writes, reads back what it wrote since the previous line, and prints a [`Report`] as JSON.
 
-use crate::support::DEADLINE;
 use crate::support::fleet::{CLUSTER, Cluster};
+use crate::support::{DEADLINE, python_with_clients, require};
 use redis::Commands;
 use serde::Deserialize;
 use std::io::{BufRead, BufReader, Write};
@@ -128,9 +128,10 @@ fn run_redis_benchmark(port: u16) {
 
 #[test]
 fn clients_follow_a_failover_and_a_rebalance() {
+    require(&["python-clients", "node-clients", "redis-cli"]);
     let fleet = Cluster::start("--shards 3 --replicas 1 --spare-shards 1");
     let seed = fleet.master("shard-3");
-    let mut python = Command::new(path("target/venv/bin/python"));
+    let mut python = Command::new(python_with_clients());
     let mut clients = vec![
         program("redis-py", python.arg(path("tests/clients/cluster/redis_py.py")), seed),
         redis_rs(seed),

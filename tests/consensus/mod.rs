@@ -1,6 +1,6 @@
 //! Golden scripts for the consensus core, and randomized tests on the same cluster.
 //!
-//! A script consists of blocks: commands, `---`, and the expected output. `UPDATE=1 cargo test` rewrites the
+//! A script consists of blocks: commands, `---`, and the expected output. `VEDETTE_BLESS=1` rewrites the
 //! output of each block; review the diff before committing it.
 //!
 //! | command | effect |
@@ -44,13 +44,13 @@ fn golden_scripts() {
         if played == script {
             continue;
         }
-        if std::env::var_os("UPDATE").is_some() {
+        if std::env::var_os("VEDETTE_BLESS").is_some() {
             std::fs::write(&path, played).unwrap();
         } else {
             wrong.push(format!("{}:\n{}", path.display(), first_difference(&script, &played)));
         }
     }
-    assert!(wrong.is_empty(), "{}\nUPDATE=1 rewrites what was expected", wrong.join("\n"));
+    assert!(wrong.is_empty(), "{}\nVEDETTE_BLESS=1 rewrites what was expected", wrong.join("\n"));
 }
 
 fn first_difference(expected: &str, played: &str) -> String {

@@ -2,8 +2,7 @@
 
 use super::Setup;
 use crate::security::flat;
-use crate::support::{Process, fleet_port_base, free_port};
-use std::process::Command;
+use crate::support::{Process, external, fleet_port_base, free_port, require};
 
 #[test]
 fn config_rewrite_does_not_copy_variables_into_the_file() {
@@ -103,9 +102,10 @@ fn check_and_recover_see_the_variables() {
 
 #[test]
 fn ordinal_id_comes_from_the_host_name() {
+    require(&["hostname"]);
     let run = |host: &str| {
         let script = "hostname \"$1\" && exec \"$2\" sentinel --id ordinal --peers 1=127.0.0.1:1";
-        let output = Command::new("unshare")
+        let output = external("unshare")
             .args([
                 "--map-root-user",
                 "--uts",

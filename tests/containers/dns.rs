@@ -1,9 +1,8 @@
 //! The proxy with a hosts file of its own in place of DNS.
 
 use super::{Daemon, Setup};
-use crate::support::{Wire, free_port};
+use crate::support::{Wire, external, free_port};
 use std::fs::{self, File};
-use std::process::Command;
 
 fn start_proxy(sentinel: u16) -> Daemon {
     let setup = Setup::new().file("hosts", "127.0.0.1 localhost\n").file("nsswitch.conf", "hosts: files\n");
@@ -13,14 +12,14 @@ fn start_proxy(sentinel: u16) -> Daemon {
         setup.port
     );
     let log = File::create(setup.dir.path().join("log")).unwrap();
-    let child = Command::new("unshare")
+    let child = external("unshare")
         .args(["--map-root-user", "--mount", "sh", "-c", &script, env!("CARGO_BIN_EXE_vedette")])
         .current_dir(setup.dir.path())
         .env("VEDETTE_CLI_CONFIG", "")
         .stdout(log.try_clone().unwrap())
         .stderr(log)
         .spawn()
-        .expect("unshare (util-linux) is installed");
+        .unwrap();
     let proxy = Daemon { child, setup };
     proxy.until_logged("the master is localhost");
     proxy

@@ -7,7 +7,7 @@ mod proxy;
 mod scale_up;
 mod settings;
 
-use crate::support::{Wire, eventually_with_logs, free_port};
+use crate::support::{Wire, eventually_with_logs, free_port, send_signal};
 use std::fs::File;
 use std::process::{Child, Command, Stdio};
 
@@ -134,7 +134,7 @@ impl Daemon {
     }
 
     fn signal(&self, name: &str) {
-        assert!(Command::new("kill").args([name, &self.child.id().to_string()]).status().unwrap().success());
+        assert!(send_signal(name, self.child.id()));
     }
 }
 

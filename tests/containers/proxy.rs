@@ -2,8 +2,7 @@
 
 use super::{Daemon, Setup};
 use crate::security::flat;
-use crate::support::{Wire, free_port};
-use std::process::Command;
+use crate::support::{Wire, external, free_port, require};
 
 fn start_proxy(sentinel: u16, more: &str) -> Daemon {
     let setup = Setup::new();
@@ -138,11 +137,12 @@ echo "with a password: $(REDISCLI_AUTH=secret redis-cli -h 10.1.2.3 -p 7000 PING
 
 #[test]
 fn does_not_bypass_protected_mode() {
+    require(&["bash", "ip", "redis-cli"]);
     let setup = Setup::sentinel(6379)
         .set("VEDETTE_SENTINEL_PORT", 26379)
         .set("VEDETTE_SENTINEL_PEERS", "1=127.0.0.1:26379")
         .set("VEDETTE_CLI_CONFIG", "");
-    let output = Command::new("unshare")
+    let output = external("unshare")
         .args([
             "--map-root-user",
             "--net",

@@ -1,10 +1,10 @@
 //! Runs Debian's redis-server on a free port in a temporary directory, and kills it when dropped.
 
-use crate::support::ReadSome;
 use crate::support::{DEADLINE, free_port};
+use crate::support::{ReadSome, external};
 use std::io::Write;
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 use vedette::resp::Protocol;
 use vedette::resp::reply::parse;
@@ -22,16 +22,25 @@ impl Stock {
         for _ in 0..5 {
             // Another process may take the port first, hence the retries.
             let port = free_port();
-            let mut child = Command::new("redis-server")
+            let mut child = external("redis-server")
                 // SORT depends on the locale.
                 .env("LC_ALL", "C")
-                .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
+                .args([
+                    "--port",
+                    &port.to_string(),
+                    "--bind",
+                    "127.0.0.1",
+                    "--save",
+                    "",
+                    "--appendonly",
+                    "no",
+                ])
                 .arg("--dir")
                 .arg(dir.path())
                 .stdin(Stdio::null())
                 .stdout(Stdio::null())
                 .spawn()
-                .expect("redis-server must be installed for this test: run it with tests/run, or apt-get install redis-server");
+                .unwrap();
             let deadline = Instant::now() + DEADLINE;
             while Instant::now() < deadline && child.try_wait().is_ok_and(|status| status.is_none()) {
                 if let Ok(stream) = TcpStream::connect(("127.0.0.1", port)) {

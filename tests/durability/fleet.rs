@@ -6,7 +6,7 @@ use std::time::Duration;
 use vedette::resp::Reply;
 
 fn plan(setting: &str) -> Builder {
-    Fleet::builder().down_after_ms(1000).extra(format!("    {setting}\n{PATIENT_RAFT}"))
+    Fleet::builder().extra(format!("    {setting}\n{PATIENT_RAFT}"))
 }
 
 fn await_event(fleet: &Fleet, event: &str) {

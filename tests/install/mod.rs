@@ -1,5 +1,6 @@
 //! The folders that `vedette init` and `vedette certs` write. The scenarios in this directory install them.
 
+use crate::support::external;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
@@ -76,7 +77,7 @@ fn addresses(count: usize) -> Vec<String> {
 }
 
 fn openssl_accepts(ca: &Path, certificate: &Path, args: &[&str]) -> bool {
-    let mut command = Command::new("openssl");
+    let mut command = external("openssl");
     command.args(["verify", "-x509_strict", "-CAfile"]).arg(ca).args(args).arg(certificate);
     command.output().unwrap().status.success()
 }

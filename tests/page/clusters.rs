@@ -1,10 +1,9 @@
 //! The page, terminal output and dashboard of clusters. The snapshots are multiples of a recorded shard, because
 //! hundreds of real servers would take too long to start.
 
-use crate::support::{Ended, spawn_vedette};
+use crate::support::{Ended, external, spawn_vedette};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -179,7 +178,7 @@ fn cluster_and_problem_panels_have_data() {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     let test = json!({"tests": [{"interval": "1m", "input_series": series, "promql_expr_test": queries}]});
     write!(file, "{test:#}").unwrap();
-    let output = Command::new("promtool").args(["test", "rules"]).arg(file.path()).output();
-    let output = output.expect("promtool (the Debian package is 'prometheus')");
+    let output = external("promtool").args(["test", "rules"]).arg(file.path()).output();
+    let output = output.unwrap();
     assert!(output.status.success(), "{output:?}");
 }

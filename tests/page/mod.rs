@@ -4,11 +4,11 @@
 mod clusters;
 mod versions;
 
-use crate::support::DEADLINE;
 use crate::support::fleet::{Fleet, PATIENT_RAFT};
+use crate::support::{DEADLINE, external, require};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 /// Kills the script when dropped.
 struct Script(Child);
@@ -22,14 +22,15 @@ impl Drop for Script {
 
 /// Runs a script of this folder and passes each line of its output to `on_line`. Returns the lines.
 fn run_script(name: &str, args: &[&str], mut on_line: impl FnMut(&str)) -> Result<Vec<String>, String> {
-    let child = Command::new("python3")
+    require(&["python3", "chromium"]);
+    let child = external("python3")
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/page").join(name))
         .args(args)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::inherit())
         .spawn()
-        .expect("python3 (the Debian package is 'python3')");
+        .unwrap();
     let mut script = Script(child);
     let lines = BufReader::new(script.0.stdout.take().unwrap()).lines();
     let output: Vec<String> = lines.map(Result::unwrap).inspect(|line| on_line(line)).collect();

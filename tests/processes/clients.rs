@@ -1,21 +1,11 @@
 //! Unmodified clients (redis-py, redis-rs and redis-cli) survive a failover. Each queries sentinels
 //! differently.
 
-use crate::support::DEADLINE;
 use crate::support::fleet::{Fleet, GROUP};
+use crate::support::{DEADLINE, external, python_with_clients};
 use redis::sentinel::{SentinelClient, SentinelServerType};
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-
-const SWITCH_MAX: Duration = Duration::from_secs(15);
-
-/// The interpreter that tests/run prepared with redis-py in it.
-fn python() -> PathBuf {
-    let venv = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("target/venv/bin/python");
-    assert!(venv.exists(), "{} is missing: tests/run makes it, with redis-py", venv.display());
-    venv
-}
 
 const PYTHON_SCRIPT: &str = r#"
 import sys, time
@@ -78,7 +68,7 @@ fn run_python_failover(protocol: u8) {
     let mut fleet = Fleet::start();
     let old = fleet.master().unwrap();
     let ports: Vec<_> = fleet.sentinels.iter().map(|sentinel| sentinel.port.to_string()).collect();
-    let mut client = Command::new(python())
+    let mut client = Command::new(python_with_clients())
         .arg("-c")
         .arg(PYTHON_SCRIPT)
         .arg(protocol.to_string())
@@ -106,7 +96,7 @@ fn run_python_failover(protocol: u8) {
     std::io::BufRead::read_line(&mut stdout, &mut line).unwrap();
     let output = client.wait_with_output().unwrap();
     assert!(output.status.success(), "{}\n{}", String::from_utf8_lossy(&output.stderr), fleet.logs());
-    let (successor, _) = fleet.await_switch(old, SWITCH_MAX);
+    let (successor, _) = fleet.await_switch(old, DEADLINE);
     assert_eq!(line.trim(), format!("switched {successor}"));
 }
 
@@ -134,7 +124,7 @@ fn redis_rs_survives_failover() {
     });
     let index = fleet.index_of(old);
     fleet.data[index].kill();
-    let deadline = Instant::now() + SWITCH_MAX;
+    let deadline = Instant::now() + DEADLINE;
     loop {
         let written = client.get_connection().and_then(|mut connection| {
             redis::cmd("SET").arg("story").arg("after").exec(&mut connection)?;
@@ -149,7 +139,7 @@ fn redis_rs_survives_failover() {
         }
         std::thread::sleep(Duration::from_millis(20));
     }
-    fleet.await_switch(old, SWITCH_MAX);
+    fleet.await_switch(old, DEADLINE);
 }
 
 #[test]
@@ -157,7 +147,7 @@ fn redis_cli_queries_sentinel_and_sees_failover_events() {
     let mut fleet = Fleet::start();
     let old = fleet.master().unwrap();
     let cli = |port: u16, args: &[&str]| {
-        let output = Command::new("redis-cli").arg("-p").arg(port.to_string()).args(args).output().unwrap();
+        let output = external("redis-cli").arg("-p").arg(port.to_string()).args(args).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     };
     let sentinel = fleet.sentinels[1].port;
@@ -173,7 +163,7 @@ fn redis_cli_queries_sentinel_and_sees_failover_events() {
     fleet.wait("the group is healthy", DEADLINE, || {
         cli(sentinel, &["info", "sentinel"]).contains("status=ok")
     });
-    let mut subscriber = Command::new("redis-cli")
+    let mut subscriber = external("redis-cli")
         .args(["-p", &sentinel.to_string(), "psubscribe", "*"])
         .stdout(Stdio::piped())
         .spawn()
@@ -191,7 +181,7 @@ fn redis_cli_queries_sentinel_and_sees_failover_events() {
     assert_eq!(received.recv_timeout(DEADLINE).as_deref(), Ok("psubscribe"));
     let index = fleet.index_of(old);
     fleet.data[index].kill();
-    let (successor, _) = fleet.await_switch(old, SWITCH_MAX);
+    let (successor, _) = fleet.await_switch(old, DEADLINE);
     let mut events = Vec::new();
     let wanted = format!("{GROUP} 127.0.0.1 {old} 127.0.0.1 {successor}");
     while !events.contains(&wanted) {

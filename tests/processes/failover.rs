@@ -10,8 +10,6 @@ use vedette::model::Address;
 use vedette::model::status::Status;
 use vedette::resp::Reply;
 
-const SWITCH_MAX: Duration = Duration::from_secs(15);
-
 fn sentinel_ports(fleet: &Fleet) -> Vec<u16> {
     fleet.sentinels.iter().map(|sentinel| sentinel.port).collect()
 }
@@ -39,7 +37,7 @@ fn twenty_master_kills_lose_no_confirmed_write() {
         });
         let index = fleet.index_of(master);
         fleet.data[index].kill();
-        let (successor, _) = fleet.await_switch(master, SWITCH_MAX);
+        let (successor, _) = fleet.await_switch(master, DEADLINE);
         fleet.data[index].start();
         fleet.await_replicas(successor);
         fleet.await_ready(2);
@@ -73,7 +71,7 @@ fn a_resumed_master_acknowledges_nothing() {
     for value in 0..50 {
         queued.send(&["SET", "queued", &value.to_string()]).unwrap();
     }
-    let (successor, _) = fleet.await_switch(old, SWITCH_MAX);
+    let (successor, _) = fleet.await_switch(old, DEADLINE);
     fleet.write(successor, &["SET", "after", "2"]);
     fleet.data[index].resume();
     let (bytes, _) = queued.drain(Duration::from_secs(2));
@@ -108,7 +106,7 @@ fn master_restarted_empty_does_not_wipe_replicas() {
             std::fs::create_dir_all(&home).unwrap();
         }
         fleet.data[index].start();
-        let (successor, _) = fleet.await_switch(old, SWITCH_MAX);
+        let (successor, _) = fleet.await_switch(old, DEADLINE);
         fleet.await_replicas(successor);
         for process in &fleet.data {
             fleet.wait(&format!("{} holds all of round {round}", process.name), DEADLINE, || {
@@ -128,7 +126,7 @@ fn master_and_leader_die_together() {
     let (leader, index) = (fleet.leader(), fleet.index_of(old));
     fleet.sentinels[leader].kill();
     fleet.data[index].kill();
-    let (successor, took) = fleet.await_switch(old, SWITCH_MAX);
+    let (successor, took) = fleet.await_switch(old, DEADLINE);
     println!("master and leader together: switched in {took:?}");
     fleet.sentinels[leader].start();
     fleet.data[index].start();
@@ -173,7 +171,7 @@ fn stock_redis_fails_over_and_the_returned_master_follows() {
     write_to_all(&fleet, old, &["k".to_owned()], "v");
     let index = fleet.index_of(old);
     fleet.data[index].kill();
-    let (successor, _) = fleet.await_switch(old, SWITCH_MAX);
+    let (successor, _) = fleet.await_switch(old, DEADLINE);
     fleet.data[index].start();
     fleet.await_replicas(successor);
     for process in &fleet.data {
@@ -194,7 +192,7 @@ fn a_group_of_two_fails_over() {
     let old = fleet.master().unwrap();
     let index = fleet.index_of(old);
     fleet.data[index].kill();
-    let (successor, _) = fleet.await_switch(old, SWITCH_MAX);
+    let (successor, _) = fleet.await_switch(old, DEADLINE);
     assert_ne!(successor, old);
     fleet.data[index].start();
     fleet.await_replicas(successor);

@@ -4,7 +4,7 @@
 //! servers.
 
 use crate::support::fleet::{Fleet, GROUP};
-use crate::support::{DEADLINE, Wire};
+use crate::support::{DEADLINE, Wire, require};
 use fred::prelude::{
     Builder, ClientLike, Config, ConnectionConfig, KeysInterface, PerformanceConfig, ReconnectPolicy, Server,
     ServerConfig,
@@ -15,10 +15,6 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-/// Clients start slowly on a busy machine.
-const START_MAX: Duration = Duration::from_secs(40);
-/// Far longer than a failover takes, to allow for busy machines.
-const SWITCH_MAX: Duration = Duration::from_secs(20);
 const KEY: &str = "client:key";
 
 /// A client's process; killed when dropped.
@@ -29,7 +25,7 @@ struct Client {
 }
 
 impl Client {
-    fn start(interpreter: &str, package: &str, script: &str, fleet: &Fleet) -> Self {
+    fn start(interpreter: &str, script: &str, fleet: &Fleet) -> Self {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let errors = tempfile::NamedTempFile::new().unwrap();
         let mut child = Command::new(interpreter)
@@ -40,9 +36,7 @@ impl Client {
             .stdout(Stdio::piped())
             .stderr(errors.reopen().unwrap())
             .spawn()
-            .unwrap_or_else(|error| {
-                panic!("{interpreter} cannot be started: {error} (tests/run installs {package})")
-            });
+            .unwrap_or_else(|error| panic!("{interpreter} cannot be started: {error}"));
         let stdout = BufReader::new(child.stdout.take().unwrap());
         let (sender, lines) = channel();
         // The thread ends when the process exits and closes the pipe.
@@ -79,15 +73,16 @@ fn value_at(port: u16, key: &str) -> Option<String> {
     Wire::once(port, &["GET", key])?.as_str().map(str::to_owned)
 }
 
-fn run_client_failover(interpreter: &str, package: &str, script: &str) {
+fn run_client_failover(interpreter: &str, library: &str, script: &str) {
+    require(&[library]);
     let mut fleet = Fleet::start();
     let old = fleet.master().unwrap();
-    let client = Client::start(interpreter, package, script, &fleet);
-    assert_eq!(client.expect_line("writing", START_MAX, &fleet), [u64::from(old)]);
+    let client = Client::start(interpreter, script, &fleet);
+    assert_eq!(client.expect_line("writing", DEADLINE, &fleet), [u64::from(old)]);
     let index = fleet.index_of(old);
     fleet.data[index].kill();
-    let switched = client.expect_line("switched", SWITCH_MAX, &fleet);
-    let (successor, _) = fleet.await_switch(old, SWITCH_MAX);
+    let switched = client.expect_line("switched", DEADLINE, &fleet);
+    let (successor, _) = fleet.await_switch(old, DEADLINE);
     // The client exits after that write, so the key still holds its value.
     let written = value_at(successor, KEY).expect("the successor serves");
     assert_eq!(switched, [u64::from(successor), written.parse().unwrap()], "{}", fleet.logs());
@@ -95,17 +90,17 @@ fn run_client_failover(interpreter: &str, package: &str, script: &str) {
 
 #[test]
 fn ioredis_survives_failover() {
-    run_client_failover("node", "nodejs, and ioredis into target/node", "ioredis.js");
+    run_client_failover("node", "node-clients", "ioredis.js");
 }
 
 #[test]
 fn node_redis_survives_failover() {
-    run_client_failover("node", "nodejs, and redis into target/node", "node_redis.js");
+    run_client_failover("node", "node-clients", "node_redis.js");
 }
 
 #[test]
 fn phpredis_survives_failover() {
-    run_client_failover("php", "php-cli and php-redis", "phpredis.php");
+    run_client_failover("php", "php-redis", "phpredis.php");
 }
 
 #[test]
@@ -115,7 +110,7 @@ fn ruby_client_survives_failover() {
 
 #[test]
 fn predis_survives_failover() {
-    run_client_failover("php", "php-cli and php-predis", "predis.php");
+    run_client_failover("php", "php-predis", "predis.php");
 }
 
 #[test]
@@ -154,7 +149,7 @@ fn fred_survives_failover() {
         runtime.block_on(client.set::<(), _, _>(key(number), number.to_string(), None, None, false))
     };
     runtime
-        .block_on(async { tokio::time::timeout(START_MAX, client.init()).await })
+        .block_on(async { tokio::time::timeout(DEADLINE, client.init()).await })
         .expect("fred connects in time")
         .unwrap();
     let mut number = 0;
@@ -165,14 +160,14 @@ fn fred_survives_failover() {
     assert_eq!(value_at(old, &key(number)), Some(number.to_string()), "fred writes to the master");
     let index = fleet.index_of(old);
     fleet.data[index].kill();
-    let deadline = Instant::now() + SWITCH_MAX;
+    let deadline = Instant::now() + DEADLINE;
     number += 1;
     while let Err(error) = write(number) {
         assert!(Instant::now() < deadline, "still failing: {error}\n{}", fleet.logs());
         number += 1;
         std::thread::sleep(Duration::from_millis(20));
     }
-    let (successor, _) = fleet.await_switch(old, SWITCH_MAX);
+    let (successor, _) = fleet.await_switch(old, DEADLINE);
     assert_eq!(value_at(successor, &key(number)), Some(number.to_string()), "{}", fleet.logs());
     let _ = runtime.block_on(client.quit());
 }

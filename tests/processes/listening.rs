@@ -2,7 +2,7 @@
 //! none, as Redis Sentinel does.
 
 use crate::support::fleet::Daemon;
-use crate::support::{DEADLINE, eventually_with_logs, free_port, report_skipped, vedette};
+use crate::support::{DEADLINE, eventually_with_logs, free_port, vedette};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
@@ -18,7 +18,7 @@ fn sentinel_conf_binds_the_same_addresses_as_redis() {
     let dir = tempfile::tempdir().unwrap();
     let has_ipv6 = TcpListener::bind("[::1]:0").is_ok();
     if !has_ipv6 {
-        report_skipped("with IPv6: ::1 cannot be bound");
+        println!("NOT RUN: needs ipv6: enable IPv6 on the loopback interface");
     }
     let cases: [(&str, &str, &[&str], &[&str]); 2] = [
         ("silent", "", &["127.0.0.1", "127.0.0.3", "::1"], &[]),

@@ -1,7 +1,7 @@
 //! Client notifications of planned switchovers, and lease renewal during slow scripts.
 
 use crate::support::fleet::Fleet;
-use crate::support::{DEADLINE, WAIT_FOR_CLIENTS_SCRIPT, Wire};
+use crate::support::{DEADLINE, WAIT_FOR_CLIENTS_SCRIPT, Wire, python_with_clients};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -10,8 +10,7 @@ use vedette::resp::Reply;
 #[test]
 fn redis_py_is_notified_of_planned_switchover() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-    let python = root.join("target/venv/bin/python");
-    assert!(python.exists(), "{} is missing: tests/run makes it, with redis-py", python.display());
+    let python = python_with_clients();
     let fleet = Fleet::start();
     let master = fleet.master().unwrap();
     let output = Command::new(python)

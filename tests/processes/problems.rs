@@ -2,7 +2,7 @@
 
 use crate::aof::disk_full::Disk;
 use crate::support::fleet::{Builder, Data, Fleet};
-use crate::support::{Authority, DEADLINE, Ended, Wire, spawn_vedette};
+use crate::support::{Authority, DEADLINE, Ended, Wire, require, spawn_vedette};
 use std::fs;
 use std::io::Write;
 use std::net::TcpStream;
@@ -94,6 +94,7 @@ fn full_disk_of_a_master() {
         let command: &[&str] = if data == Data::Bundled {
             &[env!("CARGO_BIN_EXE_vedette"), "server"]
         } else {
+            require(&["redis-server"]);
             &["redis-server"]
         };
         fleet.data.push(disk.daemon(command, fleet.dir.path().join("master.log")));

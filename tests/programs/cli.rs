@@ -1,8 +1,7 @@
 //! Runs the default redis-benchmark suite and the special modes of redis-cli.
 
 use super::{on_both, run};
-use crate::support::Process;
-use std::process::Command;
+use crate::support::{Process, external};
 
 #[test]
 fn redis_benchmark_runs_its_whole_set() {
@@ -11,7 +10,7 @@ fn redis_benchmark_runs_its_whole_set() {
             let port = server.port.to_string();
             // With a count that is no multiple of the pipeline, redis-benchmark can abort at the end of a test.
             let args = ["-p", &port, "-n", "512", "-c", "10", "-P", pipeline, "--csv"];
-            let output_text = run(Command::new("redis-benchmark").args(args));
+            let output_text = run(external("redis-benchmark").args(args));
             assert!(!output_text.to_lowercase().contains("error"), "{output_text}");
             // One line per test: its name, then the results.
             let names =
@@ -66,7 +65,7 @@ echo "== end"
 fn redis_cli_special_modes_work() {
     let (ours, theirs) = on_both(&["--repl-diskless-sync-delay", "0"], |server| {
         let dir = tempfile::tempdir().expect("a directory for files");
-        let mut bash = Command::new("bash");
+        let mut bash = external("bash");
         bash.args(["-c", SCRIPT, "script", &server.port.to_string()]).arg(dir.path()).env("LC_ALL", "C");
         run(&mut bash)
     });

@@ -1,6 +1,7 @@
 //! Job queues and a session store: BullMQ (scripts and streams), RQ, Celery, express-session with connect-redis; and redis-py's cache.
 
 use super::{on_both, path, run};
+use crate::support::{python_with_clients, require};
 use std::process::Command;
 
 /// Runs a program of tests/clients on both servers.
@@ -15,31 +16,30 @@ fn assert_same_output(interpreter: &str, script: &str) {
 
 #[test]
 fn bullmq_runs_its_jobs() {
+    require(&["node-clients", "redis-server"]);
     assert_same_output("node", "bullmq.js");
 }
 
 #[test]
 fn rq_runs_its_jobs() {
-    let python = path("target/venv/bin/python");
-    assert!(python.exists(), "{} is missing; tests/run makes it", python.display());
+    let python = python_with_clients();
     assert_same_output(python.to_str().expect("a path in UTF-8"), "rq_jobs.py");
 }
 
 #[test]
 fn celery_runs_its_jobs() {
-    let python = path("target/venv/bin/python");
-    assert!(python.exists(), "{} is missing; tests/run makes it", python.display());
+    let python = python_with_clients();
     assert_same_output(python.to_str().expect("a path in UTF-8"), "celery_jobs.py");
 }
 
 #[test]
 fn redis_py_caches_what_it_reads() {
-    let python = path("target/venv/bin/python");
-    assert!(python.exists(), "{} is missing; tests/run makes it", python.display());
+    let python = python_with_clients();
     assert_same_output(python.to_str().expect("a path in UTF-8"), "redis_py_cache.py");
 }
 
 #[test]
 fn express_keeps_its_sessions() {
+    require(&["node-clients", "redis-server"]);
     assert_same_output("node", "sessions.mjs");
 }

@@ -3,10 +3,11 @@
 use super::support::{Proxy, group};
 use crate::security::flat;
 use crate::support::fleet::{Builder, Daemon, GROUP, info_field};
-use crate::support::{Authority, Ended, Wire, eventually, free_port, redis_cli, spawn_vedette, vedette};
+use crate::support::{
+    Authority, Ended, Wire, eventually, external, free_port, redis_cli, require, spawn_vedette, vedette,
+};
 use rustix::process::Signal;
 use std::fs;
-use std::process::Command;
 
 fn one_server() -> Builder {
     group("async").nodes(1)
@@ -228,13 +229,14 @@ echo "remote: $(remote DEL key)"
 
 /// Runs `script` after [`NAMESPACE`], and requires each of the `expected` texts in the output.
 fn check_in_namespace(server: &[&str], script: &str, expected: &[&str]) {
+    require(&["bash", "ip", "redis-cli"]);
     let dir = tempfile::tempdir().unwrap();
     let config = format!(
         "id: 1\ndir: state\npeers: [{{ id: 1, address: '127.0.0.1:26379' }}]\n\
          masters: [{{ name: {GROUP}, address: '127.0.0.1:6379', quorum: 1 }}]\n"
     );
     fs::write(dir.path().join("sentinel.yaml"), config).unwrap();
-    let output = Command::new("unshare")
+    let output = external("unshare")
         .args(["--map-root-user", "--net", "bash", "-c", &format!("{NAMESPACE}{script}")])
         .arg(vedette())
         .args(server)
@@ -257,6 +259,7 @@ redis-cli CONFIG SET requirepass client-secret
 echo "without the password: $(remote GET key)"
 echo "with it: $(REDISCLI_AUTH=client-secret remote GET key)"
 "#;
+    require(&["redis-server"]);
     check_in_namespace(&["redis-server"], script, &["without the password: NOAUTH", "with it: value"]);
 }
 

@@ -46,7 +46,7 @@ impl Drop for Proxy {
 /// Three bundled servers and one sentinel.
 pub(crate) fn group(durability: &str) -> Builder {
     let extra = format!("    durability: {durability}\n{PATIENT_RAFT}");
-    Fleet::builder().sentinels(1).down_after_ms(1000).extra(extra)
+    Fleet::builder().sentinels(1).extra(extra)
 }
 
 pub(crate) fn sync_group() -> Fleet {

@@ -2,6 +2,7 @@
 //! offset. Covers all pairs of bundled and stock servers.
 
 use super::*;
+use crate::support::send_signal;
 
 const SAVED: &[&str] = &["--save", "900", "1"];
 
@@ -144,7 +145,7 @@ fn sigterm_during_a_snapshot_loses_nothing_that_was_acknowledged() {
         {
             acknowledged += 1;
             if acknowledged == 20 {
-                let _ = std::process::Command::new("kill").args(["-TERM", &pid.to_string()]).status();
+                send_signal("-TERM", pid);
             }
         }
         acknowledged

@@ -1,8 +1,7 @@
 //! Tests leases, fencing, promotion and lease expiry by acting as a sentinel on a raw connection.
 
 use super::*;
-use crate::support::{WAIT_FOR_CLIENTS_SCRIPT, all_threads_stopped};
-use std::process::Command;
+use crate::support::{WAIT_FOR_CLIENTS_SCRIPT, all_threads_stopped, send_signal};
 
 /// Grants a lease of `ttl_ms` at `epoch`, echoing the last stamp. Returns the new stamp and whether the lease
 /// is valid.
@@ -27,7 +26,7 @@ fn lease(wire: &mut Wire, epoch: u64, ttl_ms: u64, echo: i64, quorum: usize, set
 }
 
 fn signal(process: &Process, name: &str) {
-    assert!(Command::new("kill").args([name, &process.pid().to_string()]).status().unwrap().success());
+    assert!(send_signal(name, process.pid()));
 }
 
 fn is_readonly(reply: &Reply) -> bool {

@@ -6,11 +6,8 @@ use crate::support::fleet::{Builder, Data, Fleet, GROUP};
 use crate::support::{Authority, eventually, eventually_with_logs, vedette};
 use std::process::Command;
 
-/// Keeps the only replica in the sync set during a stall. A crash is detected without waiting for down-after.
-const FAILOVER_DOWN_AFTER_MS: u64 = 5000;
-
 pub(super) fn tls_fleet(ca: &Authority, data: Data) -> Builder {
-    Fleet::builder().data(data).nodes(2).down_after_ms(1000).minimal_config().tls(ca)
+    Fleet::builder().data(data).nodes(2).minimal_config().tls(ca)
 }
 
 fn await_master(fleet: &Fleet, master: u16) {
@@ -23,7 +20,7 @@ fn await_master(fleet: &Fleet, master: u16) {
 fn stock_redis_fails_over_with_tls_only() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
-    let mut fleet = tls_fleet(&ca, Data::Stock).down_after_ms(FAILOVER_DOWN_AFTER_MS).start();
+    let mut fleet = tls_fleet(&ca, Data::Stock).start();
     let status = |more: &[String]| {
         let output = Command::new(vedette())
             .args(["status", "--sentinel", &format!("127.0.0.1:{}", fleet.sentinels[0].port)])
@@ -63,7 +60,7 @@ fn stock_redis_fails_over_with_tls_only() {
 fn bundled_servers_fail_over_with_tls_only() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Authority::new(dir.path(), "ours");
-    let mut fleet = tls_fleet(&ca, Data::Bundled).down_after_ms(FAILOVER_DOWN_AFTER_MS).start();
+    let mut fleet = tls_fleet(&ca, Data::Bundled).start();
     fleet.data[0].kill();
     await_master(&fleet, fleet.data[1].port);
     eventually("the new master takes writes", || fleet.cli(fleet.data[1].port, &["SET", "k", "v"]) == "OK");

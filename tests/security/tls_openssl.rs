@@ -3,7 +3,7 @@
 
 use super::tls_server::server;
 use crate::support::fleet::{Daemon, GROUP};
-use crate::support::{eventually_with_logs, free_ports, redis_cli, vedette};
+use crate::support::{eventually_with_logs, external, free_ports, redis_cli, vedette};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -32,9 +32,8 @@ impl Files {
     }
 
     fn openssl(&self, line: &str) {
-        let output =
-            Command::new("openssl").args(line.split_whitespace()).current_dir(self.0.path()).output();
-        let output = output.expect("openssl must be installed for this test: apt-get install openssl");
+        let output = external("openssl").args(line.split_whitespace()).current_dir(self.0.path()).output();
+        let output = output.unwrap();
         assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
     }
 

@@ -1,7 +1,7 @@
 //! The server answers while it loads its data set. The RDB file is a FIFO here, so the test controls how long
 //! loading takes.
 
-use crate::support::{DEADLINE, Process, Wire, eventually, free_port};
+use crate::support::{DEADLINE, Process, Wire, eventually, free_port, send_signal};
 use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -98,7 +98,7 @@ fn sigterm_during_load_exits_without_writing() {
     pipe(dir.path());
     let (mut server, port) = start(dir.path(), &["--save", "1", "1"]);
     assert_loading(&mut Wire::connect(port), "PING");
-    let _ = Command::new("kill").args(["-TERM", &server.0.id().to_string()]).status();
+    send_signal("-TERM", server.0.id());
     eventually("the server has exited", || server.0.try_wait().unwrap().is_some());
     assert_eq!(server.0.wait().unwrap().code(), Some(0));
     let names: Vec<_> =

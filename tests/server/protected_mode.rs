@@ -1,7 +1,8 @@
 //! Protected mode with a non-loopback client. The test's network namespace (`unshare --net`) has such an
 //! address on its loopback device, so no traffic leaves it.
 
-use std::process::{Command, Stdio};
+use crate::support::{external, require};
+use std::process::Stdio;
 
 /// Starts the server and prints the replies to a remote and a local client, then the log.
 const SCRIPT: &str = r#"
@@ -24,14 +25,9 @@ cat "$dir/log"
 "#;
 
 fn run_clients(stranger: &str, directives: &[&str]) -> String {
-    let may = Command::new("unshare").args(["--map-root-user", "--net", "ip", "link"]).output();
-    assert!(
-        may.is_ok_and(|output| output.status.success()),
-        "this test makes a network of its own: unshare (util-linux) and ip (iproute2) must be installed, and \
-         'unshare --map-root-user --net ip link' permitted"
-    );
+    require(&["bash", "ip"]);
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let output = Command::new("unshare")
+    let output = external("unshare")
         .args(["--map-root-user", "--net", "bash", "-c", SCRIPT, "script", env!("CARGO_BIN_EXE_vedette")])
         .arg(dir.path())
         .args(directives)

@@ -1,10 +1,9 @@
 //! SHUTDOWN: options, waiting for replicas, and ABORT.
 
-use crate::support::{Process, Wire, eventually};
-use std::process::Command;
+use crate::support::{Process, Wire, eventually, send_signal};
 
 fn signal(process: &Process, name: &str) {
-    assert!(Command::new("kill").args([name, &process.pid().to_string()]).status().unwrap().success());
+    assert!(send_signal(name, process.pid()));
 }
 
 fn follow(replica: &Process, master: &Process) {

@@ -1,6 +1,6 @@
 //! Startup, saving, shutdown, and the errors reported at startup.
 
-use crate::support::{Process, Wire, eventually, free_port};
+use crate::support::{Process, Wire, eventually, external, free_port};
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 use vedette::resp::Reply;
@@ -15,11 +15,8 @@ pub fn failing(arguments: &[&str]) -> (Output, String) {
 fn redis_cli_sets_and_gets() {
     let server = Process::vedette(&[]);
     let cli = |args: &[&str]| {
-        let output = Command::new("redis-cli")
-            .args(["-p", &server.port.to_string()])
-            .args(args)
-            .output()
-            .expect("redis-cli must be installed for this test: apt-get install redis-tools");
+        let output =
+            external("redis-cli").args(["-p", &server.port.to_string()]).args(args).output().unwrap();
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     };
     assert_eq!(cli(&["PING"]), "PONG");
@@ -126,10 +123,7 @@ fn bgsave_reports_completion_and_redis_loads_file() {
         info.contains("rdb_bgsave_in_progress:0") && info.contains("rdb_changes_since_last_save:0")
     });
     assert!(wire.line("LASTSAVE").as_integer() >= before);
-    let output = Command::new("redis-check-rdb")
-        .arg(server.path("dump.rdb"))
-        .output()
-        .expect("redis-check-rdb must be installed for this test: apt-get install redis-tools");
+    let output = external("redis-check-rdb").arg(server.path("dump.rdb")).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success() && text.contains("RDB looks OK"), "{text}");
 }
@@ -220,7 +214,7 @@ fn log_uses_configured_file_and_latest_level() {
 #[test]
 fn descriptors_are_reserved_for_files() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
-    let mut child = Command::new("bash")
+    let mut child = external("bash")
         .args([
             "-c",
             "ulimit -n 100 && exec timeout -k 1 60 \"$0\" \"$@\"",

@@ -1,18 +1,13 @@
 //! Unix socket support: redis-cli works as with redis-server, and the server creates and removes the socket
 //! file.
 
-use crate::support::{Process, eventually};
+use crate::support::{Process, eventually, external};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 fn cli(socket: &Path, args: &[&str]) -> String {
-    let output = Command::new("redis-cli")
-        .arg("-s")
-        .arg(socket)
-        .args(args)
-        .output()
-        .expect("redis-cli must be installed for this test: apt-get install redis-tools");
+    let output = external("redis-cli").arg("-s").arg(socket).args(args).output().unwrap();
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 

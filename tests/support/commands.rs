@@ -1,5 +1,6 @@
 //! Runs `vedette` and redis-cli, and captures their output.
 
+use crate::support::external;
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -36,12 +37,12 @@ pub(crate) fn spawn_vedette<'a>(args: impl IntoIterator<Item = &'a str>) -> Chil
 
 /// What redis-cli prints for one command, errors included.
 pub(crate) fn redis_cli(port: u16, flags: &[String], args: &[&str]) -> String {
-    let output = Command::new("redis-cli")
+    let output = external("redis-cli")
         .args(["-h", "127.0.0.1", "-p", &port.to_string()])
         .args(flags)
         .args(args)
         .output()
-        .unwrap_or_else(|error| panic!("redis-cli cannot be run: {error}; install the package redis-tools"));
+        .unwrap_or_else(|error| panic!("redis-cli cannot be run: {error}"));
     let text = [output.stdout, output.stderr].concat();
     String::from_utf8_lossy(&text).trim_end().to_owned()
 }

@@ -13,6 +13,7 @@ pub(crate) mod peak;
 mod peer;
 mod ports;
 mod read_some;
+mod requirements;
 pub(crate) mod scan;
 pub mod wire;
 
@@ -21,7 +22,7 @@ pub(crate) use commands::{Ended, redis_cli, spawn_vedette, vedette};
 pub use peer::Peer;
 pub(crate) use ports::{fleet_port_base, free_port, free_ports};
 pub(crate) use read_some::ReadSome;
-use std::io::Write;
+pub(crate) use requirements::{available, external, python_with_clients, require};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -37,11 +38,10 @@ pub const WAIT_FOR_CLIENTS_SCRIPT: &str = "redis.call('SET', KEYS[1], 'x') local
     came = tonumber(string.match(redis.call('INFO', 'clients'), 'connected_clients:(%d+)')) \
     until came >= tonumber(ARGV[1]) return 'over'";
 
-/// Reports that the calling test, or a part of it, did not run.
-pub(crate) fn report_skipped(reason: &str) {
-    let line = format!("SKIPPED: {} {reason}\n", std::thread::current().name().unwrap_or("a test"));
-    // Written directly, because the test harness hides `eprintln!` of a test that passes.
-    let _ = std::io::stderr().write_all(line.as_bytes());
+/// Sends a signal such as `-TERM`, and returns whether the process exists. Uses the shell's own `kill`, because
+/// minimal systems lack the program.
+pub(crate) fn send_signal(name: &str, pid: u32) -> bool {
+    Command::new("sh").args(["-c", &format!("kill {name} {pid}")]).status().unwrap().success()
 }
 
 /// Polls until the condition holds, or panics at the deadline.
@@ -101,16 +101,12 @@ impl Process {
     /// Like `vedette`, but starts Debian's redis-server.
     #[track_caller]
     pub fn redis(directives: &[&str]) -> Process {
-        let present = Command::new("redis-server").arg("--version").stdout(Stdio::null()).status();
-        assert!(
-            present.is_ok_and(|status| status.success()),
-            "redis-server must be installed for this test: apt-get install redis-server"
-        );
+        require(&["redis-server"]);
         Process::start(Kind::Stock("redis-server".into()), directives, &[])
     }
 
     /// Like `vedette`, but starts current Redis or Valkey. If that is not installed, reports the test as
-    /// skipped and returns `None`.
+    /// not run and returns `None`.
     #[track_caller]
     pub fn peer(peer: Peer, directives: &[&str]) -> Option<Process> {
         Some(Process::start(Kind::Stock(peer.server_program()?), directives, &[("LC_ALL", "C")]))
@@ -204,7 +200,7 @@ impl Process {
 
     /// Sends SIGTERM and returns the exit code.
     pub fn terminate(&mut self) -> Option<i32> {
-        let _ = Command::new("kill").args(["-TERM", &self.child.id().to_string()]).status();
+        send_signal("-TERM", self.child.id());
         self.wait()
     }
 

@@ -1,6 +1,6 @@
 //! Current Redis and Valkey, which are optional. `tests/run` installs them where conda-forge is available.
 
-use super::report_skipped;
+use super::available;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ impl Peer {
         }
     }
 
-    /// The server program. If it is not installed, reports the calling test as skipped.
+    /// The server program. If it is not installed, reports the calling test as not run.
     pub fn server_program(self) -> Option<PathBuf> {
         let (variable, program) = match self {
             Peer::Redis8 => ("REDIS8_BIN", "redis-server"),
@@ -27,11 +27,6 @@ impl Peer {
         };
         let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/peers").join(self.name());
         let folder = std::env::var_os(variable).map_or_else(|| installed.join("bin"), PathBuf::from);
-        let program = folder.join(program);
-        if program.exists() {
-            return Some(program);
-        }
-        report_skipped(&format!("with {}: set {variable}", self.name()));
-        None
+        available(&[self.name()]).then(|| folder.join(program))
     }
 }

@@ -3,6 +3,7 @@
 //! All but the first boot systemd in temporary namespaces (`tests/systemd/sandbox`), so they need root and the
 //! packages that `tests/run` installs. Without them they fail with an explanation.
 
+use crate::support::{external, require};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -23,11 +24,11 @@ fn root() -> &'static Path {
 fn units_are_hardened() {
     for unit in UNITS {
         let path = root().join("systemd").join(unit);
-        let output = Command::new("systemd-analyze")
+        let output = external("systemd-analyze")
             .args(["security", "--offline=true", "--no-pager"])
             .arg(&path)
             .output()
-            .expect("systemd-analyze runs; tests/run installs the package systemd");
+            .unwrap();
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         let verdict =
             text.lines().find(|line| line.contains("Overall exposure level")).unwrap_or_else(|| {
@@ -45,6 +46,7 @@ fn units_are_hardened() {
 
 #[test]
 fn units_run_a_fleet_and_replace_what_dies_or_hangs() {
+    require(&["root", "systemd", "ip", "redis-cli", "curl", "kill"]);
     let scratch = tempfile::Builder::new().prefix("vedette-units-").tempdir_in("/var/tmp").unwrap();
     // The units' dynamic users must be able to execute the binary, which has a non-standard path in the
     // sandbox. Only that path differs from the shipped units.
@@ -75,6 +77,7 @@ fn units_run_a_fleet_and_replace_what_dies_or_hangs() {
 
 #[test]
 fn documented_installation_with_tls_survives_the_loss_of_the_master() {
+    require(&["root", "systemd", "ip", "nft", "python3", "redis-cli", "curl", "openssl", "kill"]);
     let output = Command::new(root().join("tests/install/run"))
         .arg("first_install")
         .env("VEDETTE_BIN", env!("CARGO_BIN_EXE_vedette"))

@@ -5,6 +5,9 @@ use crate::support::{Authority, Peer, free_port, free_ports, vedette};
 use std::fs;
 use std::path::Path;
 
+/// Longer than the stalls of a busy machine. A crash is detected without waiting for it.
+pub(super) const DOWN_AFTER_MS: u64 = 8000;
+
 /// Long Raft timeouts, for tests that a leader change would disturb. Pass it to [`Builder::extra`].
 pub(crate) const PATIENT_RAFT: &str = "raft: { heartbeat-milliseconds: 100, election-milliseconds-min: 1500, election-milliseconds-max: 3000 }\n";
 
@@ -37,7 +40,7 @@ impl Default for Builder {
             data: Data::Bundled,
             nodes: 3,
             sentinels: 3,
-            down_after_ms: 2000,
+            down_after_ms: DOWN_AFTER_MS,
             append_only: false,
             directives: Vec::new(),
             minimal_config: false,

@@ -1,5 +1,6 @@
 //! A cluster of real processes, started with `vedette up --shards N --json`.
 
+use super::builder::DOWN_AFTER_MS;
 use super::daemon::log_tail;
 use super::{Up, info_field};
 use crate::support::{DEADLINE, Ended, Wire, eventually_with_logs, fleet_port_base, spawn_vedette};
@@ -33,7 +34,7 @@ impl Cluster {
     /// `flags` must include `--shards`.
     pub(crate) fn start(flags: &str) -> Cluster {
         let dir = tempfile::tempdir().unwrap();
-        let flags = format!("--json {flags} --down-after 1000 --port-base {}", fleet_port_base());
+        let flags = format!("--json {flags} --down-after {DOWN_AFTER_MS} --port-base {}", fleet_port_base());
         let mut up = Up::start(Some(dir.path()), &flags);
         let line = up.next_line();
         let json: Value = serde_json::from_str(&line).unwrap();

@@ -1,10 +1,10 @@
 //! A process with a log file, which can be killed, stopped and started again with the same arguments.
 
-use crate::support::{all_threads_stopped, eventually, eventually_with_logs, vedette};
+use crate::support::{all_threads_stopped, eventually, eventually_with_logs, external, vedette};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
+use std::process::{Child, ChildStdout, ExitStatus, Stdio};
 
 pub(crate) struct Daemon {
     pub(crate) name: String,
@@ -58,11 +58,13 @@ impl Daemon {
     }
 
     fn spawn(&mut self, stdout: Stdio) -> &mut Child {
-        let mut command = Command::new(&self.program);
+        let mut command = external(&self.program);
         command.args(&self.args).stdin(Stdio::null()).stdout(stdout).stderr(self.open_log());
-        self.child.insert(command.spawn().unwrap_or_else(|error| {
-            panic!("{} cannot be started: {error} (tests/run installs it)", self.program.display())
-        }))
+        self.child.insert(
+            command
+                .spawn()
+                .unwrap_or_else(|error| panic!("{} cannot be started: {error}", self.program.display())),
+        )
     }
 
     pub(crate) fn pid(&self) -> Pid {

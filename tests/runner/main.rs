@@ -1,0 +1,111 @@
+//! The target that `cargo test` and `tests/run` start. It builds the test binaries and runs each test in a process
+//! of its own, because the standard harness can neither end a test that hangs nor report one as not run.
+
+mod options;
+mod outcome;
+mod process;
+mod report;
+mod targets;
+
+use clap::Parser;
+use options::Options;
+use outcome::Outcome;
+use parking_lot::Mutex;
+use report::Report;
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::process::{Command, ExitCode};
+use std::time::{Duration, Instant};
+use std::{io, thread};
+use targets::{Target, Test};
+
+fn main() -> ExitCode {
+    let options = Options::parse();
+    match run(&options) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("error: {error}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+fn run(options: &Options) -> io::Result<bool> {
+    std::env::set_current_dir(env!("CARGO_MANIFEST_DIR"))?;
+    let mut tests = targets::find_tests(options)?;
+    if tests.is_empty() {
+        return Err(io::Error::other("no test matches; `tests/run --list` prints all names"));
+    }
+    if options.list {
+        tests.iter().for_each(|test| println!("{}: test", test.name));
+        return Ok(true);
+    }
+    let sweeps_left_out = tests.extract_if(.., |test| test.is_long_sweep() && !options.sweeps).count();
+    if tests.is_empty() {
+        return Err(io::Error::other("only long sweeps match; add --sweeps to run them"));
+    }
+    // A fixed order that keeps the heavy tests of one suite apart.
+    tests.sort_by_cached_key(|test| BuildHasherDefault::<DefaultHasher>::new().hash_one(&test.name));
+
+    process::handle_interrupts();
+    let report = Mutex::new(Report::new(tests.len(), options.quiet));
+    let mut attempted = BTreeSet::new();
+    while !tests.is_empty() {
+        run_all(&tests, options, &report);
+        if !options.install || process::is_interrupted() {
+            break;
+        }
+        // The tests say what they lack, so nothing is installed for tests that were not chosen.
+        let missing = &report.lock().missing_requirements() - &attempted;
+        let installed = install(&missing)?;
+        attempted.extend(missing);
+        tests = report.lock().take_tests_lacking(&installed);
+    }
+    Ok(report.into_inner().finish(options.require_all, sweeps_left_out))
+}
+
+/// Tests with real processes mostly wait, so they run beside those that only compute.
+fn run_all(tests: &[Test], options: &Options, report: &Mutex<Report>) {
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let (waiting, computing): (Vec<_>, Vec<_>) =
+        tests.iter().partition(|test| matches!(test.target, Target::RealProcesses | Target::System));
+    let pools = match options.test_threads {
+        Some(threads) => vec![(tests.iter().collect(), threads.get())],
+        None => vec![(waiting, (cores * 2).min(32)), (computing, cores)],
+    };
+    let pools = Vec::from_iter(pools.into_iter().map(|(tests, threads)| (Mutex::new(tests), threads)));
+    thread::scope(|scope| {
+        for (queue, threads) in &pools {
+            for _ in 0..*threads {
+                scope.spawn(move || {
+                    let next = || queue.lock().pop().filter(|_| !process::is_interrupted());
+                    while let Some(test) = next() {
+                        run_one(test, options, report);
+                    }
+                });
+            }
+        }
+    });
+}
+
+fn run_one(test: &Test, options: &Options, report: &Mutex<Report>) {
+    let started = Instant::now();
+    let deadline = Duration::from_secs(options.deadline);
+    let outcome = match process::run(&test.name, test.command(options), deadline, options.nocapture) {
+        Ok(finished) => Outcome::of(&finished),
+        Err(error) => Outcome::Failed(format!("cannot be started: {error}")),
+    };
+    if !process::is_interrupted() {
+        report.lock().record(test, outcome, started.elapsed());
+    }
+}
+
+/// Returns the requirements that are met afterwards.
+fn install(missing: &BTreeSet<String>) -> io::Result<BTreeSet<String>> {
+    let script = || Command::new("tests/tools/requirements");
+    script().arg("install").args(missing).status()?;
+    let is_met =
+        |name: &&String| script().args(["check", name]).output().is_ok_and(|end| end.status.success());
+    Ok(missing.iter().filter(is_met).cloned().collect())
+}

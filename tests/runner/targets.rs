@@ -1,0 +1,181 @@
+//! Builds the test binaries and lists their tests.
+
+use crate::options::Options;
+use crate::process::isolated_command;
+use clap::ValueEnum;
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{fs, io};
+
+const DOC_TESTS: &str = "doc_tests";
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[value(rename_all = "snake_case")]
+pub(crate) enum Target {
+    Unit,
+    Quick,
+    Simulator,
+    RealProcesses,
+    System,
+    Doc,
+}
+
+impl Target {
+    fn cargo_name(self) -> &'static str {
+        match self {
+            Target::Unit | Target::Doc => "vedette",
+            Target::Quick => "quick",
+            Target::Simulator => "simulator",
+            Target::RealProcesses => "real_processes",
+            Target::System => "system",
+        }
+    }
+
+    /// Whether a test can match one of the names, judged from the source, so that other targets need no compiling.
+    fn may_contain(self, names: &[String]) -> bool {
+        if names.is_empty() {
+            return true;
+        }
+        let source = match self {
+            Target::Doc => DOC_TESTS.to_owned(),
+            Target::Unit => module_source(Path::new("src")),
+            _ => {
+                let module = |name: &str| module_source(&Path::new("tests").join(name));
+                let root = module(self.cargo_name());
+                let suites = root.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'));
+                suites.map(module).collect::<String>() + &root
+            }
+        };
+        names.iter().any(|name| name.split(':').all(|part| source.contains(part)))
+    }
+}
+
+/// The text of `PATH.rs` and of the Rust files under `PATH/`.
+fn module_source(path: &Path) -> String {
+    let mut text = fs::read_to_string(path.with_extension("rs")).unwrap_or_default();
+    text.extend(fs::read_dir(path).into_iter().flatten().flatten().map(|entry| module_source(&entry.path())));
+    text
+}
+
+#[derive(Clone)]
+pub(crate) struct Test {
+    pub(crate) target: Target,
+    pub(crate) name: String,
+    /// `None` for the doc tests, which cargo runs together.
+    binary: Option<PathBuf>,
+}
+
+impl Test {
+    pub(crate) fn is_long_sweep(&self) -> bool {
+        long_sweeps().any(|name| name == self.name)
+    }
+
+    pub(crate) fn command(&self, options: &Options) -> Command {
+        let Some(binary) = &self.binary else { return cargo_test(&["--doc"]) };
+        let mut command = isolated_command(binary);
+        command.args(["--exact", &self.name, "--nocapture"]).args(options.ignored.then_some("--ignored"));
+        command
+    }
+}
+
+fn long_sweeps() -> impl Iterator<Item = &'static str> {
+    include_str!("long-sweeps.txt").lines().filter(|line| !line.starts_with('#'))
+}
+
+pub(crate) fn find_tests(options: &Options) -> io::Result<Vec<Test>> {
+    let mut targets = Target::value_variants().to_vec();
+    targets.retain(|target| options.only.is_empty() || options.only.contains(target));
+    targets.retain(|target| target.may_contain(&options.names));
+    let mut take = |target: Target| targets.extract_if(.., |other| *other == target).count() > 0;
+
+    let (mut tests, mut binaries) = (Vec::new(), Vec::new());
+    if take(Target::Doc) && !options.ignored {
+        tests.push(Test { target: Target::Doc, name: DOC_TESTS.to_owned(), binary: None });
+    }
+    if options.sweeps && take(Target::Simulator) {
+        binaries.extend(build(optimizing_cargo(), &[Target::Simulator])?);
+    }
+    if !targets.is_empty() {
+        binaries.extend(build(cargo_test(&[]), &targets)?);
+    }
+    for (target, binary) in binaries {
+        let (mut names, ignored) = (list(&binary, &[])?, list(&binary, &["--ignored"])?);
+        if target == Target::Simulator
+            && let Some(stale) = long_sweeps().find(|sweep| !names.iter().any(|name| name == sweep))
+        {
+            return Err(io::Error::other(format!("tests/runner/long-sweeps.txt: there is no test {stale}")));
+        }
+        names.retain(|name| ignored.contains(name) == options.ignored);
+        tests.extend(names.into_iter().map(|name| Test { target, name, binary: Some(binary.clone()) }));
+    }
+    tests.retain(|test| options.selects(&test.name));
+    Ok(tests)
+}
+
+/// The target directory and the profile with which the runner itself was built.
+fn own_build() -> (&'static Path, &'static str) {
+    let folder = Path::new(env!("CARGO_BIN_EXE_vedette")).parent().unwrap_or(Path::new("target/debug"));
+    let profile = folder.file_name().and_then(|name| name.to_str()).filter(|name| *name != "debug");
+    (folder.parent().unwrap_or(folder), profile.unwrap_or("dev"))
+}
+
+fn cargo_test(arguments: &[&str]) -> Command {
+    let (directory, profile) = own_build();
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["test", "--locked", "--profile", profile]).args(arguments).env("CARGO_TARGET_DIR", directory);
+    // The outer cargo has set these. Build scripts that watch them would run again, and so rebuild the library.
+    for (name, _) in std::env::vars_os() {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"]
+            .iter()
+            .any(|start| name.to_string_lossy().starts_with(start))
+        {
+            cargo.env_remove(name);
+        }
+    }
+    cargo
+}
+
+/// Optimizes only Vedette's own code. It reuses the compiled dependencies, and keeps `target/debug/vedette`.
+fn optimizing_cargo() -> Command {
+    let mut cargo = cargo_test(&["--config", "tests/runner/optimized.toml"]);
+    let (directory, _) = own_build();
+    cargo.env("CARGO_BUILD_BUILD_DIR", directory).env("CARGO_TARGET_DIR", directory.join("optimized"));
+    cargo
+}
+
+fn build(mut cargo: Command, targets: &[Target]) -> io::Result<Vec<(Target, PathBuf)>> {
+    for target in targets {
+        match target {
+            Target::Unit => cargo.arg("--lib"),
+            _ => cargo.args(["--test", target.cargo_name()]),
+        };
+    }
+    let output = stdout_of(cargo.args(["--no-run", "--message-format=json-render-diagnostics"]))?;
+    let messages: Vec<Value> = output.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+    let binary = |&target: &Target| {
+        let name = target.cargo_name();
+        let artifact =
+            messages.iter().find(|it| it["target"]["name"] == name && it["profile"]["test"] == true);
+        let path = artifact.and_then(|artifact| artifact["executable"].as_str());
+        Ok((target, path.ok_or_else(|| io::Error::other(format!("cargo built no tests for {name}")))?.into()))
+    };
+    targets.iter().map(binary).collect()
+}
+
+fn list(binary: &Path, flags: &[&str]) -> io::Result<Vec<String>> {
+    let output = stdout_of(isolated_command(binary).arg("--list").args(flags))?;
+    Ok(output.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
+}
+
+fn stdout_of(command: &mut Command) -> io::Result<String> {
+    let output = command.stderr(Stdio::inherit()).output()?;
+    if !output.status.success() {
+        return Err(io::Error::other(format!(
+            "{} ended with {}",
+            command.get_program().display(),
+            output.status
+        )));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
