@@ -291,6 +291,10 @@ impl Running<'_> {
     async fn run(mut self) -> Result<(), Failure> {
         let dir = self.fleet_dir.dir.display();
         self.messages.print(&format!("starting {} processes in {dir}\n", self.nodes.len()))?;
+        if cfg!(debug_assertions) {
+            self.messages
+                .print("debug build: for production and benchmarks, use `cargo build --release`\n")?;
+        }
         let Some(status) = self.wait_until_ready().await? else { return Ok(()) };
         self.display.start_reporting();
         print(match self.messages {
