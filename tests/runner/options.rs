@@ -18,7 +18,7 @@ pub(crate) struct Options {
     /// Match whole names
     #[arg(long)]
     exact: bool,
-    /// Optimize the simulator, and include its long sweeps
+    /// Include the simulator's long sweeps
     #[arg(long)]
     pub(crate) sweeps: bool,
     /// Run the tools that are marked #[ignore] instead of the tests

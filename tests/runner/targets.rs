@@ -93,8 +93,10 @@ pub(crate) fn find_tests(options: &Options) -> io::Result<Vec<Test>> {
     if take(Target::Doc) && !options.ignored {
         tests.push(Test { target: Target::Doc, name: DOC_TESTS.to_owned(), binary: None });
     }
-    if options.sweeps && take(Target::Simulator) {
-        binaries.extend(build(optimizing_cargo(), &[Target::Simulator])?);
+    if take(Target::Unit) {
+        // The unit tests compile the whole library again. Optimizing that copy would cost more than it saves.
+        let unoptimized = cargo_test(&["--config", "profile.test.package.vedette.opt-level=0"]);
+        binaries.extend(build(unoptimized, &[Target::Unit])?);
     }
     if !targets.is_empty() {
         binaries.extend(build(cargo_test(&[]), &targets)?);
@@ -117,7 +119,7 @@ pub(crate) fn find_tests(options: &Options) -> io::Result<Vec<Test>> {
 fn own_build() -> (&'static Path, &'static str) {
     let folder = Path::new(env!("CARGO_BIN_EXE_vedette")).parent().unwrap_or(Path::new("target/debug"));
     let profile = folder.file_name().and_then(|name| name.to_str()).filter(|name| *name != "debug");
-    (folder.parent().unwrap_or(folder), profile.unwrap_or("dev"))
+    (folder.parent().unwrap_or(folder), profile.unwrap_or("test"))
 }
 
 fn cargo_test(arguments: &[&str]) -> Command {
@@ -133,14 +135,6 @@ fn cargo_test(arguments: &[&str]) -> Command {
             cargo.env_remove(name);
         }
     }
-    cargo
-}
-
-/// Optimizes only Vedette's own code. It reuses the compiled dependencies, and keeps `target/debug/vedette`.
-fn optimizing_cargo() -> Command {
-    let mut cargo = cargo_test(&["--config", "tests/runner/optimized.toml"]);
-    let (directory, _) = own_build();
-    cargo.env("CARGO_BUILD_BUILD_DIR", directory).env("CARGO_TARGET_DIR", directory.join("optimized"));
     cargo
 }
 
