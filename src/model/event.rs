@@ -46,7 +46,8 @@ pub struct Row {
     pub summary: &'static str,
 }
 
-// A second string after the summary says what the payload explains.
+// A second string after the summary says what the payload explains. Add new kinds at the end, because
+// `reply.rs` tells by the position which kinds the first release can read.
 catalogue! {
     Monitor            "+monitor"                       Warning "a group is being watched";
     MonitorEnd         "-monitor"                       Warning "a group is no longer watched";

@@ -37,6 +37,7 @@ pub(crate) mod problem_id;
 #[doc(hidden)]
 pub mod problems;
 pub(crate) mod recovery;
+pub(crate) mod reply;
 #[doc(hidden)]
 pub mod restore;
 pub(crate) mod rotation;

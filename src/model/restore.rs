@@ -93,7 +93,8 @@ impl RestoreStatus {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum ServerPhase {
+#[non_exhaustive]
+pub enum ServerPhase {
     Receiving,
     /// Verified and on disk.
     Staged,

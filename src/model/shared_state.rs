@@ -151,7 +151,8 @@ impl RequestOutcome {
 /// Whether a server takes part in sharing users.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum UserSharing {
+#[non_exhaustive]
+pub enum UserSharing {
     #[default]
     Yes,
     No,

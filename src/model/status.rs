@@ -15,7 +15,7 @@ use crate::model::problems::Problem;
 use crate::model::server_fault::ServerFault;
 use crate::model::server_stats::ServerStats;
 use crate::model::settings::FileReport;
-use crate::model::{Address, Epoch, NodeId, Offset};
+use crate::model::{Address, Epoch, NodeId, Offset, reply};
 use crate::stdx::tally;
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeMap;
@@ -71,7 +71,9 @@ pub struct Status {
     pub peer_versions: BTreeMap<NodeId, String>,
     pub groups: Vec<GroupStatus>,
     /// The newest events, oldest first.
+    #[serde(flatten, serialize_with = "reply::write_events", deserialize_with = "reply::read_events")]
     pub events: Vec<Event>,
+    #[serde(flatten, serialize_with = "reply::write_webhooks", deserialize_with = "reply::read_webhooks")]
     pub webhooks: Vec<WebhookStatus>,
     /// All automatic failovers are held: too many groups lost their master together.
     #[serde(default)]
@@ -81,14 +83,14 @@ pub struct Status {
     pub drills: DrillsStatus,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clusters: Vec<ClusterStatus>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "reply::known_items")]
     pub archives: Vec<ArchiveStatus>,
     /// How configuration files compare with the replicated settings. A sentinel reports its own file, and
     /// `vedette status` adds those of the other sentinels that it was given.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub config_files: Vec<FileReport>,
     /// Newest first. Only the newest [`INCIDENTS_WRITTEN`] are serialized.
-    #[serde(default, serialize_with = "newest")]
+    #[serde(default, serialize_with = "newest", deserialize_with = "reply::incidents")]
     pub incidents: Vec<Arc<Incident>>,
 }
 
@@ -205,7 +207,7 @@ pub struct GroupStatus {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub abandoned: bool,
     /// The running or last restore.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "reply::restore")]
     pub restore: Option<super::restore::RestoreStatus>,
     #[serde(default, skip_serializing_if = "Differences::is_empty")]
     pub differences: Differences,
@@ -343,6 +345,7 @@ pub struct WebhookStatus {
     /// Why the webhook is disabled. It stays disabled until an operator enables it.
     pub disabled: Option<String>,
     /// Dead letters, oldest first. They can be replayed.
+    #[serde(deserialize_with = "reply::known_items")]
     pub dead: Vec<DeadLetterStatus>,
     /// Total number of events whose delivery was abandoned, including those since discarded or replayed.
     pub given_up: u64,

@@ -6,13 +6,14 @@ use crate::cli::output::render::{indent, table};
 use crate::cli::output::wrap;
 use crate::cli::{Failure, SentinelOptions, print, print_json};
 use crate::model::incident::{Incident, LossReport, Outcome, SLOW_CAUSE, Step};
+use crate::model::reply::{IncidentReply, IncidentsReply};
 use crate::stdx::calendar;
 use crate::stdx::time::Wall;
 
 pub(in crate::cli) fn list(options: &SentinelOptions, name: Option<&str>, json: bool) -> Result<(), Failure> {
     let mut args = vec!["SENTINEL", "INCIDENTS"];
     args.extend(name);
-    let incidents: Vec<Incident> = fetch(options, &args)?;
+    let IncidentsReply(incidents) = fetch(options, &args)?;
     if json {
         return print_json(&incidents);
     }
@@ -35,7 +36,7 @@ pub(in crate::cli) fn list(options: &SentinelOptions, name: Option<&str>, json: 
 }
 
 pub(in crate::cli) fn show(options: &SentinelOptions, id: &str, json: bool) -> Result<(), Failure> {
-    let incident: Incident = fetch(options, &["SENTINEL", "INCIDENT", id])?;
+    let IncidentReply(incident) = fetch(options, &["SENTINEL", "INCIDENT", id])?;
     if json { print_json(&incident) } else { print(wrap::to_terminal(timeline(&incident))) }
 }
 

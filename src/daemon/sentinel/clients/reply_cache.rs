@@ -206,8 +206,7 @@ impl Source for ReplySource<'_> {
     }
 
     fn status_json(&mut self) -> Vec<u8> {
-        // All map keys in a status are strings, so serialization cannot fail.
-        serde_json::to_vec(&self.status()).unwrap_or_default()
+        self.status().into_reply()
     }
 
     fn explain_json(&mut self, group: &str) -> Option<Vec<u8>> {
