@@ -177,8 +177,7 @@ fn missing_ca_certificates_and_a_bare_secret_are_warnings() {
     assert!(sentinel.status_text("tls", "last_error").contains("CA certificates"));
 
     let check = arguments(dir.path(), &["check"]);
-    let check =
-        succeeded(&run("env", &check.iter().map(String::as_str).collect::<Vec<_>>(), ""));
+    let check = succeeded(&run("env", &check.iter().map(String::as_str).collect::<Vec<_>>(), ""));
     sentinel.process.await_log("webhook 'tls': cannot create an HTTPS client");
     sentinel.process.await_log("webhook 'plain': secret-file, line 1");
     for text in [check, sentinel.process.log()] {

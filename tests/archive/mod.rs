@@ -11,6 +11,12 @@ mod restoring;
 mod s3;
 mod workload;
 
+use crate::support::fleet::{Builder, Fleet};
 use destination::*;
 use fault_proxy::Fault;
 use minio::Minio;
+
+/// The backlog holds all that a test writes, so that an archiver which reconnects after a stall leaves no gap.
+fn group() -> Builder {
+    Fleet::builder().directive("repl-backlog-size", "32mb")
+}

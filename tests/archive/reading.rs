@@ -2,7 +2,7 @@
 
 use super::Destination;
 use crate::backup::data::{contents, fill, run};
-use crate::support::fleet::{CLUSTER, Cluster, Fleet, GROUP};
+use crate::support::fleet::{CLUSTER, Cluster, GROUP};
 use crate::support::{Process, Wire};
 use std::collections::BTreeMap;
 use std::fs;
@@ -25,7 +25,7 @@ fn before_the_flush(destination: &Destination) -> String {
 
 #[test]
 fn a_flush_is_undone_and_bad_objects_are_named() {
-    let fleet = Fleet::builder().nodes(2).sentinels(1).directive("databases", "100").start();
+    let fleet = super::group().nodes(2).sentinels(1).directive("databases", "100").start();
     let (destination, master) = (Destination::directory(), fleet.master().unwrap());
     destination.fails("archive list URL", 1, "there is no archive");
     let mut archiver = destination.archiver(GROUP, fleet.sentinels[0].port, &[]);

@@ -7,7 +7,7 @@ use crate::support::fleet::{Cluster, Data, Fleet, GROUP};
 
 #[test]
 fn a_moment_is_restored_into_any_fleet() {
-    let fleet = Fleet::builder().nodes(2).sentinels(1).start();
+    let fleet = super::group().nodes(2).sentinels(1).start();
     let (destination, master) = (Destination::directory(), fleet.master().unwrap());
     let recipient = destination.key_pair("key");
     let mut archiver = destination.archiver(GROUP, fleet.sentinels[0].port, &["--encrypt-to", &recipient]);

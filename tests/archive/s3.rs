@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 fn start_group() -> (Fleet, u16, u16) {
-    let fleet = Fleet::builder().nodes(1).sentinels(1).down_after_ms(10_000).start();
+    let fleet = super::group().nodes(1).sentinels(1).down_after_ms(10_000).start();
     let (master, sentinel) = (fleet.data[0].port, fleet.sentinels[0].port);
     fleet.write(master, &["SET", "first", "1"]);
     (fleet, master, sentinel)

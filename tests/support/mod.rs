@@ -56,8 +56,13 @@ pub fn eventually_with_logs(what: &str, logs: impl Fn() -> String, mut condition
     let start = Instant::now();
     while !condition() {
         assert!(start.elapsed() < DEADLINE, "never happened: {what}\n{}", logs());
-        std::thread::sleep(Duration::from_millis(10));
+        pause_between_polls(start);
     }
+}
+
+/// The pause grows with the wait, because the polls themselves slow down the processes on a busy machine.
+fn pause_between_polls(start: Instant) {
+    std::thread::sleep((start.elapsed() / 10).clamp(Duration::from_millis(10), Duration::from_millis(100)));
 }
 
 /// Whether all threads of the process are stopped. SIGSTOP is delivered to one thread and stops the others

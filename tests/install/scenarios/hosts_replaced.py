@@ -22,8 +22,7 @@ OF_ORIGINAL_HOSTS = ["require-supervision"]
 
 released = subprocess.run([ROOT / "tests/tools/released-binary", "6960f0bb"], stdout=subprocess.PIPE, text=True, check=False)
 if released.returncode == 3:
-    print("SKIPPED: this checkout does not have the commit 6960f0bb")
-    sys.exit()
+    sys.exit("this checkout does not have the commit 6960f0bb; run `git fetch --unshallow`")
 released.check_returncode()
 
 with Fleet(spare=3) as fleet:

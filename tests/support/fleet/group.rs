@@ -1,7 +1,7 @@
 //! A running group with its sentinels: queries, and waits that show the logs when they fail.
 
 use super::{Builder, Daemon, field};
-use crate::support::{DEADLINE, Wire, redis_cli};
+use crate::support::{DEADLINE, Wire, pause_between_polls, redis_cli};
 use std::fs;
 use std::time::{Duration, Instant};
 use vedette::model::status::{GroupStatus, Status};
@@ -200,12 +200,10 @@ impl Fleet {
     }
 
     pub(crate) fn wait(&self, what: &str, within: Duration, mut condition: impl FnMut() -> bool) {
-        let deadline = Instant::now() + within;
+        let start = Instant::now();
         while !condition() {
-            if Instant::now() >= deadline {
-                panic!("not within {within:?}: {what}\n{}", self.logs());
-            }
-            std::thread::sleep(Duration::from_millis(10));
+            assert!(start.elapsed() < within, "not within {within:?}: {what}\n{}", self.logs());
+            pause_between_polls(start);
         }
     }
 
