@@ -26,6 +26,8 @@ class Fleet:
         }
         self.servers = [server for servers in self.groups.values() for server in servers]
         self.sentinels = [Node(f"sentinel-{n + 1}", directory) for n in range(3)]
+        # Proxies, agents and other processes that a scenario adds.
+        self.others = []
         for servers in self.groups.values():
             for server in servers:
                 self.configure_server(server, servers[0])
@@ -35,9 +37,12 @@ class Fleet:
         for sentinel in self.sentinels:
             self.configure_sentinel(sentinel, secret)
 
+    def directives_of(self, _server):
+        return self.directives
+
     def configure_server(self, server, master):
         lines = [f"port {server.port}", f"bind {HOST}", f'dir "{server.directory}"', 'save ""']
-        lines += ["appendonly yes", "repl-diskless-sync-delay 0", *self.directives]
+        lines += ["appendonly yes", "repl-diskless-sync-delay 0", *self.directives_of(server)]
         lines += [f"requirepass {PASSWORD}", f"masterauth {PASSWORD}"]
         if server is not master:
             lines.append(f"replicaof {HOST} {master.port}")
@@ -54,7 +59,7 @@ class Fleet:
             "cluster-secret-file": str(secret),
             "peers": [{"id": n + 1, "address": f"{HOST}:{s.port}"} for n, s in enumerate(self.sentinels)],
             # Long enough that a busy machine does not change the leader in the middle of a step.
-            "raft": {"election-milliseconds-min": 1000, "election-milliseconds-max": 2000},
+            "raft": {"election-milliseconds-min": 2000, "election-milliseconds-max": 4000},
             **self.monitored(),
         }
         config = sentinel.directory.with_suffix(".yaml")
@@ -78,14 +83,14 @@ class Fleet:
             sentinel.start(binary)
 
     def kill_all(self):
-        for node in self.sentinels + self.servers:
+        for node in self.sentinels + self.servers + self.others:
             node.kill()
 
     def wait_for(self, description, condition):
         """Polls until `condition` is true. Fails at once if a process exits by itself."""
         deadline, last_error = time.monotonic() + DEADLINE_SECONDS, None
         while time.monotonic() < deadline:
-            for node in self.sentinels + self.servers:
+            for node in self.sentinels + self.servers + self.others:
                 node.check_running()
             try:
                 if result := condition():
@@ -163,7 +168,7 @@ class ClusterFleet(Fleet):
     directives = ("cluster-enabled yes",)
 
     def monitored(self):
-        return super().monitored() | {"clusters": [{"name": CLUSTER, "shards": self.group_names}]}
+        return super().monitored() | {"clusters": [{"name": CLUSTER, "shards": ClusterFleet.group_names}]}
 
     def group_of(self, key):
         """Uses the slot map of the first server that has one, as a cluster client does."""

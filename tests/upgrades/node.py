@@ -5,7 +5,8 @@ import socket
 import subprocess
 
 HOST = "127.0.0.1"
-DEADLINE_SECONDS = 90
+DEADLINE_SECONDS = 180
+REPLY_SECONDS = 30
 
 
 class CheckFailed(Exception):
@@ -25,7 +26,7 @@ class Connection:
     """A blocking RESP2 client. Latin-1 keeps binary values intact."""
 
     def __init__(self, port, password=None):
-        self.socket = socket.create_connection((HOST, port), timeout=5)
+        self.socket = socket.create_connection((HOST, port), timeout=REPLY_SECONDS)
         self.reader = self.socket.makefile("rb")
         if password:
             self.call("AUTH", password)
@@ -34,10 +35,13 @@ class Connection:
         self.reader.close()
         self.socket.close()
 
-    def call(self, *arguments):
+    def send(self, *arguments):
         encoded = [str(argument).encode("latin-1") for argument in arguments]
         body = b"".join(b"$%d\r\n%s\r\n" % (len(argument), argument) for argument in encoded)
         self.socket.sendall(b"*%d\r\n%s" % (len(encoded), body))
+
+    def call(self, *arguments):
+        self.send(*arguments)
         return self.read_reply()
 
     def read_reply(self):

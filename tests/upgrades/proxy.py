@@ -105,7 +105,7 @@ class ProxySync(ThroughProxy, RollingSync):
         self.upgrade_servers(GROUP)
 
     def crash_master_between_writes(self):
-        """An old master keeps no completion records, so a write in doubt would close the connection."""
+        """A master before 0.2.0 keeps no completion records, so a write in doubt would close the connection."""
         counter = self.counters.pop()
         with counter.writing:
             self.crash_master()

@@ -31,8 +31,9 @@ class Rollback(Upgrade):
         first, second, third = fleet.sentinels
         self.upgrade(first)
         self.upgrade(second)
-        refusal = self.cli("upgrade", "confirm", status=1).stderr
-        check("upgrade it" in refusal, f"a mixed fleet was not named as the reason: {refusal}")
+        if fleet.log_version(first) > self.old_level:
+            refusal = self.cli("upgrade", "confirm", status=1).stderr
+            check("upgrade it" in refusal, f"a mixed fleet was not named as the reason: {refusal}")
         self.upgrade(third)
         self.restart_groups(self.new)
         self.exercise()

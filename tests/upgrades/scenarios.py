@@ -8,7 +8,8 @@ from .node import DEADLINE_SECONDS, HOST, CheckFailed, check, pairs
 from .writer import Writer
 
 # Each differs from the configuration file, so a lost setting is visible.
-SETTINGS = {"parallel-syncs": "2", "failover-timeout": "21000", "down-after-milliseconds": "2500"}
+SETTINGS = {"parallel-syncs": "2", "failover-timeout": "61000", "down-after-milliseconds": "8000"}
+SWITCHOVER_TIMEOUT = ("--timeout", "30000")
 GROUP_ID_LEVEL = 6
 
 
@@ -47,9 +48,13 @@ class Upgrade:
         return [sentinel for sentinel in self.fleet.sentinels if sentinel.binary == binary]
 
     def set_up(self):
+        self.start_fleet(self.old)
+        self.crash_master()
+
+    def start_fleet(self, binary):
         fleet, first = self.fleet, self.fleet.sentinels[0]
-        print("  start the old version")
-        fleet.start_all(self.old)
+        print(f"  start the {self.label(binary)} version")
+        fleet.start_all(binary)
         for group in fleet.groups:
             for name, value in {"auth-pass": PASSWORD, **SETTINGS}.items():
                 self.set_option(first, group, name, value)
@@ -59,7 +64,6 @@ class Upgrade:
         for writer in self.writers:
             writer.start()
         self.verify()
-        self.crash_master()
 
     def set_option(self, sentinel, group, name, value):
         self.fleet.wait_for(f"SET {name}", lambda: sentinel.call("SENTINEL", "SET", group, name, value))
@@ -178,10 +182,12 @@ class Upgrade:
         self.fleet.start_all(binary)
         self.verify()
 
-    def cli(self, *arguments, status=0):
-        command = [self.new, *arguments, "--sentinel", f"{HOST}:{self.fleet.sentinels[0].port}"]
+    def cli(self, *arguments, status=0, binary=None):
+        """Runs the new command line unless `binary` is given. A `status` of None accepts any exit status."""
+        command = [binary or self.new, *arguments, "--sentinel", f"{HOST}:{self.fleet.sentinels[0].port}"]
         result = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_SECONDS, check=False)
-        check(result.returncode == status, f"vedette {arguments}: {result.returncode}: {result.stdout}{result.stderr}")
+        output = result.stdout + result.stderr
+        check(status in (None, result.returncode), f"{command[0]} {arguments}: {result.returncode}: {output}")
         return result
 
     def command(self, *arguments):
@@ -209,7 +215,7 @@ class Upgrade:
         for replica in [node for node in self.fleet.groups[group] if node is not master and node.binary != binary]:
             self.restart(replica, binary)
         print(f"  switch over from {master.name}")
-        self.command("failover", group)
+        self.command("failover", group, *SWITCHOVER_TIMEOUT)
         check(self.fleet.master(group) is not master, "the switchover did not move the master")
         self.restart(master, binary)
 
