@@ -61,6 +61,8 @@ class Checks:
 
     def value(self, kind, path, inner, self_type="Self"):
         declared = Printer(self.crate, self_type).type(inner["type"])
+        # A constant cannot declare the lifetime parameters of the type that it belongs to.
+        path = re.sub(r"'[a-z]\w*", "'static", path)
         return f"const _: &{declared} = &{path};" if kind == "static" else f"const _: {declared} = {path};"
 
     def aliases(self, paths, target, generics):
