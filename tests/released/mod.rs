@@ -9,14 +9,31 @@ mod ledger_fields;
 mod newer;
 mod peers;
 mod raft_log;
+mod release_34b65939;
 mod release_6960f0bb;
+mod replies;
 mod server;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
+fn released_path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name)
+}
+
+fn released_json<T: serde::de::DeserializeOwned>(name: &str) -> T {
+    serde_json::from_slice(&fs::read(released_path(name)).unwrap())
+        .unwrap_or_else(|error| panic!("{name}: {error}"))
+}
+
+/// The variants that serde lists when it rejects the variant `?`. `None` for any other error.
+fn expected_variants(error: &str) -> Option<Vec<String>> {
+    let (_, list) = error.split_once("unknown variant `?`")?;
+    Some(list.split('`').skip(1).step_by(2).map(str::to_owned).collect())
+}
+
 fn fixture_path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0395119").join(name)
+    released_path("0395119").join(name)
 }
 
 fn fixture(name: &str) -> Vec<u8> {

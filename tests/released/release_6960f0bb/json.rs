@@ -14,7 +14,7 @@ use vedette::stdx::time::Wall;
 const WEBHOOK_SECRET: &str = "fixture-webhook-secret-0123456789";
 
 /// The value and everything nested in it, each with its JSON pointer.
-pub(super) fn flatten(pointer: String, value: &Value) -> Vec<(String, &Value)> {
+pub(crate) fn flatten(pointer: String, value: &Value) -> Vec<(String, &Value)> {
     let child = |key: &str, value| flatten(format!("{pointer}/{key}"), value);
     let mut all: Vec<_> = match value {
         Value::Object(fields) => fields.iter().flat_map(|(key, value)| child(key, value)).collect(),
@@ -28,7 +28,7 @@ pub(super) fn flatten(pointer: String, value: &Value) -> Vec<(String, &Value)> {
 }
 
 #[track_caller]
-pub(super) fn assert_keeps_values(current: &Value, released: &Value) {
+pub(crate) fn assert_keeps_values(current: &Value, released: &Value) {
     for (pointer, released) in flatten(String::new(), released) {
         match (current.pointer(&pointer), released) {
             (Some(Value::Object(_)), Value::Object(_)) => {}

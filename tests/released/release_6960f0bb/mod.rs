@@ -5,16 +5,16 @@ mod data;
 mod fleet;
 mod handshake;
 mod join;
-mod json;
+pub(super) mod json;
 mod ledger;
 mod raft_log;
-mod servers;
+pub(super) mod servers;
 mod supervision;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const GROUP_ID: &str = "1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d";
+pub(super) const GROUP_ID: &str = "1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d1d";
 
 fn fixture_path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/6960f0bb").join(name)

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use vedette::resp::{Reply, encode, reply};
 
 /// A stopped server with an empty directory.
-pub(super) fn stopped_server() -> Process {
+pub(crate) fn stopped_server() -> Process {
     let mut server = Process::vedette(&[]);
     server.kill();
     server
@@ -24,21 +24,21 @@ pub(super) fn start_from(fixture: &str, file_name: &str, directives: &[&str]) ->
     server
 }
 
-pub(super) fn server_file(server: &Process, extension: &str) -> PathBuf {
+pub(crate) fn server_file(server: &Process, extension: &str) -> PathBuf {
     server.path(&format!("vedette-{}.{extension}", server.port))
 }
 
-pub(super) fn ask(wire: &mut Wire, command: &str) -> Value {
+pub(crate) fn ask(wire: &mut Wire, command: &str) -> Value {
     to_json(&wire.line(command))
 }
 
-pub(super) fn ask_with_payload(wire: &mut Wire, command: &str, payload: &[u8]) -> Value {
+pub(crate) fn ask_with_payload(wire: &mut Wire, command: &str, payload: &[u8]) -> Value {
     let arguments: Vec<&[u8]> = command.split(' ').map(str::as_bytes).chain([payload]).collect();
     send(wire, &arguments);
     to_json(&wire.next().unwrap())
 }
 
-pub(super) fn send(wire: &mut Wire, arguments: &[&[u8]]) {
+pub(crate) fn send(wire: &mut Wire, arguments: &[&[u8]]) {
     let mut request = Vec::new();
     encode::command(&mut request, arguments);
     wire.send_raw(&request);
@@ -46,7 +46,7 @@ pub(super) fn send(wire: &mut Wire, arguments: &[&[u8]]) {
 
 /// Every fixture with data has these six keys, all in slot 3300, and this function library.
 #[track_caller]
-pub(super) fn assert_has_sample_data(wire: &mut Wire) {
+pub(crate) fn assert_has_sample_data(wire: &mut Wire) {
     for (command, expected) in [
         ("DBSIZE", json!(6)),
         ("GET {b}string", json!("hello")),
@@ -64,20 +64,20 @@ pub(super) fn assert_has_sample_data(wire: &mut Wire) {
     assert_eq!(ask(wire, "FUNCTION LIST WITHCODE")[0][7], code);
 }
 
-pub(super) struct MockServer {
+pub(crate) struct MockServer {
     listener: TcpListener,
-    pub(super) port: u16,
+    pub(crate) port: u16,
 }
 
 impl MockServer {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         MockServer { port: listener.local_addr().unwrap().port(), listener }
     }
 
     #[track_caller]
-    pub(super) fn accept(&self) -> TcpStream {
+    pub(crate) fn accept(&self) -> TcpStream {
         let mut accepted = None;
         eventually("the server connects", || {
             accepted = self.listener.accept().ok();
@@ -90,7 +90,7 @@ impl MockServer {
 }
 
 /// Reads byte by byte, so that whatever follows the value stays in `input`.
-pub(super) fn read_resp(input: &mut impl Read) -> Reply {
+pub(crate) fn read_resp(input: &mut impl Read) -> Reply {
     let (mut bytes, mut byte) = (Vec::new(), [0]);
     loop {
         input.read_exact(&mut byte).unwrap();
@@ -101,6 +101,6 @@ pub(super) fn read_resp(input: &mut impl Read) -> Reply {
     }
 }
 
-pub(super) fn parse_resp(mut bytes: &[u8]) -> Vec<Reply> {
+pub(crate) fn parse_resp(mut bytes: &[u8]) -> Vec<Reply> {
     std::iter::from_fn(|| (!bytes.is_empty()).then(|| read_resp(&mut bytes))).collect()
 }

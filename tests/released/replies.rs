@@ -1,0 +1,177 @@
+//! Released programs can read today's JSON replies, and today's programs can read those of later versions.
+
+use super::{expected_variants, released_json};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use vedette::model::cluster::{ExportPhase, status as cluster};
+use vedette::model::event::{CATALOGUE, Event};
+use vedette::model::status::{DeadLetterStatus, Status, WebhookStatus};
+use vedette::model::{
+    archive_status, drill, durability, incident, problems, restore, settings, shared_state,
+};
+
+const RELEASES: [&str; 3] = ["0395119", "6960f0bb", "34b65939"];
+/// Only a fleet in observe mode has these, and the first release has no such mode.
+const OBSERVATIONS: [&str; 4] =
+    ["+would-failover", "+would-refuse-failover", "+would-reconfigure", "+observed-outcome"];
+
+fn readable_values(release: &str) -> BTreeMap<String, Vec<String>> {
+    released_json(&format!("{release}/reply-values.json"))
+}
+
+fn variants<T: DeserializeOwned>() -> Vec<String> {
+    expected_variants(&serde_json::from_value::<T>(json!("?")).err().unwrap().to_string()).unwrap()
+}
+
+/// A status with an event and a dead letter of every kind. Old and new kinds alternate.
+fn status_with_every_kind() -> Status {
+    let mut status: Status = released_json("34b65939/status.json");
+    let kinds = CATALOGUE.iter().flat_map(|row| [row.kind, CATALOGUE[0].kind]);
+    status.events =
+        (1..).zip(kinds).map(|(id, kind)| Event { id, kind, ..status.events[0].clone() }).collect();
+    let dead = status.events.iter().map(|&Event { id, at_ms, kind, .. }| DeadLetterStatus {
+        id,
+        at_ms,
+        kind,
+        group: String::new(),
+        why: String::new(),
+    });
+    status.webhooks = vec![WebhookStatus { name: "hook".into(), dead: dead.collect(), ..Default::default() }];
+    status
+}
+
+fn reply_of(status: Status) -> Value {
+    serde_json::from_slice(&status.into_reply()).unwrap()
+}
+
+/// The values of an enum that can appear under a released key.
+fn sent_values(name: &str) -> Vec<String> {
+    match name {
+        "EventKind" => {
+            let reply = reply_of(status_with_every_kind());
+            let lists =
+                [&reply["events"], &reply["webhooks"][0]["dead"]].map(|list| list.as_array().unwrap());
+            lists.into_iter().flatten().map(|item| item["kind"].as_str().unwrap().to_owned()).collect()
+        }
+        // Sentinels refuse the other scenarios.
+        "Scenario" => drill::SCENARIOS.iter().filter(|row| row.live).map(|row| row.name.to_owned()).collect(),
+        "ArchiveState" => variants::<archive_status::ArchiveState>(),
+        "Durability" => variants::<durability::Durability>(),
+        "ExportPhase" => variants::<ExportPhase>(),
+        "MoveState" => variants::<cluster::MoveState>(),
+        "Outcome" => variants::<incident::Outcome>(),
+        "RebalanceMode" => variants::<cluster::RebalanceMode>(),
+        "RequestOutcome" => variants::<shared_state::RequestOutcome>(),
+        "RestorePhase" => variants::<restore::RestorePhase>(),
+        "Scope" => variants::<settings::Scope>(),
+        "Served" => variants::<restore::Served>(),
+        "ServerPhase" => variants::<restore::ServerPhase>(),
+        "Severity" => variants::<problems::Severity>(),
+        "SharedUser" => variants::<shared_state::SharedUser>(),
+        "StepKind" => variants::<incident::StepKind>(),
+        "UserSharing" => variants::<shared_state::UserSharing>(),
+        "Verdict" => variants::<drill::Verdict>(),
+        "WhenDegraded" => variants::<durability::WhenDegraded>(),
+        _ => panic!("add {name} to this list"),
+    }
+}
+
+#[test]
+fn every_release_knows_every_enum_value_that_it_is_sent() {
+    for release in RELEASES {
+        for (name, readable) in readable_values(release) {
+            let is_exempt = |value: &str| release == RELEASES[0] && OBSERVATIONS.contains(&value);
+            let mut unknown = sent_values(&name);
+            unknown.retain(|value| !readable.contains(value) && !is_exempt(value));
+            assert!(
+                unknown.is_empty(),
+                "release {release} rejects a reply with {unknown:?} of {name}; send new values under a new key \
+                 (docs/internals/formats.md, \"JSON replies\")"
+            );
+        }
+    }
+}
+
+#[test]
+fn readable_events_and_observations_keep_their_key() {
+    let sent = sent_values("EventKind");
+    for kind in readable_values(RELEASES[0])["EventKind"].iter().chain(&OBSERVATIONS.map(str::to_owned)) {
+        assert!(sent.contains(kind), "{kind}");
+    }
+}
+
+#[test]
+fn split_lists_are_joined_in_order() {
+    let status = status_with_every_kind();
+    let read = json!(serde_json::from_slice::<Status>(&status.clone().into_reply()).unwrap());
+    assert_eq!(read["events"], json!(status.events));
+    assert_eq!(read["webhooks"], json!(status.webhooks));
+    assert_eq!(read, json!(status));
+}
+
+/// A reply that has every part with an enum.
+fn full_reply() -> Value {
+    let mut status = status_with_every_kind();
+    status.clusters = released_json("34b65939/clusters.json");
+    status.drills = released_json::<Status>("6960f0bb/status.json").drills;
+    let mut reply = reply_of(status);
+    let drill = json!({
+        "id": 1, "name": "", "group": "", "scenario": "kill", "by": 1, "started_ms": 1, "schedule": "", "skipped": ""
+    });
+    reply["drills"]["scheduled"] = json!([drill]);
+    reply["drills"]["running"] = drill;
+    reply["config_files"] = json!([{"differences": [{"scope": "fleet", "name": "", "key": "", "file": ""}]}]);
+    reply["a_later_key"] = json!({"state": "later"});
+    reply
+}
+
+fn read_with(reply: &Value, pointer: &str, value: Value) -> Result<Value, serde_json::Error> {
+    let mut reply = reply.clone();
+    *reply.pointer_mut(pointer).unwrap_or_else(|| panic!("no {pointer}")) = value;
+    serde_json::from_str::<Status>(&reply.to_string()).map(|status| json!(status))
+}
+
+#[test]
+fn only_the_item_with_an_unknown_value_is_skipped() {
+    let reply = full_reply();
+    for (list, key) in [
+        ("/events", "kind"),
+        ("/newer_events", "kind"),
+        ("/webhooks/0/dead", "kind"),
+        ("/newer_dead_letters/hook", "kind"),
+        ("/incidents", "outcome"),
+        ("/incidents/0/steps", "step"),
+        ("/drills/results", "verdict"),
+        ("/drills/scheduled", "scenario"),
+        ("/archives", "state"),
+        ("/config_files/0/differences", "scope"),
+    ] {
+        let pointer = format!("{list}/0/{key}");
+        let rest = json!(reply.pointer(list).unwrap().as_array().unwrap()[1..]);
+        let expected = read_with(&reply, list, rest).unwrap();
+        assert!(read_with(&reply, &pointer, json!("later")).unwrap() == expected, "{pointer}");
+        assert!(read_with(&reply, &pointer, json!(1)).is_err(), "a malformed {pointer} is accepted");
+    }
+}
+
+#[test]
+fn unknown_states_are_read_as_the_cautious_ones() {
+    let reply = full_reply();
+    for (pointer, expected) in [
+        ("/problems/0/kind", Some("later")),
+        ("/problems/0/severity", Some("warning")),
+        ("/groups/0/situation", Some("later")),
+        ("/groups/0/durability/mode", Some("async")),
+        ("/groups/0/durability/wanted", Some("async")),
+        ("/groups/0/durability/when_degraded", Some("refuse")),
+        ("/groups/0/restore/phase", Some("writing")),
+        ("/groups/0/restore/serves", Some("partial")),
+        ("/clusters/0/rebalance", Some("manual")),
+        ("/clusters/0/moves/0/state", Some("copying")),
+        ("/drills/running/scenario", None),
+    ] {
+        let read = read_with(&reply, pointer, json!("later")).unwrap();
+        assert_eq!(read.pointer(pointer).and_then(Value::as_str), expected, "{pointer}");
+    }
+}
