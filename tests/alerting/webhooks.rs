@@ -27,9 +27,9 @@ fn committed_event_ids(fleet: &Fleet) -> BTreeSet<u64> {
         let row = vedette::model::event::EventKind::parse(kind).unwrap().row();
         row.severity >= vedette::model::event::Severity::Notice
     };
-    status["events"]
-        .as_array()
+    ["events", "newer_events"]
         .into_iter()
+        .filter_map(|key| status[key].as_array())
         .flatten()
         .filter(delivered)
         .map(|e| e["id"].as_u64().unwrap())
