@@ -37,8 +37,11 @@ impl Status {
         let newer_events = self.events.extract_if(.., |event| needs_newer_key(event.kind)).collect();
         let mut newer_dead_letters = BTreeMap::<_, Vec<_>>::new();
         for webhook in &mut self.webhooks {
-            for letter in webhook.dead.extract_if(.., |letter| needs_newer_key(letter.kind)) {
-                newer_dead_letters.entry(webhook.name.clone()).or_default().push(letter);
+            for letter in webhook.dead.iter_mut().filter(|letter| needs_newer_key(letter.kind)) {
+                newer_dead_letters.entry(webhook.name.clone()).or_default().push(letter.clone());
+                // Without a substitute, earlier releases would report that no delivery has failed.
+                letter.why = format!("{}: {}", letter.kind.row().name, letter.why);
+                letter.kind = EventKind::WebhookDropped;
             }
         }
         // All map keys in a status are strings or numbers, so serialization cannot fail.
@@ -136,7 +139,7 @@ pub(super) fn write_webhooks<S: Serializer>(
     output.collect_map([("webhooks", webhooks)])
 }
 
-/// Joins the lists that [`Status::into_reply`] has split.
+/// Replaces the substitutes that [`Status::into_reply`] has put among the dead letters.
 pub(super) fn read_webhooks<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<WebhookStatus>, D::Error> {
     #[derive(Deserialize)]
     struct Letters(#[serde(deserialize_with = "known_items")] Vec<DeadLetterStatus>);
@@ -149,8 +152,11 @@ pub(super) fn read_webhooks<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<W
     let Keys { mut webhooks, mut newer_dead_letters } = Keys::deserialize(input)?;
     for webhook in &mut webhooks {
         if let Some(Letters(letters)) = newer_dead_letters.remove(&webhook.name) {
-            webhook.dead.extend(letters);
-            webhook.dead.sort_by_key(|letter| letter.id);
+            for letter in letters {
+                if let Some(substitute) = webhook.dead.iter_mut().find(|other| other.id == letter.id) {
+                    *substitute = letter;
+                }
+            }
         }
     }
     Ok(webhooks)

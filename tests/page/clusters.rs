@@ -1,7 +1,7 @@
 //! The page, terminal output and dashboard of clusters. The snapshots are multiples of a recorded shard, because
 //! hundreds of real servers would take too long to start.
 
-use crate::support::{Ended, external, spawn_vedette};
+use crate::support::{Ended, external, require, spawn_vedette};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::sync::Arc;
@@ -68,6 +68,7 @@ fn stop(group: &mut GroupStatus) {
 
 #[tokio::test]
 async fn fifty_shards_are_usable_on_a_phone() {
+    require(&["python3", "chromium"]);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/", listener.local_addr().unwrap());
     let (publisher, snapshots) = watch::channel(Arc::new(cluster(50, &[])));

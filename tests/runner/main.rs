@@ -38,7 +38,7 @@ fn run(options: &Options) -> io::Result<bool> {
         return Err(io::Error::other("no test matches; `tests/run --list` prints all names"));
     }
     if options.list {
-        tests.iter().for_each(|test| println!("{}: test", test.name));
+        tests.iter().for_each(|test| process::print(&format!("{}: test", test.name)));
         return Ok(true);
     }
     let sweeps_left_out = tests.extract_if(.., |test| test.is_long_sweep() && !options.sweeps).count();
@@ -91,14 +91,29 @@ fn run_all(tests: &[Test], options: &Options, report: &Mutex<Report>) {
 
 fn run_one(test: &Test, options: &Options, report: &Mutex<Report>) {
     let started = Instant::now();
-    let deadline = Duration::from_secs(options.deadline);
-    let outcome = match process::run(&test.name, test.command(options), deadline, options.nocapture) {
-        Ok(finished) => Outcome::of(&finished),
-        Err(error) => Outcome::Failed(format!("cannot be started: {error}")),
-    };
+    let outcome =
+        execute(test, options).unwrap_or_else(|error| Outcome::Failed(format!("cannot be started: {error}")));
     if !process::is_interrupted() {
         report.lock().record(test, outcome, started.elapsed());
     }
+}
+
+fn execute(test: &Test, options: &Options) -> io::Result<Outcome> {
+    // A killed test cannot remove its files. The name is short, because paths of Unix sockets are limited.
+    let mut scratch = tempfile::Builder::new().prefix("v").tempdir()?;
+    let mut command = test.command(options);
+    command.env("TMPDIR", scratch.path());
+    let finished =
+        process::run(&test.name, command, Duration::from_secs(options.deadline), options.nocapture)?;
+    let mut outcome = Outcome::of(&finished);
+    if let Outcome::Failed(output) = &mut outcome
+        && !process::is_interrupted()
+        && scratch.path().read_dir()?.next().is_some()
+    {
+        scratch.disable_cleanup(true);
+        output.push_str(&format!(" Its files are in {}.", scratch.path().display()));
+    }
+    Ok(outcome)
 }
 
 /// Returns the requirements that are met afterwards.

@@ -45,6 +45,9 @@ pub(crate) struct Options {
     /// Print no line for a test that passes
     #[arg(long, short)]
     pub(crate) quiet: bool,
+    /// Accepted for tools that pass it; the output has no colour
+    #[arg(long, hide = true)]
+    color: Option<String>,
 }
 
 impl Options {

@@ -1,7 +1,7 @@
 //! Address handling with NAT, host names and an unresponsive resolver.
 
 use super::one::{sentinel, sentinel_with_wrapper};
-use crate::support::{Process, eventually_with_logs, free_port, free_ports, vedette};
+use crate::support::{Process, eventually_with_logs, free_port, free_ports, require, vedette};
 use std::fs;
 use std::net::UdpSocket;
 use std::time::Duration;
@@ -47,8 +47,9 @@ fn announced_address_is_dialled_through_nat_map() {
 
 #[test]
 fn hung_resolver_does_not_delay_other_groups() {
+    require(&["root"]);
     let dir = tempfile::tempdir().unwrap();
-    // A resolver that never answers. Binding port 53 requires root, as does the mount; see `tests/run`.
+    // A resolver that never answers. Binding port 53 requires root, as does the mount.
     let mute =
         UdpSocket::bind("127.0.0.77:53").expect("port 53 of a loopback address can be bound (as root)");
     mute.set_read_timeout(Some(Duration::from_secs(20))).unwrap();

@@ -80,6 +80,8 @@ fn documented_installation_with_tls_survives_the_loss_of_the_master() {
     require(&["root", "systemd", "ip", "nft", "python3", "redis-cli", "curl", "openssl", "kill"]);
     let output = Command::new(root().join("tests/install/run"))
         .arg("first_install")
+        // The hosts have their own /tmp.
+        .env_remove("TMPDIR")
         .env("VEDETTE_BIN", env!("CARGO_BIN_EXE_vedette"))
         .output()
         .expect("tests/install/run runs");
