@@ -60,7 +60,7 @@ fn units_run_a_fleet_and_replace_what_dies_or_hangs() {
     }
     let binary = PathBuf::from(env!("CARGO_BIN_EXE_vedette"));
     let script = format!(
-        "mkdir -m 755 /run/vedette-test && cp {} /run/vedette-test/vedette && exec {} /run/vedette-test/vedette",
+        "mkdir -m 755 /run/vedette-test && install {} /run/vedette-test/vedette && exec {} /run/vedette-test/vedette",
         binary.display(),
         root().join("tests/systemd/fleet").display()
     );
