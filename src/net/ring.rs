@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn rejected_ring_closes_without_attempting_io() {
         // The kernel rejects a ring that another thread created.
-        let Some(mut ring) = std::thread::spawn(|| ring_or_skip()).join().unwrap() else {
+        let Some(mut ring) = std::thread::spawn(ring_or_skip).join().unwrap() else {
             return;
         };
         let (socket, _peer) = UnixStream::pair().unwrap();
