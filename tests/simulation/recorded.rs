@@ -8,6 +8,7 @@
 //! - `a set` writes a key, and `a set 1` adds WAIT 1.
 //! - `lease a 3 1 2 =b` (epoch, quorum, version, members) grants a lease twice, to echo the first stamp.
 //! - `until b follows a`, `until b is awaiting` and `later 500` wait.
+//! - `until b reaches c` waits until b's replication offset is at least that of c.
 //! - `kill a` and `start a` stop and start a server.
 //! - `look` compares INFO and DBSIZE of every server.
 
@@ -188,7 +189,15 @@ impl Real {
     fn new(count: usize, bundled: bool) -> Self {
         let start = |_| match bundled {
             true => Process::vedette(&[]),
-            false => Process::redis(&["--repl-diskless-sync-delay", "0"]),
+            // A PING that reaches only some servers before a change of master would cause a full sync.
+            false => Process::redis(&[
+                "--repl-diskless-sync-delay",
+                "0",
+                "--repl-ping-replica-period",
+                "3600",
+                "--repl-timeout",
+                "7200",
+            ]),
         };
         let processes: Vec<Process> = (0..count).map(start).collect();
         Real {
@@ -426,6 +435,10 @@ fn play(side: &mut dyn Side, count: usize, steps: &[&str], expected: &[String]) 
                                 |text: &String| text.contains(&port) && text.contains("state=online");
                             let up = of("master_link_status") == "up" && master == *whom;
                             up && info(side, index_of(whom)).values().any(online)
+                        }
+                        "reaches" => {
+                            let other = info(side, index_of(whom));
+                            number(&shown, "master_repl_offset") >= number(&other, "master_repl_offset")
                         }
                         "lacks" => of("master_link_status") == "down" && master == *whom,
                         _ => of("vedette_role") == *whom || of("role") == *whom,
