@@ -37,14 +37,14 @@ fn a_master_that_is_down_is_an_active_alert_until_it_is_back() {
     eventually("no alert is active", &report, || active(port, "VedetteOdown").is_empty());
     fleet.data[0].stop();
     let mut alerts = Vec::new();
-    eventually("the alert is active", &report, || {
+    // The problem `master-suspect` can open the alert before the sentinels agree.
+    eventually("the alert says that the master is down", &report, || {
         alerts = active(port, "VedetteOdown");
-        alerts.len() == 1
+        alerts.len() == 1 && alerts[0]["annotations"]["summary"].as_str().unwrap().contains("master is down")
     });
     let alert = alerts.remove(0);
     assert_eq!(alert["labels"]["group"], "mymaster");
     assert_eq!(alert["labels"]["severity"], "critical");
-    assert!(alert["annotations"]["summary"].as_str().unwrap().contains("master is down"), "{alert}");
     eventually("the sdown alert is active too", &report, || active(port, "VedetteSdown").len() == 1);
 
     // Alertmanager forgets its alerts in a restart, and the sentinel that sent them is gone.
