@@ -11,9 +11,11 @@ use clap::Parser;
 use options::Options;
 use outcome::Outcome;
 use parking_lot::Mutex;
-use report::Report;
+use report::{NO_MATCH, Report};
+use rustix::fs::{StatVfsMountFlags, statvfs};
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -33,43 +35,58 @@ fn main() -> ExitCode {
 
 fn run(options: &Options) -> io::Result<bool> {
     std::env::set_current_dir(env!("CARGO_MANIFEST_DIR"))?;
-    let mut tests = targets::find_tests(options)?;
-    if tests.is_empty() {
-        return Err(io::Error::other("no test matches; `tests/run --list` prints all names"));
-    }
+    let targets = targets::chosen(options);
     if options.list {
+        let tests = targets::find_tests(targets, options)?;
         tests.iter().for_each(|test| process::print(&format!("{}: test", test.name)));
-        return Ok(true);
+        return if tests.is_empty() { Err(io::Error::other(NO_MATCH)) } else { Ok(true) };
     }
-    let sweeps_left_out = tests.extract_if(.., |test| test.is_long_sweep() && !options.sweeps).count();
-    if tests.is_empty() {
-        return Err(io::Error::other("only long sweeps match; add --sweeps to run them"));
+    let report = Mutex::new(Report::new(options.quiet));
+    build_and_run(targets, options, &report)?;
+    if let Some(reason) = report.lock().reason_for_no_tests() {
+        return Err(io::Error::other(reason));
     }
-    // A fixed order that keeps the heavy tests of one suite apart.
-    tests.sort_by_cached_key(|test| BuildHasherDefault::<DefaultHasher>::new().hash_one(&test.name));
-
-    process::handle_interrupts();
-    let report = Mutex::new(Report::new(tests.len(), options.quiet));
     let mut attempted = BTreeSet::new();
-    while !tests.is_empty() {
-        run_all(&tests, options, &report);
-        if !options.install || process::is_interrupted() {
-            break;
-        }
+    while options.install && !process::is_interrupted() {
         // The tests say what they lack, so nothing is installed for tests that were not chosen.
         let missing = &report.lock().missing_requirements() - &attempted;
+        if missing.is_empty() {
+            break;
+        }
         let installed = install(&missing)?;
         attempted.extend(missing);
-        tests = report.lock().take_tests_lacking(&installed);
+        let tests = report.lock().take_tests_lacking(&installed);
+        run_all(&tests, options, &report);
     }
-    Ok(report.into_inner().finish(options.require_all, sweeps_left_out))
+    Ok(report.into_inner().finish(options.require_all))
+}
+
+/// The tests with real processes take longest and leave a core free, so the others compile while they run.
+fn build_and_run(targets: Vec<Target>, options: &Options, report: &Mutex<Report>) -> io::Result<()> {
+    let build = |targets| {
+        let mut tests = targets::find_tests(targets, options)?;
+        let sweeps_left_out = tests.extract_if(.., |test| test.is_long_sweep() && !options.sweeps).count();
+        report.lock().add_tests(tests.len(), sweeps_left_out);
+        // A fixed order that keeps the heavy tests of one suite apart.
+        tests.sort_by_cached_key(|test| BuildHasherDefault::<DefaultHasher>::new().hash_one(&test.name));
+        io::Result::Ok(tests)
+    };
+    let (first, later): (Vec<_>, Vec<_>) =
+        targets.into_iter().partition(|target| target.mostly_waits() || options.test_threads.is_some());
+    let first = build(first)?;
+    process::handle_interrupts();
+    thread::scope(|scope| {
+        scope.spawn(|| run_all(&first, options, report));
+        let later = build(later).inspect_err(|_| process::interrupt())?;
+        run_all(&later, options, report);
+        Ok(())
+    })
 }
 
 /// Tests with real processes mostly wait, so they run beside those that only compute.
 fn run_all(tests: &[Test], options: &Options, report: &Mutex<Report>) {
     let cores = thread::available_parallelism().map_or(1, usize::from);
-    let (waiting, computing): (Vec<_>, Vec<_>) =
-        tests.iter().partition(|test| matches!(test.target, Target::RealProcesses | Target::System));
+    let (waiting, computing): (Vec<_>, Vec<_>) = tests.iter().partition(|test| test.target.mostly_waits());
     let pools = match options.test_threads {
         Some(threads) => vec![(tests.iter().collect(), threads.get())],
         None => vec![(waiting, (cores * 2).min(32)), (computing, cores)],
@@ -100,7 +117,7 @@ fn run_one(test: &Test, options: &Options, report: &Mutex<Report>) {
 
 fn execute(test: &Test, options: &Options) -> io::Result<Outcome> {
     // A killed test cannot remove its files. The name is short, because paths of Unix sockets are limited.
-    let mut scratch = tempfile::Builder::new().prefix("v").tempdir()?;
+    let mut scratch = tempfile::Builder::new().prefix("v").tempdir_in(scratch_root()?)?;
     let mut command = test.command(options);
     command.env("TMPDIR", scratch.path());
     let finished =
@@ -114,6 +131,13 @@ fn execute(test: &Test, options: &Options) -> io::Result<Outcome> {
         output.push_str(&format!(" Its files are in {}.", scratch.path().display()));
     }
     Ok(outcome)
+}
+
+/// Tests execute scripts and libraries that they write, which a `noexec` file system forbids.
+fn scratch_root() -> io::Result<PathBuf> {
+    let usual = std::env::temp_dir();
+    let is_noexec = statvfs(&usual)?.f_flag.contains(StatVfsMountFlags::NOEXEC);
+    Ok(if is_noexec { env!("CARGO_TARGET_TMPDIR").into() } else { usual })
 }
 
 /// Returns the requirements that are met afterwards.

@@ -8,6 +8,7 @@ use crate::support::{DEADLINE, eventually};
 use outcome::Outcome;
 use process::Finished;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 fn run(script: &str, deadline: Duration) -> Finished {
@@ -26,6 +27,27 @@ fn a_test_that_hangs_fails_at_its_deadline() {
 fn processes_that_a_test_leaves_are_killed() {
     let pid: u32 = run("sleep 100000 & echo $!", DEADLINE).output.trim().parse().unwrap();
     eventually("the process ends", || std::fs::read_link(format!("/proc/{pid}/exe")).is_err());
+}
+
+/// Starts itself again as a runner, and kills that.
+#[test]
+fn a_runner_that_is_killed_leaves_no_process() {
+    if let Ok(file) = std::env::var("PID_FILE") {
+        run(&format!("sleep 100000 & echo $! >'{file}'; wait"), DEADLINE);
+        return;
+    }
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut runner = Command::new(std::env::current_exe().unwrap())
+        .arg("a_runner_that_is_killed_leaves_no_process")
+        .env("PID_FILE", file.path())
+        .spawn()
+        .unwrap();
+    let pid = || std::fs::read_to_string(file.path()).unwrap().trim().parse::<u32>();
+    eventually("the script runs", || pid().is_ok());
+    runner.kill().unwrap();
+    runner.wait().unwrap();
+    let program = format!("/proc/{}/exe", pid().unwrap());
+    eventually("the process ends", || std::fs::read_link(&program).is_err());
 }
 
 /// Starts itself again from a shell that has changed all that the runner must reset.

@@ -7,7 +7,7 @@ use rustix::process::{self, Pid, Resource, Rlimit, Signal, kill_process_group};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -37,9 +37,9 @@ pub(crate) struct Finished {
 /// The terminal's signals do not reach other process groups, so the runner has to end them itself.
 pub(crate) fn handle_interrupts() {
     extern "C" fn record(_: libc::c_int) {
-        INTERRUPTED.store(true, Ordering::Relaxed);
+        interrupt();
     }
-    for signal in [libc::SIGHUP, libc::SIGINT, libc::SIGTERM] {
+    for signal in [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT, libc::SIGTERM] {
         // SAFETY: the handler only stores to an atomic.
         unsafe {
             // A signal that `nohup` ignores stays ignored.
@@ -48,6 +48,11 @@ pub(crate) fn handle_interrupts() {
             }
         }
     }
+}
+
+/// Ends the running tests, and starts no more.
+pub(crate) fn interrupt() {
+    INTERRUPTED.store(true, Ordering::Relaxed);
 }
 
 pub(crate) fn is_interrupted() -> bool {
@@ -86,15 +91,23 @@ pub(crate) fn isolated_command(program: &Path) -> Command {
     command
 }
 
+/// Leads a new process group, and kills it when its input closes. A runner that is killed cannot do that itself.
+fn start_watchdog() -> io::Result<Child> {
+    let script = "trap '' HUP TERM; read -r line; kill -s KILL 0";
+    Command::new("/bin/sh").args(["-c", script]).stdin(Stdio::piped()).process_group(0).spawn()
+}
+
 /// Runs the command, and then kills whatever is left in its process group.
 pub(crate) fn run(name: &str, mut command: Command, deadline: Duration, echo: bool) -> io::Result<Finished> {
     // Not a pipe, which a leftover process could keep open.
     let log = tempfile::Builder::new().append(true).tempfile()?;
     let mut reader = log.reopen()?;
     let log = log.into_file();
-    let mut child =
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0).spawn()?;
-    let (group, started, mut minutes) = (Pid::from_child(&child), Instant::now(), 0);
+    let mut watchdog = start_watchdog()?;
+    let group = Pid::from_child(&watchdog);
+    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    let mut child = command.process_group(group.as_raw_nonzero().get()).spawn()?;
+    let (started, mut minutes) = (Instant::now(), 0);
     let status = loop {
         let status = child.try_wait()?;
         if echo {
@@ -114,6 +127,7 @@ pub(crate) fn run(name: &str, mut command: Command, deadline: Duration, echo: bo
     }
     let _ = kill_process_group(group, Signal::KILL);
     child.wait()?;
+    watchdog.wait()?;
 
     reader.seek(io::SeekFrom::Start(reader.metadata()?.len().saturating_sub(OUTPUT_BYTES_MAX)))?;
     let mut output = Vec::new();
@@ -124,6 +138,6 @@ pub(crate) fn run(name: &str, mut command: Command, deadline: Duration, echo: bo
 /// Prints a line. A closed output ends the run like an interrupt, whereas a panic would leave processes behind.
 pub(crate) fn print(line: &str) {
     if writeln!(io::stdout(), "{line}").is_err() {
-        INTERRUPTED.store(true, Ordering::Relaxed);
+        interrupt();
     }
 }

@@ -6,8 +6,12 @@ use crate::targets::Test;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub(crate) const NO_MATCH: &str = "no test matches; `tests/run --list` prints all names";
+
+#[derive(Default)]
 pub(crate) struct Report {
     total: usize,
+    sweeps_left_out: usize,
     quiet: bool,
     passed: usize,
     /// Each name with the start of its panic message.
@@ -16,8 +20,21 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(crate) fn new(total: usize, quiet: bool) -> Report {
-        Report { total, quiet, passed: 0, failed: Vec::new(), not_run: Vec::new() }
+    pub(crate) fn new(quiet: bool) -> Report {
+        Report { quiet, ..Report::default() }
+    }
+
+    pub(crate) fn add_tests(&mut self, count: usize, sweeps_left_out: usize) {
+        self.total += count;
+        self.sweeps_left_out += sweeps_left_out;
+    }
+
+    pub(crate) fn reason_for_no_tests(&self) -> Option<&'static str> {
+        match (self.total, self.sweeps_left_out) {
+            (0, 0) => Some(NO_MATCH),
+            (0, _) => Some("only long sweeps match; add --sweeps to run them"),
+            _ => None,
+        }
     }
 
     fn finished(&self) -> usize {
@@ -60,7 +77,7 @@ impl Report {
     }
 
     /// Prints the summary and returns whether the run passed.
-    pub(crate) fn finish(self, require_all: bool, sweeps_left_out: usize) -> bool {
+    pub(crate) fn finish(self, require_all: bool) -> bool {
         let mut by_requirement: BTreeMap<_, BTreeSet<&str>> = BTreeMap::new();
         for (test, missing) in &self.not_run {
             for requirement in missing {
@@ -75,9 +92,10 @@ impl Report {
         for ((name, remedy), tests) in &by_requirement {
             print(&format!("{:>4} not run without {name}: {remedy}", tests.len()));
         }
-        if sweeps_left_out > 0 {
+        if self.sweeps_left_out > 0 {
             print(&format!(
-                "The {sweeps_left_out} tests in tests/runner/long-sweeps.txt run only with --sweeps."
+                "The {} tests in tests/runner/long-sweeps.txt run only with --sweeps.",
+                self.sweeps_left_out
             ));
         }
         for (name, cause) in &self.failed {

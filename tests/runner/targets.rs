@@ -22,6 +22,10 @@ pub(crate) enum Target {
 }
 
 impl Target {
+    pub(crate) fn mostly_waits(self) -> bool {
+        matches!(self, Target::RealProcesses | Target::System)
+    }
+
     fn cargo_name(self) -> &'static str {
         match self {
             Target::Unit | Target::Doc => "vedette",
@@ -83,10 +87,15 @@ fn long_sweeps() -> impl Iterator<Item = &'static str> {
     include_str!("long-sweeps.txt").lines().filter(|line| !line.starts_with('#'))
 }
 
-pub(crate) fn find_tests(options: &Options) -> io::Result<Vec<Test>> {
+/// The targets that can contain a chosen test.
+pub(crate) fn chosen(options: &Options) -> Vec<Target> {
     let mut targets = Target::value_variants().to_vec();
     targets.retain(|target| options.only.is_empty() || options.only.contains(target));
     targets.retain(|target| target.may_contain(&options.names));
+    targets
+}
+
+pub(crate) fn find_tests(mut targets: Vec<Target>, options: &Options) -> io::Result<Vec<Test>> {
     let mut take = |target: Target| targets.extract_if(.., |other| *other == target).count() > 0;
 
     let (mut tests, mut binaries) = (Vec::new(), Vec::new());
