@@ -1,7 +1,7 @@
 //! Clusters that lose whole shards, their sentinels, or both.
 
 use super::workload::{Client, keys_in};
-use crate::support::fleet::{Daemon, info_field, report};
+use crate::support::fleet::{DOWN_AFTER_MS, Daemon, info_field, report};
 use crate::support::{Ended, Process, Wire, eventually_with_logs, free_ports, spawn_vedette};
 use serde_json::json;
 use std::fs;
@@ -49,7 +49,7 @@ impl Fleet {
         let peer = |(id, port)| json!({"id": id, "address": format!("127.0.0.1:{port}")});
         let master = |&shard: &usize| {
             let (name, address) = (format!("s{shard}"), self.shards[shard][0].address());
-            json!({"name": name, "address": address, "quorum": 2, "down-after-milliseconds": 1000})
+            json!({"name": name, "address": address, "quorum": 2, "down-after-milliseconds": DOWN_AFTER_MS})
         };
         let masters = Vec::from_iter(shards.iter().map(master));
         for (id, &port) in (1..).zip(&ports) {

@@ -2,7 +2,7 @@
 
 use super::Setup;
 use crate::security::flat;
-use crate::support::{Process, external, fleet_port_base, free_port, require};
+use crate::support::{DEADLINE, Process, Wire, external, fleet_port_base, free_port, require};
 
 #[test]
 fn config_rewrite_does_not_copy_variables_into_the_file() {
@@ -59,7 +59,8 @@ fn sentinel_answers_a_long_pipeline_of_immediate_replies() {
     const COUNT: usize = 20_000;
     let sentinel = Setup::sentinel(free_port()).start("sentinel");
     sentinel.until_ready("sentinel");
-    let mut wire = sentinel.connect();
+    // The first reply can follow the last request, which takes seconds of CPU time.
+    let mut wire = Wire::with_timeout(sentinel.port, DEADLINE * 10).unwrap();
     sentinel.until("the group is monitored", || wire.line("SENTINEL SET m quorum 1").is_ok());
     for (timeout, request) in
         [(70_000, "SENTINEL SETTINGS FILE\r\n"), (80_000, "SENTINEL SET m quorum 1\r\n")]

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 /// Longer than the stalls of a busy machine. A crash is detected without waiting for it.
-pub(super) const DOWN_AFTER_MS: u64 = 8000;
+pub(crate) const DOWN_AFTER_MS: u64 = 8000;
 
 /// Long Raft timeouts, for tests that a leader change would disturb. Pass it to [`Builder::extra`].
 pub(crate) const PATIENT_RAFT: &str = "raft: { heartbeat-milliseconds: 100, election-milliseconds-min: 1500, election-milliseconds-max: 3000 }\n";

@@ -10,7 +10,7 @@ mod group;
 mod queries;
 mod up;
 
-pub(crate) use builder::{Builder, Data, PATIENT_RAFT};
+pub(crate) use builder::{Builder, DOWN_AFTER_MS, Data, PATIENT_RAFT};
 pub(crate) use cluster::{CLUSTER, Cluster, port_of};
 pub(crate) use daemon::Daemon;
 pub(crate) use group::{Fleet, GROUP};
