@@ -3,7 +3,9 @@
 use super::server_support::{Master, number};
 use crate::replication::info;
 use crate::support::fleet::{Cluster, Daemon, Data, Fleet, GROUP, PATIENT_RAFT, info_field};
-use crate::support::{DEADLINE, Ended, Process, Wire, eventually, free_port, spawn_vedette, vedette};
+use crate::support::{
+    DEADLINE, Ended, Process, Wire, eventually, eventually_with_logs, free_port, spawn_vedette, vedette,
+};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use vedette::resp::Reply;
 
@@ -174,7 +176,13 @@ fn a_cluster_client_keeps_its_replies_through_a_switchover_and_back() {
         fleet.wait_until_healthy();
     }
     reader.0.send(&["INCR", "count"]);
-    eventually("the write runs", || Wire::once(master, &["EXISTS", "count"]) == Some(Reply::Integer(1)));
+    // The reply is behind the unread one, so only the server can tell why the write did not run.
+    let ask = |args: &[&str]| Wire::once(master, args).and_then(|reply| reply.as_str().map(str::to_owned));
+    let report =
+        || [ask(&["CLIENT", "LIST"]), ask(&["INFO", "all"])].into_iter().flatten().collect::<String>();
+    eventually_with_logs("the write runs", report, || {
+        Wire::once(master, &["EXISTS", "count"]) == Some(Reply::Integer(1))
+    });
     reader.assert_answered();
     assert_eq!(reader.0.next(), Some(Reply::Integer(1)));
 }
