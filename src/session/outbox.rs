@@ -232,6 +232,12 @@ impl Outbox {
         self.pending.load(Ordering::Acquire)
     }
 
+    /// Whether a blocked request has ended, and the session goes on.
+    pub(crate) fn has_resumed(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.resumed && inner.closed.is_none() && !self.closes_gracefully()
+    }
+
     /// Records the reply bytes that the peer has not read, for output limits and CLIENT LIST.
     pub fn note_untaken(&self, bytes: usize) {
         self.note_growth(self.unsent.swap(bytes, Ordering::Relaxed), bytes);

@@ -188,6 +188,30 @@ fn a_cluster_client_keeps_its_replies_through_a_switchover_and_back() {
 }
 
 #[test]
+fn a_pipeline_resumes_behind_an_unread_reply() {
+    let server = Process::vedette(&[]);
+    let mut admin = server.connect();
+    for (before, blocking, release) in [
+        ("CLIENT PAUSE 600000 WRITE", &["DEL", "list"][..], "CLIENT UNPAUSE"),
+        ("PING", &["BLPOP", "list", "0"], "RPUSH list item"),
+    ] {
+        admin.line("DEL count");
+        let mut reader = SlowReader::start(server.port, "job");
+        assert_eq!(admin.line(before).error(), None);
+        reader.0.send(blocking);
+        reader.0.send(&["INCR", "count"]);
+        eventually("the request waits", || {
+            info_field(server.port, "blocked_clients").as_deref() == Some("1")
+        });
+        assert_eq!(admin.line(release).error(), None);
+        eventually("the next request runs", || admin.line("EXISTS count") == Reply::Integer(1));
+        reader.assert_answered();
+        assert_eq!(reader.0.next().unwrap().error(), None);
+        assert_eq!(reader.0.next(), Some(Reply::Integer(1)));
+    }
+}
+
+#[test]
 fn a_shutdown_after_the_failover_command_waits_for_a_slow_reader() {
     let (mut master, replica) = (Process::vedette(&[]), Process::vedette(&[]));
     assert!(replica.connect().line(&format!("REPLICAOF 127.0.0.1 {}", master.port)).is_ok());

@@ -233,7 +233,8 @@ impl Connection {
     }
 
     /// Whether to run more requests while earlier replies wait for the client to read, or for a commit. Not while
-    /// the outbox has data: it would be appended to these replies, where no output limit counts it.
+    /// the outbox has data: it would be appended to these replies, where no output limit counts it. The end of
+    /// a blocked request is an exception, because the client may read only after the rest of its pipeline has run.
     fn can_run_with_unsent_replies(&self, service: &impl Service) -> bool {
         let unsent = self.out.len() - self.written;
         let has_room = if self.is_write_blocked {
@@ -243,7 +244,10 @@ impl Connection {
                 && unsent < UNCOMMITTED_BYTES_MAX
                 && self.prefixes.len() < UNCOMMITTED_PREFIXES_MAX
         };
-        has_room && self.authenticated && !self.is_half_closed && !self.outbox.has_pending()
+        has_room
+            && self.authenticated
+            && !self.is_half_closed
+            && (!self.outbox.has_pending() || (self.is_write_blocked && self.outbox.has_resumed()))
     }
 
     /// Reads from the socket. Returns whether there may be input to process.
