@@ -112,9 +112,11 @@ fn scripts_and_hooks_run_once_for_the_fleet_and_survive_its_leader() {
     assert!(identity.len() == 40 && identity.bytes().all(|b| b.is_ascii_hexdigit()), "{identity}");
     let reply = Wire::once(port, &["SENTINEL", "SIMULATE-FAILURE", "crash-after-promotion"]);
     assert!(reply.is_some_and(|reply| reply.is_ok()));
-    let other = (leader + 1) % 3;
-    // Ask another sentinel, because the leader is about to crash.
-    fleet.sentinel_command(fleet.sentinels[other].port, &["SENTINEL", "FAILOVER", GROUP]);
+    // The reply may be lost in the crash. Sent to another sentinel, a repeat would start a second failover.
+    fleet.wait("the failover starts", DEADLINE, || {
+        let has_started = || fleet.sentinels[leader].log().contains("crash-after-promotion: exiting");
+        has_started() || Wire::once(port, &["SENTINEL", "FAILOVER", GROUP]).is_some_and(|reply| reply.is_ok())
+    });
     let mut status = None;
     let deadline = std::time::Instant::now() + DEADLINE;
     while status.is_none() && std::time::Instant::now() < deadline {
