@@ -5,6 +5,11 @@ use std::io::{BufRead, IsTerminal, Read};
 
 const ANSWER_BYTES_MAX: u64 = 64;
 
+/// Whether an operator can see a question and answer it.
+pub(super) fn is_interactive() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+}
+
 /// `action` completes "Type yes to", and `flag_effect` completes "add --yes to".
 pub(super) fn ask(action: &str, flag_effect: &str) -> Result<(), Failure> {
     let stdin = std::io::stdin();

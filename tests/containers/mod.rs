@@ -3,6 +3,7 @@
 mod daemons;
 mod dns;
 mod health;
+mod pre_stop;
 mod proxy;
 mod scale_up;
 mod settings;

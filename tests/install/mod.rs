@@ -107,6 +107,35 @@ fn secrets_are_private_shared_by_hosts_and_never_printed() {
 }
 
 #[test]
+fn install_lets_everyone_read_only_files_that_cannot_hold_a_secret() {
+    let workspace = Workspace::new();
+    workspace.succeed(&["init", "--hosts", HOSTS, "--tls", "--proxy", "--archive", "s3://b/p"]);
+    let script = workspace.read("10.0.0.1/install");
+    let (functions, _) = script.split_once("\nreplace=no ").unwrap();
+    // Prints each file's mode and path in place of every change to this machine.
+    let dry_run = r#"
+        put() { echo "$3 $2"; }
+        getent() { :; }
+        install() { :; }
+        systemctl() { :; }
+        kept=no
+        install_files
+    "#;
+    let mut bash = Command::new("bash");
+    bash.arg("-c").arg(format!("{functions}{dry_run}")).current_dir(workspace.path("10.0.0.1"));
+    let output = bash.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let listing = String::from_utf8(output.stdout).unwrap();
+    for name in ["sentinel-1.yaml", "server-6379.conf", "proxy-mymaster.env", "archive-mymaster.env"] {
+        assert!(listing.contains(&format!("640 /etc/vedette/{name}\n")), "{listing}");
+    }
+    for (mode, path) in listing.lines().filter_map(|line| line.split_once(' ')) {
+        let is_public = path == "/etc/vedette/cli.yaml" || path.starts_with("/etc/systemd/");
+        assert_eq!(mode.ends_with('0'), !is_public, "{mode} {path}");
+    }
+}
+
+#[test]
 fn all_processes_get_one_installation_name() {
     let workspace = Workspace::new();
     workspace.succeed(&["init", "--hosts", HOSTS]);

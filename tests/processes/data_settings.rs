@@ -1,7 +1,7 @@
 //! `vedette config` changes the settings of all data servers, and the status reports servers that differ.
 
 use crate::support::fleet::{Builder, CLUSTER, Cluster, Data, Fleet, info_field};
-use crate::support::{DEADLINE, Ended, Peer, Wire, eventually, free_port, spawn_vedette};
+use crate::support::{DEADLINE, Ended, Peer, Wire, eventually, external, free_port, spawn_vedette, vedette};
 use vedette::model::problems::{Problem, Severity};
 use vedette::model::status::Status;
 
@@ -95,6 +95,46 @@ fn bundled_servers_share_a_setting_until_it_is_unset() {
     assert!(fleet.data.iter().all(|server| setting(server.port, "maxmemory") == GB));
     expect(sentinel, "vedette config unset mymaster maxmemory", 0, "own files");
     assert!(fleet.data.iter().all(|server| setting(server.port, "maxmemory") == "500000000"));
+}
+
+/// Runs `vedette config set mymaster` on a pseudo-terminal, types `answer`, and returns the exit status.
+fn config_on_terminal(sentinel: u16, words: &str, answer: &str) -> Option<i32> {
+    let script = "import os, subprocess, sys\n\
+                  keyboard, terminal = os.openpty()\n\
+                  os.write(keyboard, sys.argv[1].encode() + b'\\n')\n\
+                  sys.exit(subprocess.run(sys.argv[2:], stdin=terminal, stderr=terminal).returncode)";
+    let line = format!("config {words} --sentinel 127.0.0.1:{sentinel}");
+    let mut python = external("python3");
+    python.args(["-c", script, answer]).arg(vedette()).args(line.split(' '));
+    python.output().unwrap().status.code()
+}
+
+#[test]
+fn a_setting_that_evicts_keys_asks_on_a_terminal_and_warns_elsewhere() {
+    let fleet = pair(Data::Bundled).directive("maxmemory-policy", "allkeys-lru").start();
+    let (sentinel, master) = (fleet.sentinels[0].port, fleet.data[0].port);
+    fleet.write(master, &["SET", "key", "value"]);
+    fleet.wait("settings can be shared, and the memory use is known", DEADLINE, || {
+        let status = fleet.status();
+        status.feature_level >= 8 && status.groups[0].master.stats.is_some()
+    });
+    for (words, answer, code, limit) in [
+        ("maxmemory 1gb", "no", 0, GB),
+        ("maxmemory 4096", "no", 1, GB),
+        ("maxmemory 4096", "yes", 0, "4096"),
+        ("maxmemory 2048 --yes", "no", 0, "2048"),
+    ] {
+        assert_eq!(
+            config_on_terminal(sentinel, &format!("set mymaster {words}"), answer),
+            Some(code),
+            "{words}, {answer}"
+        );
+        assert_eq!(setting(master, "maxmemory"), limit, "{words}, {answer}");
+    }
+    expect(sentinel, "vedette config set mymaster maxmemory 1024", 0, "warning: this change evicts about");
+    assert_eq!(config_on_terminal(sentinel, "unset mymaster maxmemory", "no"), Some(1));
+    assert_eq!(setting(master, "maxmemory"), "1024");
+    assert_eq!(config_on_terminal(sentinel, "unset mymaster maxmemory --yes", "no"), Some(0));
 }
 
 #[test]

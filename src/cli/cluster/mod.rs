@@ -237,7 +237,7 @@ fn set_on_shards(to: &SentinelOptions, words: [String; 3], options: &WaitOptions
     }
     let mut session =
         session::Session::open(to, options.timeout.map(Duration::from_secs), Interrupt::listen()?)?;
-    config::set::run(&mut session, &words, Some(config::set::NamedScope::Cluster), None, options.json)
+    config::set::run(&mut session, &words, Some(config::set::NamedScope::Cluster), None, false, options.json)
 }
 
 fn slots(text: &str) -> Result<SlotSet, String> {

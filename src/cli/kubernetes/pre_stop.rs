@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 
 /// Time for the hooks of other pods to start.
 const START_DELAY: Duration = Duration::from_secs(2);
+/// Time for the hooks of a master's replicas to start, and then to ask it or to end.
+const MASTER_DELAY: Duration = START_DELAY.saturating_mul(2);
 /// One missed answer must not end the wait.
 const QUIET_PERIOD: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -58,7 +60,19 @@ pub(super) fn server(options: &PreStop) -> Result<(), Failure> {
     let access = options.logins.servers.load(&options.logins.sentinels)?;
     let mut own = Connection::new(&options.address, &access);
     // Rules out a promotion, and shows the other hooks that this server is stopping.
-    own.call(&["CONFIG", "SET", "replica-priority", "0"]).map_err(Failure::new)?;
+    let command = ["CONFIG", "SET", "replica-priority", "0"];
+    let reply = own.exchange(&command).map_err(Failure::new)?;
+    if let Some(error) = reply.error() {
+        eprintln!(
+            "warning: {}; without +config|set, a replica does not wait for its master's switchover",
+            own.describe_refusal(&command, error)
+        );
+        // A replica that waited could be promoted. It stops at once instead, and a master waits for that.
+        if master_of(&own.info().map_err(Failure::new)?).is_none() {
+            sleep(MASTER_DELAY.min(options.timeout));
+        }
+        return Ok(());
+    }
     let is_stopping = |address: &Address| {
         let priority = Connection::new(address, &access).directive("replica-priority").ok()??;
         Some(priority == "0")
@@ -66,7 +80,7 @@ pub(super) fn server(options: &PreStop) -> Result<(), Failure> {
     let mut current_master = || master_of(&own.info().ok()?);
     let master = current_master();
     // A master waits longer, so that its replicas can still ask it.
-    sleep((if master.is_some() { START_DELAY } else { START_DELAY * 2 }).min(options.timeout));
+    sleep((if master.is_some() { START_DELAY } else { MASTER_DELAY }).min(options.timeout));
     let Some(master) = master.filter(|master| is_stopping(master) == Some(true)) else { return Ok(()) };
     let info = Connection::new(&master, &access).info().map_err(Failure::new)?;
     let mut sync_set = info.text("vedette_sync_set").split(',').filter_map(|member| member.parse().ok());

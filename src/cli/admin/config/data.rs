@@ -1,6 +1,7 @@
 //! `vedette config set`, `unset` and `show` for the settings that the data servers of a group or cluster share.
 
 use super::change::{CLUSTER_KEYS, Change, FLEET_KEYS};
+use super::eviction::{self, MemorySettings};
 use super::set::NamedScope;
 use crate::cli::backup::dataset::Dataset;
 use crate::cli::cluster::session::{Sent, Session, list, refuse_observers};
@@ -39,6 +40,7 @@ pub(super) fn set(
     name: &str,
     words: &[String],
     scope: Option<NamedScope>,
+    yes: bool,
     json: bool,
 ) -> Result<(), Failure> {
     let mut values = Values::new();
@@ -55,11 +57,23 @@ pub(super) fn set(
             Err(unchanged(format!("for data settings, '{name}' is the cluster")))
         }
         (Some(NamedScope::Cluster), Scope::Group) => Err(unchanged(format!("no cluster is named '{name}'"))),
-        _ => commit(session, &dataset, &values, json),
+        _ => {
+            let memory = MemorySettings::read(|key| values.get(key)?.as_deref());
+            if !memory.is_empty() {
+                eviction::check(&dataset, &fetch(session, name, |_| true)?.settings, memory, yes)?;
+            }
+            commit(session, &dataset, &values, json)
+        }
     }
 }
 
-pub(super) fn unset(session: &mut Session, name: &str, keys: &[String], json: bool) -> Result<(), Failure> {
+pub(super) fn unset(
+    session: &mut Session,
+    name: &str,
+    keys: &[String],
+    yes: bool,
+    json: bool,
+) -> Result<(), Failure> {
     let entry = |key: &String| match is_sentinel_key(key) {
         true => Err(unchanged(format!(
             "{key} is a setting of the sentinels; vedette config apply restores their files' values"
@@ -68,6 +82,11 @@ pub(super) fn unset(session: &mut Session, name: &str, keys: &[String], json: bo
     };
     let values = keys.iter().map(entry).collect::<Result<Values, _>>()?;
     let dataset = find(session, name)?;
+    if !yes {
+        eviction::check_unset(name, &fetch(session, name, |_| true)?.settings, |key| {
+            values.contains_key(key)
+        })?;
+    }
     commit(session, &dataset, &values, json)
 }
 

@@ -5,6 +5,7 @@ mod apply;
 pub(super) mod change;
 mod data;
 mod durability;
+mod eviction;
 pub(in crate::cli) mod fetch;
 pub(in crate::cli) mod set;
 mod show;
@@ -56,6 +57,9 @@ enum Action {
         /// What the name refers to, if a group and a cluster share it
         #[arg(long, value_enum)]
         scope: Option<set::NamedScope>,
+        /// Do not ask before a change of maxmemory or maxmemory-policy that evicts keys
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Stop sharing settings of the data servers, so that each server's own file applies again
     Unset {
@@ -64,6 +68,9 @@ enum Action {
         /// Settings such as maxmemory
         #[arg(required = true, value_name = "KEY")]
         keys: Vec<String>,
+        /// Do not ask if the servers' own values may evict keys
+        #[arg(long)]
+        yes: bool,
     },
     /// Give all bundled servers of a group or cluster the ACL users of one of them
     Adopt(adopt::Options),
@@ -88,10 +95,10 @@ pub(in crate::cli) fn run(ConfigOptions { action, json, to }: &ConfigOptions) ->
     match action {
         Action::Show { name, file } => show::show(session, name.as_deref(), file.as_deref(), *json),
         Action::Diff { file } => show::diff(session, file.as_deref(), *json),
-        Action::Set { words, auth_pass_file, scope } => {
-            set::run(session, words, *scope, auth_pass_file.as_deref(), *json)
+        Action::Set { words, auth_pass_file, scope, yes } => {
+            set::run(session, words, *scope, auth_pass_file.as_deref(), *yes, *json)
         }
-        Action::Unset { name, keys } => data::unset(session, name, keys, *json),
+        Action::Unset { name, keys, yes } => data::unset(session, name, keys, *yes, *json),
         Action::Adopt(options) => adopt::run(session, options, to, *json),
         Action::Apply { file, dry_run, restore_removed } => {
             let options =

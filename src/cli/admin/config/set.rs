@@ -22,6 +22,7 @@ pub(in crate::cli) fn run(
     words: &[String],
     named_scope: Option<NamedScope>,
     password_file: Option<&Path>,
+    yes: bool,
     json: bool,
 ) -> Result<(), Failure> {
     if let [name, pairs @ ..] = words
@@ -30,7 +31,7 @@ pub(in crate::cli) fn run(
     {
         return match password_file {
             Some(_) => Err(data::needs_own_command("--auth-pass-file")),
-            None => data::set(session, name, pairs, named_scope, json),
+            None => data::set(session, name, pairs, named_scope, yes, json),
         };
     }
     let (mut scope, name, mut assignments) = parse(words, named_scope)?;

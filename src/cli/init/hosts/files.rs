@@ -1,8 +1,10 @@
 //! The files of a new host. They are copies of an existing host's, so that edits, rotated secrets and the defaults
-//! of the release that installed the fleet carry over. Only identities and addresses change.
+//! of the release that installed the fleet carry over. Only identities, addresses and the settings of single
+//! servers change.
 
 use super::fleet::{State, servers};
 use super::placement::Server;
+use super::server_settings::{self, ANNOUNCE_IP, Choice, OldServer, Template};
 use super::source::{self, INSTALLED, Source};
 use crate::cli::Failure;
 use crate::cli::init::authority::{self, Authority};
@@ -37,6 +39,8 @@ pub(super) struct NewHost<'a> {
     /// The host that it replaces, which is `host` itself for a rebuild.
     pub(super) old: Option<&'a Host>,
     pub(super) servers: Vec<Server<'a>>,
+    /// The servers that are replaced, by port.
+    pub(super) old_servers: BTreeMap<u16, OldServer>,
     /// The sync quorums that are fixed during the replacement, by group.
     pub(super) kept_sync_quorums: BTreeMap<String, usize>,
     pub(super) source: &'a Source,
@@ -265,8 +269,17 @@ impl NewHost<'_> {
         let mut addresses = Vec::from_iter(
             servers(group).map(|server| server.address.clone()).filter(|address| self.remains(address)),
         );
-        let own = self.servers.iter().filter(|server| server.group.name == group.name);
-        addresses.extend(own.map(|server| self.host.with_port(server.port)));
+        for server in self.servers.iter().filter(|server| server.group.name == group.name) {
+            let address = self.host.with_port(server.port);
+            // `join` makes the same change to the replicated setting.
+            if let Some(old) = self.old
+                && let Some(Value::Mapping(zones)) = config.get_mut("zones")
+                && let Some(zone) = zones.remove(old.with_port(server.port).to_string().as_str())
+            {
+                zones.entry(address.to_string().into()).or_insert(zone);
+            }
+            addresses.push(address);
+        }
         if let Some((master, replicas)) = addresses.split_first() {
             config.insert("address".into(), master.to_string().into());
             config.insert("replicas".into(), address_list(replicas.iter()));
@@ -279,7 +292,7 @@ impl NewHost<'_> {
 
     fn server_file(&self, server: &Server) -> Result<String, Failure> {
         let Server { group, port } = server;
-        let mut config = self.server_template(server)?;
+        let (mut config, _) = self.server_template(server)?;
         let master =
             servers(group).map(|server| &server.address).find(|address| address.host != self.host.as_str());
         let port_key = if config.get("port") == Some("0") { "tls-port" } else { "port" };
@@ -289,8 +302,6 @@ impl NewHost<'_> {
                 "bind",
                 config.words("bind").map(|hosts| self.own_addresses(&hosts.replace('"', ""))).transpose()?,
             ),
-            ("replica-announce-ip", Some(self.host.to_string())),
-            ("cluster-announce-ip", config.get("cluster-announce-ip").map(|_| self.host.to_string())),
             // Release 6960f0bb wrote this only for synchronous groups.
             ("require-supervision", Some(config.get("require-supervision").unwrap_or("yes").to_owned())),
             ("replicaof", master.map(|master| format!("{} {}", master.host, master.port))),
@@ -298,12 +309,24 @@ impl NewHost<'_> {
         for (key, words) in lines {
             config.set_words(key, words.as_deref());
         }
+        server_settings::set(&mut config, ANNOUNCE_IP, Some(self.host.as_str()));
+        for Choice { name, value, .. } in self.own_settings(server)? {
+            server_settings::set(&mut config, name, value.as_deref());
+        }
         let header = self.header(&format!("The data server of {}", group.name), &format!("server@{port}"));
         Ok(header + without_header(config.text()))
     }
 
-    /// The source's file for the same group or, failing that, for another shard of its cluster.
-    fn server_template(&self, server: &Server) -> Result<ConfigText, Failure> {
+    pub(super) fn own_settings(&self, server: &Server) -> Result<Vec<Choice>, Failure> {
+        let (text, address) = self.server_template(server)?;
+        let template = Template { address, config: server_settings::parse(self.source, text.text()) };
+        let old = self.old_servers.get(&server.port);
+        Ok(server_settings::choose(&self.host.with_port(server.port), old, &template))
+    }
+
+    /// The source's file for the same group or, failing that, for another shard of its cluster. Also returns
+    /// the address of that file's server.
+    fn server_template(&self, server: &Server) -> Result<(ConfigText, Address), Failure> {
         let name = &server.group.name;
         let cluster_of = |group: &str| {
             self.state
@@ -330,7 +353,8 @@ impl NewHost<'_> {
                 self.source.path("").display()
             ))
         })?;
-        Ok(ConfigText::new(Syntax::RedisConf, self.source.read(&format!("server-{}.conf", address.port))?))
+        let text = self.source.read(&format!("server-{}.conf", address.port))?;
+        Ok((ConfigText::new(Syntax::RedisConf, text), Address::new(source.as_str(), address.port)))
     }
 
     /// Copies the files that the configuration names, such as passwords, an ACL file or a hook. Returns their names.
@@ -341,6 +365,8 @@ impl NewHost<'_> {
     ) -> Result<Vec<String>, Failure> {
         let mut pending =
             Vec::from_iter(files.iter().flat_map(|(_, text)| references(text)).map(str::to_owned));
+        let mut included =
+            BTreeSet::from_iter(files.iter().flat_map(|(_, text)| includes(text)).map(str::to_owned));
         let mut copied = BTreeSet::new();
         while let Some(name) = pending.pop() {
             let is_generated = name.strip_prefix("tls/").is_some_and(|name| TLS_FILES.contains(&name))
@@ -349,7 +375,11 @@ impl NewHost<'_> {
             if is_generated || !metadata.is_file() || !copied.insert(name.clone()) {
                 continue;
             }
-            let text = self.source.read(&name)?;
+            let mut text = self.source.read(&name)?;
+            if included.contains(&name) {
+                text = server_settings::remove_all(text);
+                included.extend(includes(&text).map(str::to_owned));
+            }
             pending.extend(references(&text).map(str::to_owned));
             match metadata.permissions().mode() & 0o100 {
                 0 => folder.add(self.path(&name), text),
@@ -419,6 +449,14 @@ fn references(text: &str) -> impl Iterator<Item = &str> {
     let words = lines.flat_map(|line| line.split(|c: char| c.is_whitespace() || "\"',=[]{}".contains(c)));
     let names = words.filter_map(|word| word.strip_prefix(INSTALLED)?.strip_prefix('/'));
     names.filter(|name| name.split('/').all(|part| !matches!(part, "" | "." | "..")))
+}
+
+/// The `references` of a server's `include` directives.
+fn includes(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.lines().filter(|line| {
+        line.split_whitespace().next().is_some_and(|word| word.eq_ignore_ascii_case("include"))
+    });
+    lines.flat_map(references)
 }
 
 /// Removes the two generated lines that name the source's host and unit.

@@ -10,6 +10,7 @@ use crate::cli::interrupt::Interrupt;
 use crate::cli::transfer::access::ServerAccessOptions;
 use crate::cli::transfer::connection::{Access, Connection};
 use crate::cli::{Failure, SentinelOptions};
+use crate::config::policy::zones_from_text;
 use crate::model::Address;
 use crate::model::status::{GroupStatus, InstanceStatus, Status};
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,8 +86,21 @@ impl Fleet {
 
     /// One replicated setting of every group that has a number for it.
     pub(super) fn numbers(&self, key: &str) -> Result<BTreeMap<String, usize>, Failure> {
+        self.setting(key, |text| text.parse().ok())
+    }
+
+    /// The zone of each server, for every group that has zones.
+    pub(super) fn zones(&self) -> Result<BTreeMap<String, BTreeMap<Address, String>>, Failure> {
+        self.setting("zones", |text| zones_from_text(text).filter(|zones| !zones.is_empty()))
+    }
+
+    fn setting<T>(
+        &self,
+        key: &str,
+        parse: impl Fn(&str) -> Option<T>,
+    ) -> Result<BTreeMap<String, T>, Failure> {
         let groups = Comparison::fetch(self.session.target())?.settings.replicated.groups.into_iter();
-        Ok(groups.filter_map(|(name, group)| Some((name, group.values.get(key)?.parse().ok()?))).collect())
+        Ok(groups.filter_map(|(name, group)| Some((name, parse(group.values.get(key)?.as_str())?))).collect())
     }
 
     /// Sends a command whose effect the next attempt of a step checks. A refusal is also a reason to wait, because it

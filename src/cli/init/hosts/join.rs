@@ -5,6 +5,7 @@ use super::source::Source;
 use super::{HostOptions, retire, voters};
 use crate::cli::init::host::Host;
 use crate::cli::{Failure, print_result};
+use crate::config::policy::Policy;
 use crate::model::Address;
 use serde_json::json;
 
@@ -63,6 +64,9 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
     for (group, port) in &join.server {
         fleet.step(|fleet, state| Ok(attach(fleet, state, group, &host.with_port(*port))))?;
     }
+    if let Some(old) = old {
+        move_zones(&mut fleet, join, old)?;
+    }
     let retired = old.map(|old| retire::retire(&mut fleet, &source, old)).transpose()?;
     let fixed = fleet.numbers("sync-quorum")?;
     for (group, _) in kept.filter(|(group, quorum)| fixed.get(group) == Some(&usize::from(*quorum))) {
@@ -73,6 +77,24 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
     let instructions = retired.as_ref().map(retire::Retired::instructions).unwrap_or_default();
     let text = format!("{host} has joined the fleet.\n{instructions}{}", fleet.state()?.client_advice());
     print_result(options.json, &json!({ "host": host.as_str(), "retired": retired }), text)
+}
+
+/// The sentinels assign zones by address, so `prefer-zone` would no longer apply to the new servers.
+fn move_zones(fleet: &mut Fleet, join: &JoinOptions, old: &Host) -> Result<(), Failure> {
+    let mut groups = fleet.zones()?;
+    for (group, port) in &join.server {
+        let Some(zones) = groups.get_mut(group) else { continue };
+        let Some(zone) = zones.remove(&old.with_port(*port)) else { continue };
+        let address = join.host.with_port(*port);
+        let zone = zones.entry(address.clone()).or_insert(zone).clone();
+        let text = Policy { zones: zones.clone(), ..Policy::default() }.zones_text();
+        fleet.session.request(&["SENTINEL", "SET", group.as_str(), "zones", text.as_str()])?;
+        note(&format!(
+            "{group}: {address} is in the zone {zone}. Make the same change to `zones` in the other \
+             sentinels' files, or `vedette config apply` will undo it"
+        ));
+    }
+    Ok(())
 }
 
 fn attach(fleet: &Fleet, state: &State, name: &str, address: &Address) -> Progress {

@@ -4,6 +4,7 @@ use super::HostOptions;
 use super::files::{NewHost, TlsOptions};
 use super::fleet::{Fleet, State, servers};
 use super::placement::{self, Server};
+use super::server_settings::{Choice, OldServer};
 use super::source::Source;
 use crate::cli::init::host::{self, Host};
 use crate::cli::init::layout::{HOSTS_MAX, HTTP_PORT, SENTINEL_PORT};
@@ -11,8 +12,8 @@ use crate::cli::init::templates;
 use crate::cli::{Failure, print_result};
 use crate::config::Secret;
 use crate::daemon::sentinel::next_free_id;
-use crate::model::NodeId;
-use serde_json::json;
+use crate::model::{Address, NodeId};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 struct Preparation<'a> {
@@ -94,7 +95,12 @@ impl<'a> Preparation<'a> {
         // The size of a group is the same after a replacement, so its applications must not need a higher WAIT meanwhile.
         let temporary = if old.is_some() { std::mem::take(&mut raised) } else { BTreeMap::new() };
         let kept_sync_quorums = temporary.into_iter().map(|(group, quorum)| (group, quorum - 1)).collect();
-        let new = NewHost { host, id, old, servers, kept_sync_quorums, source: &self.source, state };
+        let old_servers = old.map(|old| self.old_servers(old, &servers)).transpose()?.unwrap_or_default();
+        let without_zone = self.servers_without_zone(host, old, &servers)?;
+        let source = &self.source;
+        let new = NewHost { host, id, old, servers, old_servers, kept_sync_quorums, source, state };
+        // This reads the source, which may be the folder that is replaced next.
+        let notes = setting_notes(&new)?;
         new.folder(dir, tls)?.replace_subfolder(dir, host.as_str())?;
 
         let ports = new.servers.iter().map(|server| server.port).chain([SENTINEL_PORT, HTTP_PORT]);
@@ -113,8 +119,41 @@ impl<'a> Preparation<'a> {
             "units": new.units(),
             "archive_directories": Vec::from_iter(new.archives()?.into_iter().filter_map(|archive| archive.directory)),
             "raised_sync_quorums": raised,
+            "server_settings": notes,
+            "servers_without_zone": without_zone,
         });
         print_result(self.options.json, &result, templates::host_instructions(&result, dir)?)
+    }
+
+    /// The servers of `old` that `added` replace, by port.
+    fn old_servers(&self, old: &Host, added: &[Server]) -> Result<BTreeMap<u16, OldServer>, Failure> {
+        let folder = Source::open(&self.options.dir.join(old.as_str()), false)?;
+        let runs_there = self.source.is_installed
+            && self.state.sentinel_on(old).is_some_and(|peer| peer.id == self.source.id);
+        let files = if runs_there { Some(&self.source) } else { folder.as_ref() };
+        let found = added.iter().map(|Server { group, port }| {
+            let address = old.with_port(*port);
+            let status = servers(group).find(|server| server.address == address);
+            (*port, OldServer::find(address, status, files, &self.fleet))
+        });
+        Ok(found.collect())
+    }
+
+    /// The new servers that get no zone although their groups have zones, by group.
+    fn servers_without_zone(
+        &self,
+        host: &Host,
+        old: Option<&Host>,
+        added: &[Server],
+    ) -> Result<BTreeMap<String, Address>, Failure> {
+        let groups = self.fleet.zones()?;
+        let without_zone = added.iter().filter_map(|Server { group, port }| {
+            let zones = groups.get(&group.name)?;
+            let has_zone = |host: &Host| zones.contains_key(&host.with_port(*port));
+            let gets_zone = has_zone(host) || old.is_some_and(has_zone);
+            (!gets_zone).then(|| (group.name.clone(), host.with_port(*port)))
+        });
+        Ok(without_zone.collect())
     }
 
     /// A rebuilt host keeps its id. Any other gets one that neither the fleet nor another folder has used.
@@ -143,4 +182,20 @@ impl<'a> Preparation<'a> {
         });
         Ok(raised.collect())
     }
+}
+
+/// The settings that the operator should check. A note that applies to several servers appears once.
+fn setting_notes(new: &NewHost) -> Result<Vec<Value>, Failure> {
+    let mut notes: BTreeMap<(&str, Option<String>, String), Vec<String>> = BTreeMap::new();
+    for server in &new.servers {
+        for Choice { name, value, note } in new.own_settings(server)? {
+            if let Some(note) = note {
+                notes.entry((name, value, note)).or_default().push(format!("server-{}.conf", server.port));
+            }
+        }
+    }
+    let notes = notes.into_iter().map(
+        |((name, value, note), files)| json!({ "name": name, "value": value, "note": note, "files": files }),
+    );
+    Ok(notes.collect())
 }

@@ -80,7 +80,7 @@ install_program() {
 
 install_archive() {
     local name=$1 credentials=$2 archive_directory=$3
-    put "archive-$name.env" "/etc/vedette/archive-$name.env" 644 root
+    put "archive-$name.env" "/etc/vedette/archive-$name.env" 640 vedette
     if [ -z "$archive_directory" ]; then
         [ ! -f "$credentials" ] || put "$credentials" "/etc/credstore/vedette.archive-$name" 600 root
         return
@@ -102,7 +102,9 @@ install_files() {
     [ -d /etc/credstore ] || install -d -m 700 /etc/credstore
     put secrets/cluster.secret /etc/credstore/vedette.cluster-secret 600 root
     for file in secrets/*.pass secrets/*.extra tls/* server-*.conf; do put "$file" "/etc/vedette/$file" 640 vedette; done
-    for file in cli.yaml "sentinel-$id.yaml" proxy-*.env; do put "$file" "/etc/vedette/$file" 644 root; done
+    # Edited files can have inline secrets, such as a password or a webhook's URL. cli.yaml takes only paths.
+    for file in "sentinel-$id.yaml" proxy-*.env; do put "$file" "/etc/vedette/$file" 640 vedette; done
+    put cli.yaml /etc/vedette/cli.yaml 644 root
     for file in systemd/*.d/*.conf; do put "$file" "/etc/systemd/system/${file#systemd/}" 644 root; done
     for file in "${further_files[@]}"; do
         [[ $file != secrets/*.pass && $file != secrets/*.extra && $file != tls/* ]] || continue
