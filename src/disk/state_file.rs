@@ -70,9 +70,16 @@ impl StateFile {
         Ok((file, Some(stored.record)))
     }
 
+    /// Whether the server is supervised, or was until its release.
+    pub(crate) fn has_state(&self) -> bool {
+        self.path.exists() || self.path.with_extension("role").exists()
+    }
+
     pub(crate) fn installation_file(&self) -> InstallationFile {
-        let has_state = self.path.exists() || self.path.with_extension("role").exists();
-        InstallationFile { path: self.path.with_extension(INSTALLATION_EXTENSION), has_state }
+        InstallationFile {
+            path: self.path.with_extension(INSTALLATION_EXTENSION),
+            has_state: self.has_state(),
+        }
     }
 
     pub(crate) fn map_file(&self) -> MapFile {

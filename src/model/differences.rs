@@ -21,6 +21,19 @@ pub struct Differences {
     pub unread_users: Vec<Address>,
     /// Servers that refuse CONFIG GET to this sentinel.
     pub unread_settings: Vec<Address>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub overridden_files: Vec<OverriddenFile>,
+}
+
+/// A server whose files define users differently from what is in effect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct OverriddenFile {
+    pub server: Address,
+    /// Only the first few.
+    pub users: Vec<String>,
+    /// Otherwise the users are in its configuration file.
+    pub is_aclfile: bool,
 }
 
 impl Differences {

@@ -26,3 +26,20 @@ pub enum ServerFault {
     #[serde(other)]
     Unknown,
 }
+
+/// What a sentinel's last login on a new connection has shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum LoginFault {
+    CredentialsRefused,
+    ProtectedMode,
+    MaxClients,
+    /// The default user needs no password, although this server or another of its group has required one.
+    PasswordLost,
+    /// The default user needs no password yet, although the sentinel has one for it.
+    PasswordNotSet,
+    /// A fault that this release does not know.
+    #[serde(other)]
+    Unknown,
+}

@@ -5,16 +5,25 @@ use super::Address;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 /// Announced in `vedette_capabilities` by servers that accept `VEDETTE SETSHARED`.
 pub(crate) const CAPABILITY: &str = "shared-state";
 /// The push message of a server that has a [`UserRequest`].
 pub(crate) const REQUEST_PUSH: &str = "vedette-share-wanted";
-/// The limit on an encoded state or request. Each must fit into one Raft log entry.
+/// The option of REPLCONF with which a server asks another one for the state.
+pub(crate) const REPLCONF_OPTION: &str = "vedette-shared";
+/// The limit on an encoded request, which must fit into one Raft log entry. Release 0.2.0 and feature level 8 limit
+/// the whole state to it.
 pub(crate) const BYTES_MAX: usize = 240 << 10;
+/// Leaves room for the fields around the entries.
+pub(crate) const PART_BYTES_MAX: usize = BYTES_MAX - 1024;
+/// Far above what the sentinels accept, because a revocation is accepted beyond their limit.
+pub(crate) const STATE_BYTES_MAX: usize = 16 << 20;
 /// Exact in JSON, and far from overflow.
 pub(crate) const REVISION_MAX: Revision = 1 << 53;
 const FORMAT_VERSION: u32 = 1;
+const UPDATE_VERSION: u32 = 2;
 
 /// The Unix time of a change in milliseconds, raised if necessary so that it always grows. Unlike a log index, it
 /// also orders the changes of a fleet and its reinstalled successor. 0 means that there is no state.
@@ -25,7 +34,7 @@ pub type Revision = u64;
 pub enum SharedUser {
     /// The complete user, with password hashes only. Sentinels do not interpret the text.
     Rules(String),
-    /// The deletion of a user that is `in_files` is kept for ever, because the user would otherwise return.
+    /// Release 0.2.0 keeps the deletion of a user that is `in_files` for ever, because the user would return.
     Deleted { in_files: bool },
 }
 
@@ -47,6 +56,37 @@ pub struct Entry<T> {
     pub value: Option<T>,
 }
 
+impl Entry<SharedUser> {
+    pub(crate) fn is_tombstone(&self) -> bool {
+        !matches!(self.value, Some(SharedUser::Rules(_)))
+    }
+}
+
+/// The room that the entry of a user or setting takes in an encoded state.
+pub(crate) fn entry_bytes<T: Serialize>(name: &str, value: &Option<T>) -> usize {
+    const REVISION_AND_KEYS: usize = r#"{"revision":1800000000000,"value":}"#.len() - 1;
+    serde_json::to_vec(&(name, value)).map_or(0, |json| json.len()) + REVISION_AND_KEYS
+}
+
+/// Divides a large change into parts that each fit into a log entry.
+#[derive(Default)]
+pub(crate) struct PartSize {
+    bytes: usize,
+}
+
+impl PartSize {
+    /// Returns whether the entry still belongs to this part. The first one always does.
+    pub(crate) fn add<T: Serialize>(&mut self, name: &str, value: &Option<T>) -> bool {
+        let is_first = self.bytes == 0;
+        self.bytes += entry_bytes(name, value);
+        is_first || self.bytes <= PART_BYTES_MAX
+    }
+
+    pub(crate) fn add_name(&mut self, name: &str) -> bool {
+        self.add::<()>(name, &None)
+    }
+}
+
 /// Overrides each server's own configuration. Users and settings without a value here are left alone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedState {
@@ -59,7 +99,7 @@ pub struct SharedState {
     pub settings: BTreeMap<String, Entry<String>>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize)]
 struct Versioned<T> {
     version: u32,
     state: T,
@@ -81,24 +121,94 @@ impl SharedState {
 
     /// The error never quotes the input, which holds password hashes.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        if bytes.len() > BYTES_MAX {
-            return Err(format!("the shared state is larger than {BYTES_MAX} bytes"));
+        match Update::decode(bytes)? {
+            Update { since: 0, state, .. } => Ok(Arc::unwrap_or_clone(state)),
+            _ => Err("the shared state is incomplete".to_owned()),
         }
-        let invalid = |error: serde_json::Error| format!("invalid shared state at byte {}", error.column());
-        let Versioned::<serde::de::IgnoredAny> { version, .. } =
-            serde_json::from_slice(bytes).map_err(invalid)?;
-        if version != FORMAT_VERSION {
-            return Err(format!("the shared state has the unknown version {version}; use a newer release"));
-        }
-        let Versioned::<Self> { state, .. } = serde_json::from_slice(bytes).map_err(invalid)?;
-        let users = state.users.values().map(|entry| entry.revision);
+    }
+
+    pub(crate) fn check_revisions(&self) -> Result<(), String> {
+        let users = self.users.values().map(|entry| entry.revision);
         let newest =
-            users.chain(state.settings.values().map(|entry| entry.revision)).fold(state.compacted, u64::max);
-        if newest > state.revision || state.revision > REVISION_MAX {
+            users.chain(self.settings.values().map(|entry| entry.revision)).fold(self.compacted, u64::max);
+        if newest > self.revision || self.revision > REVISION_MAX {
             return Err("the shared state has an invalid revision".to_owned());
         }
-        Ok(state)
+        Ok(())
     }
+
+    /// A copy with all settings, and those of these users that have an entry.
+    pub(crate) fn with_users<'a>(&self, names: impl IntoIterator<Item = &'a String>) -> SharedState {
+        let entries =
+            names.into_iter().filter_map(|name| Some((name.clone(), self.users.get(name)?.clone())));
+        SharedState {
+            users: entries.collect(),
+            settings: self.settings.clone(),
+            owner: self.owner.clone(),
+            ..*self
+        }
+    }
+}
+
+/// The argument of `VEDETTE SETSHARED`. An encoded [`SharedState`] is one too.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct Update {
+    pub(crate) version: u32,
+    /// The revision that the server must already have. With 0, `state` is complete.
+    #[serde(default)]
+    pub(crate) since: Revision,
+    /// All settings, and the users that have changed after `since`.
+    pub(crate) state: Arc<SharedState>,
+    /// The users whose entries were dropped after `since`.
+    #[serde(default)]
+    pub(crate) dropped: Vec<String>,
+}
+
+impl Update {
+    pub(crate) fn new(since: Revision, state: Arc<SharedState>, dropped: Vec<String>) -> Self {
+        Update { version: UPDATE_VERSION, since, state, dropped }
+    }
+
+    /// Whether the sender's feature level excludes a return to release 0.2.0.
+    pub(crate) fn allows_journal(&self) -> bool {
+        self.version == UPDATE_VERSION
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+        if bytes.len() > STATE_BYTES_MAX {
+            return Err(format!("the shared state is larger than {STATE_BYTES_MAX} bytes"));
+        }
+        let update: Self = decode_versioned(bytes)?;
+        update.state.check_revisions().map(|()| update)
+    }
+}
+
+/// Reads JSON with the key `version`. The error never quotes the input, which holds password hashes.
+pub(crate) fn decode_versioned<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    #[derive(Deserialize)]
+    struct Header {
+        version: u32,
+    }
+    let invalid = |error: serde_json::Error| format!("invalid shared state at byte {}", error.column());
+    let Header { version } = serde_json::from_slice(bytes).map_err(invalid)?;
+    if !(FORMAT_VERSION..=UPDATE_VERSION).contains(&version) {
+        return Err(format!("the shared state has the unknown version {version}; use a newer release"));
+    }
+    serde_json::from_slice(bytes).map_err(invalid)
+}
+
+/// Asks a server which of these deleted users could return if their tombstones were dropped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct TombstoneQuery {
+    pub(crate) names: Vec<String>,
+    /// Some servers cannot be asked.
+    pub(crate) has_absent_servers: bool,
 }
 
 /// The result of ACL commands that a server asks the leader to commit, all or nothing.
@@ -122,6 +232,17 @@ impl UserRequest {
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         (bytes.len() <= BYTES_MAX).then(|| serde_json::from_slice(bytes).ok())?
     }
+}
+
+/// What the leader needs to decide whether there is room for a [`UserRequest`]. A server sends it as further keys
+/// of the request, which release 0.2.0 ignores.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RoomNeeded {
+    /// The change grants nothing new, so it is never refused for lack of room.
+    pub revokes: bool,
+    /// How much the state grows by the parts of the change that follow this one.
+    pub later_bytes: usize,
 }
 
 /// The answer to a [`UserRequest`].
@@ -166,8 +287,15 @@ pub enum UserSharing {
 pub(crate) struct ServerReport {
     pub revision: Revision,
     pub sharing: UserSharing,
-    /// Equal on servers whose users are equal.
+    /// Equal on servers whose users are equal. Empty if it is not known.
     pub users_digest: String,
+    /// It takes an [`Update`] and answers a [`TombstoneQuery`]. Release 0.2.0 does not.
+    pub takes_updates: bool,
+    /// The first few users that the server's files define differently from what is in effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub overridden: Vec<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_aclfile: bool,
     /// The id of the open [`UserRequest`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request: Option<u64>,

@@ -12,7 +12,7 @@ use crate::model::event::{Event, EventKind};
 use crate::model::incident::Incident;
 use crate::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
 use crate::model::problems::Problem;
-use crate::model::server_fault::ServerFault;
+use crate::model::server_fault::{LoginFault, ServerFault};
 use crate::model::server_stats::ServerStats;
 use crate::model::settings::FileReport;
 use crate::model::{Address, Epoch, NodeId, Offset, reply};
@@ -273,6 +273,8 @@ pub struct InstanceStatus {
     pub certificate: Option<ServerCertificate>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<ServerFault>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login_fault: Option<LoginFault>,
 }
 
 /// The source of a bundled master's permission to acknowledge writes, as far as this sentinel knows.

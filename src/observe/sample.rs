@@ -47,6 +47,7 @@ pub(crate) fn instance(address: &str, role: &str, offset: u64) -> InstanceStatus
         priority: Some(100),
         lease_ms: (role == "master").then_some(412),
         fault: None,
+        login_fault: None,
         by_replicas: false,
         paused: None,
         zone: None,

@@ -86,6 +86,34 @@ pub fn parse(buffer: &[u8], bytes_max: usize) -> Result<Option<(Reply, usize)>, 
     }
 }
 
+/// Finds the end of a reply that arrives in pieces. Calling [`parse`] after each piece would copy all
+/// earlier elements again, which takes quadratic time.
+#[derive(Debug, Default)]
+pub(crate) struct Scanner {
+    /// Where the first incomplete value begins.
+    position: usize,
+    /// How many values are known to follow that one.
+    values_left: usize,
+}
+
+impl Scanner {
+    /// Whether it is too early for [`parse`]. After `true`, the next `buffer` must begin with this one.
+    pub(crate) fn needs_more(&mut self, buffer: &[u8], bytes_max: usize) -> bool {
+        let mut cursor = Cursor { buffer, position: self.position, bytes_max };
+        loop {
+            let elements = match cursor.skip() {
+                Ok(elements) => elements,
+                Err(Stop::More) if buffer.len() <= bytes_max => return true,
+                Err(_) => break,
+            };
+            let Some(values_left) = self.values_left.saturating_add(elements).checked_sub(1) else { break };
+            *self = Scanner { position: cursor.position, values_left };
+        }
+        *self = Scanner::default();
+        false
+    }
+}
+
 enum Stop {
     More,
     Bad(&'static str),
@@ -121,6 +149,24 @@ impl<'a> Cursor<'a> {
             b'~' => Ok(self.items(rest, depth)?.map_or(Reply::Null, Reply::Set)),
             b'>' => Ok(self.items(rest, depth)?.map_or(Reply::Null, Reply::Push)),
             b'%' => self.map(rest, depth),
+            _ => Err(Stop::Bad("unknown type byte")),
+        }
+    }
+
+    /// Skips a scalar, or the header of an aggregate. Returns the number of its elements.
+    fn skip(&mut self) -> Result<usize, Stop> {
+        let (&kind, rest) = self.line()?.split_first().ok_or(Stop::Bad("empty line"))?;
+        match kind {
+            b'+' | b'-' | b':' | b'(' | b'_' | b'#' | b',' => Ok(0),
+            b'$' | b'!' | b'=' => self.bulk(rest).map(|_| 0),
+            b'*' | b'~' | b'>' | b'%' => {
+                // A negative count is null or invalid, and has no elements either way.
+                let count = usize::try_from(number(rest)?).unwrap_or(0);
+                if count > self.bytes_max {
+                    return Err(Stop::Bad("more items than allowed"));
+                }
+                Ok(if kind == b'%' { count.saturating_mul(2) } else { count })
+            }
             _ => Err(Stop::Bad("unknown type byte")),
         }
     }
@@ -204,6 +250,33 @@ mod tests {
         assert_eq!(reply.as_array().map(<[Reply]>::len), Some(6));
         for end in 0..bytes.len() {
             assert_eq!(parse(&bytes[..end], 1000), Ok(None), "{end}");
+        }
+    }
+
+    #[test]
+    fn scanner_waits_exactly_until_the_reply_is_complete() {
+        let nested = "*6\r\n+OK\r\n$3\r\na\r\n\r\n*0\r\n$-1\r\n%1\r\n+k\r\n~1\r\n,1.5\r\n*-1\r\n";
+        let mut scanner = Scanner::default();
+        for reply in [nested, ":7\r\n", nested].map(str::as_bytes) {
+            for end in 0..=reply.len() {
+                assert_eq!(scanner.needs_more(&reply[..end], 1000), end < reply.len(), "{end}");
+            }
+        }
+    }
+
+    #[test]
+    fn scanner_reads_no_element_twice() {
+        let mut scanner = Scanner::default();
+        assert!(scanner.needs_more(b"*3\r\n:1\r\n:", 1000));
+        assert!(scanner.needs_more(b"????????:2\r\n", 1000));
+        assert!(!scanner.needs_more(b"????????????:3\r\n", 1000));
+    }
+
+    #[test]
+    fn scanner_leaves_bad_replies_to_the_parser() {
+        for reply in ["*99\r\n", "$99\r\n", "*2\r\n?\r\n", "*-2\r\n", "*9\r\n:1\r\n:2\r\n:3\r\n:4\r\n"] {
+            assert!(!Scanner::default().needs_more(reply.as_bytes(), 16), "{reply:?}");
+            assert!(parse(reply.as_bytes(), 16).is_err(), "{reply:?}");
         }
     }
 

@@ -56,6 +56,8 @@ pub use fleet::local::Identity;
 pub use fleet::peer::PeerMessage;
 pub use fleet::proposals::REMOVED;
 pub use injected_bugs::InjectedBugs;
+#[doc(hidden)]
+pub use monitor::login_check::LoginResult;
 pub use monitor::rejection::Rejection;
 pub use monitor::request::{Request, RequestId};
 pub(crate) use node::ProcessReport;
@@ -101,7 +103,7 @@ pub enum Input {
     LinkUp {
         instance: Address,
     },
-    /// New credentials were tested on a separate connection while the link stayed up.
+    /// Like `LoginChecked`, for a caller that knows only whether the credentials were accepted.
     LoginTried {
         instance: Address,
         accepted: bool,
@@ -154,6 +156,11 @@ pub enum Input {
     /// The first `count` [`Action::Persist`] since the start are on disk; see [`Sentinel::write_in_background`].
     Persisted {
         count: u64,
+    },
+    /// A login on a new connection had this result. The link is up.
+    LoginChecked {
+        instance: Address,
+        result: LoginResult,
     },
 }
 

@@ -52,6 +52,7 @@ use bytes::Bytes;
 pub use compat::*;
 pub use engine::Server;
 pub(crate) use engine::commands::all_commands;
+pub(crate) use group_state::{Lines, OnDisk, ReadOnDisk};
 #[doc(hidden)]
 pub use injected_bugs::CompletionBugs;
 pub use injected_bugs::InjectedBugs;
@@ -203,6 +204,8 @@ pub enum Action {
     Restore(restore::job::Job),
     /// Write the group's encoded users and settings to their file in the background, or remove the file.
     StoreSharedState(Option<Bytes>),
+    /// Append these bytes to that file, and report it in the same way.
+    AppendSharedState(Bytes),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -88,7 +88,13 @@ fn hello(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &m
 
 fn auth(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &mut Writer<'_>) -> Done {
     match argv {
-        [_, _] if !hub.auth.is_required() => return Err(NO_PASSWORD.into()),
+        [_, password] if !hub.auth.is_required() => {
+            // The client would log in with this password again, so giving it to the default user locks nobody out.
+            if session.user == "default" {
+                hub.auth.logins.insert(session.id, Login::new("default", Some(password)));
+            }
+            return Err(NO_PASSWORD.into());
+        }
         [_, password] => authenticate(hub, session, now, argv[0], b"default", password)?,
         [_, user, password] => authenticate(hub, session, now, argv[0], user, password)?,
         _ => return Err(SessionError::Syntax),

@@ -504,14 +504,14 @@ fn move_that_begins_during_a_busy_script_applies_each_effect_once() {
 }
 
 #[test]
-fn source_needs_only_the_replconf_permission() {
+fn source_needs_only_the_replconf_and_psync_permissions() {
     let mut cluster = start(0, &["--masteruser", "mover", "--masterauth", "secret"]);
     fill(&cluster, 20, 10);
-    run(cluster.master(1), "ACL SETUSER mover on >secret +ping");
+    run(cluster.master(1), "ACL SETUSER mover on >secret +ping +replconf");
     begin(&mut cluster);
     await_error(&cluster, ExportPhase::Failed, "NOPERM");
     abort(&mut cluster);
-    run(cluster.master(1), "ACL SETUSER mover -ping +replconf");
+    run(cluster.master(1), "ACL SETUSER mover -ping +psync");
     begin(&mut cluster);
     commit(&mut cluster);
     assert_eq!(run(cluster.master(1), "DBSIZE"), Reply::Integer(20));

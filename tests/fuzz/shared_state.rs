@@ -9,10 +9,11 @@ use vedette::sentinel::ledger::decision::{Decision, Entry};
 use vedette::sentinel::ledger::shared_state::{Scope, SharedChange};
 use vedette::stdx::Rng;
 
-pub(super) fn shared_message(bytes: &[u8], _: &mut Rng) -> Verdict {
+pub(super) fn shared_message(bytes: &[u8], rng: &mut Rng) -> Verdict {
     let mut ledger = Ledger::default();
     let monitor = Command::Monitor { name: "orders".into(), address: Address::new("10.0.0.1", 1), quorum: 1 };
     let mut decisions = monitor.decisions(&ledger)?;
+    decisions.push(Decision::FeatureLevel { level: rng.u16(8..=9) });
     for line in bytes.split(|byte| *byte == b'\n') {
         let words =
             ["SENTINEL", "SHARED"].map(str::as_bytes).into_iter().chain(line.split(|byte| *byte == b' '));

@@ -1,8 +1,9 @@
-//! Fuzzes the text of a shared user.
+//! Fuzzes the text of a shared user, the updates that a server gets, and the file in which it stores them.
 
 use super::{Target, Verdict};
 use crate::support::bench::Bench;
 use vedette::model::shared_state::{Entry, SharedState, SharedUser};
+use vedette::server::Action;
 use vedette::stdx::Rng;
 
 fn shared_user(input: &[u8], _: &mut Rng) -> Verdict {
@@ -24,4 +25,40 @@ fn shared_user(input: &[u8], _: &mut Rng) -> Verdict {
 #[test]
 fn shared_users() {
     Target { name: "shared_users", mutations: 100, memory_max: 32 << 20, judge: shared_user }.run();
+}
+
+/// The input is tried as a file, and then each of its lines as an update and as a query.
+fn shared_file(input: &[u8], _: &mut Rng) -> Verdict {
+    let mut bench = Bench::new();
+    let mut file = match bench.server.restore_shared_file(input, true) {
+        Ok(()) => input.to_vec(),
+        Err(error) if error.is_empty() => return Err("an empty error".into()),
+        Err(_) => Vec::new(),
+    };
+    for line in input.split(|byte| *byte == b'\n') {
+        bench.ask(&[b"VEDETTE", b"SETSHARED", b"g", line]);
+        bench.ask(&[b"VEDETTE", b"GETSHARED", b"g", b"NEEDED", line]);
+        for action in bench.server.take_actions() {
+            match action {
+                Action::StoreSharedState(content) => file = content.unwrap_or_default().to_vec(),
+                Action::AppendSharedState(more) => file.extend(more),
+                _ => {}
+            }
+        }
+    }
+    let mut restarted = Bench::new();
+    if !file.is_empty() {
+        restarted.server.restore_shared_file(&file, true)?;
+    }
+    let state = |bench: &mut Bench| bench.ask(&[b"VEDETTE", b"GETSHARED", b"g"]);
+    if state(&mut bench) == state(&mut restarted) {
+        Ok(())
+    } else {
+        Err("a restart changes the state".into())
+    }
+}
+
+#[test]
+fn shared_files() {
+    Target { name: "shared_files", mutations: 100, memory_max: 32 << 20, judge: shared_file }.run();
 }

@@ -5,6 +5,8 @@ mod acl;
 mod addresses;
 mod categories;
 mod connection_limits;
+mod fresh_login;
+mod internal_commands;
 mod metadata;
 mod moved_name;
 mod one;
@@ -22,6 +24,8 @@ mod tls_openssl;
 mod tls_peers;
 mod tls_server;
 mod tls_tools;
+mod user_files;
+mod users_against_redis;
 
 use vedette::resp::Reply;
 

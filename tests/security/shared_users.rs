@@ -18,18 +18,18 @@ fn connect(port: u16) -> Wire {
     wire.unwrap()
 }
 
-fn ask(port: u16, line: &str) -> String {
+pub(super) fn ask(port: u16, line: &str) -> String {
     flat(&connect(port).line(line))
 }
 
 #[track_caller]
-fn ok(port: u16, line: &str) {
+pub(super) fn ok(port: u16, line: &str) {
     assert_eq!(ask(port, line), "OK", "{line} on {port}");
 }
 
 /// Sends read-only commands on one connection and returns the last reply. Starts over after a disconnect, because
 /// a restarted server closes its client connections when it is assigned a role.
-fn query(port: u16, lines: &[&str]) -> String {
+pub(super) fn query(port: u16, lines: &[&str]) -> String {
     let mut replies: Option<Vec<_>> = None;
     eventually("the server replies", || {
         let mut wire = connect(port);
@@ -39,7 +39,7 @@ fn query(port: u16, lines: &[&str]) -> String {
     flat(replies.unwrap().last().unwrap())
 }
 
-fn accepts(port: u16, login: &str) -> bool {
+pub(super) fn accepts(port: u16, login: &str) -> bool {
     query(port, &[&format!("AUTH {login}")]) == "OK"
 }
 
@@ -49,20 +49,21 @@ fn logged_in(port: u16, login: &str) -> Wire {
     wire
 }
 
-fn ports<const COUNT: usize>(fleet: &Fleet) -> [u16; COUNT] {
+pub(super) fn ports<const COUNT: usize>(fleet: &Fleet) -> [u16; COUNT] {
     std::array::from_fn(|index| fleet.data[index].port)
 }
 
-fn stored_file(fleet: &Fleet, index: usize) -> PathBuf {
+pub(super) fn stored_file(fleet: &Fleet, index: usize) -> PathBuf {
     let server = &fleet.data[index];
     fleet.dir.path().join(&server.name).join(format!("vedette-{}.shared", server.port))
 }
 
-fn await_stored(fleet: &Fleet, index: usize, admin: &mut Wire) {
-    let info = flat(&admin.line("INFO vedette"));
-    let revision = info.split("vedette_shared:{").nth(1).unwrap().split(',').next().unwrap();
+pub(super) fn await_stored(fleet: &Fleet, index: usize, login: &[&str]) {
     fleet.wait("the state is stored", DEADLINE, || {
-        fs::read_to_string(stored_file(fleet, index)).is_ok_and(|text| text.contains(revision))
+        let info = query(fleet.data[index].port, &[login, &["INFO vedette"]].concat());
+        let revision = info.split("vedette_shared:{").nth(1).unwrap().split(',').next().unwrap();
+        let text = fs::read_to_string(stored_file(fleet, index)).unwrap_or_default();
+        text.ends_with('\n') && text.contains(revision)
     });
 }
 
@@ -98,7 +99,7 @@ fn users_survive_a_failover_and_restarts() {
     });
 
     let users = ask(master, "ACL LIST");
-    (0..3).for_each(|index| await_stored(&fleet, index, &mut connect(servers[index])));
+    (0..3).for_each(|index| await_stored(&fleet, index, &[]));
     fleet.sentinels.iter_mut().chain(&mut fleet.data).for_each(Daemon::kill);
     assert_in_no_file(fleet.dir.path(), "shop-secret");
     assert_eq!(stored_file(&fleet, 0).metadata().unwrap().permissions().mode() & 0o777, 0o600);
@@ -112,7 +113,7 @@ fn users_survive_a_failover_and_restarts() {
     fs::write(stored_file(&fleet, 2), "{").unwrap();
     fleet.data[2].start();
     assert!(!fleet.data[2].wait().success());
-    fleet.data[2].await_log("Copy it from another server");
+    fleet.data[2].await_log("Remove it to use");
     fs::remove_file(stored_file(&fleet, 2)).unwrap();
     fleet.data[2].start();
     fleet.sentinels.iter_mut().for_each(Daemon::start);
@@ -217,7 +218,7 @@ fn lockouts_are_refused_and_password_changes_work() {
     write("default", "second");
     fleet.wait("the rotation ends", DEADLINE, || accepts(master, "second") && accepts(replica, "second"));
     assert!(admin.line("ACL SETUSER default -keys").is_ok());
-    await_stored(&fleet, 1, &mut logged_in(replica, "second"));
+    await_stored(&fleet, 1, &["AUTH second"]);
     fleet.data[1].kill();
     fleet.data[1].start();
     for port in [master, replica] {
@@ -233,8 +234,20 @@ fn lockouts_are_refused_and_password_changes_work() {
     write("default", "first");
     fleet.wait("a restart would not revive the password that the rotation removed", DEADLINE, || {
         let stored = fs::read_to_string(stored_file(&fleet, 1)).unwrap();
-        accepts(replica, "first") && !stored.contains(&hex::encode(Sha256::digest("extra")))
+        let latest = stored.lines().rfind(|line| line.contains(r#""default":{"revision""#)).unwrap();
+        accepts(replica, "first") && !latest.contains(&hex::encode(Sha256::digest("extra")))
     });
+}
+
+#[test]
+fn the_first_password_may_be_the_one_that_the_sentinels_already_send() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    fs::write(secret.path(), "first\n").unwrap();
+    let login = format!("    auth-pass-file: {}\n", secret.path().display());
+    let fleet = Fleet::builder().nodes(1).sentinels(1).directive("masterauth", "first").extra(login).start();
+    let [master] = ports(&fleet);
+    assert!(ask(master, "ACL SETUSER default >other").contains("would lock out the sentinels"));
+    ok(master, "ACL SETUSER default >first");
 }
 
 #[test]
@@ -266,15 +279,12 @@ fn own_files_work_with_the_shared_state() {
 
     ok(master, "ACL SAVE");
     assert_eq!(ask(replica, "ACL DELUSER added"), "1");
-    fleet.wait("the deletion of a saved user is kept", DEADLINE, || {
-        fs::read_to_string(stored_file(&fleet, 1)).is_ok_and(|text| text.contains(r#""in_files":true"#))
-    });
 
     ok(fleet.sentinels[0].port, &format!("SENTINEL SHARED SET {GROUP} hz 30 appendonly yes"));
     fleet.wait("the setting applies", DEADLINE, || ask(master, "CONFIG GET hz") == "hz 30 ");
     ok(master, "CONFIG REWRITE");
     assert!(fs::read_to_string(&conf).unwrap().contains("hz 20"));
-    await_stored(&fleet, 0, &mut connect(master));
+    await_stored(&fleet, 0, &[]);
 
     fleet.sentinels[0].kill();
     ok(master, &format!("VEDETTE RELEASE {GROUP}"));

@@ -7,6 +7,7 @@ use vedette::cli::check_command_line;
 use vedette::model::Address;
 use vedette::model::problems::catalogue::{CONDITIONS, KINDS};
 use vedette::model::problems::{self, Problem, Severity};
+use vedette::model::server_fault::LoginFault;
 use vedette::model::status::Status;
 
 fn kinds() -> impl Iterator<Item = &'static str> {
@@ -64,7 +65,7 @@ fn every_kind_has_an_entry_in_the_troubleshooting_page() {
 /// Reads the source, because no scenario produces every remedy.
 #[test]
 fn every_command_in_a_remedy_parses() {
-    let rules = ["archive", "catalogue", "cluster", "fleet", "group", "replicas"]
+    let rules = ["archive", "catalogue", "cluster", "fleet", "group", "login", "replicas"]
         .map(|name| format!("model/problems/{name}"));
     let others = ["api/conditions", "api/slow_master", "failover/unknown_master"]
         .map(|name| format!("sentinel/{name}"));
@@ -146,6 +147,46 @@ fn wait_for_a_possible_successor_names_the_safe_remedy_first() {
     assert_eq!(problem.remedy, "Start it, or take the loss with `vedette failover m --force`.");
     assert_eq!(problem.commands, ["vedette failover m --force"]);
     assert_eq!(problem.servers, [at(6379), at(6380)]);
+}
+
+#[test]
+fn each_refusal_of_new_clients_has_its_own_remedy() {
+    let healthy = snapshot(&started(1));
+    for (fault, master_key, advice) in [
+        (LoginFault::CredentialsRefused, "master-refuses-us/m", "vedette config set m auth-user"),
+        (LoginFault::ProtectedMode, "master-refuses-us/m", "protected-mode no"),
+        (LoginFault::MaxClients, "max-clients/m", "raise maxclients"),
+    ] {
+        let assert_only = |status: &Status, key: &str, severity: Severity| {
+            let found = problems::of(status);
+            assert_eq!(keys(&found), [key]);
+            assert_well_formed(&found[0]);
+            assert_eq!(found[0].severity, severity);
+            assert!(found[0].remedy.contains(advice) && !found[0].remedy.contains("network to"), "{found:?}");
+        };
+        let mut status = healthy.clone();
+        status.groups[0].master.login_fault = Some(fault);
+        assert_only(&status, master_key, Severity::Critical);
+        status.groups[0].situation = "master-refuses-us".into();
+        assert_only(&status, "master-refuses-us/m", Severity::Critical);
+
+        let mut status = healthy.clone();
+        let group = &mut status.groups[0];
+        (group.replicas[0].login_fault, group.replicas[0].reachable) = (Some(fault), false);
+        group.situation = "replica-away".into();
+        group.summary = "The master is up, but 127.0.0.1:6380 rejects connections.".into();
+        assert_only(&status, "replica-away/m/127.0.0.1:6380", Severity::Warning);
+        status.groups[0].situation = "none-in-sync".into();
+        assert_only(&status, "none-in-sync/m", Severity::Warning);
+    }
+}
+
+#[test]
+fn login_fault_of_a_later_release_is_no_problem() {
+    let mut status = snapshot(&started(1));
+    status.groups[0].master.login_fault = serde_json::from_str("\"later\"").unwrap();
+    assert_eq!(status.groups[0].master.login_fault, Some(LoginFault::Unknown));
+    assert!(keys(&problems::of(&status)).is_empty());
 }
 
 #[test]

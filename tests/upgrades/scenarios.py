@@ -11,6 +11,7 @@ from .writer import Writer
 SETTINGS = {"parallel-syncs": "2", "failover-timeout": "61000", "down-after-milliseconds": "8000"}
 SWITCHOVER_TIMEOUT = ("--timeout", "30000")
 GROUP_ID_LEVEL = 6
+SHARED_USERS_LEVEL = 8
 
 
 class Upgrade:
@@ -27,6 +28,7 @@ class Upgrade:
         self.writers = [Writer(self.fleet, tag, self.uses_wait) for tag in self.tags]
         self.incidents = {}
         self.old_level = None
+        self.user_count = 0
 
     def run(self):
         try:
@@ -80,6 +82,25 @@ class Upgrade:
         self.incidents = fleet.incidents(fleet.sentinels[0])
         if self.sentinels_running(self.old):
             self.verify_level_is_unchanged()
+        if fleet.bundled and self.old_level >= SHARED_USERS_LEVEL:
+            self.replace_shared_user()
+
+    def replace_shared_user(self):
+        """Checks that every server still has only the last user, and replaces it through another server each time."""
+        fleet = self.fleet
+        servers = next(iter(fleet.groups.values()))
+
+        def all_have_only_last_user():
+            expected = [f"user-{self.user_count}"] if self.user_count else []
+            names = (server.call("ACL", "USERS") for server in servers)
+            return all([name for name in own if name.startswith("user-")] == expected for own in names)
+
+        fleet.wait_for("the shared user", all_have_only_last_user)
+        self.user_count += 1
+        server = servers[self.user_count % len(servers)]
+        fleet.wait_for("a new user", lambda: server.call("ACL", "SETUSER", f"user-{self.user_count}", "on", ">secret"))
+        fleet.wait_for("a deletion", lambda: server.call("ACL", "DELUSER", f"user-{self.user_count - 1}") >= 0)
+        fleet.wait_for("the new shared user", all_have_only_last_user)
 
     def verify_settings(self, sentinel):
         for group in self.fleet.groups:

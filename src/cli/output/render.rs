@@ -317,6 +317,7 @@ pub(in crate::cli) mod tests {
             stats: None,
             certificate: None,
             fault: None,
+            login_fault: None,
         }
     }
 

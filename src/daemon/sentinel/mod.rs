@@ -205,6 +205,7 @@ impl Shell {
                 return Ok(());
             }
             self.links.flush();
+            self.links.check_logins(now.mono);
             self.collect_batch(now).await?;
         }
     }

@@ -105,6 +105,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
                 }
             }
             Action::StoreSharedState(state) => workers.shared_state.store(state),
+            Action::AppendSharedState(bytes) => workers.shared_state.append(bytes),
             Action::RoleConfigured(replicaof) => workers.state.set_configured_role(replicaof),
             Action::ForgetReleasedRole => workers.state.forget_released_role(),
             Action::KeepDivergent { report, content } => {

@@ -21,6 +21,7 @@ pub mod snapshot_writer;
 mod start;
 pub mod state_writer;
 pub(crate) mod tls;
+mod user_lines;
 
 use super::process::clock;
 use super::process::machine::{self, cpu_seconds, resident_bytes};
@@ -45,7 +46,7 @@ use loading::{Loader, Loading};
 use parking_lot::MutexGuard;
 use ports::{Kind, Ports};
 use slog::{Logger, error, info, warn};
-use start::{build_server, open_state, restore_map, restore_shared_state, start_workers};
+use start::{apply_shared_settings, build_server, open_state, restore_map, start_workers};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tls::Credentials;
@@ -122,8 +123,12 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
         state.group_id().cloned(),
         [port_of(&listeners), port_of(&tls_listeners)],
     )?;
-    if let Some(shared) = state.shared_state_file().read().map_err(ServerError)? {
-        restore_shared_state(&mut server, &mut config, shared, &logger);
+    if state
+        .shared_state_file()
+        .read(|file| server.restore_shared_file(file, state.has_state()))
+        .map_err(ServerError)?
+    {
+        apply_shared_settings(&mut server, &mut config, &logger);
         // The group may have turned the AOF on.
         claims.take(&config).map_err(|(_, why)| ServerError(why))?;
     }

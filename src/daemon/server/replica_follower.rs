@@ -147,6 +147,14 @@ impl Follower for Engine {
         self.with(|server, _| server.bus_node_id())
     }
 
+    fn shared_revision(&self) -> Option<u64> {
+        self.with(|server, now| server.link_shared_revision(now))
+    }
+
+    fn accept_shared_state(&self, state: &[u8]) {
+        self.with(|server, now| server.link_shared_state(now, state));
+    }
+
     fn presence_peers(&self, generation: u64) -> Vec<Address> {
         self.with(|server, _| server.presence_peers(generation))
     }

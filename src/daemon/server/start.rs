@@ -5,7 +5,7 @@ use super::ServerError;
 use super::actions::Workers;
 use super::cluster_links::LinkWorker;
 use super::engine::Engine;
-use super::file_writer::FileWriter;
+use super::file_writer::{FileWriter, Write};
 use super::tls::Credentials;
 use super::{aof_start, lazy_free, migration, snapshot_writer, state_writer};
 use crate::config::server::{ServerConfig, group_settings};
@@ -15,7 +15,6 @@ use crate::daemon::secrets::acl_file;
 use crate::disk::map_file::{MapFile, MapFileError};
 use crate::disk::state_file::StateFile;
 use crate::model::cluster::ClusterMap;
-use crate::model::shared_state::SharedState;
 use crate::model::{GroupId, installation};
 use crate::net::io_threads::IoThreads;
 use crate::net::replica_link::ReplicaLink;
@@ -43,6 +42,9 @@ pub(super) fn build_server(
     server.set_meter(meter, machine_bytes());
     server.set_entropy(|bytes| getrandom::fill(bytes).is_ok());
     load_users(&mut server, config)?;
+    if let Some(read) = super::user_lines::reader(config) {
+        server.set_user_file_reader(read);
+    }
     server.restore(clock::now(), saved_record);
     server.restore_group_id(group_id);
     let progress = server.loading_begins(clock::now());
@@ -93,19 +95,13 @@ pub(super) fn open_state(config: &ServerConfig) -> Result<(StateFile, Option<Rec
     StateFile::open(&config.dir, port, data).map_err(ServerError)
 }
 
-/// Applies the group's users and settings from the last run to the server, to `config` and to the process.
-pub(super) fn restore_shared_state(
-    server: &mut Server,
-    config: &mut ServerConfig,
-    state: SharedState,
-    logger: &Logger,
-) {
+/// Applies the group's settings, which the server has restored from its last run, to `config` and to the process.
+pub(super) fn apply_shared_settings(server: &mut Server, config: &mut ServerConfig, logger: &Logger) {
     let own = config.clone();
-    for (name, value) in state.setting_values() {
+    for (name, value) in server.shared_state().setting_values() {
         // The server reports a setting that it cannot apply.
         let _ = group_settings::apply(config, name, value);
     }
-    server.restore_shared_state(state);
     if config.clients_max > own.clients_max {
         machine::raise_descriptor_limit(config, logger);
         server.limit_clients(config.clients_max);
@@ -161,7 +157,9 @@ pub(super) fn start_workers(
     .map_err(cannot_start("restore"))?;
     let map = config.cluster.enabled.then(|| {
         let (engine, file) = (engine.clone(), state.map_file());
-        FileWriter::start("slot map", engine.logger.clone(), move |map| {
+        FileWriter::start("slot map", engine.logger.clone(), move |write| {
+            let Write::Replace(map) = write else { return Err("it cannot be appended to".to_owned()) };
+            let map = map.as_deref();
             file.store(map)?;
             if let Some(Ok(map)) = map.map(ClusterMap::decode) {
                 engine.send_input(Input::MapStored { cluster_id: map.id, layout: map.version.layout });
@@ -172,8 +170,11 @@ pub(super) fn start_workers(
     let map = map.transpose().map_err(cannot_start("slot map"))?;
     let shared_state = {
         let (engine, file) = (engine.clone(), state.shared_state_file());
-        FileWriter::start("shared state", engine.logger.clone(), move |content| {
-            let result = file.store(content);
+        FileWriter::start("shared state", engine.logger.clone(), move |write| {
+            let result = match write {
+                Write::Replace(content) => file.store(content.as_deref()),
+                Write::Append(bytes) => file.append(bytes),
+            };
             engine.send_input(Input::SharedStateStored { result: result.clone() });
             result
         })

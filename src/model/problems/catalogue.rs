@@ -161,6 +161,18 @@ pub const KINDS: &[Kind] = &[
         Notice,
         "Make them equal with ACL SETUSER or ACL DELUSER on each server, and in its files.",
     ),
+    kind(
+        "users-overridden",
+        Notice,
+        "Send the server ACL SAVE to write the group's users into its file, or ACL LOAD to give the file's \
+         users to the group.",
+    ),
+    kind(
+        "no-password",
+        Warning,
+        "Give the default user its password with requirepass or requirepass-file, and in the aclfile if \
+         there is one. If no password is intended, remove the group's password from the sentinels.",
+    ),
     kind("settings-differ", Notice, "Set one value for all servers with vedette config set."),
     kind(
         "shared-state-not-applied",

@@ -13,9 +13,14 @@ const USERS_SHOWN_MAX: usize = 3;
 
 /// `owner` is the group's cluster, or the group itself.
 pub(super) fn problems(group: &str, owner: &str, found: &Differences) -> impl Iterator<Item = Problem> {
-    [unapplied(group, owner, found), users(group, owner, found), settings(group, owner, found)]
-        .into_iter()
-        .flatten()
+    [
+        unapplied(group, owner, found),
+        users(group, owner, found),
+        overridden(group, found),
+        settings(group, owner, found),
+    ]
+    .into_iter()
+    .flatten()
 }
 
 fn unapplied(group: &str, owner: &str, found: &Differences) -> Option<Problem> {
@@ -25,7 +30,10 @@ fn unapplied(group: &str, owner: &str, found: &Differences) -> Option<Problem> {
         format!("{} has not applied the shared users and settings: {}.", first.server, first.reason);
     let servers = distinct(failed().map(|it| &it.server));
     let problem = Problem { servers, ..Problem::new("shared-state-not-applied", group, evidence) };
-    let keys = if first.settings.is_empty() { "NAME".to_owned() } else { first.settings.join(" ") };
+    if first.settings.is_empty() {
+        return Some(problem);
+    }
+    let keys = first.settings.join(" ");
     Some(problem.append_remedy(&format!("To withdraw a setting, run `vedette config unset {owner} {keys}`.")))
 }
 
@@ -43,6 +51,28 @@ fn users(group: &str, owner: &str, found: &Differences) -> Option<Problem> {
              First correct a differing requirepass on its server."
         )),
         false => problem,
+    })
+}
+
+fn overridden(group: &str, found: &Differences) -> Option<Problem> {
+    let first = found.overridden_files.first()?;
+    let users = BTreeSet::from_iter(found.overridden_files.iter().flat_map(|file| &file.users));
+    let mut names = Vec::from_iter(users.iter().take(USERS_SHOWN_MAX).map(|name| format!("'{name}'")));
+    names.extend((users.len() > USERS_SHOWN_MAX).then(|| "and more".to_owned()));
+    let servers = distinct(found.overridden_files.iter().map(|file| &file.server));
+    let place = match servers.len() {
+        1 => first.server.to_string(),
+        count => format!("{} and {} more", first.server, count - 1),
+    };
+    let evidence =
+        format!("The files of {place} define users that were changed later: {}.", names.join(", "));
+    let problem = Problem { servers, ..Problem::new("users-overridden", group, evidence) };
+    Some(match first.is_aclfile {
+        true => problem,
+        false => problem.with_remedy(
+            "Send the server CONFIG REWRITE to write the group's users into its file, or correct its user lines \
+             and restart it.",
+        ),
     })
 }
 

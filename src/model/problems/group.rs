@@ -2,7 +2,7 @@
 //! condition is left out if another problem already explains it.
 
 use super::text::sentence;
-use super::{Problem, Severity, differences, fleet, replicas};
+use super::{Problem, Severity, differences, fleet, login, replicas};
 use crate::model::Address;
 use crate::model::condition::{IDENTICAL_DATA, MissingCondition, SUPERVISED_CLUSTER};
 use crate::model::message::Message;
@@ -37,7 +37,7 @@ pub(crate) fn of_group(group: &GroupStatus, context: GroupContext<'_>) -> Vec<Pr
     }
     let mut found = Vec::from_iter(situation(group, context));
     if !found.iter().any(Problem::is_outage) {
-        found.extend(master_fault(group));
+        found.extend(master_fault(group).or_else(|| login::of_master(group)));
         found.extend(replicas::problems(group, context.cluster));
     }
     for server in servers(group) {
@@ -60,6 +60,7 @@ pub(crate) fn of_group(group: &GroupStatus, context: GroupContext<'_>) -> Vec<Pr
     found.extend(group.restore.as_ref().and_then(|restore| super::restore::of_restore(&group.name, restore)));
     found.extend(policy(group));
     if !found.iter().any(Problem::is_outage) {
+        found.extend(login::no_password(group));
         let owner = context.cluster.unwrap_or(&group.name);
         found.extend(differences::problems(&group.name, owner, &group.differences));
     }
@@ -105,6 +106,11 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
             problem = problem.with_remedy("Check the network, then run `vedette acknowledge --fleet`.");
         }
         ("foreign-data", _) => problem = problem.with_remedy(&foreign_data_remedy(group)),
+        ("master-refuses-us", _) => {
+            if let Some(refusal) = login::refusal(group, master) {
+                problem = problem.with_remedy(&refusal.remedy);
+            }
+        }
         ("master-suspect", _) if master.sdown || group.lease_lost => problem.severity = Severity::Critical,
         _ => {}
     }

@@ -7,6 +7,7 @@ mod cluster;
 mod differences;
 mod fleet;
 mod group;
+mod login;
 mod replicas;
 mod restore;
 mod text;

@@ -1,8 +1,8 @@
 //! The rules for the replicas of a working master. If too few are left, that is the group's one problem, and the
 //! faults of the replicas are its evidence. Otherwise each faulty replica has its own.
 
-use super::Problem;
 use super::group::{is_named_in, persistence};
+use super::{Problem, login};
 use crate::model::commit_stats::CommitState;
 use crate::model::message::Message;
 use crate::model::server_fault::ServerFault;
@@ -19,7 +19,8 @@ pub(super) fn problems(group: &GroupStatus, cluster: Option<&str>) -> Vec<Proble
     let is_away = |replica: &&InstanceStatus| match group.situation.as_str() {
         "ok" => false,
         REPLICA_AWAY => is_named_in(group, &replica.address),
-        // A group has one situation, and a lasting one must not hide a dead replica.
+        // A group has one situation, and a lasting one must not hide a dead or refusing replica.
+        _ if login::refusal(group, replica).is_some() => replica.paused.is_none(),
         _ => replica.sdown && replica.paused.is_none() && !is_named_in(group, &replica.address),
     };
     let mut found = Vec::from_iter(
@@ -45,6 +46,10 @@ fn unavailable(group: &GroupStatus, replica: &InstanceStatus, may_forget: bool) 
         return problem;
     }
     let (name, address) = (&group.name, &replica.address);
+    if let Some(login::Refusal { state, remedy }) = login::refusal(group, replica) {
+        let problem = Problem::new(REPLICA_AWAY, name, format!("{address} {state}."));
+        return problem.for_server(address).with_remedy(&remedy);
+    }
     let prefix = format!("{address} ");
     let described =
         group.summary.rsplit_once(&prefix).filter(|_| group.situation == REPLICA_AWAY).map(|(_, rest)| {
@@ -125,6 +130,7 @@ fn with_causes(mut problem: Problem, group: &GroupStatus) -> Problem {
             || !replica.in_sync_set
             || replica.link_up == Some(false)
             || persistence(group, replica).is_some()
+            || login::refusal(group, replica).is_some()
     };
     let faulty = || group.replicas.iter().filter(is_faulty);
     problem.servers = faulty().map(|replica| replica.address.clone()).collect();

@@ -33,6 +33,7 @@ pub(super) struct LinkConnection {
     client_list: Option<Box<ClientListReader>>,
     /// A partially received reply.
     incoming: Vec<u8>,
+    scanner: reply::Scanner,
     pub(super) outgoing: Vec<u8>,
     pub(super) reply_bytes_max: usize,
     /// TLS may still buffer written bytes.
@@ -47,6 +48,7 @@ impl LinkConnection {
             pending: VecDeque::new(),
             client_list: None,
             incoming: Vec::new(),
+            scanner: reply::Scanner::default(),
             outgoing: Vec::new(),
             reply_bytes_max: REPLY_BYTES_MAX,
             unflushed: false,
@@ -133,7 +135,7 @@ impl LinkConnection {
     fn next_reply(&mut self, rest: &mut &[u8]) -> Result<Option<Reply>, LinkError> {
         if self.client_list.is_none()
             && self.pending.front().is_some_and(|request| request.is_client_list)
-            && let Some((reader, header)) = ClientListReader::begin(rest, self.reply_bytes_max)
+            && let Some((reader, header)) = ClientListReader::begin(rest, REPLY_BYTES_MAX)
         {
             let Some(body) = rest.get(header..) else { return Ok(None) };
             (self.client_list, *rest) = (Some(Box::new(reader)), body);
@@ -143,6 +145,9 @@ impl LinkConnection {
             let Some(list) = reader.result() else { return Ok(None) };
             self.client_list = None;
             return Ok(Some(Reply::Text(list)));
+        }
+        if self.scanner.needs_more(rest, self.reply_bytes_max) {
+            return Ok(None);
         }
         let parsed = reply::parse(rest, self.reply_bytes_max).map_err(|_| LinkError::Malformed)?;
         let Some((reply, count)) = parsed else { return Ok(None) };

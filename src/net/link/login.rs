@@ -5,16 +5,17 @@ use crate::model::Address;
 use crate::net::dial::DialError;
 use crate::net::stream::Stream;
 use crate::resp::{RedisError, Reply, encode, reply};
-use crate::sentinel::{Auth, LinkError, Rejection};
+use crate::sentinel::{Auth, LinkError, LoginResult, Rejection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Resolves, connects, authenticates and sets the client name.
+/// Resolves, connects, authenticates and sets the client name. There is no result for the user name
+/// `default`, because that form of AUTH also succeeds if the server needs no password.
 pub(super) async fn open(
     address: &Address,
     auth: Option<&Auth>,
     route: &Route,
     client_name: &str,
-) -> Result<Wire, LinkError> {
+) -> Result<(Wire, Option<LoginResult>), LinkError> {
     let dialled = route.ways.dial(address, route.tls.as_deref()).await;
     let stream = dialled.map_err(|error| match error {
         DialError::Io(error) => to_link_error(&error),
@@ -22,13 +23,10 @@ pub(super) async fn open(
         DialError::Tls(fault) => LinkError::Tls(fault),
     })?;
     let mut wire = Wire { stream, buffer: Vec::new() };
-    if let Some(auth) = auth {
-        let command = auth.command.as_deref().unwrap_or("AUTH");
-        let argv = encode::auth_command(command, auth.user.as_deref(), &auth.password);
-        if wire.call(&argv).await?.error().is_some_and(refuses_login) {
-            return Err(LinkError::AuthRefused);
-        }
-    }
+    let result = match auth {
+        Some(auth) => wire.authenticate(auth, auth.user.as_deref()).await?,
+        None => Some(LoginResult::Accepted),
+    };
     // Only NOAUTH matters here: a server without CLIENT SETNAME is still usable.
     if wire.call(&["CLIENT", "SETNAME", client_name]).await?.error_kind() == Some(RedisError::NoAuth) {
         return Err(LinkError::AuthRefused);
@@ -37,7 +35,23 @@ pub(super) async fn open(
     if !wire.buffer.is_empty() {
         return Err(LinkError::Malformed);
     }
-    Ok(wire)
+    Ok((wire, result))
+}
+
+/// Logs in like a link, and closes the connection.
+pub(super) async fn try_login(
+    address: &Address,
+    auth: Option<&Auth>,
+    route: &Route,
+    client_name: &str,
+) -> Result<Option<LoginResult>, LinkError> {
+    let (mut wire, mut result) = open(address, auth, route, client_name).await?;
+    if let (None, Some(auth)) = (result, auth) {
+        result = wire.authenticate(auth, None).await?;
+    }
+    // A server may log a TLS connection that ends without notice. A failure does not change the result.
+    let _ = wire.stream.shutdown().await;
+    Ok(result)
 }
 
 /// A connection and its read buffer.
@@ -47,6 +61,23 @@ pub(super) struct Wire {
 }
 
 impl Wire {
+    async fn authenticate(
+        &mut self,
+        auth: &Auth,
+        user: Option<&str>,
+    ) -> Result<Option<LoginResult>, LinkError> {
+        let argv = encode::auth_command(auth.command.as_deref().unwrap_or("AUTH"), user, &auth.password);
+        let error = self.call(&argv).await?.error_kind();
+        // Other errors are no refusal, because the default user may still have access.
+        match (error, user) {
+            (Some(RedisError::WrongPass | RedisError::NoAuth), _) => Err(LinkError::AuthRefused),
+            (Some(RedisError::NoPasswordSet), _) => Ok(Some(LoginResult::NoPassword)),
+            (None, None) => Ok(Some(LoginResult::PasswordRequired)),
+            (None, Some("default")) => Ok(None),
+            _ => Ok(Some(LoginResult::Accepted)),
+        }
+    }
+
     async fn call(&mut self, argv: &[impl AsRef<[u8]>]) -> Result<Reply, LinkError> {
         // A server that rejects the connection may have closed it already, and its reason can still be read.
         let written = self.write(argv).await;
@@ -84,10 +115,4 @@ impl Wire {
             }
         }
     }
-}
-
-/// A server without a password also answers AUTH with an error. That is not a rejection, because the default
-/// user still has access.
-fn refuses_login(text: &str) -> bool {
-    matches!(RedisError::of(text), RedisError::WrongPass | RedisError::NoAuth)
 }

@@ -4,8 +4,8 @@
 //! requests in order. Connecting runs in a separate task, but an established link needs none:
 //! [`Links::flush`] writes the queued requests, and all available input is read at once.
 //!
-//! No call blocks. Every connection attempt ends within its deadline. A reply larger than [`REPLY_BYTES_MAX`]
-//! closes the link, except that a client list is shortened.
+//! No call blocks. Every connection attempt ends within its deadline. A reply above the limit, which is
+//! normally [`REPLY_BYTES_MAX`], closes the link, except that a client list is shortened.
 //! No reply to an earlier request arrives after `Down`. An idle link holds no buffer. Does
 //! not depend on masters, failovers or schedules.
 
@@ -21,10 +21,10 @@ use super::tls::{Connector, fault_of};
 use crate::model::Address;
 use crate::resp::{Reply, encode};
 use crate::sentinel::monitor::request::RequestId;
-use crate::sentinel::{Auth, LinkError};
+use crate::sentinel::{Auth, LinkError, LoginResult};
 pub(crate) use certificate_check::check_certificate;
 use connection::{Incoming, LinkConnection, PendingRequest};
-use credential_check::CredentialCheck;
+use credential_check::{CredentialCheck, LoginAttempt, Turn};
 use login::{Wire, open};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -36,10 +36,12 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-/// No reply from a healthy server to our requests is larger, except a client list.
+/// No reply from a healthy server to our requests is larger, except a client list and those below.
 pub const REPLY_BYTES_MAX: usize = 1 << 20;
 /// The limit on a connection that has asked for a slot map, which is as large as its cluster.
 const MAP_REPLY_BYTES_MAX: usize = 8 << 20;
+/// The limit on a connection that has asked for users, of which a server may have 10,000.
+const USERS_REPLY_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of requests awaiting replies. Further requests are dropped, as on a link that is down.
 const PENDING_MAX: usize = 256;
 /// Size of the read buffer that all links share.
@@ -55,7 +57,7 @@ pub enum LinkEvent<K> {
         whom: K,
         why: LinkError,
     },
-    /// Whether the server accepts the new credentials of an established link.
+    /// Whether the server accepts a new login with the credentials of an established link.
     Tried {
         whom: K,
         accepted: bool,
@@ -101,9 +103,10 @@ pub struct Links<K> {
     ready: Arc<Ready<u64>>,
     dialled: mpsc::UnboundedReceiver<Dialled>,
     on_dialled: mpsc::UnboundedSender<Dialled>,
-    /// Results of credential checks: the link number, and whether they were accepted.
-    credential_results: mpsc::UnboundedReceiver<(u64, bool)>,
-    credential_result_sender: mpsc::UnboundedSender<(u64, bool)>,
+    login_attempts: mpsc::UnboundedReceiver<LoginAttempt>,
+    login_attempt_sender: mpsc::UnboundedSender<LoginAttempt>,
+    /// `None` unless the owner wants periodic login checks.
+    last_turn: Option<Turn>,
     /// Links with unwritten requests.
     unsent: Vec<u64>,
     woken: Vec<u64>,
@@ -115,7 +118,7 @@ pub struct Links<K> {
 struct Dialled {
     number: u64,
     attempt: u64,
-    result: Result<Wire, LinkError>,
+    result: Result<(Wire, Option<LoginResult>), LinkError>,
 }
 
 struct Link<K> {
@@ -126,6 +129,7 @@ struct Link<K> {
     attempts: u64,
     state: State,
     credential_check: Option<CredentialCheck>,
+    login_result: Option<LoginResult>,
 }
 
 enum State {
@@ -145,7 +149,7 @@ impl Drop for State {
 impl<K: Ord + Clone> Links<K> {
     pub fn new(name: &str) -> Self {
         let (on_dialled, dialled) = mpsc::unbounded_channel();
-        let (on_tried, tried) = mpsc::unbounded_channel();
+        let (login_attempt_sender, login_attempts) = mpsc::unbounded_channel();
         Links {
             name: name.to_owned(),
             numbers: BTreeMap::new(),
@@ -154,8 +158,9 @@ impl<K: Ord + Clone> Links<K> {
             ready: Arc::default(),
             dialled,
             on_dialled,
-            credential_results: tried,
-            credential_result_sender: on_tried,
+            login_attempts,
+            login_attempt_sender,
+            last_turn: None,
             unsent: Vec::new(),
             woken: Vec::new(),
             scratch: vec![0; SCRATCH_BYTES].into(),
@@ -172,8 +177,16 @@ impl<K: Ord + Clone> Links<K> {
         self.remove(&whom);
         self.next += 1;
         self.numbers.insert(whom.clone(), self.next);
-        let link =
-            Link { key: whom, address, auth, route, attempts: 0, state: State::Down, credential_check: None };
+        let link = Link {
+            key: whom,
+            address,
+            auth,
+            route,
+            attempts: 0,
+            state: State::Down,
+            credential_check: None,
+            login_result: None,
+        };
         self.links.insert(self.next, link);
     }
 
@@ -188,17 +201,9 @@ impl<K: Ord + Clone> Links<K> {
     /// Sets the credentials for the next login. An established link stays connected, and [`LinkEvent::Tried`]
     /// reports whether the server accepts them.
     pub fn log_in_with(&mut self, whom: &K, auth: Option<Auth>) {
-        let client_name = format!("sentinel-{}-auth", self.name);
-        let on_tried = self.credential_result_sender.clone();
         let Some((number, link)) = self.find(whom).filter(|(_, link)| link.auth != auth) else { return };
-        link.auth.clone_from(&auth);
-        link.credential_check = matches!(link.state, State::Up(_)).then(|| {
-            let to = (link.address.clone(), link.route.clone());
-            CredentialCheck::begin(to, auth, client_name, move |accepted| {
-                // The receiver is dropped only when the process exits.
-                let _ = on_tried.send((number, accepted));
-            })
-        });
+        (link.auth, link.login_result) = (auth, None);
+        self.begin_check(number, false);
     }
 
     fn find(&mut self, whom: &K) -> Option<(u64, &mut Link<K>)> {
@@ -233,9 +238,7 @@ impl<K: Ord + Clone> Links<K> {
         if carrier.pending.len() < PENDING_MAX {
             let is_client_list = matches!(argv, [_, list, filter, _] if list == b"LIST" && filter == b"TYPE");
             carrier.pending.push_back(PendingRequest { id: request, is_client_list });
-            if argv.get(1).is_some_and(|subcommand| subcommand == b"GETMAP") {
-                carrier.reply_bytes_max = MAP_REPLY_BYTES_MAX;
-            }
+            carrier.reply_bytes_max = carrier.reply_bytes_max.max(reply_limit(argv));
             let idle = carrier.outgoing.is_empty();
             encode::command(&mut carrier.outgoing, argv);
             if idle {
@@ -285,10 +288,8 @@ impl<K: Ord + Clone> Links<K> {
             while let Poll::Ready(Some(dialled)) = self.dialled.poll_recv(context) {
                 self.dialled(dialled);
             }
-            while let Poll::Ready(Some((number, accepted))) = self.credential_results.poll_recv(context) {
-                if let Some(Link { key: whom, credential_check: Some(_), .. }) = self.links.get(&number) {
-                    self.events.push_back(LinkEvent::Tried { whom: whom.clone(), accepted });
-                }
+            while let Poll::Ready(Some(attempt)) = self.login_attempts.poll_recv(context) {
+                self.on_login_attempt(attempt);
             }
             let mut woken = std::mem::take(&mut self.woken);
             let any = self.ready.poll(context, &mut woken).is_ready();
@@ -305,9 +306,13 @@ impl<K: Ord + Clone> Links<K> {
     fn dialled(&mut self, Dialled { number, attempt, result }: Dialled) {
         let Some(link) = self.links.get_mut(&number).filter(|link| link.attempts == attempt) else { return };
         match result {
-            Ok(wire) => {
+            Ok((wire, login)) => {
                 link.state = State::Up(Box::new(LinkConnection::new(wire, self.ready.waker_for(number))));
                 self.events.push_back(LinkEvent::Up { whom: link.key.clone() });
+                // The link's own login is the first check, which in a large fleet would be minutes away.
+                if self.last_turn.is_some() {
+                    self.report_login(number, login);
+                }
             }
             Err(error) => self.down(number, error),
         }
@@ -336,7 +341,18 @@ impl<K: Ord + Clone> Links<K> {
         let Some(link) = self.links.get_mut(&number) else { return };
         link.state = State::Down;
         link.credential_check = None;
+        link.login_result = None;
         self.events.push_back(LinkEvent::Down { whom: link.key.clone(), why: error });
+    }
+}
+
+/// Ignores the name of the command, which may have been renamed.
+fn reply_limit(argv: &[Vec<u8>]) -> usize {
+    match argv {
+        [_, subcommand] if subcommand == b"LIST" => USERS_REPLY_BYTES_MAX,
+        [_, subcommand, ..] if subcommand == b"GETSHARED" => USERS_REPLY_BYTES_MAX,
+        [_, subcommand, ..] if subcommand == b"GETMAP" => MAP_REPLY_BYTES_MAX,
+        _ => REPLY_BYTES_MAX,
     }
 }
 

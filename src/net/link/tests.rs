@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::sentinel::Rejection;
+use crate::stdx::time::Instant;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -225,4 +226,110 @@ async fn new_credentials_are_checked_on_a_separate_connection() {
     links.send(&1, 7, &argv(&["PING"]));
     links.flush();
     assert_eq!(request_args(first.read().await.unwrap()), ["PING"]);
+}
+
+/// Accepts a connection, and answers one request with each reply. Returns the requests too.
+async fn answer(listener: &TcpListener, replies: &[&str]) -> (Wire, Vec<String>) {
+    let (stream, _) = listener.accept().await.unwrap();
+    let mut wire = Wire { stream: stream.into(), buffer: Vec::new() };
+    let mut requests = Vec::new();
+    for reply in replies {
+        requests.push(request_args(wire.read().await.unwrap()).join(" "));
+        wire.stream.write_all(format!("{reply}\r\n").as_bytes()).await.unwrap();
+    }
+    (wire, requests)
+}
+
+const NO_PASSWORD: &str = "-ERR AUTH <password> called without any password configured for the default user";
+
+#[tokio::test]
+async fn periodic_check_reports_what_a_new_client_would_meet() {
+    for (replies, expected) in [
+        (&[NO_PASSWORD, "+OK"][..], LoginResult::NoPassword),
+        (&["-WRONGPASS invalid username-password pair"][..], LoginResult::CredentialsRefused),
+        (&["-DENIED protected mode"][..], LoginResult::Rejected(Rejection::ProtectedMode)),
+        (&["-ERR max number of clients reached"][..], LoginResult::Rejected(Rejection::MaxClients)),
+    ] {
+        let (listener, address) = listener().await;
+        let auth = Auth { user: None, password: "pass".into(), command: None };
+        let mut links = dial(&address, Some(auth), TEST_TIMEOUT);
+        links.check_logins(Instant::ZERO);
+        let (_link, up) = meanwhile(&mut links, answer(&listener, &["+OK", "+OK"])).await;
+        assert!(matches!(up, LinkEvent::Up { .. }));
+        assert!(matches!(links.told(), Some(LinkEvent::Tried { accepted: true, .. })));
+        assert_eq!(links.login_result(&1), Some(LoginResult::PasswordRequired));
+
+        links.check_logins(Instant::from_millis(10_000));
+        let (_check, tried) = meanwhile(&mut links, answer(&listener, replies)).await;
+        assert!(matches!(tried, LinkEvent::Tried { accepted, .. } if accepted == expected.is_accepted()));
+        assert_eq!(links.login_result(&1), Some(expected));
+        let is_repeated = links.links[&1].credential_check.is_some();
+        assert_eq!(is_repeated, !expected.is_accepted());
+    }
+}
+
+#[tokio::test]
+async fn check_of_the_default_user_also_sends_auth_without_the_name() {
+    let (listener, address) = listener().await;
+    let auth = Auth { user: Some("default".into()), password: "pass".into(), command: None };
+    let mut links = dial(&address, Some(auth), TEST_TIMEOUT);
+    links.check_logins(Instant::ZERO);
+    let (_link, _) = meanwhile(&mut links, answer(&listener, &["+OK", "+OK"])).await;
+    assert_eq!(links.login_result(&1), None);
+    links.check_logins(Instant::from_millis(10_000));
+    let ((_check, requests), _) =
+        meanwhile(&mut links, answer(&listener, &["+OK", "+OK", NO_PASSWORD])).await;
+    assert_eq!(requests, ["AUTH default pass", "CLIENT SETNAME sentinel-0123abcd-auth", "AUTH pass"]);
+    assert_eq!(links.login_result(&1), Some(LoginResult::NoPassword));
+}
+
+#[tokio::test]
+async fn links_take_turns_at_a_bounded_rate() {
+    let (listener, address) = listener().await;
+    let mut links = Links::new("0123abcd");
+    (1..=200).for_each(|key: u8| links.add(key, address.clone(), None, route()));
+    let mut connections = Vec::new();
+    for key in [1, 12, 13] {
+        links.dial(&key, TEST_TIMEOUT);
+        connections.push(meanwhile(&mut links, accept(&listener)).await);
+    }
+    let mut checked_at = |ms: u64| {
+        links.check_logins(Instant::from_millis(ms));
+        let checked = links.links.values().filter(|link| link.credential_check.is_some());
+        Vec::from_iter(checked.map(|link| link.key))
+    };
+    assert!(checked_at(0).is_empty() && checked_at(99).is_empty());
+    assert_eq!(checked_at(100), [1]);
+    // A long pause is worth only 11 turns.
+    assert_eq!(checked_at(60_000), [1, 12]);
+    assert_eq!(checked_at(60_100), [1, 12, 13]);
+}
+
+#[tokio::test]
+async fn a_long_list_of_users_is_read_and_a_client_list_is_still_shortened() {
+    let (listener, address) = listener().await;
+    let mut links = dial(&address, None, TEST_TIMEOUT);
+    let (mut wire, _) = meanwhile(&mut links, accept(&listener)).await;
+    links.send(&1, 1, &argv(&["ACL", "LIST"]));
+    // This has a lower limit, which must not replace the higher one.
+    links.send(&1, 2, &argv(&["VEDETTE", "GETMAP", "group"]));
+    links.send(&1, 3, &argv(&["CLIENT", "LIST", "TYPE", "normal"]));
+    links.flush();
+    let users = format!("$1000\r\n{}\r\n", "u".repeat(1000)).repeat(10_000);
+    let clients = "id=1 name=\n".repeat(200_000);
+    let replies = format!("*10000\r\n{users}+OK\r\n${}\r\n{clients}\r\n", clients.len());
+    let receive = async {
+        let mut received = Vec::new();
+        for _ in 0..3 {
+            match next(&mut links).await {
+                LinkEvent::Replied { reply, .. } => received.push(reply),
+                other => panic!("{other:?}"),
+            }
+        }
+        received
+    };
+    let (written, received) = tokio::join!(wire.stream.write_all(replies.as_bytes()), receive);
+    written.unwrap();
+    assert_eq!(received[0].as_array().map(<[Reply]>::len), Some(10_000));
+    assert!(received[2].as_str().unwrap().len() < REPLY_BYTES_MAX);
 }

@@ -3,6 +3,7 @@
 
 use super::wire::Wire;
 use super::{AttemptEnd, Follower, Link, fault_of};
+use crate::model::shared_state::STATE_BYTES_MAX;
 use crate::net::dial::{DialError, Dialer};
 use crate::server::replication::handshake::{Handshake, HandshakeParams, Outcome};
 use crate::server::replication::upstream::LinkPhase;
@@ -38,7 +39,8 @@ impl<F: Follower> Link<'_, F> {
         let listed_until = terms.is_brief.then(|| Instant::now() + LISTED_FOR);
         let mut handshake = Handshake::new(terms.clone())
             .with_membership(self.follower.membership())
-            .with_cluster_node_id(self.follower.cluster_node_id());
+            .with_cluster_node_id(self.follower.cluster_node_id())
+            .with_shared_revision(self.follower.shared_revision());
         if !self.channel_failed.take() {
             handshake = handshake.with_snapshot_channel(&self.follower.sync_options());
         }
@@ -56,8 +58,14 @@ impl<F: Follower> Link<'_, F> {
                         }
                     };
                     wire.send(&args).await?;
-                    let line = wire.line().await?;
+                    let line = match handshake.awaits_shared_state() {
+                        true => wire.line_up_to(STATE_BYTES_MAX).await?,
+                        false => wire.line().await?,
+                    };
                     outcome = handshake.answer(&line);
+                    if let Some(state) = handshake.take_shared_state() {
+                        self.follower.accept_shared_state(&state);
+                    }
                 }
                 Outcome::Continue { replid } => {
                     self.follower.resume(self.generation, replid)?;

@@ -94,6 +94,11 @@ pub trait Follower: Send + Sync + 'static {
     fn cluster_node_id(&self) -> Option<String> {
         None
     }
+    /// The revision of this server's shared users and settings, if the handshake should ask for newer ones.
+    fn shared_revision(&self) -> Option<u64> {
+        None
+    }
+    fn accept_shared_state(&self, _state: &[u8]) {}
     /// The peers that should list this server while it waits for a role. Empty if the order is to follow a
     /// master.
     fn presence_peers(&self, _generation: u64) -> Vec<Address> {

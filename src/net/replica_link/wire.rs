@@ -88,6 +88,10 @@ impl Wire {
 
     /// Reads the next non-empty line. Masters send empty lines as keepalives.
     pub(super) async fn line(&mut self) -> Result<Vec<u8>, AttemptEnd> {
+        self.line_up_to(LINE_BYTES_MAX).await
+    }
+
+    pub(super) async fn line_up_to(&mut self, bytes_max: usize) -> Result<Vec<u8>, AttemptEnd> {
         loop {
             if let Some(end) = memchr::memchr(b'\n', &self.buffer) {
                 let line: Vec<u8> = self.buffer.drain(..=end).collect();
@@ -97,7 +101,7 @@ impl Wire {
                 }
                 continue;
             }
-            if self.buffer.len() > LINE_BYTES_MAX {
+            if self.buffer.len() > bytes_max {
                 return Err(fault_of("the master's reply line is too long"));
             }
             self.fill().await?;

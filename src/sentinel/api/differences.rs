@@ -3,8 +3,10 @@
 
 use crate::config::server::group_settings;
 use crate::model::Address;
-use crate::model::differences::{Differences, SettingDifference, Unapplied, UserDifference, UserMismatch};
-use crate::model::shared_state::{ServerReport, SharedState, UserSharing};
+use crate::model::differences::{
+    Differences, OverriddenFile, SettingDifference, Unapplied, UserDifference, UserMismatch,
+};
+use crate::model::shared_state::{BYTES_MAX, ServerReport, SharedState, UserSharing};
 use crate::model::software::Software;
 use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
 use crate::sentinel::monitor::configuration::settings::config_set_obstacle;
@@ -36,6 +38,7 @@ impl<'a> Server<'a> {
 
 pub(super) fn of_group(ledger: &Ledger, registry: &Registry, group: &Group, now: Instant) -> Differences {
     let shared = ledger.shared_state(group);
+    let is_large = ledger.shared_record_of(group).is_some_and(|record| record.bytes > BYTES_MAX);
     let mut found =
         Differences { revision: shared.map_or(0, |state| state.revision), ..Differences::default() };
     let servers =
@@ -45,7 +48,14 @@ pub(super) fn of_group(ledger: &Ledger, registry: &Registry, group: &Group, now:
     for server in &servers {
         found.unread_users.extend(server.known.users.is_refused().then(|| server.address.clone()));
         found.unread_settings.extend(server.known.settings.is_refused().then(|| server.address.clone()));
-        if let Some(unapplied) = unapplied(group, server, shared, now) {
+        if let Some(report) = server.report.filter(|report| !report.overridden.is_empty()) {
+            found.overridden_files.push(OverriddenFile {
+                server: server.address.clone(),
+                users: report.overridden.iter().take(USERS_MAX).map(|name| printable(name)).collect(),
+                is_aclfile: report.has_aclfile,
+            });
+        }
+        if let Some(unapplied) = unapplied(group, server, shared, is_large, now) {
             found.unapplied.push(unapplied);
         } else if let Some(shared) = shared {
             add_local_changes(&mut found, server, shared);
@@ -103,6 +113,7 @@ fn unapplied(
     group: &Group,
     server: &Server<'_>,
     shared: Option<&SharedState>,
+    is_large: bool,
     now: Instant,
 ) -> Option<Unapplied> {
     let known = server.known;
@@ -116,7 +127,10 @@ fn unapplied(
     };
     if let Some(report) = server.report {
         if shared.is_some_and(|state| report.revision < state.revision) {
-            let reason = "it has an older revision; the leader must reach it, with the permission +vedette";
+            let reason = match report.takes_updates || !is_large {
+                true => "it has an older revision; the leader must reach it, with the permission +vedette",
+                false => "they are too large for its release; upgrade it",
+            };
             return result(reason.to_owned(), Vec::new(), false);
         }
         let error = report.error.as_ref()?;

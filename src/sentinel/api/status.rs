@@ -233,6 +233,7 @@ fn instance_status(
         stats: answering.and_then(|i| i.stats.clone()),
         certificate: None,
         fault: ours.and_then(Instance::fault),
+        login_fault: ours.and_then(|i| i.login_fault(group, state.registry)),
     }
 }
 

@@ -4,6 +4,7 @@
 use crate::model::Address;
 use crate::model::message::Message;
 use crate::model::server_fault::ServerFault;
+use crate::sentinel::Rejection;
 use crate::sentinel::failover::loss::OffsetHistory;
 use crate::sentinel::failover::trigger::current_refusal_reason;
 use crate::sentinel::failover::unknown_master::displaced_master_reason;
@@ -67,6 +68,10 @@ pub(crate) fn diagnose(
     }
     if master.refuses_login() {
         return Situation::MasterRefusesUs;
+    }
+    // A master at maxclients that the link still reaches has the problem `max-clients`.
+    if master.rejection == Some(Rejection::ProtectedMode) {
+        return Situation::MasterRejects(Rejection::ProtectedMode);
     }
     let refused: Vec<String> = refusals::sentences(view.group, true).collect();
     if !refused.is_empty() {
@@ -146,6 +151,9 @@ fn unavailable_replicas(view: &GroupView) -> Vec<(Address, ReplicaProblem)> {
         }
         if known.is_some_and(Instance::refuses_login) {
             return Some(ReplicaProblem::RefusesUs);
+        }
+        if let Some(rejection) = known.and_then(|replica| replica.rejection) {
+            return Some(ReplicaProblem::Rejects(rejection));
         }
         let Some(replica) = known.filter(answers) else { return Some(ReplicaProblem::Answer) };
         match replica.current() {

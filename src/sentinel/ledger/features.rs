@@ -16,6 +16,8 @@ pub const IDENTITY_LEVEL: u16 = 6;
 pub const DURABILITY_LEVEL: u16 = 7;
 /// Adds the records that protect the last copy of a write (P15), and scheduled verification.
 pub(crate) const LAST_COPY_LEVEL: u16 = 8;
+/// Adds shared states that exceed a log entry, and lets the leader decide which tombstones of users are dropped.
+pub(crate) const LARGE_STATE_LEVEL: u16 = 9;
 
 // The command line cannot import the ledger, so it has its own constant.
 const _: () = assert!(super::decision::LOG_VERSION == NEWEST_LEVEL);

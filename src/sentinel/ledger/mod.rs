@@ -54,8 +54,8 @@ pub use crate::sentinel::compat::in_ledger::*;
 pub use apply::policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
 pub use cluster::{Cluster, ClusterDecision};
 pub use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills, Plan};
-pub(crate) use features::LAST_COPY_LEVEL;
 pub use features::{BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL};
+pub(crate) use features::{LARGE_STATE_LEVEL, LAST_COPY_LEVEL};
 pub use forced_retry::ForcedRetry;
 pub(crate) use group::quorum_for;
 pub use group::{

@@ -6,6 +6,7 @@ use super::hello::HelloSubscribers;
 use super::info::InstanceInfo;
 use super::known_data::KnownData;
 use super::latency::Latency;
+use super::login_check::PasswordHistory;
 use super::overload::Overload;
 use super::request::{Request, RequestId};
 use super::servers::{Forks, Ownership};
@@ -82,8 +83,11 @@ pub struct Instance {
     /// Time of the last reply of any kind.
     pub answered_at: Option<Instant>,
     pub complaint: Option<PingError>,
-    /// The link is up, but a reconnect would fail because the server no longer accepts the credentials.
+    /// The server refused the credentials on the last new connection. The link may still be up.
     pub login_refused: bool,
+    /// Why the server rejected the last new connection. The link may still be up.
+    pub rejection: Option<Rejection>,
+    pub password: PasswordHistory,
     /// When the server began to report LOADING, while it does.
     pub loading_since: Option<Instant>,
     /// Time of the first refused or reset connection since the link was last up.
@@ -137,7 +141,13 @@ impl Instance {
 
     /// Whether the server rejects the credentials, now or at the next login.
     pub fn refuses_login(&self) -> bool {
-        self.login_refused || self.complaint == Some(PingError::AuthRefused)
+        self.login_refused || self.refuses_link()
+    }
+
+    /// Whether the server rejects the link's own login. Unlike a refusal of new logins, this keeps the
+    /// sentinel from observing the server, so only this may affect a failover.
+    pub(crate) fn refuses_link(&self) -> bool {
+        self.complaint == Some(PingError::AuthRefused)
     }
 
     pub fn new(group: &str, now: Instant) -> Self {
@@ -157,6 +167,8 @@ impl Instance {
             answered_at: None,
             complaint: None,
             login_refused: false,
+            rejection: None,
+            password: PasswordHistory::default(),
             loading_since: None,
             refused_since: None,
             is_port_closed: false,

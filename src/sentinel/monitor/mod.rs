@@ -13,6 +13,7 @@ pub(crate) mod info;
 pub mod instances;
 pub(crate) mod known_data;
 pub(crate) mod latency;
+pub(crate) mod login_check;
 pub(crate) mod odown;
 mod overload;
 pub(crate) mod peer_reports;

@@ -3,7 +3,9 @@
 use super::Monitor;
 use super::instances::Instance;
 use crate::model::Address;
-use crate::model::shared_state::{RequestOutcome, Revision, ServerReport, SharedState, UserRequest};
+use crate::model::shared_state::{
+    RequestOutcome, Revision, ServerReport, SharedState, TombstoneQuery, Update, UserRequest,
+};
 use crate::stdx::time::Instant;
 use std::sync::Arc;
 
@@ -14,6 +16,8 @@ const ERROR_CHARS_MAX: usize = 300;
 #[non_exhaustive]
 pub enum SharedRequest {
     SetState(Arc<SharedState>),
+    Update(Update),
+    NeededTombstones(Arc<TombstoneQuery>),
     CheckSettings(Vec<(String, String)>),
     CheckUsers(Arc<UserRequest>),
     GetState,
@@ -22,9 +26,23 @@ pub enum SharedRequest {
 }
 
 impl SharedRequest {
+    /// The revision that the request gives to the server.
+    pub(crate) fn revision(&self) -> Option<Revision> {
+        match self {
+            SharedRequest::SetState(state) | SharedRequest::Update(Update { state, .. }) => {
+                Some(state.revision)
+            }
+            _ => None,
+        }
+    }
+
     pub(super) fn words(&self, group: &str) -> Vec<Vec<u8>> {
         let (verb, args) = match self {
             SharedRequest::SetState(state) => ("SETSHARED", vec![state.encode()]),
+            SharedRequest::Update(update) => ("SETSHARED", vec![update.encode()]),
+            SharedRequest::NeededTombstones(query) => {
+                ("GETSHARED", vec![b"NEEDED".to_vec(), serde_json::to_vec(query).unwrap_or_default()])
+            }
             SharedRequest::CheckSettings(pairs) => {
                 let words = pairs.iter().flat_map(|(name, value)| [name, value]);
                 ("CHECKSETTINGS", words.map(|word| word.clone().into_bytes()).collect())

@@ -64,7 +64,7 @@ use super::monitor::timers::Timer;
 use super::replicas::release::Releases;
 use super::replicas::setting_checks::SettingChecks;
 use super::shared_state::SharedStates;
-use super::{Action, Input};
+use super::{Action, Input, LoginResult};
 use crate::config::sentinel::SentinelConfig;
 use crate::consensus::{self, Consensus};
 use crate::model::problems::Tracker;
@@ -148,7 +148,11 @@ impl Sentinel {
             Input::Peer { from, message } => self.on_peer_message(now, from, message, actions),
             Input::LinkUp { instance } => self.monitor.link_up(now.mono, &instance),
             Input::LoginTried { instance, accepted } => {
-                self.monitor.login_tried(now.mono, &instance, accepted)
+                let result = if accepted { LoginResult::Accepted } else { LoginResult::CredentialsRefused };
+                self.monitor.login_checked(now.mono, &instance, result)
+            }
+            Input::LoginChecked { instance, result } => {
+                self.monitor.login_checked(now.mono, &instance, result)
             }
             Input::LinkDown { instance, why } => {
                 self.monitor.link_down(now.mono, &instance, why, &self.ledger)

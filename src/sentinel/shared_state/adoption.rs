@@ -3,7 +3,7 @@
 
 use super::context::{Context, Member, members};
 use crate::model::shared_state::SharedState;
-use crate::sentinel::ledger::shared_state::{Scope, SharedChange};
+use crate::sentinel::ledger::shared_state::{Scope, SharedChange, SharedRecord};
 use crate::sentinel::monitor::shared_state::SharedRequest;
 use crate::stdx::time::Duration;
 use std::collections::BTreeSet;
@@ -34,18 +34,22 @@ pub(super) fn is_pending(context: &Context<'_>, scope: &Scope) -> bool {
     })
 }
 
-/// The change after which the ledger includes the revision of this server's state.
-pub(super) fn change_for(
+/// The next change towards a ledger that includes the revision of this server's state, and whether it is the last.
+pub(super) fn next_change(
     context: &Context<'_>,
     member: Member<'_>,
-    state: SharedState,
-) -> Result<SharedChange, String> {
-    let change = if belongs_here(context, member, &state)? {
-        SharedChange::Merge(state)
+    state: &SharedState,
+) -> Result<(SharedChange, bool), String> {
+    let scope = Scope::of(member.group);
+    let (change, is_last) = if !belongs_here(context, member, state)? {
+        (SharedChange::Supersede(state.revision), true)
+    } else if context.allows_large_states() {
+        let empty = SharedRecord::default();
+        context.ledger.shared_record(&scope).unwrap_or(&empty).next_merge_step(&scope, state)
     } else {
-        SharedChange::Supersede(state.revision)
+        (SharedChange::Merge(state.clone()), true)
     };
-    context.ledger.check_shared_change(&Scope::of(member.group), &change).map(|()| change)
+    context.ledger.check_shared_change(&scope, &change).map(|()| (change, is_last))
 }
 
 /// A server that comes from another group must not bring that group's users with it.

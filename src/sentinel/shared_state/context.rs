@@ -4,10 +4,11 @@ use crate::model::Address;
 use crate::model::shared_state::Revision;
 use crate::sentinel::Action;
 use crate::sentinel::ledger::shared_state::Scope;
-use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
+use crate::sentinel::ledger::{Group, LARGE_STATE_LEVEL, LAST_COPY_LEVEL, Ledger};
 use crate::sentinel::monitor::Monitor;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
+use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::shared_state::SharedRequest;
 use crate::stdx::time::{Duration, Instant};
 
@@ -39,6 +40,10 @@ impl<'a> Context<'a> {
         self.ledger.feature_level() >= LAST_COPY_LEVEL
     }
 
+    pub(super) fn allows_large_states(&self) -> bool {
+        self.ledger.feature_level() >= LARGE_STATE_LEVEL
+    }
+
     pub(super) fn may_propose(&self) -> bool {
         self.leader_since.is_some() && self.is_fresh && self.has_feature_level()
     }
@@ -56,6 +61,27 @@ impl<'a> Context<'a> {
 
     pub(super) fn revision(&self, member: Member<'_>) -> Option<Revision> {
         Some(self.instance(member)?.shared_report()?.revision)
+    }
+
+    /// Whether the server was of release 0.2.0 when it last answered. That release takes only a whole state.
+    pub(super) fn needs_small_state(&self, member: Member<'_>) -> bool {
+        let info = self.instance(member).and_then(|server| server.facts.as_ref());
+        info.and_then(|info| info.bundled.as_ref()?.shared.as_ref())
+            .is_some_and(|report| !report.takes_updates)
+    }
+
+    /// Whether it is a stock server, or of a release before 0.2.0.
+    pub(super) fn is_unsupported(&self, member: Member<'_>) -> bool {
+        let info = self.instance(member).and_then(|server| server.current());
+        info.is_some_and(|info| info.bundled.as_ref().is_none_or(|bundled| bundled.shared.is_none()))
+    }
+
+    pub(super) fn is_responsive(&self, member: Member<'_>) -> bool {
+        self.instance(member).is_some_and(|server| {
+            server.may_answer()
+                && server.shared.error.is_none()
+                && !sdown::suspect(server, member.group, self.now)
+        })
     }
 
     /// The server's revision, if it may have changes that the ledger lacks.

@@ -1,5 +1,6 @@
 //! Keeps the shared users and settings of bundled servers equal to the ledger's. [`SharedStates`] holds only queues
-//! and timers, and schedules nothing while all servers are up to date. See `docs/internals/shared-state.md`.
+//! and timers, and schedules nothing while all servers are up to date and no tombstone is left.
+//! See `docs/internals/shared-state.md`.
 //!
 //! | file | job |
 //! |---|---|
@@ -7,6 +8,7 @@
 //! | `distribution` | sends the state to servers that are behind |
 //! | `adoption` | takes over changes that a server has and the ledger lacks |
 //! | `requests` | commits and answers the ACL changes of clients |
+//! | `tombstones` | drops the records of deleted users that no file defines |
 //! | `status` | what operators see |
 
 mod adoption;
@@ -14,6 +16,7 @@ mod context;
 mod distribution;
 mod requests;
 mod status;
+mod tombstones;
 
 pub(crate) use context::Context;
 pub(crate) use status::status;
@@ -26,12 +29,13 @@ use super::monitor::shared_state::SharedRequest;
 use super::monitor::timers::Schedule;
 use crate::model::Address;
 use crate::model::safeguard::Safeguard;
-use crate::model::shared_state::{REQUEST_PUSH, SharedState, UserRequest};
+use crate::model::shared_state::{REQUEST_PUSH, SharedState};
 use crate::resp::Reply;
 use crate::stdx::time::{Duration, Instant};
 use context::Member;
 use requests::{OpenRequest, Step};
 use std::collections::BTreeMap;
+use tombstones::Sweep;
 
 /// Replies and commits cause a run at once. Polling only notices timeouts and lost servers.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -42,6 +46,8 @@ const FOLLOWER_DELAY: Duration = Duration::from_millis(50);
 pub(crate) struct SharedStates {
     due: Schedule<Scope>,
     work: BTreeMap<Scope, Work>,
+    /// As leader, one for each state.
+    sweeps: BTreeMap<Scope, Sweep>,
 }
 
 #[derive(Debug, Default)]
@@ -80,6 +86,7 @@ impl SharedStates {
 
     pub(crate) fn on_role_changed(&mut self) {
         self.work.clear();
+        self.sweeps.clear();
     }
 
     pub(crate) fn on_applied(&mut self, now: Instant, ledger: &Ledger, decision: &Decision, is_leader: bool) {
@@ -90,6 +97,9 @@ impl SharedStates {
                 .filter(|scope| ledger.shared_record(scope).is_some()),
             _ => None,
         };
+        if matches!(decision, Decision::Remove { .. } | Decision::Cluster(_)) {
+            self.sweeps.retain(|scope, _| ledger.shared_record(scope).is_some());
+        }
         if let Some(scope) = scope {
             self.due.sooner(&scope, if is_leader { now } else { now + FOLLOWER_DELAY });
         }
@@ -113,6 +123,10 @@ impl SharedStates {
             self.fetch_request(context, member);
         }
         if revision == context.ledger.shared_state(member.group).map_or(0, |state| state.revision) {
+            let may_sweep = revision > 0 && context.may_propose() && context.allows_large_states();
+            if may_sweep && !self.sweeps.contains_key(&Scope::of(member.group)) {
+                self.due.sooner(&Scope::of(member.group), context.now);
+            }
             return;
         }
         if context.leader_since.is_some() {
@@ -146,11 +160,11 @@ impl SharedStates {
         let (now, scope) = (context.now, Scope::of(member.group));
         let body = reply.as_str().unwrap_or_default().as_bytes();
         match request {
-            SharedRequest::SetState(sent) => {
+            SharedRequest::SetState(_) | SharedRequest::Update(_) => {
                 match reply
                     .as_integer()
                     .and_then(|own| u64::try_from(own).ok())
-                    .filter(|own| *own >= sent.revision)
+                    .filter(|own| Some(*own) >= request.revision())
                 {
                     Some(revision) => context.monitor.note_shared_revision(now, address, revision),
                     None => {
@@ -177,14 +191,18 @@ impl SharedStates {
                 }
             },
             SharedRequest::GetRequest => {
-                let Some(request) = UserRequest::decode(body) else { return };
-                let open = OpenRequest::new(now, address.clone(), request);
+                let Some(open) = OpenRequest::decode(now, address, body) else { return };
                 self.work.entry(scope.clone()).or_default().requests.push(open);
             }
             SharedRequest::CheckUsers(request) => {
                 let mut open = self.work.get_mut(&scope).into_iter().flat_map(|work| &mut work.requests);
                 if let Some(open) = open.find(|open| open.request.id == request.id) {
                     open.note_check(address, reply.as_str().filter(|_| reply.error().is_none()));
+                }
+            }
+            SharedRequest::NeededTombstones(query) => {
+                if let Some(sweep) = self.sweeps.get_mut(&scope) {
+                    sweep.on_reply(address, query, reply);
                 }
             }
             SharedRequest::CheckSettings(_) | SharedRequest::EndRequest { .. } => return,
@@ -203,15 +221,31 @@ impl SharedStates {
             return None;
         }
         let is_idle = work.proposed <= context.ledger.applied;
-        let adopted = if is_idle && context.may_propose() { work.adopt(context, &scope) } else { None };
-        let requested = work.advance_requests(context, &scope, is_idle && adopted.is_none());
-        let change = adopted.or(requested);
+        let mut change = None;
+        if is_idle && context.may_propose() {
+            change = work.adopt(context, &scope).or_else(|| self.sweep(context, &scope));
+        } else if !context.is_fresh {
+            // The next INFO starts it again.
+            self.sweeps.remove(&scope);
+        }
+        let requested = work.advance_requests(context, &scope, is_idle && change.is_none());
+        let change = change.or(requested);
         if !is_idle || change.is_some() || !work.requests.is_empty() || adoption::is_pending(context, &scope)
         {
             self.due.sooner(&scope, context.now + POLL_INTERVAL);
             self.work.insert(scope.clone(), work);
         }
         Some((scope, change?))
+    }
+
+    fn sweep(&mut self, context: &mut Context<'_>, scope: &Scope) -> Option<SharedChange> {
+        context.ledger.shared_record(scope).filter(|_| context.allows_large_states())?;
+        let sweep = self.sweeps.entry(scope.clone()).or_default();
+        let change = sweep.advance(context, scope);
+        if let Some(at) = sweep.next_deadline() {
+            self.due.sooner(scope, at.max(context.now + POLL_INTERVAL));
+        }
+        change
     }
 
     pub(crate) fn proposed(&mut self, scope: &Scope, index: u64) {
@@ -230,8 +264,11 @@ impl Work {
             if !Safeguard::AdoptSharedState.is_enabled() {
                 return Some(SharedChange::Supersede(state.revision));
             }
-            match adoption::change_for(context, member, state) {
-                Ok(change) => return Some(change),
+            match adoption::next_change(context, member, &state) {
+                Ok((change, is_last)) => {
+                    self.fetched = (!is_last).then(|| (address.clone(), state));
+                    return Some(change);
+                }
                 Err(error) => context.monitor.note_shared_error(context.now, &address, &error),
             }
         }

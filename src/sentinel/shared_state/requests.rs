@@ -4,9 +4,10 @@
 use super::adoption;
 use super::context::{Context, Member, members};
 use crate::model::Address;
-use crate::model::shared_state::{RequestOutcome, Revision, UserRequest, UserSharing};
-use crate::sentinel::ledger::shared_state::{Scope, SharedChange};
-use crate::sentinel::monitor::sdown;
+use crate::model::shared_state::{
+    BYTES_MAX, PART_BYTES_MAX, RequestOutcome, Revision, RoomNeeded, UserRequest, UserSharing,
+};
+use crate::sentinel::ledger::shared_state::{Scope, SharedChange, SharedRecord};
 use crate::sentinel::monitor::shared_state::SharedRequest;
 use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ const CHECK_WAIT_MAX: Duration = Duration::from_secs(1);
 pub(super) struct OpenRequest {
     pub address: Address,
     pub request: Arc<UserRequest>,
+    room: RoomNeeded,
     /// The servers that have checked the change for a lockout, with their refusals.
     checks: BTreeMap<Address, Option<String>>,
     since: Instant,
@@ -34,9 +36,16 @@ pub(super) enum Step {
 }
 
 impl OpenRequest {
-    pub(super) fn new(now: Instant, address: Address, request: UserRequest) -> Self {
-        let checks = BTreeMap::from([(address.clone(), None)]);
-        OpenRequest { address, request: Arc::new(request), checks, since: now, committed: None }
+    /// `reply` is that to GETREQUEST.
+    pub(super) fn decode(now: Instant, address: &Address, reply: &[u8]) -> Option<Self> {
+        Some(OpenRequest {
+            address: address.clone(),
+            request: Arc::new(UserRequest::decode(reply)?),
+            room: serde_json::from_slice(reply).ok()?,
+            checks: BTreeMap::from([(address.clone(), None)]),
+            since: now,
+            committed: None,
+        })
     }
 
     pub(super) fn note_check(&mut self, address: &Address, refusal: Option<&str>) {
@@ -49,7 +58,7 @@ impl OpenRequest {
         for member in
             members(context.ledger, scope).filter(|member| !self.checks.contains_key(member.address))
         {
-            if context.revision(member).is_some() && is_responsive(context, member) {
+            if context.revision(member).is_some() && context.is_responsive(member) {
                 is_awaited = true;
                 let check = SharedRequest::CheckUsers(Arc::clone(&self.request));
                 if !context.awaits(member, |sent| *sent == check) {
@@ -79,7 +88,7 @@ impl OpenRequest {
             let is_awaited = |member: &Member<'_>| {
                 let is_required = member.address == origin.address || may_serve_writes(context, *member);
                 lacks(context, *member, revision)
-                    && (is_required || (!is_overdue && is_responsive(context, *member)))
+                    && (is_required || (!is_overdue && context.is_responsive(*member)))
             };
             return match members(context.ledger, scope).find(is_awaited) {
                 None => Step::End(RequestOutcome::Applied),
@@ -128,10 +137,36 @@ impl OpenRequest {
             return Step::Wait;
         }
         let change = SharedChange::Users(UserRequest::clone(&self.request));
-        match context.ledger.check_shared_change(scope, &change) {
+        match context
+            .ledger
+            .check_shared_change(scope, &change)
+            .and_then(|()| self.check_room(context, scope))
+        {
             Ok(()) => Step::Propose(change),
             Err(error) => Step::End(RequestOutcome::Failed(error)),
         }
+    }
+
+    /// Counts the later parts of the change too, so that one that is too large is refused before any has an effect.
+    fn check_room(&self, context: &Context<'_>, scope: &Scope) -> Result<(), String> {
+        if self.room.revokes || !context.allows_large_states() {
+            return Ok(());
+        }
+        let empty = SharedRecord::default();
+        let record = context.ledger.shared_record(scope).unwrap_or(&empty);
+        let growth = record.growth_by(&self.request).saturating_add(self.room.later_bytes);
+        if growth > 0
+            && record.bytes.saturating_add(growth) > PART_BYTES_MAX
+            && let Some(old) =
+                members(context.ledger, scope).find(|member| context.needs_small_state(*member))
+        {
+            return Err(format!(
+                "ERR the shared users and settings would exceed {} KiB, the limit of {}; upgrade that server",
+                BYTES_MAX >> 10,
+                old.address
+            ));
+        }
+        context.ledger.check_shared_growth(growth)
     }
 
     /// Once a group shares users, it always does.
@@ -149,8 +184,7 @@ impl OpenRequest {
         // A stock server never takes part, so in a migration the bundled servers share without it.
         let is_bundled =
             |member| context.instance(member).and_then(|it| it.current()?.bundled.as_ref()).is_some();
-        let mut unsupported =
-            members(context.ledger, scope).filter(|member| is_unsupported(context, *member));
+        let mut unsupported = members(context.ledger, scope).filter(|member| context.is_unsupported(*member));
         if let Some(member) = unsupported.find(|member| self.request.adopts || is_bundled(*member)) {
             return Some(format!("{} is a stock server or an earlier release", member.address));
         }
@@ -170,14 +204,9 @@ impl OpenRequest {
     }
 }
 
-fn is_unsupported(context: &Context<'_>, member: Member<'_>) -> bool {
-    let info = context.instance(member).and_then(|server| server.current());
-    info.is_some_and(|info| info.bundled.as_ref().is_none_or(|bundled| bundled.shared.is_none()))
-}
-
 fn lacks(context: &Context<'_>, member: Member<'_>, revision: Revision) -> bool {
     let has_it = context.revision(member) >= Some(revision) && context.unknown_revision(member).is_none();
-    !has_it && !is_unsupported(context, member)
+    !has_it && !context.is_unsupported(member)
 }
 
 /// A silent master may still serve, and during a failover any server may have been promoted. A stopped server gets
@@ -185,12 +214,4 @@ fn lacks(context: &Context<'_>, member: Member<'_>, revision: Revision) -> bool 
 fn may_serve_writes(context: &Context<'_>, member: Member<'_>) -> bool {
     (*member.address == member.group.master || member.group.failing_over())
         && context.instance(member).is_some_and(|server| !server.is_port_closed)
-}
-
-fn is_responsive(context: &Context<'_>, member: Member<'_>) -> bool {
-    context.instance(member).is_some_and(|server| {
-        server.may_answer()
-            && server.shared.error.is_none()
-            && !sdown::suspect(server, member.group, context.now)
-    })
 }

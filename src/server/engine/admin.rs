@@ -97,10 +97,10 @@ impl Server {
     }
 
     /// Applies the users and settings that the last run stored. Call it after defining the server's own users, and
-    /// before loading data.
+    /// before loading data. `is_own` is false for a new server, whose file can only be a copy of another one's.
     #[doc(hidden)]
-    pub fn restore_shared_state(&mut self, state: SharedState) {
-        self.group_state.restore(&mut self.cx, state);
+    pub fn restore_shared_file(&mut self, file: &[u8], is_own: bool) -> Result<(), String> {
+        self.group_state.restore(&mut self.cx, file, is_own)?;
         let mut next = self.cx.config.clone();
         for (name, value) in self.group_state.due_settings(self.cx.started.mono) {
             let result = group_settings::apply(&mut next, &name, &value);
@@ -113,6 +113,17 @@ impl Server {
         config::install(&mut self.cx, next);
         self.replication.config_changed(&self.cx.config);
         self.memory.config_changed(&mut self.cx);
+        Ok(())
+    }
+
+    /// Like [`Self::restore_shared_file`], without a record of the server's own files. An invalid state is ignored.
+    #[doc(hidden)]
+    pub fn restore_shared_state(&mut self, state: SharedState) {
+        let _ = self.restore_shared_file(&state.encode(), false);
+    }
+
+    pub(crate) fn shared_state(&self) -> &SharedState {
+        self.group_state.state()
     }
 
     /// Lowers `maxclients` to what the file descriptor limit allows.
@@ -173,7 +184,7 @@ impl Server {
         self.log_switched(now);
         self.memory.config_changed(&mut self.cx);
         if self.cx.config.stock.share_users != old.stock.share_users {
-            self.group_state.apply_users(&mut self.cx);
+            self.group_state.on_sharing_changed(&mut self.cx, old.stock.share_users);
         }
         if self.cx.config.requirepass != old.requirepass {
             self.group_state.on_requirepass_changed(&self.cx);
@@ -258,7 +269,7 @@ fn info(
         if all || named || (defaults && index < DEFAULTS) {
             section(server, now, &mut text);
             if *name == "replication" {
-                text.field("vedette_shared", server.group_state.report(&server.cx, session));
+                text.field("vedette_shared", server.group_state.report(&server.cx, session, now.mono));
             }
         }
     }

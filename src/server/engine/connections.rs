@@ -3,9 +3,9 @@
 use crate::commands::CommandError;
 use crate::resp::Writer;
 use crate::resp::proxy::{Request, RequestError};
-use crate::server::group_state::{Change, Peers};
+use crate::server::group_state::{Change, Files, Lines, Peers, ReadOnDisk};
 use crate::server::{Level, Server, proxied};
-use crate::session::acl::Order;
+use crate::session::acl::{Order, definitions_in};
 use crate::session::{Outbox, Refusal, Session, SessionId};
 use crate::stdx::time::{Duration, Instant, Now};
 use bytes::Bytes;
@@ -141,31 +141,53 @@ impl Server {
 
     /// Defines the initial users from `user` directives.
     pub fn define_users<'a>(&mut self, lines: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
-        self.cx.hub.auth.acl.define(lines)?;
-        self.group_state.on_users_in_files(&self.cx, self.replication.is_supervised());
+        let lines = Vec::from_iter(lines);
+        let users = self.cx.hub.auth.acl.parse_definitions(lines.iter().copied())?;
+        self.reload_users(Files::new(users, Lines::of(lines), false));
         Ok(())
     }
 
     pub fn load_users(&mut self, text: &str, file: &str) -> Result<(), String> {
         self.cx.hub.auth.acl.has_file = true;
-        self.group_state.reload_users(&mut self.cx, text, file)
+        self.parse_aclfile(text, file).map(|files| self.reload_users(files))
+    }
+
+    /// Without it, the server takes its files to be as it has last loaded them.
+    pub(crate) fn set_user_file_reader(&mut self, read: ReadOnDisk) {
+        self.group_state.set_file_reader(read);
+    }
+
+    fn parse_aclfile(&self, text: &str, file: &str) -> Result<Files, String> {
+        let users = self.cx.hub.auth.acl.parse_file(text, file)?;
+        Ok(Files::new(users, Lines::of(definitions_in(text)), true))
+    }
+
+    fn reload_users(&mut self, files: Files) {
+        let peers = Peers { replication: &self.replication, supervisor: &self.supervisor };
+        self.group_state.reload_users(&mut self.cx, peers, files);
     }
 
     /// Completes an ACL LOAD or ACL SAVE after the I/O layer has accessed the file.
     pub fn acl_file_done(&mut self, session: SessionId, order: &Order, result: Result<String, String>) {
+        let parse = |text: &str| self.parse_aclfile(text, "aclfile").map_err(|why| format!("ERR {why}"));
+        let is_supervised = self.replication.is_supervised();
         let result = match (order, result) {
+            (_, Err(reason)) => Err(format!("ERR cannot access the ACL file: {reason}")),
             (Order::Load, Ok(text)) if self.shares_users() => {
-                let loaded =
-                    self.cx.hub.auth.acl.parse_file(&text, "aclfile").map_err(|why| format!("ERR {why}"));
-                match loaded.and_then(|users| self.group_state.submit(session, Change::Load(users))) {
+                match parse(&text).and_then(|files| self.group_state.submit(session, Change::Load(files))) {
                     // The reply follows the commit.
                     Ok(()) => return,
                     refused => refused,
                 }
             }
-            (_, result) => self.cx.hub.acl_file_done(order, result).inspect(|()| {
-                self.group_state.on_users_in_files(&self.cx, self.replication.is_supervised());
+            (Order::Load, Ok(text)) => parse(&text).map(|files| {
+                self.group_state.leave_former_group(is_supervised);
+                self.reload_users(files);
             }),
+            (Order::Save { text }, Ok(_)) => {
+                self.group_state.on_users_saved(&mut self.cx, Lines::of(definitions_in(text)), is_supervised);
+                Ok(())
+            }
         };
         let reply = match result {
             Ok(()) => Bytes::from_static(b"+OK\r\n"),

@@ -349,6 +349,9 @@ impl Server {
                 let result = handler(&mut self.cx.hub, session, now, argv, out);
                 if result.is_ok() {
                     self.after_session_command(now, session, argv);
+                    if Change::is_command(argv) {
+                        self.group_state.on_local_command(&self.cx, argv);
+                    }
                 }
                 result.map_err(CommandError::from)
             }

@@ -4,6 +4,7 @@ use super::Server;
 use super::persistence::state_records;
 use super::roles::stays_connected;
 use crate::commands::{CommandError, CommandResult};
+use crate::model::shared_state;
 use crate::resp::Writer;
 use crate::resp::spec::{CommandSpec, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
 use crate::server::ServerRow;
@@ -148,6 +149,10 @@ fn replconf(
     argv: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> CommandResult {
+    if matches!(argv, [_, option, _] if option.eq_ignore_ascii_case(shared_state::REPLCONF_OPTION.as_bytes()))
+    {
+        return server.give_shared_state(session, argv, out);
+    }
     if let Some(done) = server.import_request(session, now, argv, out) {
         return done;
     }

@@ -11,7 +11,7 @@ use crate::server::admin::memory::empty_bytes;
 use crate::server::group_state::command::{SharedCommand, Verb, is_shared_command};
 use crate::server::group_state::{Peers, check_request};
 use crate::server::restore::{job, upload};
-use crate::server::supervised::commands::{VEDETTE, is_map_command};
+use crate::server::supervised::commands::{VEDETTE, is_map_command, number_at};
 use crate::server::supervised::orders::{Order, Pending};
 use crate::server::supervisor::{Request, SwitchoverWait, can_ask_for_switchover};
 use crate::server::{Action, Level, ServerRow};
@@ -55,8 +55,8 @@ impl Server {
         self.supervisor.check_identity(&self.replication, &group, group_id.as_ref())?;
         self.supervisor.admit_map(now.mono, session.id)?;
         match verb {
-            Verb::SetShared(state) => {
-                out.integer(self.group_state.accept(&mut self.cx, state) as i64);
+            Verb::SetShared(update) => {
+                out.integer(self.group_state.accept(&mut self.cx, update) as i64);
                 self.cx.hub.close_if_forbidden(session);
                 self.apply_group_settings(now);
             }
@@ -72,6 +72,11 @@ impl Server {
                 }
             }
             Verb::GetShared => out.bulk(&self.group_state.state().encode()),
+            Verb::NeededTombstones(query) => {
+                let names = self.group_state.needed_tombstones(&query);
+                out.array(names.len());
+                names.iter().for_each(|name| out.bulk(name.as_bytes()));
+            }
             Verb::GetRequest => match self.group_state.encoded_request() {
                 Some(request) => out.bulk(&request),
                 None => out.null(),
@@ -86,6 +91,37 @@ impl Server {
             }
         }
         Ok(())
+    }
+
+    /// `REPLCONF vedette-shared <revision>`. The handshake reads lines, so the state is a simple string.
+    pub(super) fn give_shared_state(
+        &self,
+        session: &Session,
+        argv: &[&[u8]],
+        out: &mut Writer<'_>,
+    ) -> CommandResult {
+        let state = self.group_state.state_for_peer(&self.cx, session, number_at(argv, 2)?)?;
+        match state.filter(|_| self.replication.is_supervised()) {
+            Some(state) => out.simple(&String::from_utf8_lossy(&state)),
+            None => out.ok(),
+        }
+        Ok(())
+    }
+
+    /// The revision with which the next handshake asks for the shared state, if it should.
+    #[doc(hidden)]
+    pub fn link_shared_revision(&self, now: Now) -> Option<u64> {
+        let peers = Peers { replication: &self.replication, supervisor: &self.supervisor };
+        self.group_state.revision_to_exceed(&self.cx, peers, now.mono)
+    }
+
+    /// Takes the shared state that a handshake has received.
+    #[doc(hidden)]
+    pub fn link_shared_state(&mut self, now: Now, state: &[u8]) {
+        if self.link_shared_revision(now).is_some() {
+            self.group_state.accept_from_peer(&mut self.cx, state);
+            self.apply_group_settings(now);
+        }
     }
 
     pub(super) fn on_state_persisted(&mut self, now: Now, ticket: u64, result: Result<(), String>) {

@@ -2,11 +2,15 @@
 //! concurrent changes of one user add up.
 
 use super::definition::{Definition, Passwords};
+use super::files::Files;
 use super::users::{Updates, Users, differences};
-use crate::model::shared_state::{BYTES_MAX, SharedState, SharedUser, UserRequest};
+use crate::model::shared_state::{
+    PART_BYTES_MAX, PartSize, RoomNeeded, SharedState, SharedUser, UserRequest, entry_bytes,
+};
 use crate::server::context::Context;
+use crate::session::acl::User;
 use crate::session::acl::user::hash;
-use crate::session::acl::{User, UserTable};
+use serde::Serialize;
 use std::collections::BTreeMap;
 
 /// How many ACL SETUSER commands of one user are recognized when a program repeats them on the next server.
@@ -19,17 +23,38 @@ pub(crate) enum Change {
     },
     DeleteUsers(Vec<String>),
     /// ACL LOAD, with the users of the file.
-    Load(UserTable),
-    /// Lines of the `aclfile` that were edited before a SIGHUP.
-    Replace(BTreeMap<String, Option<User>>),
+    Load(Files),
+    /// The shared users that were edited in this server's files.
+    Edits,
     /// VEDETTE SHAREUSERS: all users of this server, and the deletion of those that only others have.
     Adopt {
         deleted: Vec<String>,
     },
-    /// Marks deleted users that this server's files define.
-    KeepDeletions,
     /// Replaces the shared passwords of `default` with this server's.
     DefaultPasswords,
+}
+
+/// As much of a change as fits into one log entry.
+#[derive(Serialize)]
+pub(super) struct Part {
+    #[serde(flatten)]
+    request: UserRequest,
+    #[serde(flatten)]
+    room: RoomNeeded,
+}
+
+impl Part {
+    pub(super) fn id(&self) -> u64 {
+        self.request.id
+    }
+
+    pub(super) fn names(&self) -> impl ExactSizeIterator<Item = &String> {
+        self.request.users.keys()
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
 }
 
 impl Change {
@@ -68,8 +93,12 @@ impl Change {
                 Updates::from([(name.clone(), Some(user))])
             }
             Change::DeleteUsers(names) => deletions(names),
-            Change::Load(loaded) => differences(acl.table(), loaded),
-            Change::Replace(updates) => updates.clone(),
+            Change::Load(files) => {
+                let loaded = |name: &str| files.user_to_share(&cx.config, name, acl.user(name));
+                let edited = users.changed_alone().map(|name| (name.clone(), loaded(name)));
+                differences(cx, files, loaded).into_iter().chain(edited).collect()
+            }
+            Change::Edits => users.edits().clone(),
             Change::Adopt { deleted } => {
                 let own = acl.users().map(|user| (user.name.clone(), Some(user.clone())));
                 deletions(deleted).into_iter().chain(own).collect()
@@ -77,47 +106,71 @@ impl Change {
             Change::DefaultPasswords => {
                 Updates::from_iter(acl.user("default").map(|user| (user.name.clone(), Some(user.clone()))))
             }
-            Change::KeepDeletions => {
-                users.deletions_to_keep(state).map(|name| (name.to_owned(), None)).collect()
-            }
         })
     }
 
-    pub(super) fn request(
+    pub(super) fn first_part(
         &self,
         cx: &mut Context,
         users: &Users,
         state: &SharedState,
         updates: &Updates,
-    ) -> Result<UserRequest, String> {
-        let adopts = matches!(self, Change::Adopt { .. });
-        let mut shared = BTreeMap::new();
-        for (name, user) in updates {
-            let value = match user {
+    ) -> Result<Part, String> {
+        let last = |name: &str| state.users.get(name).and_then(|entry| entry.value.as_ref());
+        // Another server can refuse only the change of a replication login, so no other part may precede it.
+        // Deletions come next, because they make room.
+        let mut ordered = Vec::from_iter(updates);
+        ordered.sort_by_cached_key(|(name, user)| {
+            (!cx.hub.auth.acl.user(name).is_some_and(|current| current.may_run("psync")), user.is_some())
+        });
+        let (mut size, mut shared) = (PartSize::default(), BTreeMap::new());
+        let (mut later_bytes, mut replaced_bytes) = (0, 0);
+        for (name, user) in ordered {
+            let value = Some(match user {
                 Some(user) if !user.has_exact_text() => {
                     return Err("ERR the command rules of a shared user cannot contain spaces".to_owned());
                 }
                 Some(user) => SharedUser::Rules(self.definition(cx, state, user).encode()),
                 None => {
-                    let last = state.users.get(name).and_then(|entry| entry.value.as_ref());
                     let in_files = !matches!(self, Change::DeleteUsers(_))
-                        || users.is_in_files(name)
-                        || last == Some(&SharedUser::Deleted { in_files: true });
+                        || users.files().defines(name)
+                        || last(name) == Some(&SharedUser::Deleted { in_files: true });
                     SharedUser::Deleted { in_files }
                 }
-            };
-            shared.insert(name.clone(), Some(value));
+            });
+            let bytes = entry_bytes(name, &value);
+            check_size(bytes)?;
+            if size.add(name, &value) {
+                shared.insert(name.clone(), value);
+            } else {
+                later_bytes += bytes;
+                replaced_bytes += state.users.get(name).map_or(0, |entry| entry_bytes(name, &entry.value));
+            }
         }
+        let is_revocation = |(name, user): (&String, &Option<User>)| {
+            // An edit is already in effect here.
+            let shared = Definition::find(state, name).map(|definition| definition.user);
+            let before = shared.as_ref().or(cx.hub.auth.acl.user(name).filter(|_| last(name).is_none()));
+            user.as_ref().is_none_or(|user| before.is_some_and(|before| grants(user) <= grants(before)))
+        };
+        let room = RoomNeeded {
+            revokes: updates.iter().all(is_revocation),
+            later_bytes: later_bytes.saturating_sub(replaced_bytes),
+        };
+        let adopts = matches!(self, Change::Adopt { .. });
         // Small enough to be exact for every reader of JSON.
         let request = UserRequest { id: cx.rng.u64(1..1 << 53), base: state.revision, users: shared, adopts };
-        check_size(request.encode().len()).map(|()| request)
+        Ok(Part { request, room })
     }
 
     fn definition(&self, cx: &Context, state: &SharedState, user: &User) -> Definition {
         let mut user = user.clone();
         let last = Definition::find(state, &user.name);
         let mut commands = last.as_ref().map_or_else(Vec::new, |last| last.commands.clone());
-        let sets_passwords = matches!(self, Change::Adopt { .. } | Change::DefaultPasswords)
+        let differs =
+            |last: &Definition| last.passwords.apply_to(&cx.config) && !last.user.has_passwords_of(&user);
+        let sets_passwords = matches!(self, Change::Adopt { .. } | Change::DefaultPasswords | Change::Edits)
+            || last.as_ref().is_some_and(differs)
             || !cx.hub.auth.acl.user(&user.name).is_some_and(|current| current.has_passwords_of(&user));
         let passwords = match last {
             _ if user.name != "default" => Passwords::Shared,
@@ -148,15 +201,23 @@ pub(super) fn names_to_delete(args: &[&[u8]]) -> Result<Vec<String>, String> {
     Ok(names.filter(|name| crate::session::acl::check_name(name).is_ok()).collect())
 }
 
+/// The number of passwords, patterns, selectors and allowing rules. A change that does not raise it counts as a
+/// revocation, so that a leaked password can always be replaced.
+fn grants(user: &User) -> usize {
+    user.text().split(' ').skip(2).filter(|rule| rule.starts_with(['#', '~', '%', '&', '+', '('])).count()
+}
+
 fn digest(rules: &[Vec<u8>]) -> String {
     hex::encode(&hash(&rules.join(&0))[..4])
 }
 
 fn check_size(bytes: usize) -> Result<(), String> {
-    if bytes <= BYTES_MAX {
+    if bytes <= PART_BYTES_MAX {
         return Ok(());
     }
     Err(format!(
-        "ERR shared users are limited to {BYTES_MAX} bytes; use `share-users no` and an aclfile on each server"
+        "ERR an ACL command and a shared user are each limited to {} KiB; divide it, or use `share-users no` and an \
+         aclfile on each server",
+        PART_BYTES_MAX >> 10
     ))
 }

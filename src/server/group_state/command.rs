@@ -4,7 +4,7 @@ use super::change::{Change, names_to_delete};
 use crate::commands::CommandError;
 use crate::config::server::group_settings;
 use crate::model::GroupId;
-use crate::model::shared_state::{RequestOutcome, SharedState, UserRequest};
+use crate::model::shared_state::{RequestOutcome, TombstoneQuery, Update, UserRequest};
 use crate::server::supervised::commands::number_at;
 
 const SUBCOMMANDS: [&str; 7] =
@@ -20,8 +20,9 @@ pub(crate) enum Verb {
     /// Names and values.
     CheckSettings(Vec<Vec<u8>>),
     CheckUsers(UserRequest),
-    SetShared(SharedState),
+    SetShared(Update),
     GetShared,
+    NeededTombstones(TombstoneQuery),
     GetRequest,
     EndRequest(u64, RequestOutcome),
     ShareUsers(Change),
@@ -44,7 +45,7 @@ impl SharedCommand {
         };
         let verb = match (verb.to_ascii_uppercase().as_slice(), args) {
             (b"SETSHARED", [state]) => Verb::SetShared(
-                SharedState::decode(state).map_err(|reason| CommandError::Text(format!("ERR {reason}")))?,
+                Update::decode(state).map_err(|reason| CommandError::Text(format!("ERR {reason}")))?,
             ),
             (b"CHECKSETTINGS", pairs) if pairs.len() % 2 == 0 => {
                 // A trial has effects outside the core, which a port or a certificate must not have.
@@ -58,6 +59,9 @@ impl SharedCommand {
                 Verb::CheckUsers(UserRequest::decode(request).ok_or(CommandError::Syntax)?)
             }
             (b"GETSHARED", []) => Verb::GetShared,
+            (b"GETSHARED", [keyword, query]) if keyword.eq_ignore_ascii_case(b"NEEDED") => {
+                Verb::NeededTombstones(serde_json::from_slice(query).map_err(|_| CommandError::Syntax)?)
+            }
             (b"GETREQUEST", []) => Verb::GetRequest,
             (b"ENDREQUEST", [_, outcome]) => Verb::EndRequest(
                 number_at(args, 0)?,

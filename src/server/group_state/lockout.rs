@@ -11,11 +11,18 @@ use crate::server::supervised::commands::VEDETTE;
 use crate::session::SessionId;
 use crate::session::login::Login;
 
-/// The cluster bus and slot moves use the login of replication, and REPLCONF.
 const REPLICATION_COMMANDS: [&str; 3] = ["ping", "replconf", "psync"];
+/// The cluster bus and slot moves use the login of replication.
+const CLUSTER_COMMANDS: [&str; 2] = ["replconf|vedette-bus", "replconf|vedette-import"];
 /// Supervision works without these subcommands.
-const OPTIONAL: [&str; 5] =
-    ["vedette|drill", "vedette|restore", "vedette|shareusers", "vedette|takeover", "vedette|verify"];
+const OPTIONAL: [&str; 6] = [
+    "vedette|drill",
+    "vedette|proxy",
+    "vedette|restore",
+    "vedette|shareusers",
+    "vedette|takeover",
+    "vedette|verify",
+];
 
 /// The error is the reply for the client.
 pub(super) fn check(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Result<(), String> {
@@ -28,12 +35,40 @@ pub(super) fn check(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Result
              auth-pass, or use `vedette rotate`"
         ));
     }
+    check_protected_mode(cx, peers, updates)?;
     check_replication(cx, peers, updates)
+}
+
+/// Removes the updates that [`check`] refuses.
+pub(super) fn keep_harmless(cx: &Context, peers: Peers<'_>, updates: &mut Updates) {
+    if check(cx, peers, updates).is_err() {
+        updates.retain(|name, user| check(cx, peers, &Updates::from([(name.clone(), user.clone())])).is_ok());
+    }
+}
+
+/// Without a password for `default`, protected mode refuses every user of another machine.
+fn check_protected_mode(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Result<(), String> {
+    let opens =
+        updates.get("default").and_then(Option::as_ref).is_some_and(|it| it.enabled && it.no_password);
+    let replicas = peers.replication.replicas().listed().map(|replica| replica.session);
+    let mut sessions = peers.supervisor.fleet_sessions().chain(replicas).filter_map(|id| cx.hub.session(id));
+    if opens
+        && cx.config.protected_mode
+        && cx.hub.auth.is_required()
+        && sessions.any(|session| !session.peer.ip().to_canonical().is_loopback())
+    {
+        return Err("ERR this change would lock out the sentinels and replicas of other machines: protected mode \
+                    refuses them if the default user has no password; keep one, or first set protected-mode no"
+            .to_owned());
+    }
+    Ok(())
 }
 
 /// Checks the change of another server, which does not know this one's `masteruser` and `masterauth`.
 pub(crate) fn check_request(cx: &Context, peers: Peers<'_>, request: &UserRequest) -> Result<(), String> {
-    let updates = request.users.iter().filter_map(|(name, value)| {
+    let logins = replication_logins(cx, peers);
+    let updates = logins.iter().filter_map(|login| {
+        let (name, value) = request.users.get_key_value(&login.user)?;
         let user = match value.as_ref()? {
             SharedUser::Rules(text) => Some(resolve(cx, Definition::decode(name, text).ok()?)),
             SharedUser::Deleted { .. } => None,
@@ -43,7 +78,7 @@ pub(crate) fn check_request(cx: &Context, peers: Peers<'_>, request: &UserReques
     check_replication(cx, peers, &updates.collect())
 }
 
-fn check_replication(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Result<(), String> {
+fn replication_logins(cx: &Context, peers: Peers<'_>) -> Vec<Login> {
     let password = cx.config.masterauth.as_ref().map(Secret::expose_bytes);
     let mut servers =
         vec![Login::new(cx.config.masteruser.as_deref().unwrap_or("default"), password.as_deref())];
@@ -53,7 +88,13 @@ fn check_replication(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Resul
         let replicas = peers.replication.replicas().listed().filter(|it| members.contains(&it.address));
         servers.extend(replicas.filter_map(|replica| login_of(cx, replica.session)));
     }
-    match servers.iter().find_map(|login| lost_access(cx, updates, login, &REPLICATION_COMMANDS)) {
+    servers
+}
+
+fn check_replication(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Result<(), String> {
+    let in_cluster = CLUSTER_COMMANDS.into_iter().filter(|_| cx.config.cluster.enabled);
+    let commands = Vec::from_iter(REPLICATION_COMMANDS.into_iter().chain(in_cluster));
+    match replication_logins(cx, peers).iter().find_map(|login| lost_access(cx, updates, login, &commands)) {
         None => Ok(()),
         Some(loss) => Err(format!(
             "ERR this change would lock out replication: {loss}; first change masteruser or masterauth on every \
@@ -76,5 +117,6 @@ fn lost_access(cx: &Context, updates: &Updates, login: &Login, commands: &[&str]
         return Some(format!("the user '{name}' would no longer accept the login that is in use"));
     }
     let lost = commands.iter().find(|command| old.may_run(command) && !new.may_run(command))?;
-    Some(format!("the user '{name}' needs +{lost}"))
+    let rule = if CLUSTER_COMMANDS.contains(lost) { "replconf" } else { lost };
+    Some(format!("the user '{name}' needs +{rule}"))
 }

@@ -1,10 +1,10 @@
-//! The queue of ACL changes. The first one is offered to the leader as a [`UserRequest`]. It takes effect here only
-//! when the committed state arrives, so a failed request changes nothing.
+//! The queue of ACL changes. The first one is offered to the leader, in parts if it is large. A command takes
+//! effect here only when the committed state arrives, so a failed request changes nothing.
 
-use super::change::Change;
+use super::change::{Change, Part};
 use super::users::{Updates, Users};
 use super::{Peers, lockout};
-use crate::model::shared_state::{REQUEST_PUSH, RequestOutcome, SharedState, UserRequest};
+use crate::model::shared_state::{REQUEST_PUSH, RequestOutcome, SharedState};
 use crate::resp::{Protocol, Writer};
 use crate::server::Level;
 use crate::server::context::Context;
@@ -12,12 +12,14 @@ use crate::session::{Class, Close, SessionId};
 use crate::stdx::text::one_line;
 use crate::stdx::time::{Duration, Instant};
 use bytes::Bytes;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 const QUEUE_MAX: usize = 1024;
 const PUSH_PERIOD: Duration = Duration::from_millis(100);
 /// Longer than an election.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// Until edits that the group has refused are offered again.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// A script may remove a password right after it has given the sentinels a new one, which they have yet to try.
 const LOCKOUT_GRACE: Duration = Duration::from_millis(300);
 const NO_LEADER: &str = "TRYAGAIN no sentinel leader has confirmed this ACL change, which may still take effect; \
@@ -26,9 +28,10 @@ const NO_LEADER: &str = "TRYAGAIN no sentinel leader has confirmed this ACL chan
 #[derive(Default)]
 pub(super) struct Requests {
     queue: VecDeque<Queued>,
-    /// The request for the first change, and its result.
-    open: Option<(UserRequest, Updates)>,
+    /// The request for the first change, and all updates that this change still needs.
+    open: Option<(Part, Updates)>,
     due_at: Option<Instant>,
+    edits_not_before: Instant,
 }
 
 struct Queued {
@@ -37,6 +40,10 @@ struct Queued {
     change: Change,
     /// The start of the timeout. Each commit restarts it, because a long queue is not a failure.
     since: Option<Instant>,
+    /// The users of the parts that are committed.
+    committed: BTreeSet<String>,
+    /// How many users the change has deleted without the group.
+    deleted_locally: usize,
 }
 
 impl Requests {
@@ -44,7 +51,7 @@ impl Requests {
         self.queue.is_empty()
     }
 
-    pub(super) fn open(&self) -> Option<&UserRequest> {
+    pub(super) fn open(&self) -> Option<&Part> {
         self.open.as_ref().map(|(request, _)| request)
     }
 
@@ -60,7 +67,7 @@ impl Requests {
         if self.queue.len() >= QUEUE_MAX {
             return Err(format!("TRYAGAIN {QUEUE_MAX} ACL changes are already waiting for the sentinels"));
         }
-        self.queue.push_back(Queued { client, change, since: None });
+        self.queue.push_back(Queued::new(client, change));
         Ok(())
     }
 
@@ -68,7 +75,7 @@ impl Requests {
     pub(super) fn push_once(&mut self, change: Change) {
         let kind = std::mem::discriminant(&change);
         if !self.queue.iter().any(|queued| std::mem::discriminant(&queued.change) == kind) {
-            self.queue.push_back(Queued { client: None, change, since: None });
+            self.queue.push_back(Queued::new(None, change));
         }
     }
 
@@ -82,22 +89,26 @@ impl Requests {
         peers: Option<Peers<'_>>,
         now: Instant,
     ) {
+        let has_sentinel = peers.is_some_and(|peers| peers.supervisor.fleet_sessions().next().is_some());
+        if has_sentinel && users.has_edits_to_offer() && now >= self.edits_not_before {
+            self.push_once(Change::Edits);
+        }
         for queued in self.queue.iter_mut().rev().take_while(|queued| queued.since.is_none()) {
             queued.since = Some(now);
         }
         while self.due_at.is_none_or(|at| now >= at)
-            && let Some(first) = self.queue.front()
+            && let Some(first) = self.queue.front_mut()
         {
             let waited = now.since(first.since.unwrap_or(now));
             let result = match peers {
                 _ if waited >= TIMEOUT => Some(Err(NO_LEADER.to_owned())),
                 Some(peers) => self.offer(cx, users, state, peers, waited),
-                None => Some(first.change.updates(cx, users, state).and_then(|updates| {
+                None => Some(first.updates(cx, users, state).and_then(|updates| {
                     first.apply_locally(cx, users, updates, "this server does not share users")
                 })),
             };
             match result {
-                Some(result) => self.finish(cx, users, result),
+                Some(result) => self.finish(cx, users, state, now, result),
                 None => self.due_at = Some(now + PUSH_PERIOD),
             }
         }
@@ -107,22 +118,30 @@ impl Requests {
         &mut self,
         cx: &mut Context,
         users: &mut Users,
+        state: &SharedState,
         now: Instant,
         id: u64,
         outcome: RequestOutcome,
     ) {
-        let Some((_, updates)) = self.open.take_if(|(request, _)| request.id == id) else { return };
+        let Some((part, updates)) = self.open.take_if(|(part, _)| part.id() == id) else { return };
         self.due_at = None;
-        let result = match (outcome, self.queue.front()) {
-            (RequestOutcome::Conflict, _) | (_, None) => return,
-            (RequestOutcome::Applied, _) => Ok(()),
-            (RequestOutcome::Failed(error), _) => Err(error),
-            (RequestOutcome::Local(reason), Some(first)) => first.apply_locally(cx, users, updates, &reason),
+        let Some(first) = self.queue.front_mut() else { return };
+        let has_more_parts = outcome == RequestOutcome::Applied && part.names().len() < updates.len();
+        let result = match outcome {
+            RequestOutcome::Conflict => return,
+            RequestOutcome::Applied => {
+                first.committed.extend(part.names().cloned());
+                Ok(())
+            }
+            RequestOutcome::Failed(error) => Err(error),
+            RequestOutcome::Local(reason) => first.apply_locally(cx, users, updates, &reason),
         };
         if result.is_ok() {
             self.queue.iter_mut().for_each(|queued| queued.since = Some(now));
         }
-        self.finish(cx, users, result);
+        if !has_more_parts {
+            self.finish(cx, users, state, now, result);
+        }
     }
 
     /// Offers the first change to the sentinels. Returns its result if it ends without them.
@@ -135,18 +154,22 @@ impl Requests {
         waited: Duration,
     ) -> Option<Result<(), String>> {
         if self.open.is_none() {
-            let change = &self.queue.front()?.change;
-            let updates = match change.updates(cx, users, state) {
+            let first = self.queue.front()?;
+            let mut updates = match first.updates(cx, users, state) {
                 Ok(updates) if !updates.is_empty() => updates,
                 result => return Some(result.map(drop)),
             };
             // The lockout check needs a sentinel's login.
             peers.supervisor.fleet_sessions().next()?;
             if let Err(refusal) = lockout::check(cx, peers, &updates) {
-                return (waited >= LOCKOUT_GRACE).then_some(Err(refusal));
+                // Edits are independent, and one of them may be a revocation.
+                lockout::keep_harmless(cx, peers, &mut updates);
+                if updates.is_empty() || !matches!(first.change, Change::Edits) {
+                    return (waited >= LOCKOUT_GRACE).then_some(Err(refusal));
+                }
             }
-            match change.request(cx, users, state, &updates) {
-                Ok(request) => self.open = Some((request, updates)),
+            match first.change.first_part(cx, users, state, &updates) {
+                Ok(part) => self.open = Some((part, updates)),
                 Err(error) => return Some(Err(error)),
             }
         }
@@ -155,21 +178,38 @@ impl Requests {
     }
 
     /// Removes the first change and answers its client.
-    fn finish(&mut self, cx: &mut Context, users: &mut Users, result: Result<(), String>) {
+    fn finish(
+        &mut self,
+        cx: &mut Context,
+        users: &mut Users,
+        state: &SharedState,
+        now: Instant,
+        result: Result<(), String>,
+    ) {
         (self.open, self.due_at) = (None, None);
-        let Some(Queued { client, change, .. }) = self.queue.pop_front() else { return };
+        let Some(Queued { client, change, committed, deleted_locally, .. }) = self.queue.pop_front() else {
+            return;
+        };
         let mut reply = Vec::new();
         let mut out = Writer::new(&mut reply, Protocol::Resp2);
         match (result, change) {
-            (Err(error), Change::Replace(_)) => {
-                let message =
-                    format!("aclfile: the edited users were not changed ({error}); retry with ACL LOAD");
-                cx.log(Level::Error, message);
+            (result, Change::Edits) => {
+                // The edits stay until their entries arrive.
+                self.edits_not_before = now + if result.is_ok() { PUSH_PERIOD } else { RETRY_DELAY };
+                if let Some(error) = result.err().filter(|error| !error.starts_with("TRYAGAIN")) {
+                    users.on_edits_refused(cx, &error);
+                }
             }
-            (Err(error), _) => out.error(&one_line(&error)),
-            (Ok(()), Change::DeleteUsers(names)) => out.integer(users.count_deletions(&names) as i64),
-            (Ok(()), Change::Load(loaded)) => {
-                users.set_files(cx, loaded);
+            (Err(error), _) if committed.is_empty() => out.error(&one_line(&error)),
+            (Err(error), _) => {
+                out.error(&one_line(&format!("{error}; {} users are already changed", committed.len())));
+            }
+            (Ok(()), Change::DeleteUsers(names)) => {
+                out.integer((users.count_deletions(&names).max(deleted_locally)) as i64);
+            }
+            (Ok(()), Change::Load(files)) => {
+                let updates = users.on_loaded(cx, state, files);
+                users.install(cx, updates, client);
                 out.ok();
             }
             (Ok(()), _) => out.ok(),
@@ -183,8 +223,19 @@ impl Requests {
 }
 
 impl Queued {
+    fn new(client: Option<SessionId>, change: Change) -> Self {
+        Queued { client, change, since: None, committed: BTreeSet::new(), deleted_locally: 0 }
+    }
+
+    /// What is left to do.
+    fn updates(&self, cx: &Context, users: &Users, state: &SharedState) -> Result<Updates, String> {
+        let mut updates = self.change.updates(cx, users, state)?;
+        updates.retain(|name, _| !self.committed.contains(name));
+        Ok(updates)
+    }
+
     fn apply_locally(
-        &self,
+        &mut self,
         cx: &mut Context,
         users: &mut Users,
         updates: Updates,
@@ -192,10 +243,13 @@ impl Queued {
     ) -> Result<(), String> {
         match self.change {
             Change::Adopt { .. } => return Err(format!("ERR the users cannot be shared: {reason}")),
-            Change::KeepDeletions | Change::DefaultPasswords => {}
+            Change::Edits => return Err(format!("TRYAGAIN {reason}")),
+            Change::DefaultPasswords => {}
             _ => {
                 cx.log(Level::Warning, format!("an ACL change applies to this server only: {reason}"));
+                let count = cx.hub.auth.acl.table().len();
                 users.install(cx, updates, self.client);
+                self.deleted_locally = count.saturating_sub(cx.hub.auth.acl.table().len());
             }
         }
         Ok(())

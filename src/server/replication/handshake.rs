@@ -4,6 +4,7 @@
 use super::disk_load::SyncOptions;
 use super::snapshot_channel::ChannelProtocol;
 use crate::config::Secret;
+use crate::model::shared_state::{self, Revision};
 use crate::model::{Address, Epoch, Offset, ReplId, RunId};
 use crate::resp::RedisError;
 use crate::resp::encode::auth_command;
@@ -99,6 +100,7 @@ enum Step {
     Version,
     Group,
     Epoch,
+    SharedState,
     Presence,
     Psync,
     /// These three run on the second connection.
@@ -118,7 +120,11 @@ pub struct Handshake {
     step: Step,
     /// This server has a group id, and the master is supervised without one.
     master_lacks_group_id: bool,
+    /// `None` for a stock server.
+    master_epoch: Option<Epoch>,
     is_master_bundled: bool,
+    shared_revision: Option<Revision>,
+    shared_state: Option<Vec<u8>>,
     channel_protocols: Vec<ChannelProtocol>,
     /// The master's ID of the main connection, in Redis' protocol.
     main_client_id: Option<u64>,
@@ -134,7 +140,10 @@ impl Handshake {
             cluster_node_id: None,
             step: Step::Start,
             master_lacks_group_id: false,
+            master_epoch: None,
             is_master_bundled: false,
+            shared_revision: None,
+            shared_state: None,
             channel_protocols: Vec::new(),
             main_client_id: None,
             snapshot_position: None,
@@ -151,6 +160,25 @@ impl Handshake {
     #[must_use]
     pub(crate) fn with_cluster_node_id(self, cluster_node_id: Option<String>) -> Self {
         Handshake { cluster_node_id, ..self }
+    }
+
+    /// Asks a bundled server for its shared state, if that is newer than `revision`. The caller must then follow
+    /// [`Self::take_shared_state`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_shared_revision(self, shared_revision: Option<Revision>) -> Self {
+        Handshake { shared_revision, ..self }
+    }
+
+    /// Whether the next reply may be a shared state, which is far longer than the others.
+    pub(crate) fn awaits_shared_state(&self) -> bool {
+        self.step == Step::SharedState
+    }
+
+    /// The shared state that the last reply has held, or the error that has denied it.
+    #[doc(hidden)]
+    pub fn take_shared_state(&mut self) -> Option<Vec<u8>> {
+        self.shared_state.take()
     }
 
     /// Offers to take the snapshot on a second connection. The caller must then follow
@@ -219,23 +247,28 @@ impl Handshake {
                     self.epoch()
                 }
             },
-            Step::Epoch if self.terms.presence_in.is_some() => {
-                self.step = Step::Presence;
-                send_command(&[
-                    "REPLCONF",
-                    "vedette-awaits",
-                    self.terms.presence_in.as_deref().unwrap_or_default(),
-                ])
+            Step::Epoch => {
+                self.master_epoch = text.strip_prefix(':').and_then(|epoch| epoch.parse().ok());
+                self.is_master_bundled = text.starts_with(':');
+                // A server without an epoch is not supervised.
+                match self.shared_revision.filter(|_| self.master_epoch > Some(0)) {
+                    Some(revision) => {
+                        self.step = Step::SharedState;
+                        send_command(&["REPLCONF", shared_state::REPLCONF_OPTION, &revision.to_string()])
+                    }
+                    None => self.presence_or_psync(),
+                }
+            }
+            // An earlier release answers with an error.
+            Step::SharedState => {
+                let is_answer = line.starts_with(b"+{") || line.starts_with(b"-NOPERM");
+                self.shared_state = is_answer.then(|| line[1..].to_vec());
+                self.presence_or_psync()
             }
             Step::Presence => match error {
                 Some(why) => Outcome::Failed(Fault::Presence(why.to_owned())),
                 None => Outcome::Listed,
             },
-            Step::Epoch => {
-                let shown = text.strip_prefix(':').and_then(|epoch| epoch.parse().ok());
-                self.is_master_bundled = text.starts_with(':');
-                self.psync(shown)
-            }
             Step::Psync => match self.open_channel(&text).unwrap_or_else(|| psync_answer(&text)) {
                 // Reinstalled sentinels start their epochs again, so an empty master can pass the epoch check.
                 Outcome::Full { .. } | Outcome::Send(_) if self.master_lacks_group_id => {
@@ -367,6 +400,12 @@ impl Handshake {
     fn epoch(&mut self) -> Outcome {
         self.step = Step::Epoch;
         send_command(&["REPLCONF", "vedette-epoch", &self.terms.epoch.to_string()])
+    }
+
+    fn presence_or_psync(&mut self) -> Outcome {
+        let Some(group) = &self.terms.presence_in else { return self.psync(self.master_epoch) };
+        self.step = Step::Presence;
+        send_command(&["REPLCONF", "vedette-awaits", group])
     }
 
     /// A supervised replica never syncs from a master of an older epoch (guarantee P4). Otherwise a master

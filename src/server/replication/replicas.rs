@@ -150,6 +150,10 @@ impl Replicas {
         limit: &OutputLimit,
     ) {
         let Some(replica) = self.by_session.get_mut(&session) else { return };
+        // Before PSYNC a connection has received nothing, so it must not renew the write lease.
+        if replica.phase == Phase::Handshake {
+            return;
+        }
         replica.heard_at = now;
         if replica.unconfirmed_dialect.take().is_some() {
             self.refusals.sync_succeeded(&replica.address);

@@ -1,7 +1,7 @@
 //! The ACL command and its subcommands.
 
 use super::catalogue;
-use super::{Denied, Order, Selector};
+use super::{Denied, Order, Selector, check_count, definitions_in};
 use crate::resp::Writer;
 use crate::resp::command::prelude::*;
 use crate::session::client::{unknown_subcommand, wrong_subcommand};
@@ -93,6 +93,8 @@ fn acl(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &mut
             }
             let save = subcommand == b"save";
             let text = save.then(|| hub.auth.acl.text());
+            // Shared users come on top of those of the file, and the next start would refuse so many.
+            check_count(definitions_in(text.as_deref().unwrap_or_default())).map_err(error)?;
             // The daemon replies after reading or writing the file.
             hub.auth.acl.order = Some(text.map_or(Order::Load, |text| Order::Save { text }));
         }

@@ -9,6 +9,7 @@ pub mod catalogue;
 mod check;
 pub mod command;
 mod databases;
+mod internal;
 pub mod log;
 pub mod selector;
 pub mod user;
@@ -138,8 +139,8 @@ impl Acl {
     pub(crate) fn edited_user(&self, name: &str, rules: &[Vec<u8>], is_repeat: bool) -> Result<User, String> {
         check_name(name)?;
         let known = self.users.get(name);
-        if known.is_none() && self.users.len() >= USERS_MAX {
-            return Err(format!("No more than {USERS_MAX} users; delete those that are not needed"));
+        if known.is_none() && self.users.len() > USERS_MAX {
+            return Err(too_many_users());
         }
         let mut user = known.cloned().unwrap_or_else(|| User::new(name));
         user.begin_with_channels(self.channels_open, known.is_none());
@@ -157,73 +158,100 @@ impl Acl {
     /// Adds or replaces users given as `name rules...` (from `sentinel.yaml` or the `user` directive). Each
     /// name may appear only once in `lines`.
     pub fn define<'a>(&mut self, lines: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
-        let mut seen: Vec<String> = Vec::new();
+        let defined = self.parse_definitions(lines)?;
+        self.users.extend(defined);
+        self.version += 1;
+        Ok(())
+    }
+
+    /// The users that [`Self::define`] would add.
+    pub(crate) fn parse_definitions<'a>(
+        &self,
+        lines: impl IntoIterator<Item = &'a str>,
+    ) -> Result<UserTable, String> {
+        let lines = Vec::from_iter(lines);
+        check_count(lines.iter().copied())?;
+        let mut users = UserTable::new();
         for line in lines {
-            let tokens = split(line);
-            let (name, rules) = tokens.split_first().ok_or("a user needs a name")?;
-            let name = String::from_utf8(name.clone()).map_err(|_| "a user name must be valid UTF-8")?;
-            if seen.contains(&name) {
+            let user = self.parse_user(line)?;
+            if let Some(User { name, .. }) = users.insert(user.name.clone(), user) {
                 return Err(format!(
                     "user '{name}': Duplicate user found. A user can only be defined once in config files"
                 ));
             }
-            let mut fresh = User::new(&name);
-            fresh.begin_with_channels(self.channels_open, true);
-            check_name(&name)?;
-            apply_all(rules, RULE_OF_FILE, |rule| fresh.apply(rule))
-                .map_err(|why| format!("user '{name}': {why}"))?;
-            self.users.insert(name.clone(), fresh);
-            seen.push(name);
         }
-        self.version += 1;
-        Ok(())
+        Ok(users)
+    }
+
+    /// `line` is `name rules...`.
+    fn parse_user(&self, line: &str) -> Result<User, String> {
+        let tokens = split(line);
+        let (name, rules) = tokens.split_first().ok_or("a user needs a name")?;
+        let name = std::str::from_utf8(name).map_err(|_| "a user name must be valid UTF-8")?;
+        check_name(name)?;
+        let mut user = User::new(name);
+        user.begin_with_channels(self.channels_open, true);
+        apply_all(rules, RULE_OF_FILE, |rule| user.apply(rule))
+            .map_err(|why| format!("user '{name}': {why}"))?;
+        Ok(user)
     }
 
     /// Replaces all users with those of an ACL file. On error nothing changes, and every error is reported
     /// with its line number.
     pub fn load(&mut self, text: &str, file: &str) -> Result<(), String> {
         self.users = self.parse_file(text, file)?;
+        self.users.entry("default".to_owned()).or_insert_with(User::default_user);
         self.version += 1;
         Ok(())
     }
 
+    /// The users that the file has a line for, which need not include `default`.
     pub(crate) fn parse_file(&self, text: &str, file: &str) -> Result<UserTable, String> {
-        let mut fresh = Acl::beginning_with_channels(self.channels_open);
-        let mut errors = Vec::new();
-        let mut seen: Vec<String> = Vec::new();
-        for (index, line) in text.lines().enumerate() {
-            // The last bytes of a password may happen to form a Unicode space.
-            let line = line.trim_start().trim_ascii_end();
+        check_count(definitions_in(text)).map_err(|why| format!("{file}: {why}"))?;
+        let (mut users, mut errors) = (UserTable::new(), Vec::new());
+        for (number, line) in (1..).zip(trimmed_lines(text)) {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            let Some(rest) = line.strip_prefix("user ") else {
-                errors.push(format!(
-                    "{file}:{}: line should start with user keyword followed by the username.",
-                    index + 1
-                ));
-                continue;
+            let parsed = match line.strip_prefix("user ") {
+                Some(rest) => self.parse_user(rest),
+                None => Err("line should start with user keyword followed by the username.".to_owned()),
             };
-            let name = rest.split_whitespace().next().unwrap_or_default().to_owned();
-            if seen.contains(&name) {
-                errors.push(format!("{file}:{}: duplicate user '{name}'", index + 1));
-                continue;
-            }
-            seen.push(name);
-            if let Err(why) = fresh.define([rest]) {
-                errors.push(format!("{file}:{}: {why}", index + 1));
+            match parsed.map(|user| users.insert(user.name.clone(), user)) {
+                Ok(None) => {}
+                Ok(Some(User { name, .. })) => {
+                    errors.push(format!("{file}:{number}: duplicate user '{name}'"))
+                }
+                Err(why) => errors.push(format!("{file}:{number}: {why}")),
             }
         }
-        if !errors.is_empty() {
-            return Err(errors.join(" "));
-        }
-        Ok(fresh.users)
+        if errors.is_empty() { Ok(users) } else { Err(errors.join(" ")) }
     }
 
     /// The ACL file contents, as written by ACL SAVE.
     pub fn text(&self) -> String {
         self.users.values().map(|user| user.text_in(self.has_latest_forms) + "\n").collect()
     }
+}
+
+fn trimmed_lines(text: &str) -> impl Iterator<Item = &str> {
+    // The last bytes of a password may happen to form a Unicode space.
+    text.lines().map(|line| line.trim_start().trim_ascii_end())
+}
+
+/// The `name rules...` of each line of an ACL file.
+pub(crate) fn definitions_in(text: &str) -> impl Iterator<Item = &str> {
+    trimmed_lines(text).filter_map(|line| line.strip_prefix("user "))
+}
+
+/// Comes before any rule is parsed, which takes far longer. `default` does not count.
+fn check_count<'a>(definitions: impl Iterator<Item = &'a str>) -> Result<(), String> {
+    let mut others = definitions.filter(|line| line.split_ascii_whitespace().next() != Some("default"));
+    others.nth(USERS_MAX).map_or(Ok(()), |_| Err(too_many_users()))
+}
+
+fn too_many_users() -> String {
+    format!("No more than {USERS_MAX} users; delete those that are not needed")
 }
 
 pub(crate) fn check_name(name: &str) -> Result<(), String> {

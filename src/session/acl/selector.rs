@@ -4,6 +4,7 @@
 use super::RuleError;
 use super::catalogue::{self, Access, R, W};
 use super::databases::{Databases, DbContext};
+use super::internal;
 use crate::resp::command::acl::Channels;
 use crate::session::unsupported;
 use crate::stdx::glob;
@@ -28,7 +29,7 @@ pub struct Selector {
     /// The base is `+@all` rather than `-@all`.
     all_commands: bool,
     /// Rules applied on top of the base, such as `+get` or `-@dangerous`. Rules without effect are omitted,
-    /// except those for unsupported commands.
+    /// except those for unsupported commands and those that allow an internal command by name.
     rules: Vec<String>,
     /// Bitmap of allowed commands, computed from the two fields above.
     allowed: [u64; WORDS],
@@ -73,9 +74,8 @@ impl Selector {
 
     fn set_all_commands(&mut self, all: bool) {
         self.all_commands = all;
-        self.rules.clear();
-        self.first_arguments.clear();
-        self.allowed = [if all { u64::MAX } else { 0 }; WORDS];
+        self.rules.retain(|rule| all && internal::is_explicit_grant(rule));
+        (self.allowed, self.first_arguments) = self.evaluate_rules();
     }
 
     /// Applies one rule that concerns commands, keys, channels or databases.
@@ -202,11 +202,13 @@ impl Selector {
             known != name && !known.strip_prefix(name).is_some_and(|rest| rest.starts_with('|'))
         });
         let (before, arguments) = self.evaluate_rules();
-        self.rules.push(format!("{}{name}", if adds { '+' } else { '-' }));
+        let rule = format!("{}{name}", if adds { '+' } else { '-' });
+        let is_explicit_grant = internal::is_explicit_grant(&rule);
+        self.rules.push(rule);
         let after = self.evaluate_rules();
         // A category rule without effect here may still override a rule for an unsupported command.
         let has_unsupported = || self.rules.iter().any(|rule| unsupported::is_rule_name(&rule[1..]));
-        if after == (before, arguments.clone()) && !has_unsupported() {
+        if after == (before, arguments.clone()) && !is_explicit_grant && !has_unsupported() {
             self.rules.pop();
         }
         (self.allowed, self.first_arguments) = after;
@@ -241,10 +243,27 @@ impl Selector {
         (allowed, arguments)
     }
 
+    fn has_entry(&self, index: usize) -> bool {
+        self.allowed[index / 64] & (1 << (index % 64)) != 0
+    }
+
+    /// Whether the command rules allow this command or subcommand with any arguments.
+    pub(super) fn has_command(&self, name: &str) -> bool {
+        catalogue::find(name).is_some_and(|index| self.has_entry(index))
+    }
+
+    /// Whether the rules contain `grant`, such as `+vedette`, alone or for this subcommand.
+    pub(super) fn names(&self, grant: &str, subcommand: &[u8]) -> bool {
+        self.rules.iter().any(|rule| match rule.split_once('|') {
+            Some((command, name)) => command == grant && subcommand.eq_ignore_ascii_case(name.as_bytes()),
+            None => rule.as_str() == grant,
+        })
+    }
+
     fn allows_command(&self, index: Option<usize>, argv: &[&[u8]]) -> bool {
         // A command missing from the catalogue requires `+@all`.
         let Some(index) = index else { return self.all_commands };
-        if self.allowed[index / 64] & (1 << (index % 64)) != 0 {
+        if self.has_entry(index) {
             return true;
         }
         let firsts = self.first_arguments.get(&index);
@@ -258,7 +277,15 @@ impl Selector {
     }
 
     pub fn may_read_all_keys(&self) -> bool {
-        self.all_keys || self.keys.iter().any(|known| known.access & R != 0 && known.pattern == b"*")
+        self.allows_all_keys(R)
+    }
+
+    pub(super) fn allows_all_keys(&self, access: Access) -> bool {
+        self.all_keys || self.keys.iter().any(|key| key.access & access == access && key.pattern == b"*")
+    }
+
+    pub(super) fn allows_all_channels(&self) -> bool {
+        self.all_channels
     }
 
     /// With `is_pattern` (PSUBSCRIBE), the pattern must equal an allowed pattern exactly.
@@ -284,7 +311,7 @@ impl Selector {
         if let Some(denied) = self.databases.check(index, argv, context) {
             return Some(denied);
         }
-        if !self.allows_command(index, argv) {
+        if !self.allows_command(index, argv) || !internal::allows(self, index, argv) {
             return Some(Denied::Command);
         }
         let access = catalogue::access(index, argv);

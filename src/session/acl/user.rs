@@ -71,6 +71,11 @@ impl User {
         !self.passwords.is_empty()
     }
 
+    /// Unlike [`Self::accepts`], it ignores `off` and `nopass`.
+    pub(crate) fn lists_password(&self, password: &[u8]) -> bool {
+        self.passwords.contains(&hash(password))
+    }
+
     pub(crate) fn has_passwords_of(&self, other: &User) -> bool {
         self.no_password == other.no_password && self.passwords == other.passwords
     }

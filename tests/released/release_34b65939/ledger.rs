@@ -23,6 +23,7 @@ const LOGS: &[&str] = &[
     "6960f0bb/observer.entries",
     "level-7/entries.bin",
     "34b65939/level-8.entries",
+    "level-9/shared-state.bin",
 ];
 
 /// Returns the digest after each entry, and all events.

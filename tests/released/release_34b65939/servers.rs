@@ -111,6 +111,10 @@ fn a_replica_of_the_released_master_has_its_checksums_and_takes_over_its_clients
     let (mut link, recorded) = (master.accept(), fixture("replication-stream.resp"));
     let mut stream = recorded.as_slice();
     for expected in parse_resp(&fixture("replica-handshake.resp")).iter().map(to_json) {
+        if expected[0] == "PSYNC" {
+            assert_eq!(to_json(&read_resp(&mut link))[1], "vedette-shared");
+            link.write_all(b"-ERR Unrecognized REPLCONF option: vedette-shared\r\n").unwrap();
+        }
         let (request, mut reply) = (to_json(&read_resp(&mut link)), String::new());
         assert_eq!([&request[0], &request[1]], [&expected[0], &expected[1]]);
         stream.read_line(&mut reply).unwrap();

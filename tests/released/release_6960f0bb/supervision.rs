@@ -119,6 +119,10 @@ fn a_replica_syncs_from_the_released_master() {
                 ["capa", "vedette-restore", "capa", "vedette-records", "capa", "rdb-channel-repl"]
                     .map(|word| json!(word)),
             ),
+            Some("?") => {
+                assert_eq!(to_json(&read_resp(&mut link))[1], "vedette-shared");
+                link.write_all(b"-ERR Unrecognized REPLCONF option: vedette-shared\r\n").unwrap();
+            }
             _ => {}
         }
         assert_eq!(to_json(&read_resp(&mut link)), expected);

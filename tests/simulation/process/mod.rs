@@ -20,7 +20,6 @@ use replica_link::{DiskLoad, ReplicaLink};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use vedette::model::cluster::ClusterMap;
-use vedette::model::shared_state::SharedState;
 use vedette::model::{Address, GroupId};
 use vedette::rdb::{self, PartEncoder, Position};
 use vedette::resp::{Reply, encode, reply};
@@ -146,6 +145,8 @@ pub struct Process {
     has_large_syncs: bool,
     /// A `StoreMap` that failed. The daemon retries it too.
     unstored_map: Option<Action>,
+    /// A write of the shared state has failed, so nothing may be appended to its file.
+    has_unstored_shared_state: bool,
     pub fsync_max_us: u64,
     aof_writer: Option<AofWriter>,
     inbound: BTreeMap<ConnectionId, Connection>,
@@ -184,7 +185,9 @@ impl Process {
         server.restore(now, record);
         server.restore_group_id(group_id.flatten());
         if let Some(bytes) = &directory.shared_state {
-            server.restore_shared_state(SharedState::decode(bytes).expect("the server stored a valid state"));
+            server
+                .restore_shared_file(bytes, directory.has_state_file())
+                .expect("the server stored a valid state");
         }
         server.loading_begins(now);
         server.introduce(address.port, 0, 1);
@@ -209,6 +212,7 @@ impl Process {
             is_disk_full: false,
             has_exited: false,
             unstored_map: None,
+            has_unstored_shared_state: false,
             is_cache: options.is_cache,
             has_large_syncs: options.has_large_syncs,
             fsync_max_us: FSYNC_USUAL_MAX_US,
@@ -448,8 +452,20 @@ impl Process {
                 return Some(Input::MapStored { cluster_id: map.id, layout: map.version.layout });
             }
             // The daemon would retry. Without that, more servers restart with an old state.
-            Action::StoreSharedState(_) if self.is_disk_full => {}
-            Action::StoreSharedState(bytes) => self.directory.shared_state = bytes.map(Vec::from),
+            Action::StoreSharedState(_) | Action::AppendSharedState(_) if self.is_disk_full => {
+                self.has_unstored_shared_state = true;
+            }
+            Action::StoreSharedState(bytes) => {
+                (self.directory.shared_state, self.has_unstored_shared_state) = (bytes.map(Vec::from), false);
+            }
+            Action::AppendSharedState(_) if self.has_unstored_shared_state => {}
+            Action::AppendSharedState(bytes) => {
+                self.directory
+                    .shared_state
+                    .as_mut()
+                    .expect("a journal begins with a whole state")
+                    .extend(bytes);
+            }
             Action::Release { ticket, .. } => {
                 self.directory.state.take_if(|_| disk.is_ok());
                 return Some(Input::Kept { ticket, result: disk });

@@ -176,7 +176,9 @@ impl ReplicaLink {
         self.deadline = now.mono + DIAL_MAX;
         let listed_for = if terms.is_brief { LISTED_BRIEFLY } else { LISTED };
         self.master = Some(terms.master.clone());
-        let mut handshake = Handshake::new(terms).with_membership(server.link_membership());
+        let mut handshake = Handshake::new(terms)
+            .with_membership(server.link_membership())
+            .with_shared_revision(server.link_shared_revision(now));
         if self.has_large_syncs {
             handshake = handshake.with_snapshot_channel(&server.link_sync_options());
         }
@@ -248,7 +250,11 @@ impl ReplicaLink {
                 self.deadline = now.mono + server.link_silence_max();
                 let Some(line) = take_line(input) else { return Ok(false) };
                 server.link_phase(now, generation, LinkPhase::Handshake)?;
-                match handshake.answer(&line) {
+                let outcome = handshake.answer(&line);
+                if let Some(state) = handshake.take_shared_state() {
+                    server.link_shared_state(now, &state);
+                }
+                match outcome {
                     Outcome::Send(argv) => {
                         if handshake.is_on_snapshot_channel() && self.channel.is_none() {
                             self.channel = self.master.clone().map(|master| (out.dial(master), Vec::new()));

@@ -7,7 +7,7 @@ use crate::model::Address;
 use crate::net::link::LinkEvent;
 use crate::net::peer_link::{self, Refusal};
 use crate::sentinel::ledger::LAST_COPY_LEVEL;
-use crate::sentinel::{Auth, Input, LinkError, PeerMessage};
+use crate::sentinel::{Auth, Input, LinkError, LoginResult, PeerMessage};
 use crate::stdx::time::Now;
 use slog::{debug, error, info, warn};
 
@@ -112,14 +112,19 @@ impl Shell {
                 Input::Replied { instance, request, reply }
             }
             LinkEvent::Called { whom: instance, message } => Input::Called { instance, message },
-            LinkEvent::Tried { whom: instance, accepted } => Input::LoginTried { instance, accepted },
+            LinkEvent::Tried { whom: instance, .. } => {
+                // The link may have gone down since, and then its next event says more.
+                let Some(result) = self.links.login_result(&instance) else { return Ok(()) };
+                self.log_refused_login(&instance, result);
+                Input::LoginChecked { instance, result }
+            }
         };
         // Ignore events that were queued before the link was removed.
         let (Input::LinkUp { instance }
         | Input::LinkDown { instance, .. }
         | Input::Replied { instance, .. }
         | Input::Called { instance, .. }
-        | Input::LoginTried { instance, .. }) = &input
+        | Input::LoginChecked { instance, .. }) = &input
         else {
             return Ok(());
         };
@@ -127,6 +132,15 @@ impl Shell {
             return Ok(());
         }
         self.input(now, input)
+    }
+
+    fn log_refused_login(&self, instance: &Address, result: LoginResult) {
+        let reason = match result {
+            LoginResult::CredentialsRefused => "it rejects the sentinel's credentials",
+            LoginResult::Rejected(rejection) => rejection.sentence(),
+            _ => return,
+        };
+        warn!(self.logger, "a new login to {} failed: {}", instance, reason);
     }
 
     /// Logs each fault once per instance, because reconnection attempts repeat it.

@@ -85,7 +85,7 @@ impl LeaseReporter {
     pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output, lease: &LeaseTracker) {
         let master = &view.group.master;
         // A master that rejects the sentinels may still have its lease from its replicas.
-        let is_unknown = view.master().is_some_and(Instance::refuses_login);
+        let is_unknown = view.master().is_some_and(Instance::refuses_link);
         if !view.group.bundled || view.group.failover.is_some() || is_unknown {
             self.lost_since = None;
             return;

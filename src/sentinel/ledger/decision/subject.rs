@@ -3,7 +3,10 @@
 use super::Decision;
 use crate::model::event::EventKind;
 use crate::sentinel::ledger::settings::group::required_level;
-use crate::sentinel::ledger::{BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL, MemberDecision};
+use crate::sentinel::ledger::shared_state::SharedChange;
+use crate::sentinel::ledger::{
+    BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL, LARGE_STATE_LEVEL, MemberDecision,
+};
 
 impl Decision {
     /// The minimum feature level at which this decision may be proposed.
@@ -19,6 +22,9 @@ impl Decision {
                 kind: EventKind::Degraded | EventKind::DurabilityRefused | EventKind::DurabilityRefusedEnd,
                 ..
             } => DURABILITY_LEVEL,
+            Decision::Shared { change: SharedChange::Forget { .. } | SharedChange::MergePart(_), .. } => {
+                LARGE_STATE_LEVEL
+            }
             Decision::Shard(_)
             | Decision::Archive(_)
             | Decision::Retired { .. }

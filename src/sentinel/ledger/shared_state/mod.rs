@@ -1,5 +1,6 @@
 //! The users and settings that the servers of a group or cluster share. A group that has none has no record.
 
+mod merge;
 mod record;
 #[cfg(test)]
 mod tests;
@@ -8,14 +9,16 @@ pub(crate) use record::SharedRecord;
 
 use super::decision::Decision;
 use super::events::{EventWriter, detail};
-use super::{ClusterDecision, Group, Ledger};
+use super::{ClusterDecision, Group, LARGE_STATE_LEVEL, Ledger};
 use crate::model::event::EventKind;
-use crate::model::shared_state::{BYTES_MAX, Entry, REVISION_MAX, SharedState, UserRequest};
+use crate::model::shared_state::{BYTES_MAX, REVISION_MAX, Revision, SharedState, UserRequest};
+use crate::model::upgrade::RAISE_LEVEL;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// For all groups and clusters together, because the ledger must fit into one snapshot.
-const TOTAL_BYTES_MAX: usize = 2 << 20;
+const TOTAL_BYTES_MAX: usize = 4 << 20;
+const LEVEL_8_TOTAL_BYTES_MAX: usize = 2 << 20;
 const EVENT_CHARS_MAX: usize = 200;
 
 /// The servers that share one state.
@@ -52,6 +55,10 @@ pub enum SharedChange {
     Merge(SharedState),
     /// Lets the ledger's state replace that of another group, which has this revision.
     Supersede(u64),
+    /// Like `Merge`, but the ledger does not yet include the revision of the server's state.
+    MergePart(SharedState),
+    /// Drops the entries of these users, unless they have changed after `up_to`.
+    Forget { names: Vec<String>, up_to: Revision },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +74,17 @@ impl SharedRecords {
 
     fn all(&self) -> impl Iterator<Item = &SharedRecord> {
         self.groups.values().chain(self.clusters.values())
+    }
+
+    fn total_bytes(&self) -> usize {
+        self.all().map(|record| record.bytes).sum()
+    }
+
+    fn of_mut(&mut self, scope: &Scope) -> &mut SharedRecord {
+        match scope {
+            Scope::Group(name) => self.groups.entry(name.clone()).or_default(),
+            Scope::Cluster(name) => self.clusters.entry(name.clone()).or_default(),
+        }
     }
 }
 
@@ -113,40 +131,69 @@ impl Ledger {
 
     /// The error reply if the change would have no effect.
     pub(crate) fn check_shared_change(&self, scope: &Scope, change: &SharedChange) -> Result<(), String> {
+        if self.groups_in(scope).next().is_none() {
+            return Err(no_such_scope(scope.name()));
+        }
+        self.shared_record(scope).unwrap_or(&SharedRecord::default()).check(change)?;
+        if self.feature_level() >= LARGE_STATE_LEVEL {
+            return Ok(());
+        }
         // The longest revision, so that the real one cannot make the state larger.
-        self.changed_record(scope, change, REVISION_MAX).map(drop)
+        self.level_8_record(scope, change, REVISION_MAX).map(drop)
     }
 
-    fn changed_record(
+    /// The error reply if the state may not grow by `bytes`. From level 9 on, only the leader checks this, so
+    /// that it can exempt revocations.
+    pub(crate) fn check_shared_growth(&self, bytes: usize) -> Result<(), String> {
+        if bytes == 0 || self.shared.total_bytes().saturating_add(bytes) <= TOTAL_BYTES_MAX {
+            return Ok(());
+        }
+        Err(format!(
+            "ERR the shared users and settings of all groups would exceed {} MiB; delete users, also from the \
+             servers' files, or move groups to another fleet of sentinels",
+            TOTAL_BYTES_MAX >> 20
+        ))
+    }
+
+    /// Unique in the fleet, so that a server from another group never appears to be up to date.
+    fn next_shared_revision(&self, at_ms: u64) -> Revision {
+        self.shared.all().map(|record| record.state.revision + 1).fold(at_ms.max(1), u64::max)
+    }
+
+    /// The changed record and what has changed, by the rules of release 0.2.0, which may apply the same log.
+    fn level_8_record(
         &self,
         scope: &Scope,
         change: &SharedChange,
         at_ms: u64,
-    ) -> Result<SharedRecord, String> {
-        let name = scope.name();
-        if self.groups_in(scope).next().is_none() {
-            return Err(no_such_scope(name));
-        }
-        // Unique in the fleet, so that a server from another group never appears to be up to date.
-        let revision = self.shared.all().map(|record| record.state.revision + 1).fold(at_ms.max(1), u64::max);
+    ) -> Result<(SharedRecord, Vec<String>), String> {
         let mut record = self.shared_record(scope).cloned().unwrap_or_default();
         let bytes_before = record.bytes;
-        record.apply(scope, change, revision)?;
-        let total = self.shared.all().map(|record| record.bytes).sum::<usize>() - bytes_before + record.bytes;
-        if record.bytes > BYTES_MAX {
-            Err(format!(
-                "ERR the shared users and settings of '{name}' would exceed {} KiB; delete users or shorten their rules",
-                BYTES_MAX >> 10
-            ))
-        } else if total > TOTAL_BYTES_MAX && record.bytes > bytes_before {
-            Err(format!(
-                "ERR the shared users and settings of all groups would exceed {} MiB; delete users, or move groups \
-                 to another fleet of sentinels",
-                TOTAL_BYTES_MAX >> 20
-            ))
+        let changed = record.apply_at_level_8(scope, change, self.next_shared_revision(at_ms));
+        let total = self.shared.total_bytes() - bytes_before + record.bytes;
+        let limit = if record.bytes > BYTES_MAX {
+            format!("'{}' would exceed {} KiB", scope.name(), BYTES_MAX >> 10)
+        } else if total > LEVEL_8_TOTAL_BYTES_MAX && record.bytes > bytes_before {
+            format!("all groups would exceed {} MiB", LEVEL_8_TOTAL_BYTES_MAX >> 20)
         } else {
-            Ok(record)
+            return Ok((record, changed));
+        };
+        Err(format!(
+            "ERR the shared users and settings of {limit}, the limit of this feature level; {RAISE_LEVEL}"
+        ))
+    }
+
+    /// Returns what has changed, or `None` if the change is refused.
+    fn change_record(&mut self, scope: &Scope, change: &SharedChange, at_ms: u64) -> Option<Vec<String>> {
+        self.groups_in(scope).next()?;
+        self.shared_record(scope).unwrap_or(&SharedRecord::default()).check(change).ok()?;
+        if self.feature_level() >= LARGE_STATE_LEVEL {
+            let revision = self.next_shared_revision(at_ms);
+            return Some(self.shared.of_mut(scope).apply(scope, change, revision));
         }
+        let (record, changed) = self.level_8_record(scope, change, at_ms).ok()?;
+        *self.shared.of_mut(scope) = record;
+        Some(changed)
     }
 
     pub(super) fn apply_shared(
@@ -155,27 +202,18 @@ impl Ledger {
         change: &SharedChange,
         writer: &mut EventWriter<'_>,
     ) {
-        let Ok(record) = self.changed_record(scope, change, writer.at_ms) else { return };
-        let (name, after) = (scope.name().to_owned(), record.state.clone());
-        let replaced = match scope {
-            Scope::Group(_) => self.shared.groups.insert(name, record),
-            Scope::Cluster(_) => self.shared.clusters.insert(name, record),
-        };
-        let before = replaced.unwrap_or_default().state;
-        let names: Vec<String> = changed_names("setting", &before.settings, &after.settings)
-            .chain(changed_names("user", &before.users, &after.users))
-            .collect();
+        let Some(changed) = self.change_record(scope, change, writer.at_ms) else { return };
         let summary: String = match change {
             SharedChange::Supersede(_) => "replaces the state of another group".to_owned(),
-            _ if names.is_empty() => return,
-            _ => names.join(", ").chars().take(EVENT_CHARS_MAX).collect(),
+            _ if changed.is_empty() => return,
+            _ => changed.join(", ").chars().take(EVENT_CHARS_MAX).collect(),
         };
         let event = writer.fleet(EventKind::SharedState, format!("{} {summary}", scope.name()));
         match scope {
             Scope::Group(name) => event.group.clone_from(name),
             Scope::Cluster(name) => detail(event, "cluster", name),
         }
-        detail(event, "revision", after.revision);
+        detail(event, "revision", self.shared.of_mut(scope).state.revision);
     }
 
     /// Follows a decision that may have removed a scope, or made a group a shard. A new cluster combines the states
@@ -201,15 +239,4 @@ impl Ledger {
             self.apply_shared(&scope, &change, writer);
         }
     }
-}
-
-fn changed_names<'a, T: PartialEq>(
-    kind: &'a str,
-    before: &'a BTreeMap<String, Entry<T>>,
-    after: &'a BTreeMap<String, Entry<T>>,
-) -> impl Iterator<Item = String> + 'a {
-    after
-        .iter()
-        .filter(|(name, entry)| before.get(*name).and_then(|old| old.value.as_ref()) != entry.value.as_ref())
-        .map(move |(name, _)| format!("{kind} {}", name.escape_debug()))
 }

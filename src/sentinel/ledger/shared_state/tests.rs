@@ -8,6 +8,7 @@ use crate::model::{Address, GroupId};
 use crate::sentinel::ledger::cluster::{Assignment, Change};
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::ledger::{LAST_COPY_LEVEL, decision};
+use std::collections::BTreeSet;
 
 /// The clock stands still, so revisions must grow by themselves.
 fn apply(ledger: &mut Ledger, decision: Decision) {
@@ -85,7 +86,7 @@ fn a_deleted_user_does_not_return_after_its_tombstone_is_dropped() {
 }
 
 #[test]
-fn size_limits_refuse_growth_and_allow_deletion() {
+fn size_limits_of_level_8_refuse_growth_and_allow_deletion() {
     let groups = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
     let mut ledger = with_groups(&groups);
     for group in &groups[..8] {
@@ -127,4 +128,57 @@ fn a_new_cluster_combines_states_and_a_later_shard_takes_the_result() {
     apply(&mut ledger, Decision::Cluster(ClusterDecision::Change { cluster: "c".into(), change: add }));
     assert_eq!(names(&ledger, "late"), ["a", "b"]);
     assert!(ledger.shared.clusters["c"].includes(own) && ledger.shared.groups.is_empty());
+}
+
+fn at_level_9() -> Ledger {
+    let mut ledger = with_groups(&["a"]);
+    apply(&mut ledger, Decision::FeatureLevel { level: LARGE_STATE_LEVEL });
+    ledger
+}
+
+#[test]
+fn an_update_has_only_the_recent_changes() {
+    let mut ledger = at_level_9();
+    set_user(&mut ledger, "a", "ada", rules(1)).unwrap();
+    set_user(&mut ledger, "a", "bob", SharedUser::Deleted { in_files: true }).unwrap();
+    let since = state(&ledger, "a").revision;
+    set_user(&mut ledger, "a", "cy", rules(1)).unwrap();
+    change(&mut ledger, "a", SharedChange::Forget { names: vec!["bob".into(), "cy".into()], up_to: since })
+        .unwrap();
+    assert_eq!(names(&ledger, "a"), ["ada", "cy"]);
+
+    let update = ledger.shared.groups["a"].update_since(since);
+    assert_eq!((update.since, update.dropped), (since, vec!["bob".to_owned()]));
+    assert_eq!(Vec::from_iter(update.state.users.keys()), ["cy"]);
+    let restarted = Ledger::decode(&ledger.encode()).unwrap();
+    assert_eq!(*restarted.shared.groups["a"].update_since(since).state, state(&ledger, "a"));
+}
+
+#[test]
+fn a_merge_in_steps_has_the_result_of_a_whole_one() {
+    let mut source = at_level_9();
+    set_user(&mut source, "a", "gone", rules(1)).unwrap();
+    let old = state(&source, "a");
+    (0..7).for_each(|n| set_user(&mut source, "a", &n.to_string(), rules(100_000)).unwrap());
+    set_user(&mut source, "a", "gone", SharedUser::Deleted { in_files: false }).unwrap();
+    let up_to = state(&source, "a").revision;
+    change(&mut source, "a", SharedChange::Forget { names: vec!["gone".into()], up_to }).unwrap();
+    let new = state(&source, "a");
+
+    for order in [[&old, &new], [&new, &old]] {
+        let (mut ledger, scope, mut revisions) = (at_level_9(), Scope::Group("a".into()), BTreeSet::new());
+        for held in order {
+            let record = |ledger: &Ledger| ledger.shared_record(&scope).cloned().unwrap_or_default();
+            let mut is_done = false;
+            while !is_done {
+                let step;
+                (step, is_done) = record(&ledger).next_merge_step(&scope, held);
+                assert!(serde_json::to_vec(&step).unwrap().len() < BYTES_MAX);
+                change(&mut ledger, "a", step).unwrap();
+                assert_eq!(record(&ledger).includes(held.revision), is_done);
+                assert!(revisions.insert(record(&ledger).state.revision));
+            }
+        }
+        assert_eq!(state(&ledger, "a").users, new.users);
+    }
 }

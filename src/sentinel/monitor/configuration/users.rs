@@ -28,7 +28,8 @@ struct User {
 
 impl Users {
     pub fn parse(lines: impl Iterator<Item = impl AsRef<str>>) -> Self {
-        Users(lines.filter_map(|line| parse_user(line.as_ref())).collect())
+        let mut known = CommandDigests::new();
+        Users(lines.filter_map(|line| parse_user(line.as_ref(), &mut known)).collect())
     }
 
     /// Different programs know different commands, so they are compared only by the common ones.
@@ -53,11 +54,14 @@ impl Users {
     }
 }
 
-fn parse_user(line: &str) -> Option<(String, User)> {
+/// By the text of the command rules. Evaluating them is slow, and thousands of users have few different ones.
+type CommandDigests = BTreeMap<String, (u64, u64)>;
+
+fn parse_user(line: &str, known: &mut CommandDigests) -> Option<(String, User)> {
     let (name, rules) = line.strip_prefix("user ")?.split_once(' ')?;
     let passwords = rules.split(' ').filter(|rule| is_password(rule)).map(digest).collect();
     // A pattern contains no space, and a selector ends with a command rule.
-    let selectors = rules.split(" (").map(|selector| selector_digests(selector.trim_end_matches(')')));
+    let selectors = rules.split(" (").map(|selector| selector_digests(selector.trim_end_matches(')'), known));
     let (all, common): (BTreeSet<u64>, BTreeSet<u64>) = selectors.unzip();
     Some((name.to_owned(), User { passwords, rules: digest(all), common_rules: digest(common) }))
 }
@@ -67,14 +71,19 @@ fn is_password(rule: &str) -> bool {
 }
 
 /// The digest for all commands, and that for the common ones.
-fn selector_digests(selector: &str) -> (u64, u64) {
+fn selector_digests(selector: &str, known: &mut CommandDigests) -> (u64, u64) {
+    let rules = selector.split(' ').filter(|rule| !is_password(rule) && !IGNORED.contains(rule));
+    let (commands, patterns): (Vec<&str>, Vec<&str>) = rules.partition(|rule| rule.starts_with(['+', '-']));
+    let (all, common) = *known.entry(commands.join(" ")).or_insert_with(|| command_digests(&commands));
+    let patterns = BTreeSet::from_iter(patterns);
+    (digest((&patterns, all)), digest((&patterns, common)))
+}
+
+fn command_digests(rules: &[&str]) -> (u64, u64) {
     let mut allowed = vec![false; catalogue::entries().len()];
-    let (mut patterns, mut unknown) = (BTreeSet::new(), BTreeSet::new());
-    for rule in selector.split(' ').filter(|rule| !is_password(rule) && !IGNORED.contains(rule)) {
-        let Some(name) = rule.strip_prefix(['+', '-']) else {
-            patterns.insert(rule);
-            continue;
-        };
+    let mut unknown = BTreeSet::new();
+    for rule in rules {
+        let name = &rule[1..];
         let allows = rule.starts_with('+');
         if name == "@all" {
             allowed.fill(allows);
@@ -90,7 +99,7 @@ fn selector_digests(selector: &str) -> (u64, u64) {
     }
     let common =
         Vec::from_iter(COMMON_COMMANDS.split(' ').filter_map(catalogue::find).map(|index| allowed[index]));
-    (digest((&patterns, &allowed, &unknown)), digest((&patterns, common)))
+    (digest((&allowed, &unknown)), digest(common))
 }
 
 #[cfg(test)]

@@ -29,15 +29,9 @@ impl Monitor {
         instance.next_hello = now;
         instance.served = false;
         instance.login_refused = false;
+        instance.rejection = None;
         let group = instance.group.clone();
         self.wake_instance(address, now);
-        self.wake_group(&group, now);
-    }
-
-    pub(crate) fn login_tried(&mut self, now: Instant, address: &Address, accepted: bool) {
-        let Some(instance) = self.registry.get_mut(address) else { return };
-        instance.login_refused = !accepted;
-        let group = instance.group.clone();
         self.wake_group(&group, now);
     }
 
@@ -53,6 +47,11 @@ impl Monitor {
         instance.discount_idle_time(now);
         instance.link = Link::Down;
         instance.is_port_closed = why == LinkError::Refused;
+        instance.login_refused = why == LinkError::AuthRefused;
+        instance.rejection = match why {
+            LinkError::Rejected(rejection) => Some(rejection),
+            _ => None,
+        };
         instance.probe.failures += 1;
         instance.link_since = now;
         instance.asked.clear();

@@ -185,7 +185,7 @@ fn absence(
         return Some(Absence { up_to: 0, covered: true });
     }
     let committed = group.absence(address);
-    let away = committed.is_some() || sdown::suspect(instance, group, now) || instance.refuses_login();
+    let away = committed.is_some() || sdown::suspect(instance, group, now) || instance.refuses_link();
     let settled = group.sets.len() == 1 && !group.sync_set().members.is_empty();
     let listed_as = group.servers.get(address).and_then(|record| record.listed_as.as_ref());
     let listed_as = listed_as.unwrap_or(address);

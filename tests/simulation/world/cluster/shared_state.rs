@@ -10,6 +10,7 @@ use crate::simulation::world::{GROUP, MS, World};
 use crate::simulation::{SECOND, outcome, report};
 use vedette::model::Durability;
 use vedette::model::safeguard::Safeguard;
+use vedette::model::shared_state::SharedUser;
 use vedette::resp::Reply;
 use vedette::sentinel::Command;
 use vedette::stdx::Rng;
@@ -18,12 +19,15 @@ const STEP_US: u64 = 50 * MS;
 /// Each is set once, because a command without a reply may still be committed after a later one.
 const SETTINGS: [&str; 3] = ["slowlog-max-len", "acllog-max-len", "hash-max-listpack-entries"];
 const VALUE: &str = "777";
+/// Five such users exceed a log entry.
+const LARGE_USER_BYTES: usize = 60_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
     /// Adds a key pattern to the one user that all clients change.
     Grant(u64),
     Create(u64),
+    CreateLarge(u64),
     Delete(u64),
     Set(&'static str),
 }
@@ -33,6 +37,7 @@ impl Change {
         match self {
             Change::Grant(n) => format!("ACL SETUSER app ~key{n}:"),
             Change::Create(n) => format!("ACL SETUSER temp{n} on >secret{n}"),
+            Change::CreateLarge(n) => format!("ACL SETUSER large{n} ~{}", "k".repeat(LARGE_USER_BYTES)),
             Change::Delete(n) => format!("ACL DELUSER temp{n}"),
             Change::Set(name) => format!("SENTINEL SHARED SET {GROUP} {name} {VALUE}"),
         }
@@ -42,6 +47,7 @@ impl Change {
         match self {
             Change::Grant(n) => state.contains(&format!("~key{n}:")),
             Change::Create(n) => state.contains(&format!("user temp{n} ")),
+            Change::CreateLarge(n) => state.contains(&format!("user large{n} ")),
             Change::Delete(n) => !Change::Create(n).is_in(state),
             Change::Set(name) => state.contains(&format!("{name} {VALUE}")),
         }
@@ -93,7 +99,7 @@ impl Run {
     fn send(&mut self, node: usize, change: Change) {
         self.last_client += 1;
         if self.world.nodes[node].node.alive && !self.world.nodes[node].paused {
-            self.world.note(format!("client of server {node}: {}", change.command()));
+            self.world.note(format!("client of server {node}: {change:?}"));
             self.world.send_local_request(node, self.last_client, &change.command());
             self.open.push((node, self.last_client, change));
         }
@@ -246,6 +252,13 @@ impl Run {
             }
             run.has_slots(run.world.plan.nodes - 1)
         });
+        self.wait("end of the tombstones", |run| {
+            let state =
+                run.world.newest_ledger().and_then(|ledger| ledger.shared_state(ledger.group(GROUP)?));
+            state.is_some_and(|state| {
+                state.user_values().all(|(_, user)| matches!(user, SharedUser::Rules(_)))
+            })
+        });
         self.converge(self.world.plan.nodes);
         let plan = self.world.plan.clone();
         if self.world.checkers.failed() { Err(report(&plan, &outcome(self.world))) } else { Ok(()) }
@@ -323,6 +336,25 @@ fn a_ledger_that_lost_the_state_adopts_it_from_the_servers() {
     for seed in seeds(5) {
         let (shards, loss) = cases[seed as usize % cases.len()];
         passed(lose_ledger(seed, shards, loss));
+    }
+}
+
+/// The merge takes several log entries, and a server that was down still has a user whose tombstone is gone.
+#[test]
+fn new_sentinels_adopt_a_state_that_exceeds_a_log_entry() {
+    for seed in seeds(2) {
+        let mut run = Run::start(seed, 2 * (seed as usize % 2), 3, Durability::Async);
+        run.commit(0, Change::Create(1000));
+        run.acknowledged.clear();
+        run.inject(Kind::Kill, Who::Node(1), 12_000, 0);
+        run.commit(2, Change::Delete(1000));
+        run.world.run_until(run.world.now_us + 8 * SECOND);
+        let ledger = run.world.newest_ledger().unwrap();
+        assert!(ledger.shared_state(ledger.group(GROUP).unwrap()).unwrap().users.is_empty());
+        (0..5).for_each(|n| run.commit(0, Change::CreateLarge(n)));
+        run.world.replace_fleet(None, SECOND / 5);
+        run.change_users_for(1000);
+        passed(run.finish());
     }
 }
 

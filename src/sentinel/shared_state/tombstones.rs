@@ -1,0 +1,127 @@
+//! Drops the tombstones of deleted users that no server's files define. Only the servers know their files, so the
+//! leader asks them.
+
+use super::context::{Context, Member, members};
+use crate::model::Address;
+use crate::model::shared_state::{PartSize, Revision, SharedState, SharedUser, TombstoneQuery};
+use crate::resp::Reply;
+use crate::sentinel::ledger::shared_state::{Scope, SharedChange};
+use crate::sentinel::monitor::shared_state::SharedRequest;
+use crate::stdx::time::{Duration, Instant};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Between two passes. A tombstone lasts at least this long, in which a server of release 0.2.0 can ask to keep it.
+const INTERVAL: Duration = Duration::from_secs(3);
+/// Keeps the cost constant if files go on defining many deleted users.
+const PAUSE_PER_KEPT: Duration = Duration::from_millis(10);
+const REPLY_WAIT_MAX: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Default)]
+pub(super) struct Sweep {
+    /// The revision at the start of the last pass. The next pass covers the tombstones up to it.
+    horizon: Revision,
+    /// The revision of the newest tombstone that this pass covers.
+    up_to: Revision,
+    /// `None` if the state had no tombstone at `horizon`.
+    next_pass: Option<Instant>,
+    /// The names that this pass has yet to ask about.
+    candidates: Vec<String>,
+    batch: Option<Batch>,
+}
+
+#[derive(Debug)]
+struct Batch {
+    query: Arc<TombstoneQuery>,
+    unneeded: BTreeSet<String>,
+    awaited: BTreeSet<Address>,
+    since: Instant,
+}
+
+impl Sweep {
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.batch.as_ref().map(|batch| batch.since + REPLY_WAIT_MAX).or(self.next_pass)
+    }
+
+    pub(super) fn on_reply(&mut self, address: &Address, query: &Arc<TombstoneQuery>, reply: &Reply) {
+        let Some(batch) = self.batch.as_mut().filter(|batch| Arc::ptr_eq(&batch.query, query)) else {
+            return;
+        };
+        let Some(needed) = reply.as_array() else { return };
+        batch.awaited.remove(address);
+        let count =
+            needed.iter().filter_map(Reply::as_str).filter(|name| batch.unneeded.remove(*name)).count();
+        self.next_pass = self.next_pass.map(|at| at + PAUSE_PER_KEPT * count as u32);
+    }
+
+    /// Returns a change to propose.
+    pub(super) fn advance(&mut self, context: &mut Context<'_>, scope: &Scope) -> Option<SharedChange> {
+        let state = &context.ledger.shared_record(scope)?.state;
+        if let Some(batch) = self.batch.take() {
+            if batch.awaited.is_empty() && !batch.unneeded.is_empty() {
+                return Some(SharedChange::Forget {
+                    names: Vec::from_iter(batch.unneeded),
+                    up_to: self.up_to,
+                });
+            } else if !batch.awaited.is_empty() && context.now.since(batch.since) < REPLY_WAIT_MAX {
+                self.batch = Some(batch);
+                return None;
+            }
+        }
+        match self.next_pass {
+            Some(at) if at <= context.now && self.candidates.is_empty() => {
+                self.begin_pass(context, scope, state)
+            }
+            None if self.horizon != state.revision => {
+                (self.horizon, self.next_pass) = (state.revision, Some(context.now + INTERVAL));
+            }
+            _ => {}
+        }
+        if !self.candidates.is_empty() {
+            self.ask(context, scope);
+        }
+        None
+    }
+
+    fn begin_pass(&mut self, context: &Context<'_>, scope: &Scope, state: &SharedState) {
+        // Release 0.2.0 answers no query. It marks the deleted users that its files define.
+        let keeps_marked = members(context.ledger, scope).any(|member| context.needs_small_state(member));
+        let tombstones = Vec::from_iter(state.users.iter().filter(|(_, entry)| entry.is_tombstone()));
+        self.next_pass = (!tombstones.is_empty()).then(|| context.now + INTERVAL);
+        self.up_to = 0;
+        for (name, entry) in tombstones {
+            let is_kept = keeps_marked && entry.value == Some(SharedUser::Deleted { in_files: true });
+            if entry.revision <= self.horizon && !is_kept {
+                self.candidates.push(name.clone());
+                self.up_to = self.up_to.max(entry.revision);
+            }
+        }
+        self.horizon = state.revision;
+    }
+
+    fn ask(&mut self, context: &mut Context<'_>, scope: &Scope) {
+        let can_answer = |member: &Member<'_>| {
+            context.is_responsive(*member)
+                && !context.needs_small_state(*member)
+                && context.unknown_revision(*member).is_none()
+                && context.revision(*member) >= Some(self.up_to)
+        };
+        let is_alias = |member| context.instance(member).is_some_and(|server| server.ownership.is_alias());
+        let (asked, absent): (Vec<Member<'_>>, Vec<Member<'_>>) = members(context.ledger, scope)
+            .filter(|member| !context.is_unsupported(*member) && !is_alias(*member))
+            .partition(can_answer);
+        if asked.is_empty() {
+            return self.candidates.clear();
+        }
+        let mut size = PartSize::default();
+        let count = self.candidates.iter().take_while(|name| size.add_name(name)).count();
+        let names = Vec::from_iter(self.candidates.drain(..count));
+        let unneeded = BTreeSet::from_iter(names.iter().cloned());
+        let query = Arc::new(TombstoneQuery { names, has_absent_servers: !absent.is_empty() });
+        for member in &asked {
+            context.send(*member, SharedRequest::NeededTombstones(Arc::clone(&query)));
+        }
+        let awaited = asked.iter().map(|member| member.address.clone()).collect();
+        self.batch = Some(Batch { query, unneeded, awaited, since: context.now });
+    }
+}

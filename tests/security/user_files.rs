@@ -1,0 +1,375 @@
+//! Shared users beside the servers' own files: edits, deleted users, large files and new servers.
+
+use super::shared_users::{accepts, ask, await_stored, ok, ports, query, stored_file};
+use crate::support::fleet::{Builder, Daemon, Fleet, GROUP};
+use crate::support::{DEADLINE, Process, free_port};
+use rustix::process::Signal;
+use std::fs;
+use vedette::model::shared_state::SharedStatus;
+
+fn write_users(fleet: &Fleet, index: usize, text: &str) {
+    fs::write(fleet.dir.path().join(&fleet.data[index].name).join("users.acl"), text).unwrap();
+}
+
+/// Each server gets an aclfile with this text.
+fn start(builder: &Builder, text: &str) -> Fleet {
+    let mut fleet = builder.data_only();
+    for index in 0..fleet.data.len() {
+        fleet.data[index].kill();
+        write_users(&fleet, index, text);
+        fleet.data[index].add_arguments(&["--aclfile", "users.acl"]);
+        fleet.data[index].start();
+    }
+    builder.add_sentinels(&mut fleet);
+    fleet.await_ready(fleet.data.len() - 1);
+    fleet
+}
+
+fn restart(fleet: &mut Fleet, index: usize) {
+    await_stored(fleet, index, &[]);
+    fleet.data[index].kill();
+    fleet.data[index].start();
+}
+
+/// Repeats a change that a busy machine has delayed.
+fn commit(fleet: &Fleet, port: u16, line: &str) -> String {
+    let mut reply = String::new();
+    fleet.wait("the change is decided", DEADLINE, || {
+        reply = query(port, &[line]);
+        !reply.starts_with("TRYAGAIN")
+    });
+    reply
+}
+
+fn shared(fleet: &Fleet) -> SharedStatus {
+    serde_json::from_str(&ask(fleet.sentinels[0].port, &format!("SENTINEL SHARED STATUS {GROUP}"))).unwrap()
+}
+
+/// The evidence and the remedy of a problem of this kind, once it is listed.
+fn await_problem(fleet: &Fleet, kind: &str) -> String {
+    let mut text = None;
+    fleet.wait(kind, DEADLINE, || {
+        text = problem(fleet, kind);
+        text.is_some()
+    });
+    text.unwrap()
+}
+
+fn problem(fleet: &Fleet, kind: &str) -> Option<String> {
+    let found = fleet.status().problems.into_iter().find(|problem| problem.kind == kind);
+    found.map(|problem| format!("{} {}", problem.evidence, problem.remedy))
+}
+
+fn lines(prefix: &str, count: usize) -> String {
+    (0..count).map(|number| format!("user {prefix}{number} on >secret ~* +@read +@write\n")).collect()
+}
+
+#[test]
+fn an_edit_applies_without_sentinels_and_reaches_the_group_later() {
+    let mut fleet = start(&Fleet::builder().nodes(2).sentinels(1), "");
+    let [master, replica] = ports(&fleet);
+    (0..2).for_each(|index| write_users(&fleet, index, "user shop on >leaked\nuser guest on >secret\n"));
+    [master, replica].into_iter().for_each(|port| ok(port, "ACL LOAD"));
+
+    fleet.sentinels[0].kill();
+    write_users(&fleet, 1, "user shop on >fresh\n");
+    for _ in 0..2 {
+        restart(&mut fleet, 1);
+        assert!(accepts(replica, "shop fresh") && !accepts(replica, "shop leaked"));
+        assert!(!accepts(replica, "guest secret") && accepts(master, "guest secret"));
+    }
+    fleet.sentinels[0].start();
+    fleet.wait("the group takes the edit", DEADLINE, || accepts(master, "shop fresh"));
+    assert!(!accepts(master, "shop leaked") && !accepts(master, "guest secret"));
+
+    let text = await_problem(&fleet, "users-overridden");
+    assert!(text.contains(&format!(":{master} ")) && text.contains("'guest', 'shop'"), "{text}");
+    assert!(text.contains("ACL SAVE"), "{text}");
+    ok(master, "ACL SAVE");
+    fleet.wait("the files agree", DEADLINE, || problem(&fleet, "users-overridden").is_none());
+    fleet.wait("no file needs the tombstone", DEADLINE, || shared(&fleet).deleted_users.is_empty());
+}
+
+#[test]
+fn an_edit_that_precedes_a_command_does_not_undo_it() {
+    let mut fleet = start(&Fleet::builder().nodes(2).sentinels(1), "user back on >old\n");
+    let [master, replica] = ports(&fleet);
+    (0..2).for_each(|index| write_users(&fleet, index, "user guest on >secret\n"));
+    ok(master, "ACL LOAD");
+    assert_eq!(ask(master, "ACL DELUSER guest brief"), "1");
+    ok(master, "ACL SETUSER back on >new");
+    ok(master, "ACL SETUSER back +ping");
+    ok(master, "ACL SAVE");
+    fleet.wait("only the unloaded file needs a tombstone", DEADLINE, || {
+        shared(&fleet).deleted_users == ["guest"]
+    });
+    restart(&mut fleet, 1);
+    assert!(await_problem(&fleet, "users-overridden").contains(&format!(":{replica} ")));
+    assert!(
+        [master, replica].iter().all(|&port| !accepts(port, "guest secret") && accepts(port, "back new"))
+    );
+}
+
+#[test]
+fn user_directives_count_like_the_lines_of_an_aclfile() {
+    let builder = Fleet::builder().nodes(2).sentinels(1);
+    let mut fleet = builder.data_only();
+    let [master, replica] = ports(&fleet);
+    let (name, home) = (fleet.data[1].name.clone(), fleet.dir.path().join(&fleet.data[1].name));
+    let (conf, users) = (home.join("redis.conf"), home.join("users.conf"));
+    let text = format!("port {replica}\ndir {}\nreplicaof 127.0.0.1 {master}\n", home.display());
+    fs::write(&conf, format!("{text}include {}\n", users.display())).unwrap();
+    fs::write(&users, "user shop on >old\n").unwrap();
+    fleet.data[1].kill();
+    let args = vec!["server".to_owned(), conf.display().to_string()];
+    fleet.data[1] = Daemon::new(name, replica, crate::support::vedette(), args, home.join("log")).started();
+    builder.add_sentinels(&mut fleet);
+    fleet.await_ready(1);
+
+    ok(master, "ACL SETUSER shop on >shared");
+    fs::write(&users, "user shop on >edited\nuser guest on >secret\n").unwrap();
+    assert_eq!(ask(master, "ACL DELUSER guest"), "0");
+    restart(&mut fleet, 1);
+    assert!(!accepts(replica, "guest secret") && accepts(replica, "shop edited"));
+    fleet.wait("the group takes the edit", DEADLINE, || accepts(master, "shop edited"));
+    assert!(await_problem(&fleet, "users-overridden").contains("CONFIG REWRITE"));
+}
+
+#[test]
+fn only_the_text_of_a_line_decides_whether_it_is_an_edit() {
+    let file = "user gone on >secret\nuser shop on >secret\n";
+    let mut fleet = start(&Fleet::builder().nodes(2).sentinels(1), file);
+    let [master, replica] = ports(&fleet);
+    assert_eq!(ask(master, "ACL DELUSER gone"), "1");
+    ok(master, "ACL SETUSER shop off");
+    ok(master, "ACL SETUSER shop on");
+    write_users(&fleet, 1, &file.replace("shop on", "shop  off"));
+    fleet.data[1].add_arguments(&["--acl-pubsub-default", "allchannels"]);
+    restart(&mut fleet, 1);
+    fleet.wait("the group takes the edit", DEADLINE, || !accepts(master, "shop secret"));
+    assert!(!accepts(master, "gone secret") && !accepts(replica, "gone secret"));
+}
+
+#[test]
+fn an_empty_file_changes_the_group_only_with_acl_load() {
+    let mut fleet =
+        start(&Fleet::builder().nodes(2).sentinels(1), "user shop on >old\nuser own on >secret\n");
+    let [master, replica] = ports(&fleet);
+    ok(master, "ACL SETUSER shop resetpass >new");
+    write_users(&fleet, 1, "");
+    restart(&mut fleet, 1);
+    assert!(await_problem(&fleet, "shared-state-not-applied").contains("aclfile is empty"));
+    assert!(accepts(master, "shop new") && !accepts(replica, "shop new"));
+    write_users(&fleet, 1, "user shop on >old\nuser own on >secret\n");
+    fleet.data[1].signal(Signal::HUP);
+    fleet.wait("the group's user is back", DEADLINE, || accepts(replica, "shop new"));
+
+    write_users(&fleet, 1, "");
+    fleet.data[1].signal(Signal::HUP);
+    fleet.wait("the file is reloaded", DEADLINE, || query(replica, &["ACL USERS"]) == "default ");
+    assert_eq!(commit(&fleet, replica, "ACL LOAD"), "OK");
+    assert_eq!(ask(master, "ACL USERS"), "default ");
+}
+
+#[test]
+fn no_reload_opens_the_group_or_locks_out_its_sentinels() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    fs::write(secret.path(), "watch-secret\n").unwrap();
+    let watch = "user watch on >watch-secret ~* &* +@all\n";
+    let builder = Fleet::builder()
+        .nodes(2)
+        .sentinels(1)
+        .directive("masteruser", "watch")
+        .directive("masterauth", "watch-secret")
+        .extra(format!("    auth-user: watch\n    auth-pass-file: {}\n", secret.path().display()));
+    let fleet = start(&builder, &format!("{watch}user default on >data ~* &* +@all\n"));
+    let servers @ [master, replica] = ports(&fleet);
+    let admin = |port, line| query(port, &["AUTH watch watch-secret", line]);
+
+    write_users(&fleet, 1, &format!("{watch}user guest on >secret\n"));
+    assert_eq!(admin(replica, "ACL LOAD"), "OK");
+    for port in servers {
+        assert!(
+            ask(port, "PING").starts_with("NOAUTH") && accepts(port, "data") && accepts(port, "guest secret")
+        );
+    }
+
+    assert_eq!(admin(master, "ACL SETUSER watch -flushall"), "OK");
+    write_users(&fleet, 1, "user other off\n");
+    fleet.data[1].signal(Signal::HUP);
+    let text = await_problem(&fleet, "shared-state-not-applied");
+    assert!(text.contains("would lock out"), "{text}");
+    assert!(
+        servers.iter().all(|&port| accepts(port, "watch watch-secret") && !accepts(port, "guest secret"))
+    );
+    write_users(&fleet, 1, watch);
+    fleet.data[1].signal(Signal::HUP);
+    fleet.wait("the problem ends", DEADLINE, || problem(&fleet, "shared-state-not-applied").is_none());
+}
+
+#[test]
+fn requirepass_file_outlasts_a_missing_or_stale_line() {
+    let dir = tempfile::tempdir().unwrap();
+    let (password, aclfile) = (dir.path().join("password"), dir.path().join("users.acl"));
+    fs::write(&password, "current\n").unwrap();
+    for (text, admitted) in [
+        ("", "current"),
+        ("user default on nopass ~* +@all", "current"),
+        ("user default on >leaked ~* +@all", "current"),
+        ("user default on >current >second ~* +@all", "current second"),
+    ] {
+        fs::write(&aclfile, text).unwrap();
+        let [password, aclfile] = [&password, &aclfile].map(|path| path.to_str().unwrap());
+        let server = Process::vedette(&["--requirepass-file", password, "--aclfile", aclfile]);
+        for _ in 0..2 {
+            let logins = ["leaked", "current", "second"].into_iter().filter(|it| accepts(server.port, it));
+            assert_eq!(Vec::from_iter(logins).join(" "), admitted, "{text}");
+            assert!(ask(server.port, "PING").starts_with("NOAUTH"), "{text}");
+            assert_eq!(query(server.port, &["AUTH current", "ACL LOAD"]), "OK");
+        }
+    }
+}
+
+#[test]
+fn a_revocation_without_a_leader_outlasts_the_return_to_sharing() {
+    let fleet = Fleet::builder().nodes(2).sentinels(1).start();
+    let [master, replica] = ports(&fleet);
+    ok(master, "ACL SETUSER guest on >secret");
+    ok(replica, "CONFIG SET share-users no");
+    assert_eq!(ask(replica, "ACL DELUSER guest"), "1");
+    ok(replica, "CONFIG SET share-users yes");
+    assert!(!accepts(replica, "guest secret"));
+    fleet.wait("the group takes the deletion", DEADLINE, || !accepts(master, "guest secret"));
+}
+
+#[test]
+fn deleted_users_leave_nothing_and_do_not_return_with_a_server_that_was_down() {
+    let mut fleet = start(&Fleet::builder().sentinels(1), "user early on >secret\n");
+    let [master, _, absent] = ports(&fleet);
+    ok(master, "ACL SETUSER saved on >secret");
+    ok(absent, "ACL SAVE");
+    await_stored(&fleet, 2, &[]);
+    fleet.data[2].kill();
+    for round in 0..4 {
+        (0..2).for_each(|index| write_users(&fleet, index, &lines(&format!("round-{round}-"), 700)));
+        for index in 0..2 {
+            assert_eq!(commit(&fleet, fleet.data[index].port, "ACL LOAD"), "OK");
+        }
+    }
+    for index in 0..2 {
+        write_users(&fleet, index, "");
+        assert_eq!(commit(&fleet, fleet.data[index].port, "ACL LOAD"), "OK");
+    }
+    // The absent server has never heard of a shared user of this name.
+    fleet.wait("only one tombstone is left", DEADLINE, || shared(&fleet).deleted_users == ["early"]);
+    fleet.wait("the file shrinks", DEADLINE, || stored_file(&fleet, 0).metadata().unwrap().len() < 1000);
+
+    fleet.data[2].start();
+    fleet.wait("the server catches up", DEADLINE, || query(absent, &["ACL USERS"]) == "default ");
+    fleet.wait("its file needs both", DEADLINE, || shared(&fleet).deleted_users == ["early", "saved"]);
+    restart(&mut fleet, 2);
+    assert_eq!(query(absent, &["ACL USERS"]), "default ");
+}
+
+#[test]
+fn ten_thousand_users_are_shared_and_outlast_the_sentinels() {
+    let builder = Fleet::builder().nodes(2).sentinels(1);
+    let mut fleet = start(&builder, "");
+    let [master, replica] = ports(&fleet);
+    write_users(&fleet, 0, &lines("user-", 10_001));
+    assert!(ask(master, "ACL LOAD").contains("No more than 10000 users"));
+    write_users(&fleet, 0, &lines("user-", 10_000));
+    assert_eq!(commit(&fleet, master, "ACL LOAD"), "OK");
+    fleet.wait("the replica has the users", DEADLINE, || accepts(replica, "user-9999 secret"));
+    assert!(ask(master, "ACL SETUSER another").contains("No more than 10000 users"));
+
+    // The first write after the load may replace the file.
+    let sizes = [0, 1, 2].map(|number| {
+        assert_eq!(commit(&fleet, master, &format!("ACL SETUSER user-{number} off")), "OK");
+        await_stored(&fleet, 0, &[]);
+        stored_file(&fleet, 0).metadata().unwrap().len()
+    });
+    assert!(sizes.windows(2).any(|pair| pair[0].abs_diff(pair[1]) < 1000), "{sizes:?}");
+
+    fleet.sentinels.iter_mut().for_each(Daemon::kill);
+    fs::remove_dir_all(fleet.dir.path().join("sentinel-1")).unwrap();
+    fleet.sentinels.iter_mut().for_each(Daemon::start);
+    fleet.await_ready(1);
+    fleet.wait("new sentinels adopt the users", DEADLINE, || shared(&fleet).users.len() == 10_000);
+    assert_eq!(commit(&fleet, replica, "ACL DELUSER user-5"), "1");
+    assert!(!accepts(master, "user-5 secret") && !accepts(master, "user-2 secret"));
+    assert!(accepts(master, "user-6 secret"));
+
+    write_users(&fleet, 1, &lines("own-", 2));
+    fleet.data[1].signal(Signal::HUP);
+    fleet.wait("the file is reloaded", DEADLINE, || accepts(replica, "own-1 secret"));
+    assert!(
+        ask(replica, "ACL SAVE").contains("No more than 10000 users"),
+        "the next start would refuse the file"
+    );
+}
+
+#[test]
+fn a_full_state_refuses_new_users_and_accepts_revocations() {
+    let fleet = start(&Fleet::builder().nodes(1).sentinels(1), "user filed on >secret ~* +@all\n");
+    let [master] = ports(&fleet);
+    let patterns =
+        |count| String::from_iter((0..count).map(|number| format!(" ~{number}{}", "k".repeat(999))));
+    let large = |number| format!("user large-{number} on >secret{}\n", patterns(200));
+    write_users(&fleet, 0, &String::from_iter((0..22).map(large)));
+    assert!(commit(&fleet, master, "ACL LOAD").contains("would exceed 4 MiB"));
+    assert_eq!(ask(master, "ACL USERS"), "default filed ", "no part of the file has taken effect");
+
+    let mut names = 0..;
+    for count in [200, 20, 1, 0] {
+        let mut add = || {
+            commit(
+                &fleet,
+                master,
+                &format!("ACL SETUSER u{} on >a{}", names.next().unwrap(), patterns(count)),
+            )
+        };
+        let refusal = std::iter::repeat_with(&mut add).find(|reply| reply != "OK").unwrap();
+        assert!(refusal.contains("would exceed 4 MiB"), "{refusal}");
+    }
+    for change in ["u0 off", "u1 resetpass >b", "filed -flushall", "filed off"] {
+        assert_eq!(commit(&fleet, master, &format!("ACL SETUSER {change}")), "OK", "{change}");
+    }
+    assert_eq!(commit(&fleet, master, "ACL DELUSER filed unknown"), "1");
+    ok(fleet.sentinels[0].port, &format!("SENTINEL SHARED SET {GROUP} maxmemory 1gb"));
+}
+
+#[test]
+fn a_server_gets_the_login_of_the_sentinels_from_its_peers() {
+    let secrets = tempfile::tempdir().unwrap();
+    let builder =
+        Fleet::builder().nodes(2).sentinels(1).directive("user", "team on >secret ~team:* +@all -acl");
+    let mut fleet = builder.start();
+    let [master, replica] = ports(&fleet);
+    let use_password = |fleet: &mut Fleet, password: &str| {
+        assert_eq!(commit(fleet, master, &format!("ACL SETUSER watch on >{password} ~* &* +@all")), "OK");
+        let (secret, config) = (secrets.path().join(password), fleet.dir.path().join("sentinel-1.yaml"));
+        fs::write(&secret, format!("{password}\n")).unwrap();
+        let text = fs::read_to_string(&config).unwrap();
+        let own = text.split("    auth-user").next().unwrap();
+        fs::write(&config, format!("{own}    auth-user: watch\n    auth-pass-file: {}\n", secret.display()))
+            .unwrap();
+        fleet.sentinels[0].kill();
+        fleet.sentinels[0].start();
+    };
+    use_password(&mut fleet, "first");
+    fleet.await_ready(1);
+    assert!(query(master, &["AUTH team secret", "REPLCONF vedette-shared 0"]).starts_with("NOPERM"));
+
+    let new = free_port();
+    fleet.add_server(&builder, new, Some(master));
+    fleet.wait("the new server has the user", DEADLINE, || accepts(new, "watch first"));
+    fleet.await_ready(2);
+
+    await_stored(&fleet, 1, &[]);
+    fleet.data[1].kill();
+    use_password(&mut fleet, "second");
+    fleet.data[1].start();
+    fleet.wait("the returning server has the password", DEADLINE, || accepts(replica, "watch second"));
+    fleet.await_ready(2);
+}
