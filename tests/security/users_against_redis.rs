@@ -109,6 +109,8 @@ impl Run {
         let builder = Fleet::builder()
             .sentinels(1)
             .append_only()
+            // With `auto`, a restarted group begins to share only while its servers have the same users.
+            .directive("share-users", "yes")
             .directive("requirepass-file", data.to_str().unwrap())
             .directive("masteruser", "admin")
             .directive("masterauth", "admin-secret")
