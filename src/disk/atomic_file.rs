@@ -15,13 +15,20 @@ pub type Replaced = io::Result<io::Result<()>>;
 
 /// Replaces the file durably. Only the owner can read the new file.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    replace_with(path, bytes, PRIVATE, |_| Ok(()))?
+    replace_with(path, ".new", bytes, PRIVATE, |_| Ok(()))?
+}
+
+/// Like `replace`, for a file that several processes may write at once. Process ids repeat between containers.
+pub(crate) fn replace_shared(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let suffix =
+        format!(".{:016x}.new", getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?);
+    replace_with(path, &suffix, bytes, PRIVATE, |_| Ok(()))?
 }
 
 /// Like `replace`, but with `mode` (less the umask). The result shows which contents are in place after an
 /// error.
 pub fn replace_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Replaced {
-    replace_with(path, bytes, mode, |_| Ok(()))
+    replace_with(path, ".new", bytes, mode, |_| Ok(()))
 }
 
 /// Like `replace`, for a user-managed file. Preserves the permissions, the group and, if this user may change
@@ -29,7 +36,7 @@ pub fn replace_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Replaced {
 pub fn replace_preserving_metadata(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let path = fs::canonicalize(path)?;
     let known = fs::metadata(&path)?;
-    replace_with(&path, bytes, PRIVATE, |file| {
+    replace_with(&path, ".new", bytes, PRIVATE, |file| {
         let made = file.metadata()?;
         if (made.uid(), made.gid()) != (known.uid(), known.gid())
             && fchown(file, Some(known.uid()), Some(known.gid())).is_err()
@@ -43,12 +50,13 @@ pub fn replace_preserving_metadata(path: &Path, bytes: &[u8]) -> io::Result<()> 
 
 fn replace_with(
     path: &Path,
+    temporary_suffix: &str,
     bytes: &[u8],
     mode: u32,
     set_metadata: impl Fn(&File) -> io::Result<()>,
 ) -> Replaced {
     let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
+    temporary.push(temporary_suffix);
     let temporary = Path::new(&temporary);
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     // Opened before anything changes, because the process may be out of file descriptors.

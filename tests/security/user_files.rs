@@ -172,6 +172,44 @@ fn an_empty_file_changes_the_group_only_with_acl_load() {
 }
 
 #[test]
+fn a_saved_file_is_no_change_and_a_missing_line_grants_nothing() {
+    let builder = Fleet::builder().nodes(2).sentinels(1).directive("redis-compatibility", "latest");
+    let mut fleet = start(&builder, "user own on >secret\n");
+    let [master, replica] = ports(&fleet);
+    ok(master, "ACL SETUSER default -flushall");
+    ok(replica, "ACL SAVE");
+    ok(replica, "ACL LOAD");
+    assert_eq!(shared(&fleet).users, ["default"]);
+
+    write_users(&fleet, 1, "user own on >secret\n");
+    restart(&mut fleet, 1);
+    assert!(query(replica, &["ACL GETUSER default"]).contains("-flushall"));
+}
+
+#[test]
+fn servers_can_save_one_aclfile_at_the_same_time() {
+    let dir = tempfile::tempdir().unwrap();
+    let aclfile = dir.path().join("users.acl");
+    fs::write(&aclfile, lines("user-", 100)).unwrap();
+    let servers = [(); 3].map(|()| Process::vedette(&["--aclfile", aclfile.to_str().unwrap()]));
+    std::thread::scope(|scope| {
+        for port in servers.iter().map(|server| server.port) {
+            scope.spawn(move || (0..30).for_each(|_| ok(port, "ACL SAVE")));
+        }
+    });
+    assert_eq!(fs::read_to_string(&aclfile).unwrap().lines().count(), 101);
+}
+
+#[test]
+fn tombstones_make_room_for_the_next_file_at_once() {
+    let fleet = start(&Fleet::builder().nodes(1).sentinels(1), "");
+    for round in 0..8 {
+        write_users(&fleet, 0, &lines(&format!("{round}{}", "n".repeat(5000)), 200));
+        assert_eq!(commit(&fleet, fleet.data[0].port, "ACL LOAD"), "OK");
+    }
+}
+
+#[test]
 fn no_reload_opens_the_group_or_locks_out_its_sentinels() {
     let secret = tempfile::NamedTempFile::new().unwrap();
     fs::write(secret.path(), "watch-secret\n").unwrap();
@@ -311,7 +349,7 @@ fn ten_thousand_users_are_shared_and_outlast_the_sentinels() {
 
 #[test]
 fn a_full_state_refuses_new_users_and_accepts_revocations() {
-    let fleet = start(&Fleet::builder().nodes(1).sentinels(1), "user filed on >secret ~* +@all\n");
+    let fleet = start(&Fleet::builder().nodes(1).sentinels(1), "user filed on nopass ~* +@all\n");
     let [master] = ports(&fleet);
     let patterns =
         |count| String::from_iter((0..count).map(|number| format!(" ~{number}{}", "k".repeat(999))));
@@ -332,7 +370,7 @@ fn a_full_state_refuses_new_users_and_accepts_revocations() {
         let refusal = std::iter::repeat_with(&mut add).find(|reply| reply != "OK").unwrap();
         assert!(refusal.contains("would exceed 4 MiB"), "{refusal}");
     }
-    for change in ["u0 off", "u1 resetpass >b", "filed -flushall", "filed off"] {
+    for change in ["u0 off", "u1 resetpass >b", "filed >secret", "filed -flushall", "filed off"] {
         assert_eq!(commit(&fleet, master, &format!("ACL SETUSER {change}")), "OK", "{change}");
     }
     assert_eq!(commit(&fleet, master, "ACL DELUSER filed unknown"), "1");

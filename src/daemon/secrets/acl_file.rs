@@ -37,7 +37,7 @@ pub(crate) fn execute(path: Option<&Path>, order: &Order, logger: &Logger) -> Re
     let path = path.ok_or("no aclfile is configured")?;
     match order {
         Order::Load => read_checked(path, logger),
-        Order::Save { text } => atomic_file::replace(path, text.as_bytes())
+        Order::Save { text } => atomic_file::replace_shared(path, text.as_bytes())
             .map(|()| String::new())
             .map_err(|error| format!("cannot write {}: {error}", path.display())),
     }

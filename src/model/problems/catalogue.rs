@@ -171,7 +171,8 @@ pub const KINDS: &[Kind] = &[
         "no-password",
         Warning,
         "Give the default user its password with requirepass or requirepass-file, and in the aclfile if \
-         there is one. If no password is intended, remove the group's password from the sentinels.",
+         there is one. If an ACL command has removed it, use ACL SETUSER. \
+         If no password is intended, remove the group's password from the sentinels.",
     ),
     kind("settings-differ", Notice, "Set one value for all servers with vedette config set."),
     kind(

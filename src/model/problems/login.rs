@@ -5,8 +5,8 @@ use crate::model::server_fault::LoginFault;
 use crate::model::status::{GroupStatus, InstanceStatus};
 
 const PROTECTED_MODE_REMEDY: &str = "On the server's host, give its default user a password with \
-    requirepass, requirepass-file or its aclfile. On a trusted network, you can set protected-mode no \
-    instead.";
+    requirepass, requirepass-file or its aclfile, or with ACL SETUSER if an ACL command has removed it. On a \
+    trusted network, you can set protected-mode no instead.";
 
 /// Why a server refuses new clients.
 pub(super) struct Refusal {

@@ -58,6 +58,8 @@ struct Work {
     fetched: Option<(Address, SharedState)>,
     /// The log index of the last proposal. Each change is decided after the previous one was applied.
     proposed: u64,
+    /// A request waits for tombstones to be dropped.
+    needs_room: bool,
 }
 
 /// Called before a group's rules send `order`. Returns false if the order must be dropped; the rules repeat it.
@@ -229,6 +231,10 @@ impl SharedStates {
             self.sweeps.remove(&scope);
         }
         let requested = work.advance_requests(context, &scope, is_idle && change.is_none());
+        if let Some(sweep) = self.sweeps.get_mut(&scope).filter(|_| std::mem::take(&mut work.needs_room)) {
+            sweep.hurry(context, &scope);
+            self.due.sooner(&scope, context.now);
+        }
         let change = change.or(requested);
         if !is_idle || change.is_some() || !work.requests.is_empty() || adoption::is_pending(context, &scope)
         {
@@ -291,6 +297,7 @@ impl Work {
             };
             match open.next_step(context, scope, origin, is_idle && change.is_none()) {
                 Step::Wait => {}
+                Step::DropTombstones => self.needs_room = true,
                 Step::Propose(next) => change = Some(next),
                 Step::End(outcome) => {
                     distribution::send_state(context, origin);

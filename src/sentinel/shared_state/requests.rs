@@ -5,7 +5,7 @@ use super::adoption;
 use super::context::{Context, Member, members};
 use crate::model::Address;
 use crate::model::shared_state::{
-    BYTES_MAX, PART_BYTES_MAX, RequestOutcome, Revision, RoomNeeded, UserRequest, UserSharing,
+    BYTES_MAX, Entry, PART_BYTES_MAX, RequestOutcome, Revision, RoomNeeded, UserRequest, UserSharing,
 };
 use crate::sentinel::ledger::shared_state::{Scope, SharedChange, SharedRecord};
 use crate::sentinel::monitor::shared_state::SharedRequest;
@@ -23,6 +23,7 @@ pub(super) struct OpenRequest {
     pub address: Address,
     pub request: Arc<UserRequest>,
     room: RoomNeeded,
+    awaits_room: bool,
     /// The servers that have checked the change for a lockout, with their refusals.
     checks: BTreeMap<Address, Option<String>>,
     since: Instant,
@@ -31,6 +32,8 @@ pub(super) struct OpenRequest {
 
 pub(super) enum Step {
     Wait,
+    /// The request needs their room.
+    DropTombstones,
     Propose(SharedChange),
     End(RequestOutcome),
 }
@@ -43,6 +46,7 @@ impl OpenRequest {
             request: Arc::new(UserRequest::decode(reply)?),
             room: serde_json::from_slice(reply).ok()?,
             checks: BTreeMap::from([(address.clone(), None)]),
+            awaits_room: false,
             since: now,
             committed: None,
         })
@@ -85,13 +89,23 @@ impl OpenRequest {
             self.committed = record.and_then(|record| record.revision_with(&self.request));
         }
         if let Some(revision) = self.committed {
+            let is_too_old = |member: &Member<'_>| {
+                record.is_some_and(|record| record.bytes > BYTES_MAX) && context.needs_small_state(*member)
+            };
             let is_awaited = |member: &Member<'_>| {
                 let is_required = member.address == origin.address || may_serve_writes(context, *member);
                 lacks(context, *member, revision)
+                    && !is_too_old(member)
                     && (is_required || (!is_overdue && context.is_responsive(*member)))
             };
             return match members(context.ledger, scope).find(is_awaited) {
-                None => Step::End(RequestOutcome::Applied),
+                None => Step::End(match members(context.ledger, scope).find(is_too_old) {
+                    None => RequestOutcome::Applied,
+                    Some(Member { address, .. }) => RequestOutcome::Failed(format!(
+                        "ERR the change is committed, but the shared users are now too large for the release of \
+                         {address}, which keeps its earlier ones; upgrade that server"
+                    )),
+                }),
                 Some(Member { address, .. }) => wait(format!(
                     "TRYAGAIN the change is committed, but {address} has not applied it yet; see `vedette status`"
                 )),
@@ -137,13 +151,16 @@ impl OpenRequest {
             return Step::Wait;
         }
         let change = SharedChange::Users(UserRequest::clone(&self.request));
-        match context
-            .ledger
-            .check_shared_change(scope, &change)
-            .and_then(|()| self.check_room(context, scope))
-        {
+        if let Err(error) = context.ledger.check_shared_change(scope, &change) {
+            return Step::End(RequestOutcome::Failed(error));
+        }
+        let has_tombstones =
+            || record.is_some_and(|record| record.state.users.values().any(Entry::is_tombstone));
+        match self.check_room(context, scope) {
             Ok(()) => Step::Propose(change),
-            Err(error) => Step::End(RequestOutcome::Failed(error)),
+            Err(error) if !has_tombstones() => Step::End(RequestOutcome::Failed(error)),
+            Err(error) if std::mem::replace(&mut self.awaits_room, true) => wait(error),
+            Err(_) => Step::DropTombstones,
         }
     }
 

@@ -11,10 +11,12 @@ use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Between two passes. A tombstone lasts at least this long, in which a server of release 0.2.0 can ask to keep it.
+/// Between two passes. Unless room is short, a tombstone lasts at least this long.
 const INTERVAL: Duration = Duration::from_secs(3);
 /// Keeps the cost constant if files go on defining many deleted users.
-const PAUSE_PER_KEPT: Duration = Duration::from_millis(10);
+const PAUSE_PER_KEPT: Duration = Duration::from_millis(1);
+/// For a server of release 0.2.0 that is down, and so cannot ask. That release keeps as many.
+const NEWEST_KEPT: usize = 256;
 const REPLY_WAIT_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
@@ -25,6 +27,8 @@ pub(super) struct Sweep {
     up_to: Revision,
     /// `None` if the state had no tombstone at `horizon`.
     next_pass: Option<Instant>,
+    /// The next pass keeps no tombstone for being recent.
+    needs_room: bool,
     /// The names that this pass has yet to ask about.
     candidates: Vec<String>,
     batch: Option<Batch>,
@@ -40,7 +44,9 @@ struct Batch {
 
 impl Sweep {
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.batch.as_ref().map(|batch| batch.since + REPLY_WAIT_MAX).or(self.next_pass)
+        let end =
+            |batch: &Batch| if batch.awaited.is_empty() { batch.since } else { batch.since + REPLY_WAIT_MAX };
+        self.batch.as_ref().map(end).or(self.next_pass)
     }
 
     pub(super) fn on_reply(&mut self, address: &Address, query: &Arc<TombstoneQuery>, reply: &Reply) {
@@ -52,6 +58,14 @@ impl Sweep {
         let count =
             needed.iter().filter_map(Reply::as_str).filter(|name| batch.unneeded.remove(*name)).count();
         self.next_pass = self.next_pass.map(|at| at + PAUSE_PER_KEPT * count as u32);
+    }
+
+    /// Makes the next pass due, for all present tombstones.
+    pub(super) fn hurry(&mut self, context: &Context<'_>, scope: &Scope) {
+        if let Some(record) = context.ledger.shared_record(scope) {
+            (self.horizon, self.next_pass) = (record.state.revision, Some(context.now));
+            self.needs_room = true;
+        }
     }
 
     /// Returns a change to propose.
@@ -85,16 +99,18 @@ impl Sweep {
 
     fn begin_pass(&mut self, context: &Context<'_>, scope: &Scope, state: &SharedState) {
         // Release 0.2.0 answers no query. It marks the deleted users that its files define.
-        let keeps_marked = members(context.ledger, scope).any(|member| context.needs_small_state(member));
-        let tombstones = Vec::from_iter(state.users.iter().filter(|(_, entry)| entry.is_tombstone()));
+        let mut tombstones = Vec::from_iter(state.users.iter().filter(|(_, entry)| entry.is_tombstone()));
         self.next_pass = (!tombstones.is_empty()).then(|| context.now + INTERVAL);
+        let newest_kept = if std::mem::take(&mut self.needs_room) { 0 } else { NEWEST_KEPT };
+        if has_old_server(context, scope) {
+            tombstones.retain(|(_, entry)| entry.value != Some(SharedUser::Deleted { in_files: true }));
+            tombstones.sort_by_key(|(_, entry)| entry.revision);
+            tombstones.truncate(tombstones.len().saturating_sub(newest_kept));
+        }
         self.up_to = 0;
-        for (name, entry) in tombstones {
-            let is_kept = keeps_marked && entry.value == Some(SharedUser::Deleted { in_files: true });
-            if entry.revision <= self.horizon && !is_kept {
-                self.candidates.push(name.clone());
-                self.up_to = self.up_to.max(entry.revision);
-            }
+        for (name, entry) in tombstones.into_iter().filter(|(_, entry)| entry.revision <= self.horizon) {
+            self.candidates.push(name.clone());
+            self.up_to = self.up_to.max(entry.revision);
         }
         self.horizon = state.revision;
     }
@@ -110,7 +126,7 @@ impl Sweep {
         let (asked, absent): (Vec<Member<'_>>, Vec<Member<'_>>) = members(context.ledger, scope)
             .filter(|member| !context.is_unsupported(*member) && !is_alias(*member))
             .partition(can_answer);
-        if asked.is_empty() {
+        if asked.is_empty() && !has_old_server(context, scope) {
             return self.candidates.clear();
         }
         let mut size = PartSize::default();
@@ -124,4 +140,8 @@ impl Sweep {
         let awaited = asked.iter().map(|member| member.address.clone()).collect();
         self.batch = Some(Batch { query, unneeded, awaited, since: context.now });
     }
+}
+
+fn has_old_server(context: &Context<'_>, scope: &Scope) -> bool {
+    members(context.ledger, scope).any(|member| context.needs_small_state(member))
 }

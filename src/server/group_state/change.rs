@@ -147,14 +147,8 @@ impl Change {
                 replaced_bytes += state.users.get(name).map_or(0, |entry| entry_bytes(name, &entry.value));
             }
         }
-        let is_revocation = |(name, user): (&String, &Option<User>)| {
-            // An edit is already in effect here.
-            let shared = Definition::find(state, name).map(|definition| definition.user);
-            let before = shared.as_ref().or(cx.hub.auth.acl.user(name).filter(|_| last(name).is_none()));
-            user.as_ref().is_none_or(|user| before.is_some_and(|before| grants(user) <= grants(before)))
-        };
         let room = RoomNeeded {
-            revokes: updates.iter().all(is_revocation),
+            revokes: updates.iter().all(|(name, user)| is_revocation(cx, state, name, user.as_ref())),
             later_bytes: later_bytes.saturating_sub(replaced_bytes),
         };
         let adopts = matches!(self, Change::Adopt { .. });
@@ -201,10 +195,18 @@ pub(super) fn names_to_delete(args: &[&[u8]]) -> Result<Vec<String>, String> {
     Ok(names.filter(|name| crate::session::acl::check_name(name).is_ok()).collect())
 }
 
+pub(super) fn is_revocation(cx: &Context, state: &SharedState, name: &str, user: Option<&User>) -> bool {
+    // An edit is already in effect here, so the server's own user counts only if it is not shared.
+    let shared = Definition::find(state, name).map(|definition| definition.user);
+    let before = shared.as_ref().or(cx.hub.auth.acl.user(name).filter(|_| !state.users.contains_key(name)));
+    user.is_none_or(|user| before.is_some_and(|before| grants(user) <= grants(before)))
+}
+
 /// The number of passwords, patterns, selectors and allowing rules. A change that does not raise it counts as a
 /// revocation, so that a leaked password can always be replaced.
 fn grants(user: &User) -> usize {
-    user.text().split(' ').skip(2).filter(|rule| rule.starts_with(['#', '~', '%', '&', '+', '('])).count()
+    let is_grant = |rule: &&str| *rule == "nopass" || rule.starts_with(['#', '~', '%', '&', '+', '(']);
+    user.text().split(' ').skip(2).filter(is_grant).count()
 }
 
 fn digest(rules: &[Vec<u8>]) -> String {

@@ -88,9 +88,11 @@ impl Files {
         current: Option<&User>,
     ) -> Option<User> {
         let mut user = self.user(config, name)?;
-        if let Some(current) = current.filter(|_| user.no_password && !self.defines(name)) {
-            user.copy_passwords(current);
+        if let Some(current) = current.filter(|_| !self.defines(name)) {
             user.enabled = current.enabled;
+            if user.no_password {
+                user.copy_passwords(current);
+            }
         }
         Some(user)
     }

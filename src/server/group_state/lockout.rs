@@ -58,24 +58,27 @@ fn check_protected_mode(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Re
         && sessions.any(|session| !session.peer.ip().to_canonical().is_loopback())
     {
         return Err("ERR this change would lock out the sentinels and replicas of other machines: protected mode \
-                    refuses them if the default user has no password; keep one, or first set protected-mode no"
+                    refuses them if the default user has no password; keep one, or first set protected-mode no on \
+                    every server, and in its file"
             .to_owned());
     }
     Ok(())
 }
 
-/// Checks the change of another server, which does not know this one's `masteruser` and `masterauth`.
+/// Checks the change of another server, which does not know this one's `masteruser`, `masterauth` and
+/// `protected-mode`.
 pub(crate) fn check_request(cx: &Context, peers: Peers<'_>, request: &UserRequest) -> Result<(), String> {
     let logins = replication_logins(cx, peers);
-    let updates = logins.iter().filter_map(|login| {
-        let (name, value) = request.users.get_key_value(&login.user)?;
+    let updates = logins.iter().map(|login| login.user.as_str()).chain(["default"]).filter_map(|name| {
+        let (name, value) = request.users.get_key_value(name)?;
         let user = match value.as_ref()? {
             SharedUser::Rules(text) => Some(resolve(cx, Definition::decode(name, text).ok()?)),
             SharedUser::Deleted { .. } => None,
         };
         Some((name.clone(), user))
     });
-    check_replication(cx, peers, &updates.collect())
+    let updates = updates.collect();
+    check_protected_mode(cx, peers, &updates).and_then(|()| check_replication(cx, peers, &updates))
 }
 
 fn replication_logins(cx: &Context, peers: Peers<'_>) -> Vec<Login> {

@@ -1,13 +1,14 @@
 //! The queue of ACL changes. The first one is offered to the leader, in parts if it is large. A command takes
 //! effect here only when the committed state arrives, so a failed request changes nothing.
 
-use super::change::{Change, Part};
+use super::change::{Change, Part, is_revocation};
 use super::users::{Updates, Users};
 use super::{Peers, lockout};
 use crate::model::shared_state::{REQUEST_PUSH, RequestOutcome, SharedState};
 use crate::resp::{Protocol, Writer};
 use crate::server::Level;
 use crate::server::context::Context;
+use crate::session::acl::User;
 use crate::session::{Class, Close, SessionId};
 use crate::stdx::text::one_line;
 use crate::stdx::time::{Duration, Instant};
@@ -162,11 +163,16 @@ impl Requests {
             // The lockout check needs a sentinel's login.
             peers.supervisor.fleet_sessions().next()?;
             if let Err(refusal) = lockout::check(cx, peers, &updates) {
-                // Edits are independent, and one of them may be a revocation.
+                // Edits are independent, and no other may keep a revocation from the group.
                 lockout::keep_harmless(cx, peers, &mut updates);
                 if updates.is_empty() || !matches!(first.change, Change::Edits) {
                     return (waited >= LOCKOUT_GRACE).then_some(Err(refusal));
                 }
+            }
+            let revokes = |name: &str, user: &Option<User>| is_revocation(cx, state, name, user.as_ref());
+            if matches!(first.change, Change::Edits) && updates.iter().any(|(name, user)| revokes(name, user))
+            {
+                updates.retain(|name, user| revokes(name, user));
             }
             match first.change.first_part(cx, users, state, &updates) {
                 Ok(part) => self.open = Some((part, updates)),

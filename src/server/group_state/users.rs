@@ -372,7 +372,9 @@ impl Users {
                 let Ok(shared) = self.shared_user(cx, state, &name) else { continue };
                 let own = self.files.user_to_share(&cx.config, &name, shared.as_ref());
                 let Some(known) = self.known.get_mut(&name) else { continue };
-                if known.digest != line && !is_same(own.as_ref(), shared.as_ref()) {
+                // Without a line, `default` may run everything. A file that was generated again must not grant that.
+                let is_edit = known.digest != line && (line.is_some() || name != "default");
+                if is_edit && !is_same(own.as_ref(), shared.as_ref()) {
                     self.local_changes.remove(&name);
                     updates.insert(name.clone(), own.clone());
                     self.edits.insert(name, own);
@@ -438,7 +440,7 @@ fn is_sharing(cx: &Context) -> bool {
 }
 
 fn is_same(one: Option<&User>, other: Option<&User>) -> bool {
-    one == other || one.map(User::text) == other.map(User::text)
+    one == other || one.map(User::full_text) == other.map(User::full_text)
 }
 
 fn list<'a>(names: impl ExactSizeIterator<Item = &'a String>) -> String {

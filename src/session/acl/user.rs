@@ -258,6 +258,11 @@ impl User {
         self.text_in(false)
     }
 
+    /// Also names the defaults that only some files list, so it is equal for equal users.
+    pub(crate) fn full_text(&self) -> String {
+        self.text_in(true)
+    }
+
     pub(super) fn text_in(&self, has_latest_forms: bool) -> String {
         let shows_databases = self.shows_databases(has_latest_forms);
         let mut text = format!("user {} {}", self.name, self.flags_in(has_latest_forms).join(" "));
