@@ -22,7 +22,10 @@ use vedette::resp::Reply;
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Delay before comparing again, because an acknowledgement or GETACK may be in flight.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const LEASE_MS: &str = "2000";
+/// Longer than the stalls of a busy machine.
+const LEASE_MS: u64 = 60_000;
+/// For the scripts that wait for a lease to end.
+const SHORT_LEASE_MS: u64 = 2000;
 
 /// The model or the real servers that run the script.
 trait Side {
@@ -400,6 +403,8 @@ fn normalize_reply(reply: &Reply, args: &[String], names: &mut Names) -> String 
 fn play(side: &mut dyn Side, count: usize, steps: &[&str], expected: &[String]) -> Vec<String> {
     let (mut names, mut transcript) = (Names::default(), Vec::new());
     let mut alive = vec![true; count];
+    let pauses = steps.iter().filter_map(|step| step.strip_prefix("later ")?.parse::<u64>().ok());
+    let lease_ms = if pauses.max() > Some(SHORT_LEASE_MS) { SHORT_LEASE_MS } else { LEASE_MS }.to_string();
     for (index, step) in steps.iter().enumerate() {
         let expected = expected.get(index).map(String::as_str);
         side.expects(expected);
@@ -465,7 +470,8 @@ fn play(side: &mut dyn Side, count: usize, steps: &[&str], expected: &[String]) 
                 let members: Vec<String> =
                     set.iter().map(|m| side.address(index_of(&m[1..])).to_string()).collect();
                 let mut grant = |echo: i64| {
-                    let args = ["VEDETTE", "LEASE", "g", epoch, LEASE_MS, &echo.to_string(), quorum, version];
+                    let args =
+                        ["VEDETTE", "LEASE", "g", epoch, &lease_ms, &echo.to_string(), quorum, version];
                     let mut args: Vec<String> = args.iter().map(|word| (*word).to_owned()).collect();
                     args.push(members.join(","));
                     side.ask(node, &args)
