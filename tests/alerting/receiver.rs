@@ -19,10 +19,17 @@ pub(super) struct ReceivedRequest {
     pub event: Value,
 }
 
+#[derive(Default)]
+struct Response {
+    text: String,
+    /// Events of this type get a 400 instead.
+    rejected_type: Option<&'static str>,
+}
+
 pub(super) struct Receiver {
     pub port: u16,
     requests: Arc<Mutex<Vec<ReceivedRequest>>>,
-    response: Arc<Mutex<String>>,
+    response: Arc<Mutex<Response>>,
     open: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
 }
 
@@ -60,10 +67,13 @@ impl Receiver {
 
     /// Each line of `headers` ends with CRLF.
     pub(super) fn answer_with(&self, code: u16, headers: &str, body: &str) {
-        let length = body.len();
-        *self.response.lock().unwrap() = format!(
-            "HTTP/1.1 {code} so\r\n{headers}content-length: {length}\r\nconnection: close\r\n\r\n{body}"
-        );
+        *self.response.lock().unwrap() =
+            Response { text: response_text(code, headers, body), rejected_type: None };
+    }
+
+    /// Lasts until the next status is set. Other events, which a stall can cause at any time, do not hold up the queue.
+    pub(super) fn reject_only(&self, event_type: &'static str) {
+        self.response.lock().unwrap().rejected_type = Some(event_type);
     }
 
     /// Closes the listener, so connections are refused.
@@ -99,7 +109,7 @@ impl Drop for Receiver {
 fn answer(
     mut stream: TcpStream,
     got: &Mutex<Vec<ReceivedRequest>>,
-    response: &Mutex<String>,
+    response: &Mutex<Response>,
 ) -> std::io::Result<()> {
     stream.set_nonblocking(false)?;
     stream.set_read_timeout(Some(Duration::from_secs(5)))?;
@@ -119,13 +129,18 @@ fn answer(
         }
     };
     let id = header(&head, "webhook-id").unwrap_or_default();
-    let answer = response.lock().unwrap().clone();
-    got.lock().unwrap().push(ReceivedRequest {
-        id,
-        head,
-        event: serde_json::from_str(&body).unwrap_or(Value::Null),
-    });
+    let event: Value = serde_json::from_str(&body).unwrap_or(Value::Null);
+    let answer = match &*response.lock().unwrap() {
+        Response { rejected_type: Some(name), .. } if event["type"] == *name => response_text(400, "", ""),
+        Response { text, .. } => text.clone(),
+    };
+    got.lock().unwrap().push(ReceivedRequest { id, head, event });
     stream.write_all(answer.as_bytes())
+}
+
+fn response_text(code: u16, headers: &str, body: &str) -> String {
+    let length = body.len();
+    format!("HTTP/1.1 {code} so\r\n{headers}content-length: {length}\r\nconnection: close\r\n\r\n{body}")
 }
 
 fn header(head: &str, name: &str) -> Option<String> {

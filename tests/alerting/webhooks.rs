@@ -138,7 +138,7 @@ fn no_event_is_lost_when_receiver_is_offline_and_leader_dies() {
     assert!(command(leading, &["test", "nobody"]).1.contains("no webhook is named 'nobody'"));
 
     // A rejected message is set aside with its reason and can be resent on request.
-    gone.set_status(400);
+    gone.reject_only("+webhook-test");
     let (success, text) = command(leading, &["test", "gone", "--timeout", "60"]);
     assert!(!success && text.contains("failed permanently") && text.contains("400"), "{text}");
     eventually("the event is listed as a failed delivery", &report, || {
