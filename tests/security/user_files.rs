@@ -298,7 +298,7 @@ fn deleted_users_leave_nothing_and_do_not_return_with_a_server_that_was_down() {
         write_users(&fleet, index, "");
         assert_eq!(commit(&fleet, fleet.data[index].port, "ACL LOAD"), "OK");
     }
-    // The absent server has never heard of a shared user of this name.
+    // The absent server has no entry for this user, so only the tombstone can delete it there.
     fleet.wait("only one tombstone is left", DEADLINE, || shared(&fleet).deleted_users == ["early"]);
     fleet.wait("the file shrinks", DEADLINE, || stored_file(&fleet, 0).metadata().unwrap().len() < 1000);
 
