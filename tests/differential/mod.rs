@@ -12,6 +12,7 @@ mod modern_rules;
 mod modern_templates;
 mod proxied;
 mod served;
+mod sort_ties;
 mod stock;
 mod streams;
 mod templates;

@@ -1,5 +1,7 @@
 //! SORT: sorts the elements of a list, set or sorted set by their own value or by other keys.
 
+mod partial;
+
 use super::args::{int, is, owned, store_destination};
 use super::notify::{Events, Notify, class};
 use super::{CommandContext, CommandError, CommandResult, DataRow, Propagate};
@@ -80,15 +82,24 @@ struct Item {
     weight: Weight,
 }
 
-fn compare(a: &Item, b: &Item) -> Ordering {
-    let by_weight = match (&a.weight, &b.weight) {
+/// The order in which Redis reads the elements of a key before it sorts them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    List,
+    /// An intset or a listpack, which has the same order on every server.
+    CompactSet,
+    HashedSet,
+    /// Redis sorts the members in the order of their hash table.
+    SortedSet,
+}
+
+fn compare_weights(a: &Item, b: &Item) -> Ordering {
+    match (&a.weight, &b.weight) {
         (Weight::Number(a), Weight::Number(b)) => a.partial_cmp(b).unwrap_or(Ordering::Equal),
         // A missing value sorts first.
         (Weight::Bytes(a), Weight::Bytes(b)) => a.cmp(b),
         _ => Ordering::Equal,
-    };
-    // Break ties deterministically, because a replica iterates its set in a different order.
-    by_weight.then_with(|| a.element.cmp(&b.element))
+    }
 }
 
 /// Parses like C's `strtod`, up to the first NUL. An empty string is 0.
@@ -126,13 +137,13 @@ fn lookup(ctx: &mut CommandContext<'_>, pattern: &[u8], element: &[u8]) -> Optio
     }
 }
 
-/// Returns the key's elements in stored order (reversed if requested) and whether the key is an unordered
-/// set. If no sorting is needed, only the requested range is read, so paging through a long list stays cheap.
+/// Returns the key's elements in stored order (reversed if requested) and their source. If no sorting is
+/// needed, only the requested range is read, so paging through a long list stays cheap.
 fn elements(
     ctx: &mut CommandContext<'_>,
     key: &[u8],
     query: &Query<'_>,
-) -> Result<(Vec<SmallBytes>, bool), CommandError> {
+) -> Result<(Vec<SmallBytes>, Source), CommandError> {
     let backwards = query.keeps_order() && query.descending;
     // The range is relative to the end where iteration starts.
     let wanted = |len: usize| match query.range(len) {
@@ -141,7 +152,7 @@ fn elements(
         range => range,
     };
     Ok(match ctx.read(key) {
-        None => (Vec::new(), false),
+        None => (Vec::new(), Source::List),
         Some(Value::List(list)) => {
             let range = wanted(list.len());
             let mut items = Vec::with_capacity(range.len());
@@ -149,9 +160,12 @@ fn elements(
             if backwards {
                 items.reverse();
             }
-            (items, false)
+            (items, Source::List)
         }
-        Some(Value::Set(set)) => (set.iter().collect(), true),
+        Some(Value::Set(set)) => {
+            let is_compact = set.is_packed() || set.encoding() == "intset";
+            (set.iter().collect(), if is_compact { Source::CompactSet } else { Source::HashedSet })
+        }
         Some(Value::ZSet(zset)) => {
             let range = wanted(zset.len());
             let mut members = Vec::with_capacity(range.len());
@@ -160,7 +174,7 @@ fn elements(
             } else {
                 zset.visit(range, &mut |entry| members.push(entry.member.clone()));
             }
-            (members, false)
+            (members, Source::SortedSet)
         }
         Some(_) => return Err(CommandError::WrongType),
     })
@@ -171,7 +185,8 @@ fn sorted(
     key: &[u8],
     query: &Query<'_>,
 ) -> Result<Vec<SmallBytes>, CommandError> {
-    let (mut found, is_set) = elements(ctx, key, query)?;
+    let (mut found, source) = elements(ctx, key, query)?;
+    let is_set = matches!(source, Source::CompactSet | Source::HashedSet);
     // The order of a set must be deterministic if it is stored or returned to a script.
     let forced = query.keeps_order() && is_set && (query.store.is_some() || ctx.in_script);
     if query.keeps_order() && !forced {
@@ -201,11 +216,23 @@ fn sorted(
         };
         items.push(Item { element, weight });
     }
-    match query.descending {
-        true => items.sort_by(|a, b| compare(b, a)),
-        false => items.sort_by(compare),
-    }
+    // With BY and ALPHA, Redis does not break ties, so they depend on the stored order and on the algorithm.
+    // Where that order is random, comparing the elements makes every replay give the same result.
+    let keeps_ties = by.is_some() && query.as_bytes && matches!(source, Source::List | Source::CompactSet);
+    let compare = |a: &Item, b: &Item| {
+        let order = match compare_weights(a, b) {
+            Ordering::Equal if !keeps_ties => a.element.cmp(&b.element),
+            order => order,
+        };
+        if query.descending { order.reverse() } else { order }
+    };
     let range = query.range(items.len());
+    if keeps_ties && range.len() < items.len() {
+        partial::sort_range(&mut items, &range, &compare);
+    } else {
+        // Stable, like the `qsort` of glibc that Redis calls.
+        items.sort_by(compare);
+    }
     Ok(items.drain(range).map(|item| item.element).collect())
 }
 
