@@ -1,7 +1,7 @@
 //! Configures and starts the servers and sentinels of a [`Fleet`].
 
-use super::{Daemon, Fleet, GROUP};
-use crate::support::{Authority, Peer, free_port, free_ports, vedette};
+use super::{Daemon, Fleet, GROUP, info_field};
+use crate::support::{Authority, DEADLINE, Peer, free_port, free_ports, vedette};
 use std::fs;
 use std::path::Path;
 
@@ -104,6 +104,12 @@ impl Builder {
                 let text = fleet.cli(port, &["SENTINEL", "REPLICAS", GROUP]);
                 text.matches("vedette-in-sync\nyes").count() == replicas
             }),
+        }
+        // Without a replica, nothing above shows that a sentinel has reached the master.
+        if replicas == 0 && self.data == Data::Bundled {
+            fleet.wait("the master has a lease", DEADLINE, || {
+                info_field(fleet.data[0].port, "vedette_vouched").is_none_or(|lease| lease == "yes")
+            });
         }
         fleet
     }
