@@ -5,5 +5,5 @@ pub mod format;
 pub mod moment;
 pub mod record;
 pub(crate) mod replay;
-pub(crate) mod retention;
+pub mod retention;
 pub mod timeline;

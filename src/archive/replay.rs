@@ -3,6 +3,7 @@
 //! The commands run in a server core that is a replica. A replica never expires a key by its own clock, so the result
 //! does not depend on when the replay runs.
 
+use crate::backup::{SHARED_FIELD, SharedRecord};
 use crate::config::server::ServerConfig;
 use crate::model::cluster::{SlotSet, key_slot};
 use crate::model::{Address, ReplId};
@@ -129,6 +130,12 @@ impl MergedRdb {
         let options = RdbWriteOptions::default();
         let writer = RdbWriter::with_dialect(dialect, options, None, unix_ms / 1000);
         MergedRdb { writer, pattern, libraries: BTreeSet::new(), keys: 0, slots: None, unix_ms }
+    }
+
+    /// Call it before the first shard is added.
+    pub(crate) fn with_shared(mut self, record: &SharedRecord) -> Self {
+        self.writer = self.writer.with_aux(SHARED_FIELD, &record.encode());
+        self
     }
 
     /// Adds the keys of `slots`, or all keys. The first shard that has a function library provides it.

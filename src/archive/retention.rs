@@ -2,11 +2,12 @@
 //!
 //! An object is deleted only if it is older than the retention time and precedes the snapshot from which the oldest kept
 //! moment is replayed. That snapshot only moves forward, so archivers that prune at the same time, or from an outdated
-//! listing, never delete each other's base.
+//! listing, never delete each other's base. The newest state at or before the cutoff counts as kept, because it may be
+//! all that remains from before an outage.
 
 use super::format::{ObjectKind, ObjectName, ShardPath};
 use super::timeline::HANDOVER_MS_MAX;
-use super::timeline::shard::{Position, Shard, ShardBuilder};
+use super::timeline::shard::{Position, SegmentEntry, Shard, ShardBuilder, is_future};
 use crate::model::Offset;
 use std::collections::BTreeMap;
 
@@ -25,8 +26,25 @@ impl LowestOffsets {
     }
 }
 
-pub(crate) struct Retention {
+#[derive(Clone, Copy)]
+struct Ages {
     cutoff_ms: u64,
+    now_ms: u64,
+}
+
+impl Ages {
+    /// The later of the archiver's and the master's time, unless it is in the future. `None` if both are.
+    fn time_ms(self, created_ms: u64, mark_ms: u64) -> Option<u64> {
+        [created_ms, mark_ms].into_iter().filter(|&ms| ms != 0 && !is_future(ms, self.now_ms)).max()
+    }
+
+    fn is_old(self, segment: &SegmentEntry) -> bool {
+        self.time_ms(segment.created_ms, segment.to_ms).is_some_and(|ms| ms < self.cutoff_ms)
+    }
+}
+
+pub(crate) struct Retention {
+    ages: Ages,
     /// Has no kept segments, so that memory does not grow with the retention time.
     builder: ShardBuilder,
     kept: LowestOffsets,
@@ -34,20 +52,24 @@ pub(crate) struct Retention {
 
 pub(crate) struct Expired {
     shard: Shard,
-    cutoff_ms: u64,
+    ages: Ages,
     needed: LowestOffsets,
+    /// For each history, the end of its last old segment. What precedes that is old, whatever its date.
+    old_until: Vec<Offset>,
 }
 
 impl Retention {
     pub(crate) fn new(path: &ShardPath, retain_ms: u64, now_ms: u64) -> Self {
         // A moment during a slot move can need a slightly earlier state of the source.
         let cutoff_ms = now_ms.saturating_sub(retain_ms).saturating_sub(HANDOVER_MS_MAX.min(retain_ms / 2));
-        Retention { cutoff_ms, builder: ShardBuilder::new(path), kept: LowestOffsets::default() }
+        let builder = ShardBuilder::new(path, now_ms);
+        Retention { ages: Ages { cutoff_ms, now_ms }, builder, kept: LowestOffsets::default() }
     }
 
     pub(crate) fn add(&mut self, name: ObjectName, size: u64) {
+        let is_kept = |mark_ms| self.ages.time_ms(name.created_ms, mark_ms) >= Some(self.ages.cutoff_ms);
         match &name.kind {
-            ObjectKind::Segment(segment) if name.created_ms.max(segment.to_ms) >= self.cutoff_ms => {
+            ObjectKind::Segment(segment) if is_kept(segment.to_ms) => {
                 let history = self.builder.note(&segment.replid, name.created_ms);
                 self.kept.include(Position { history, offset: segment.start.min(segment.resume) });
             }
@@ -56,27 +78,27 @@ impl Retention {
     }
 
     pub(crate) fn finish(self) -> Expired {
-        let Retention { cutoff_ms, builder, mut kept } = self;
+        let Retention { ages, builder, mut kept } = self;
         let shard = builder.finish();
         let last = shard.segments().max_by_key(|segment| segment.time_ms());
-        let was_removed =
-            shard.path.is_cluster && kept.0.is_empty() && last.is_some_and(|last| !last.has_slots);
+        let was_removed = shard.path.is_cluster
+            && kept.0.is_empty()
+            && last.is_some_and(|last| !last.has_slots && ages.is_old(last));
         if !was_removed {
             // The latest state stays however old it is, and so does the last one that has a snapshot.
-            let snapshot = shard.snapshots().max_by_key(|snapshot| snapshot.name.created_ms);
+            let dated = shard.snapshots().filter(|it| !is_future(it.name.created_ms, ages.now_ms));
+            let snapshot = dated.max_by_key(|it| it.name.created_ms).map(|it| it.position);
             let latest = shard.newest_history().map(|history| Position { history, offset: Offset::MAX });
-            snapshot
-                .map(|it| it.position)
-                .into_iter()
-                .chain(latest)
-                .for_each(|position| kept.include(position));
+            for position in [snapshot, latest, state_at_cutoff(&shard, ages)].into_iter().flatten() {
+                kept.include(position);
+            }
         }
         let mut needed = LowestOffsets::default();
         for (history, offset) in kept.0 {
             // The first kept segment begins with the last mark of an expired one.
             let marks =
                 shard.histories[history].segments.iter().filter(|it| it.has_marks() && it.end <= offset);
-            let oldest = shard.surviving(history, marks.map(|it| it.resume).max().unwrap_or(offset));
+            let oldest = Position { history, offset: marks.map(|it| it.resume).max().unwrap_or(offset) };
             // Without a base everything stays, because its upload may still be running.
             let base = shard.base(oldest).map(|snapshot| snapshot.position);
             for at in shard.lineage(oldest) {
@@ -86,22 +108,53 @@ impl Retention {
                 }
             }
         }
-        Expired { shard, cutoff_ms, needed }
+        let old_until = Vec::from_iter(shard.histories.iter().map(|history| {
+            history.segments.iter().filter(|it| ages.is_old(it)).map(|it| it.end).max().unwrap_or(0)
+        }));
+        Expired { shard, ages, needed, old_until }
     }
 }
 
+/// The newest restorable position that is older than the cutoff, in any history.
+fn state_at_cutoff(shard: &Shard, ages: Ages) -> Option<Position> {
+    let old = shard.segments().filter(|it| it.has_marks() && ages.is_old(it));
+    let marks = old.map(|it| {
+        (ages.time_ms(it.created_ms, it.to_ms), Position { history: it.history, offset: it.resume })
+    });
+    let snapshots = shard.snapshots().filter(|it| it.name.created_ms < ages.cutoff_ms);
+    let states = marks.chain(snapshots.map(|it| (Some(it.name.created_ms), it.position)));
+    let restorable = states.filter(|(_, position)| shard.hole_before(*position).is_none());
+    restorable.max_by_key(|(time_ms, position)| (*time_ms, position.offset)).map(|(_, position)| position)
+}
+
 impl Expired {
+    fn is_expired(&self, Position { history, offset }: Position, is_old: bool) -> bool {
+        (is_old || offset < self.old_until[history]) && !self.needed.contains(history, offset)
+    }
+
     /// Delete these first. Segments that outlast them are merely useless, but the reverse looks like missing objects.
     pub(crate) fn snapshots(&self) -> impl Iterator<Item = (ObjectName, u64)> + '_ {
-        let old = self.shard.snapshots().filter(|it| it.name.created_ms < self.cutoff_ms);
-        let expired = old.filter(|it| !self.needed.contains(it.position.history, it.position.offset));
+        let all = self.shard.snapshots();
+        let expired = all.filter(|it| self.is_expired(it.position, it.name.created_ms < self.ages.cutoff_ms));
         expired.map(|it| (it.name.clone(), it.size))
     }
 
     pub(crate) fn segments_and_branches(&self) -> impl Iterator<Item = (ObjectName, u64)> + '_ {
-        let segments = self.shard.segments().filter(|it| !self.needed.contains(it.history, it.end));
-        let old_branches = self.shard.branches.iter().filter(|it| it.name.created_ms < self.cutoff_ms);
+        let segments = (self.shard.segments()).filter(|it| {
+            self.is_expired(Position { history: it.history, offset: it.end }, self.ages.is_old(it))
+        });
+        let old_branches = self.shard.branches.iter().filter(|it| it.name.created_ms < self.ages.cutoff_ms);
         let branches = old_branches.filter(|it| !self.needed.contains(it.parent.history, Offset::MAX));
         segments.map(|it| (self.shard.name_of(it), it.size)).chain(branches.map(|it| (it.name.clone(), 0)))
     }
+}
+
+/// The objects to delete, of those of one shard.
+#[doc(hidden)]
+pub fn expired(objects: &[ObjectName], retain_ms: u64, now_ms: u64) -> Vec<ObjectName> {
+    let Some(first) = objects.first() else { return Vec::new() };
+    let mut retention = Retention::new(&first.shard, retain_ms, now_ms);
+    objects.iter().for_each(|name| retention.add(name.clone(), 0));
+    let expired = retention.finish();
+    expired.snapshots().chain(expired.segments_and_branches()).map(|(name, _)| name).collect()
 }

@@ -9,6 +9,7 @@ mod error;
 mod key;
 mod manifest;
 mod requirements;
+mod shared;
 mod snapshot;
 mod split;
 mod transfer;
@@ -20,6 +21,14 @@ pub use error::BackupError;
 pub(crate) use key::{Key, Selection, Selector};
 pub use manifest::{Manifest, ShardEntry};
 pub(crate) use requirements::Requirements;
+#[doc(hidden)]
+pub use shared::SharedRecord;
+pub(crate) use shared::{SHARED_FIELD, SharedCounts, SharedField, is_restorable};
+pub(crate) use snapshot::copy_snapshot_with;
 pub use snapshot::{Snapshot, copy_snapshot};
 pub(crate) use split::split;
 pub use transfer::Transfer;
+
+/// The flush with which a restore that is not atomic begins. Servers replicate its spelling, by which the archive
+/// distinguishes it from a mistake.
+pub(crate) const RESTORE_FLUSH: &str = "flushALL";

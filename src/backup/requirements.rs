@@ -1,6 +1,7 @@
 //! What a restore needs from its target. It is collected while the backup is verified.
 
 use super::key::{Key, Selection, Selector};
+use super::shared::SharedField;
 use crate::model::cluster::{SLOT_COUNT, SlotSet, key_slot};
 use crate::rdb::{self, Item, SkippedModules, display_key};
 use crate::store::FormatNeeds;
@@ -11,6 +12,7 @@ pub(crate) struct Requirements {
     pub(crate) highest_db: u64,
     pub(crate) longest_string: usize,
     pub(crate) skipped_modules: SkippedModules,
+    pub(crate) shared: SharedField,
     /// The names of libraries whose code differs between shards.
     pub(crate) conflicting_libraries: BTreeSet<String>,
     /// The code of each library, by name. The first shard that has a library provides it.
@@ -27,6 +29,7 @@ impl Default for Requirements {
             highest_db: 0,
             longest_string: 0,
             skipped_modules: SkippedModules::default(),
+            shared: SharedField::default(),
             conflicting_libraries: BTreeSet::new(),
             libraries: BTreeMap::new(),
             formats: FormatNeeds::default(),
@@ -46,8 +49,13 @@ impl Requirements {
             Item::Function(code) => {
                 self.add_library(&code);
             }
-            Item::Aux { .. } | Item::End => self.skipped_modules.note(&item),
+            Item::Aux { .. } | Item::End => self.add_aux(&item),
         }
+    }
+
+    pub(super) fn add_aux(&mut self, item: &Item) {
+        self.skipped_modules.note(item);
+        self.shared.note(item);
     }
 
     /// Returns whether this is the first library of its name.

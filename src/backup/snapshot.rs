@@ -1,9 +1,10 @@
 //! Verifies or copies one RDB file while it streams. Memory use is proportional to its largest key.
 
 use super::error::BackupError;
+use super::shared::{SHARED_FIELD, SharedRecord};
 use crate::model::carrier::RDB_FIELD;
 use crate::model::cluster::{SlotSet, key_slot};
-use crate::rdb::{Item, RdbError, Reader};
+use crate::rdb::{Item, RdbError, Reader, encode_aux};
 use crc_fast::{CrcAlgorithm, Digest};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -131,8 +132,20 @@ pub fn copy_snapshot(
     from: impl Read,
     slots: Option<&SlotSet>,
     to: &mut dyn Write,
+    on_key: impl FnMut(),
+) -> Result<Snapshot, BackupError> {
+    copy_snapshot_with(from, slots, None, to, on_key)
+}
+
+/// Like [`copy_snapshot`], and adds the shared users and settings after the header.
+pub(crate) fn copy_snapshot_with(
+    from: impl Read,
+    slots: Option<&SlotSet>,
+    shared: Option<&SharedRecord>,
+    to: &mut dyn Write,
     mut on_key: impl FnMut(),
 ) -> Result<Snapshot, BackupError> {
+    let mut field = shared.map(|record| encode_aux(SHARED_FIELD, &record.encode()));
     let (mut digest, mut bytes) = (Digest::new(CrcAlgorithm::Crc64Redis), CHECKSUM_BYTES as u64);
     let snapshot = scan(from, slots, |item, raw| {
         match item {
@@ -141,9 +154,13 @@ pub fn copy_snapshot(
             Some(Item::Aux { name, .. }) if name == RDB_FIELD => return Ok(()),
             _ => {}
         }
-        digest.update(raw);
-        bytes += raw.len() as u64;
-        to.write_all(raw).map_err(BackupError::Write)
+        let added = field.take();
+        for part in std::iter::once(raw).chain(added.as_deref()) {
+            digest.update(part);
+            bytes += part.len() as u64;
+            to.write_all(part).map_err(BackupError::Write)?;
+        }
+        Ok(())
     })?;
     let checksum = digest.finalize();
     to.write_all(&checksum.to_le_bytes()).and_then(|()| to.flush()).map_err(BackupError::Write)?;

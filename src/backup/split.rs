@@ -58,7 +58,7 @@ pub(crate) fn split(
                     parts.iter_mut().for_each(|part| part.add_library(&code));
                 }
             }
-            Some(item) => requirements.skipped_modules.note(&item),
+            Some(item) => requirements.add_aux(&item),
             None => parts.iter_mut().try_for_each(|part| part.note_header(record))?,
         }
         Ok(())

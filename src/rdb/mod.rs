@@ -45,7 +45,7 @@ pub(crate) use module::SkippedModules;
 pub use payload::DUMP_FOOT_BYTES;
 pub(crate) use payload::{PayloadRefusal, VersionCheck, has_portable_version};
 pub use read::{Entry, Item, Reader};
-pub(crate) use records::RecordWriter;
+pub(crate) use records::{RecordWriter, encode_aux};
 pub use value::Decoded;
 pub use write::{PART_BYTES, Part, PartEncoder, Position, RdbWriteOptions, RdbWriter};
 

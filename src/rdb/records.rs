@@ -6,6 +6,16 @@ use super::primitive::put_length;
 use super::version::Version;
 use crc_fast::{CrcAlgorithm, Digest};
 
+/// The bytes of an auxiliary field.
+pub(crate) fn encode_aux(name: &[u8], value: &[u8]) -> Vec<u8> {
+    let mut out = vec![opcode::AUX];
+    for string in [name, value] {
+        put_length(&mut out, string.len() as u64);
+        out.extend_from_slice(string);
+    }
+    out
+}
+
 pub(crate) struct RecordWriter {
     out: Vec<u8>,
     digest: Digest,

@@ -182,6 +182,15 @@ impl RdbWriter {
         self
     }
 
+    /// Adds an auxiliary field, which precedes the keys.
+    #[must_use]
+    pub(crate) fn with_aux(mut self, name: &[u8], value: &[u8]) -> Self {
+        self.queue.front.push(opcode::AUX);
+        self.queue.front.put_string(name);
+        self.queue.front.put_string(value);
+        self
+    }
+
     /// Adds the function libraries, which precede the keys.
     #[must_use]
     pub fn with_functions<'a>(mut self, texts: impl Iterator<Item = &'a [u8]>) -> Self {

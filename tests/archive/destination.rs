@@ -71,6 +71,7 @@ impl Destination {
                 if path.is_dir() { directories.push(path) } else { files.push(path) }
             }
         }
+        files.retain(|path| !path.file_name().unwrap().to_string_lossy().starts_with('.'));
         files.sort();
         files
     }

@@ -1,9 +1,13 @@
 //! `vedette archive` on real processes, with a directory or MinIO as the store.
 
+mod buckets;
 mod destination;
+mod disaster;
 mod drill;
 mod fault_proxy;
 mod minio;
+mod past;
+mod priority;
 mod proof;
 mod reading;
 mod recording;

@@ -8,7 +8,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-fn exported(destination: &Destination, flags: &str, databases: &[u32]) -> BTreeMap<String, String> {
+pub(super) fn exported(
+    destination: &Destination,
+    flags: &str,
+    databases: &[u32],
+) -> BTreeMap<String, String> {
     let mut server = Process::vedette(&["--databases", "100"]);
     server.kill();
     destination.ok(&format!("archive export URL -o {} {flags}", server.path("dump.rdb").display()));

@@ -16,7 +16,7 @@ fn exported(archive: &Destination, flags: &str) -> BTreeMap<String, String> {
     contents(&[copy.port], &[0])
 }
 
-fn snapshots(archive: &Destination) -> usize {
+pub(super) fn snapshots(archive: &Destination) -> usize {
     archive.files().iter().filter(|file| file.to_string_lossy().ends_with(".rdb.zst")).count()
 }
 
@@ -34,7 +34,7 @@ fn start(data: Data, nodes: usize) -> Option<Fleet> {
     Some(builder.directive("repl-diskless-sync-delay", "0").start())
 }
 
-fn on_each_kind_of_server(nodes: usize, scenario: fn(Fleet)) {
+pub(super) fn on_each_kind_of_server(nodes: usize, scenario: fn(Fleet)) {
     std::thread::scope(|scope| {
         for data in [Data::Bundled, Data::Peer(Peer::Redis8), Data::Peer(Peer::Valkey9)] {
             scope.spawn(move || start(data, nodes).map(scenario));
@@ -212,7 +212,22 @@ fn unsupported_data_is_a_problem_until_it_is_deleted() {
     run(&mut Wire::connect(master), &["ARSET array 0 x", "SET after 1"]);
     await_log(&archiver, "'arset' cannot be replayed");
     await_problem(&fleet, &archiver, "archive-failing", true);
-    assert_eq!(snapshots(&archive), 1, "{}", archiver.log());
+    let listed = archive.json("archive list URL --json");
+    assert_eq!(listed["archives"][0]["raw_snapshots"].as_array().unwrap().len(), 1, "{}", archiver.log());
+    assert!(fleet.status().problems.iter().any(|it| it.evidence.contains("export --snapshot")));
+    archive.fails("archive export URL -o latest.rdb", 1, "export --snapshot");
+    let mut copy = Fleet::builder().data(Data::Peer(Peer::Redis8)).nodes(1).data_only();
+    let (data, dir) = (&mut copy.data, &copy.dir);
+    data[0].kill();
+    let file = dir.path().join(&data[0].name).join("dump.rdb");
+    archive.ok(&format!("archive export URL --snapshot --force -o {}", file.display()));
+    data[0].start();
+    let value = || Wire::once(data[0].port, &["ARGET", "array", "0"]);
+    eventually_with_logs(
+        "the snapshot loads",
+        || data[0].log(),
+        || value().is_some_and(|it| it.as_str() == Some("x")),
+    );
     let refused = format!("archive export URL -o refused.rdb --at {}", now());
 
     run(&mut Wire::connect(master), &["DEL array"]);
@@ -265,7 +280,7 @@ fn unknown_name_is_a_usage_error() {
 
 #[test]
 fn invalid_periods_are_refused() {
-    for flag in ["--retain 7", "--retain 0s", "--snapshot-every soon"] {
+    for flag in ["--retain 7", "--retain 0s", "--snapshot-every soon", "--upload-every 21s"] {
         let line = format!(
             "archive run {GROUP} --to URL --sentinel 127.0.0.1:{} {flag}",
             crate::support::free_port()

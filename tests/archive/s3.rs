@@ -7,7 +7,7 @@ use crate::support::{Authority, Ended, Process, Wire, eventually_with_logs, exte
 use std::fs;
 use std::path::Path;
 
-fn start_group() -> (Fleet, u16, u16) {
+pub(super) fn start_group() -> (Fleet, u16, u16) {
     let fleet = super::group().nodes(1).sentinels(1).down_after_ms(10_000).start();
     let (master, sentinel) = (fleet.data[0].port, fleet.sentinels[0].port);
     fleet.write(master, &["SET", "first", "1"]);
@@ -15,7 +15,7 @@ fn start_group() -> (Fleet, u16, u16) {
 }
 
 /// Writes values of 1 MiB that do not compress.
-fn write_random(port: u16, keys: impl Iterator<Item = usize>) {
+pub(super) fn write_random(port: u16, keys: impl Iterator<Item = usize>) {
     let (mut wire, mut value) = (Wire::connect(port), vec![0; 1 << 20]);
     for key in keys {
         getrandom::fill(&mut value).unwrap();
@@ -36,7 +36,7 @@ fn assert_same_data(file: &Path, master: u16) {
 }
 
 #[track_caller]
-fn assert_exports_current_data(archive: &Destination, flags: &str, master: u16) {
+pub(super) fn assert_exports_current_data(archive: &Destination, flags: &str, master: u16) {
     archive.ok(&format!("archive export URL -o export.rdb {flags}"));
     assert_same_data(&archive.scratch().join("export.rdb"), master);
 }

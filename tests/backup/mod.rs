@@ -6,6 +6,7 @@ pub(crate) mod data;
 mod files;
 mod group;
 mod rollback;
+pub(crate) mod shared;
 
 use crate::support::Ended;
 use crate::support::fleet::Fleet;

@@ -18,6 +18,7 @@ mod mutate;
 mod proxy;
 mod restore;
 mod server_stats;
+mod shared_records;
 mod shared_state;
 mod shared_users;
 mod slot_map;

@@ -358,6 +358,19 @@ fn every_host_gets_an_archiver_and_only_its_credentials_file_has_the_keys() {
 }
 
 #[test]
+fn only_servers_with_an_archive_get_a_larger_backlog() {
+    for (flags, is_larger) in [("", false), (" --archive s3://b/p", true)] {
+        let workspace = Workspace::new();
+        let line = format!("init --hosts {HOSTS}{flags}");
+        workspace.succeed(&Vec::from_iter(line.split(' ')));
+        for host in HOSTS.split(',') {
+            let text = workspace.read(&format!("{host}/server-6379.conf"));
+            assert_eq!(text.contains("\nrepl-backlog-size 32mb\n"), is_larger, "{text}");
+        }
+    }
+}
+
+#[test]
 fn an_archive_that_could_not_work_is_refused() {
     let workspace = Workspace::new();
     fs::write(workspace.0.path().join("profile"), "\n[default]\n").unwrap();

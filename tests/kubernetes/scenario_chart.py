@@ -72,6 +72,18 @@ def check_transparent_proxy():
     return text
 
 
+def check_archive_options():
+    def backlog_sizes(*values):
+        lines = variables(render(*values)[1])["POD_SERVER_CONF"].splitlines()
+        return [line.split()[1] for line in lines if line.startswith("repl-backlog-size")]
+
+    url = "archive.url=s3://bucket/db"
+    assert backlog_sizes() == [] and backlog_sizes(url) == ["32mb"]
+    assert backlog_sizes(url, "server.config=repl-backlog-size 8mb")[-1] == "8mb"
+    assert "--upload-every" not in render(url)[0]
+    assert "- --upload-every=10s\n" in render(url, "archive.uploadEvery=10s")[0]
+
+
 def main():
     run("helm", "lint", "--strict", CHART)
     for value, reason in {
@@ -85,6 +97,7 @@ def main():
         "archive.url=s3://key:secret@bucket": "url",
         "archive.url=file:///archive": "needs archive.existingClaim",
         "archive.encryptTo={AGE-SECRET-KEY-1}": "encryptTo",
+        "archive.uploadEvery=21s": "uploadEvery",
         "group.settings.durability=strong": "durability",
         "group.settings.durability=sync-disk,server.persistence.enabled=false": "needs server.persistence",
     }.items():
@@ -112,6 +125,8 @@ def main():
     (archiver,) = of_kind(resources, "Deployment")[0]["spec"]["template"]["spec"]["containers"]
     assert archiver["args"][2:6] == ["archive", "run", "mycluster", "--to=s3://bucket/db"]
     assert archiver["envFrom"] == [{"secretRef": {"name": "store"}}]
+
+    check_archive_options()
 
     _, resources = render("shards=2", "group.settings.durability=sync")
     files = variables(resources)

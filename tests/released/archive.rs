@@ -17,7 +17,7 @@ fn archive_of_version_1_is_restored() {
     let moments = [
         ("2026-01-05T09:30:00.050Z", "base"),
         ("2026-01-05T09:30:00.150Z", "base kept"),
-        ("2026-01-05T09:30:00.250Z", "base kept"),
+        ("2026-01-05T09:30:00.250Z", "abandoned base kept"),
         ("2026-01-05T09:30:00.350Z", "base kept promoted"),
         ("2026-01-05T09:30:00.400Z", "last"),
     ];

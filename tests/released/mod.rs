@@ -13,6 +13,7 @@ mod release_34b65939;
 mod release_6960f0bb;
 mod replies;
 mod server;
+mod shared_record;
 mod shared_state;
 
 use std::fs;

@@ -145,6 +145,7 @@ proxy:
 # Archives all writes, so that any second can be restored. See docs/containers.md#archive.
 archive:
   # s3://BUCKET/PREFIX or file:///PATH. Empty: no archive.
+  # With an archive, the servers get `repl-backlog-size 32mb`, which counts against maxmemory. server.config overrides it.
   url: ""
   # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and
   # AWS_ENDPOINT_URL. After a change, restart the Deployment.
@@ -157,6 +158,8 @@ archive:
   encryptTo: []
   snapshotEvery: 6h
   retain: 7d
+  # 1s to 20s: fewer requests to the store, but that many seconds of writes are lost with all machines. Empty: 800 ms.
+  uploadEvery: ""
   # One works and the others stand by. With file:// there is always one.
   replicas: 2
   terminationGracePeriodSeconds: 30

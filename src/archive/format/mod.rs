@@ -3,6 +3,7 @@
 mod name;
 mod segment;
 
+pub(crate) use name::raw_marker;
 pub use name::{
     Begins, BranchName, NameError, ObjectKind, ObjectName, SegmentName, ShardPath, SnapshotName, escape,
     unescape,
@@ -11,6 +12,8 @@ pub use segment::{Flush, Header, Mark, Ownership, STREAM_BYTES_MAX, Segment};
 use std::io::{self, BufReader, Read, Write};
 
 pub const VERSION: u32 = 1;
+/// How far the clocks of two hosts may differ before one of them counts as wrong.
+pub(crate) const CLOCK_SKEW_MS: u64 = 300_000;
 /// Higher levels cannot keep up with a busy master.
 const COMPRESSION_LEVEL: i32 = 1;
 /// Limits what a damaged frame header can make the decoder allocate.

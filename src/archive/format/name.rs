@@ -203,6 +203,11 @@ impl fmt::Display for ObjectName {
     }
 }
 
+/// The name of the empty object which says that a snapshot has values that cannot be replayed.
+pub(crate) fn raw_marker(snapshot_name: &str) -> String {
+    format!("{snapshot_name}.raw")
+}
+
 fn field(replid: &ReplId) -> String {
     escape(replid.as_str()).replace('-', "=2d")
 }

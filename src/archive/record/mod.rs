@@ -15,6 +15,7 @@ use crate::model::{Address, Offset, ReplId};
 use crate::stdx::time::{Duration, Instant};
 pub use inventory::Inventory;
 pub use recorder::Recorder;
+pub(crate) use scanner::{Effect, Scanner};
 pub use servers::ServerState;
 
 #[derive(Clone, Copy, Debug)]

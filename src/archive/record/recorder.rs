@@ -5,13 +5,16 @@ use super::segmenter::Segmenter;
 use super::servers::{CaughtUp, Preference, ServerState, Servers};
 use super::{Action, Health, LinkRequest, Settings};
 use crate::archive::format::{Begins, ObjectKind, SnapshotName};
+use crate::archive::timeline::shard::is_future;
 use crate::model::{Address, Offset, ReplId};
 use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::VecDeque;
 
 /// Leaves the rest of 2 s for replication lag and the upload.
 const SEGMENT_INTERVAL: Duration = Duration::from_millis(800);
-const IDLE_SEGMENT_INTERVAL: Duration = Duration::from_secs(5);
+/// Without writes, a segment only extends the restorable period. The interval grows with the time since the last write.
+const IDLE_SEGMENT_INTERVAL_MIN: Duration = Duration::from_secs(5);
+const IDLE_SEGMENT_INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// How long a link may deliver nothing while the master is ahead.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// How long a server has to buffer the stream for an archiver whose queue is full.
@@ -23,6 +26,9 @@ const SNAPSHOT_DELAY_MAX: Duration = Duration::from_secs(300);
 
 pub struct Recorder {
     settings: Settings,
+    segment_interval: Duration,
+    /// When the open segment last held more than idle time.
+    busy_at: Instant,
     /// Includes the objects that wait for their upload.
     inventory: Inventory,
     servers: Servers,
@@ -59,8 +65,12 @@ impl Recorder {
         let age = covered_ms.map(|ms| Duration::from_millis(now.wall.as_millis().saturating_sub(ms)));
         // Otherwise each takeover would make an archive that lacks a snapshot look current.
         let age = age.filter(|_| inventory.has_snapshot_for_last_mark());
+        // Of two archivers that start together, one can list the other's snapshot before its first segment.
+        let covered_ms = covered_ms.filter(|_| inventory.last_mark_ms() > 0);
         Recorder {
             settings,
+            segment_interval: SEGMENT_INTERVAL,
+            busy_at: now.mono,
             inventory,
             servers: Servers::default(),
             link: None,
@@ -76,11 +86,17 @@ impl Recorder {
         }
     }
 
+    /// Sets the time between segments while there are writes.
+    pub(crate) fn set_segment_interval(&mut self, interval: Duration) {
+        self.segment_interval = interval;
+    }
+
     /// Sets the inventory before the first tick. Earlier polls date the writes since its last mark.
     pub(crate) fn resume(&mut self, now: Now, inventory: Inventory) {
         let mut servers = std::mem::take(&mut self.servers);
         servers.forget_marks_before(inventory.last_mark_ms());
-        *self = Recorder { servers, ..Recorder::new(now, self.settings, inventory) };
+        let segment_interval = self.segment_interval;
+        *self = Recorder { servers, segment_interval, ..Recorder::new(now, self.settings, inventory) };
     }
 
     pub fn take_actions(&mut self) -> Vec<Action> {
@@ -95,12 +111,13 @@ impl Recorder {
         self.error.as_deref()
     }
 
-    /// A position for which the store must have a snapshot and all segments. `None` during uploads.
-    pub(crate) fn stored_position(&self) -> Option<(ReplId, Offset)> {
+    /// A position for which the store must have a snapshot and all segments, and the creation time of that
+    /// snapshot. `None` during uploads.
+    pub(crate) fn stored_position(&self) -> Option<(ReplId, Offset, u64)> {
         let segmenter = self.link.as_ref()?.segmenter.as_ref()?;
         let (replid, offset) = (segmenter.replid(), segmenter.start());
-        (self.uploads.is_empty() && self.inventory.has_snapshot_for(replid, offset))
-            .then(|| (replid.clone(), offset))
+        let &(created_ms, _) = self.inventory.usable_snapshots(replid, offset).first()?;
+        self.uploads.is_empty().then(|| (replid.clone(), offset, created_ms))
     }
 
     /// The store lacks objects that a `stored_position` needs.
@@ -343,10 +360,17 @@ impl Recorder {
     fn start_snapshot_if_due(&mut self, now: Now) {
         let Some(Link { segmenter: Some(segmenter), request, .. }) = &self.link else { return };
         let snapshots = self.inventory.usable_snapshots(segmenter.replid(), segmenter.start());
-        let age = |created_ms| Duration::from_millis(now.wall.as_millis().abs_diff(created_ms));
+        // After a rollback to before the newest snapshot, retention may already have deleted the older one.
+        let newest_ms =
+            self.inventory.newest_snapshot_ms().filter(|ms| snapshots.iter().any(|it| it.0 == *ms));
+        let now_ms = now.wall.as_millis();
+        // Readers list the segments from a snapshot's time on, so a clock that was set back needs a new one.
+        let is_outdated = |ms| {
+            is_future(ms, now_ms)
+                || Duration::from_millis(now_ms.saturating_sub(ms)) >= self.settings.snapshot_every
+        };
         if *segmenter.replid() == request.replid
-            && (self.inventory.needs_snapshot()
-                || snapshots.iter().all(|(created_ms, _)| age(*created_ms) >= self.settings.snapshot_every))
+            && (self.inventory.needs_snapshot() || newest_ms.is_none_or(is_outdated))
             && self.next_snapshot.take_if(|at| now.mono >= *at).is_some()
         {
             self.actions.push(Action::Snapshot(request.address.clone()));
@@ -356,10 +380,20 @@ impl Recorder {
     fn cut_if_due(&mut self, now: Now, is_restorable: bool) {
         let Some(Link { segmenter: Some(segmenter), cut_at, caught_up, .. }) = &mut self.link else { return };
         let until = Some(caught_up.at).filter(|&at| is_restorable && at > Instant::ZERO);
-        // A slow store gets fewer and larger segments.
         let is_urgent = segmenter.is_urgent();
-        let interval =
-            if is_urgent && self.uploads.is_empty() { SEGMENT_INTERVAL } else { IDLE_SEGMENT_INTERVAL };
+        if is_urgent {
+            self.busy_at = now.mono;
+        }
+        let idle_interval =
+            (now.mono.since(self.busy_at) / 2).clamp(IDLE_SEGMENT_INTERVAL_MIN, IDLE_SEGMENT_INTERVAL_MAX);
+        // A slow store gets fewer and larger segments.
+        let interval = match is_urgent && self.uploads.is_empty() {
+            true => self.segment_interval,
+            false => idle_interval.max(self.segment_interval),
+        };
+        // The first restorable moment of an archive should not wait for a long interval.
+        let is_first = self.health.stored_until.is_none() && self.uploads.is_empty() && is_restorable;
+        let interval = if is_first && is_urgent { SEGMENT_INTERVAL } else { interval };
         if now.mono.since(*cut_at) >= interval {
             *cut_at = now.mono;
             segmenter.cut();
@@ -369,5 +403,24 @@ impl Recorder {
         }
         let stored_until = self.uploads.back_mut().unwrap_or(&mut self.health.stored_until);
         *stored_until = until.max(*stored_until);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stdx::time::Wall;
+
+    #[test]
+    fn a_snapshot_without_segments_is_not_a_period_that_a_gap_could_follow() {
+        let mut inventory = Inventory::default();
+        inventory.add(
+            1000,
+            ObjectKind::Snapshot(SnapshotName { replid: ReplId::parse("id").unwrap(), offset: 0 }),
+        );
+        let settings =
+            Settings { is_cluster: false, snapshot_every: Duration::from_secs(60), segment_bytes: 1000 };
+        let recorder = Recorder::new(Now { mono: Instant::ZERO, wall: Wall(1100) }, settings, inventory);
+        assert_eq!(recorder.covered_ms, None);
     }
 }

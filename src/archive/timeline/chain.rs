@@ -6,6 +6,9 @@ use crate::model::{Offset, ReplId};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+pub(super) const RESTORED: &str = "a restore replaced the data";
+pub(super) const UNSUPPORTED: &str = "a write used an unsupported type or command";
+
 /// The objects to replay, in order.
 #[derive(Clone, Debug)]
 pub struct Chain {
@@ -27,7 +30,7 @@ pub struct Step {
 
 impl Shard {
     /// Follows the stored bytes back from `position`. Returns where they begin, unless a snapshot comes first.
-    pub(super) fn hole_before(&self, position: Position) -> Option<Position> {
+    pub(crate) fn hole_before(&self, position: Position) -> Option<Position> {
         let mut first = position;
         for at in self.lineage(position) {
             let history = &self.histories[at.history];
@@ -49,7 +52,8 @@ impl Shard {
 
     pub(super) fn chain(&self, position: Position) -> Result<Chain, String> {
         let absent = || self.describe_hole(self.hole_before(position).unwrap_or(position));
-        let base = self.base(position).ok_or_else(absent)?;
+        let base = self.base(position).filter(|base| base.name.created_ms >= self.listed_from_ms);
+        let base = base.ok_or_else(absent)?;
         let (mut offset, mut bytes, mut steps) = (base.position.offset, base.size, Vec::new());
         let lineage =
             Vec::from_iter(self.lineage(position).take_while(|at| at.offset > base.position.offset));
@@ -71,8 +75,8 @@ impl Shard {
     pub(super) fn describe_hole(&self, first: Position) -> String {
         let no_snapshot = || format!("{} has no snapshot for that time", self.path.shard);
         match self.histories[first.history].range_at(first.offset).and_then(|range| range.begins) {
-            Some(Begins::Restore) => "a restore replaced the data".to_owned(),
-            Some(Begins::Unsupported) => "a write used an unsupported type or command".to_owned(),
+            Some(Begins::Restore) => RESTORED.to_owned(),
+            Some(Begins::Unsupported) => UNSUPPORTED.to_owned(),
             Some(Begins::Lost) => format!("the recording began anew, and {}", no_snapshot()),
             None => self.describe_missing(first).unwrap_or_else(no_snapshot),
         }
@@ -105,10 +109,7 @@ impl Shard {
         let mut missing = Vec::new();
         for (index, history) in self.histories.iter().enumerate() {
             for range in history.ranges.iter().filter(|range| range.begins.is_none()) {
-                let first = self.surviving(index, range.start);
-                if first.offset == range.start {
-                    missing.extend(self.describe_missing(first));
-                }
+                missing.extend(self.describe_missing(Position { history: index, offset: range.start }));
             }
         }
         missing
@@ -120,7 +121,7 @@ impl Shard {
             let snapshots = history.snapshots.iter().map(|snapshot| snapshot.position.offset);
             let offsets = snapshots.flat_map(|offset| [offset.saturating_sub(1), offset]);
             for offset in offsets.chain(history.ranges.iter().map(|range| range.end)) {
-                let end = self.surviving(index, offset);
+                let end = Position { history: index, offset };
                 if let Some(base) = self.base(end).filter(|_| self.hole_before(end).is_none()) {
                     let longest = ends.entry((base.position.history, base.position.offset)).or_insert(end);
                     if end.offset > longest.offset {

@@ -2,18 +2,21 @@
 //! a question needs.
 
 mod chain;
-mod flushes;
+mod installations;
+mod losses;
+mod marks;
 mod periods;
 mod plan;
-pub(super) mod shard;
+pub(crate) mod shard;
 #[cfg(test)]
 mod tests;
 
 use super::format::{Header, ObjectName, ShardPath, escape};
 pub use chain::{Chain, Step};
-pub(crate) use flushes::FlushEvent;
+pub(crate) use losses::{Cause, Loss, SEARCH_MS};
 pub(crate) use periods::Period;
 pub(super) use plan::HANDOVER_MS_MAX;
+pub(crate) use plan::SEGMENT_DELAY_MS_MAX;
 pub use plan::{Part, Plan, PlanError};
 use shard::{Shard, ShardBuilder};
 use std::collections::BTreeMap;
@@ -31,15 +34,29 @@ pub struct Timeline {
 impl Timeline {
     /// Takes objects with their sizes, in any order. Returns a timeline for each installation, oldest first.
     pub fn from_objects(objects: impl IntoIterator<Item = (ObjectName, u64)>) -> Vec<Timeline> {
+        Timeline::from_objects_at(objects, u64::MAX)
+    }
+
+    /// Objects that are dated well after `now_ms` do not count as the newest.
+    #[doc(hidden)]
+    pub fn from_objects_at(
+        objects: impl IntoIterator<Item = (ObjectName, u64)>,
+        now_ms: u64,
+    ) -> Vec<Timeline> {
         let mut builders = BTreeMap::new();
         for (name, size) in objects {
-            let builder = builders.entry(name.shard.clone()).or_insert_with_key(ShardBuilder::new);
-            builder.add(name, size);
+            let builder = builders.entry(name.shard.clone());
+            builder.or_insert_with_key(|path| ShardBuilder::new(path, now_ms)).add(name, size);
         }
+        Timeline::from_shards(builders.into_values().map(ShardBuilder::finish))
+    }
+
+    pub(crate) fn from_shards(shards: impl IntoIterator<Item = Shard>) -> Vec<Timeline> {
         let mut timelines = BTreeMap::new();
-        for (path, builder) in builders {
+        for shard in shards {
+            let path = shard.path.clone();
             let timeline = timelines.entry((path.name.clone(), path.is_cluster, path.id.clone()));
-            timeline.or_insert(Timeline { path, shards: Vec::new() }).shards.push(builder.finish());
+            timeline.or_insert(Timeline { path, shards: Vec::new() }).shards.push(shard);
         }
         let mut timelines = Vec::from_iter(timelines.into_values());
         timelines.sort_by_cached_key(|timeline| timeline.written().to_ms);
@@ -70,6 +87,16 @@ impl Timeline {
             from_ms: histories().map(|history| history.first_created_ms).min().unwrap_or(0),
             to_ms: histories().map(|history| history.last_created_ms).max().unwrap_or(0),
         }
+    }
+
+    /// Whether a running archiver may still store a segment that this time needs.
+    pub(crate) fn is_pending(&self, unix_ms: u64) -> bool {
+        self.shards.iter().any(|shard| shard.segments().all(|segment| segment.to_ms < unix_ms))
+    }
+
+    /// The snapshots that cannot be replayed, with their sizes.
+    pub(crate) fn raw_snapshots(&self) -> impl Iterator<Item = &(ObjectName, u64)> {
+        self.shards.iter().flat_map(|shard| &shard.raw_snapshots)
     }
 
     /// All snapshots and segments, with their sizes.

@@ -1,7 +1,9 @@
 //! The periods that can be restored, and the reasons for the gaps between them.
 
-use super::shard::{SegmentEntry, Shard};
+use super::chain::{RESTORED, UNSUPPORTED};
+use super::shard::{Position, SegmentEntry, Shard};
 use super::{Headers, Timeline};
+use crate::archive::format::Begins;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use std::collections::BTreeSet;
@@ -17,14 +19,6 @@ pub(crate) struct Period {
 impl Period {
     pub(crate) fn contains(self, unix_ms: u64) -> bool {
         (self.from_ms..=self.to_ms).contains(&unix_ms)
-    }
-
-    fn without(self, other: Period) -> impl Iterator<Item = Period> {
-        let before = (self.from_ms < other.from_ms)
-            .then(|| Period { to_ms: self.to_ms.min(other.from_ms - 1), ..self });
-        let after =
-            (self.to_ms > other.to_ms).then(|| Period { from_ms: self.from_ms.max(other.to_ms + 1), ..self });
-        before.into_iter().chain(after)
     }
 }
 
@@ -49,28 +43,20 @@ fn merge(mut periods: Vec<Period>) -> Vec<Period> {
 impl Shard {
     /// Names do not give the time of a snapshot's offset, so a period may begin up to one segment late.
     fn periods(&self) -> Vec<Period> {
-        let mut histories = Vec::from_iter(self.histories.iter().enumerate());
-        histories.sort_by_key(|(_, history)| history.rank());
-        let mut periods: Vec<Period> = Vec::new();
-        for (index, history) in histories {
-            let is_restorable = |offset| self.hole_before(self.surviving(index, offset)).is_none();
-            let (mut covered, mut restorable) = (Vec::new(), Vec::new());
+        let mut periods = Vec::new();
+        for (index, history) in self.histories.iter().enumerate() {
+            let is_restorable = |offset| self.hole_before(Position { history: index, offset }).is_none();
             let mut previous: Option<&SegmentEntry> = None;
             for segment in history.segments.iter().filter(|segment| segment.has_marks()) {
                 let SegmentEntry { from_ms, to_ms, .. } = *segment;
-                covered.push(Period { from_ms, to_ms });
                 // A segment begins with the last mark of the one before it.
                 let first = previous.filter(|it| it.to_ms == from_ms).map_or(segment.start, |it| it.resume);
                 if is_restorable(segment.resume) {
-                    restorable
+                    periods
                         .push(Period { from_ms: if is_restorable(first) { from_ms } else { to_ms }, to_ms });
                 }
                 previous = Some(segment);
             }
-            for covered in merge(covered) {
-                periods = periods.into_iter().flat_map(|period| period.without(covered)).collect();
-            }
-            periods.extend(merge(restorable));
         }
         merge(periods)
     }
@@ -85,9 +71,20 @@ impl Shard {
     /// Why this time cannot be restored.
     pub(super) fn describe_gap(&self, unix_ms: u64) -> String {
         let next = self.segments().filter(|it| it.to_ms >= unix_ms).min_by_key(|it| it.to_ms);
-        match next.and_then(|next| self.hole_before(self.surviving(next.history, next.start))) {
-            Some(first) => self.describe_hole(first),
-            None => format!("no archiver recorded the position of {} at that time", self.path.shard),
+        let unrecorded = || format!("no archiver recorded the position of {} at that time", self.path.shard);
+        let Some(next) = next else { return unrecorded() };
+        if let Some(first) = self.hole_before(Position { history: next.history, offset: next.start }) {
+            return self.describe_hole(first);
+        }
+        // A snapshot directly after a skipped write leaves no hole.
+        let history = &self.histories[next.history];
+        let range = history.range_at(next.start).filter(|range| {
+            !history.segments.iter().any(|it| it.has_marks() && (range.start..next.start).contains(&it.start))
+        });
+        match range.and_then(|range| range.begins) {
+            Some(Begins::Restore) => RESTORED.to_owned(),
+            Some(Begins::Unsupported) => UNSUPPORTED.to_owned(),
+            Some(Begins::Lost) | None => unrecorded(),
         }
     }
 }

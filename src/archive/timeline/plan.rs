@@ -1,9 +1,10 @@
 //! Resolves a moment to a position in each shard, and decides which shard provides each slot.
 
+use super::marks::{Marked, PRECISION_MS};
 use super::shard::{Position, Shard};
 use super::{Chain, Headers, Timeline};
 use crate::archive::format::Ownership;
-use crate::archive::moment::{FlushId, Target};
+use crate::archive::moment::{FlushId, POSITION_PREFIX, Target};
 use crate::model::Offset;
 use crate::model::cluster::SlotSet;
 use crate::stdx::calendar::rfc3339;
@@ -11,12 +12,10 @@ use crate::stdx::time::Wall;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// How far the restored state may be from the requested time.
-const PRECISION_MS: u64 = 1000;
 /// How long slots may be without an owner, if their new owner fails just as a move commits.
 pub(crate) const HANDOVER_MS_MAX: u64 = 60_000;
 /// Well above the interval at which an idle shard stores segments.
-const SEGMENT_DELAY_MS_MAX: u64 = 15_000;
+pub(crate) const SEGMENT_DELAY_MS_MAX: u64 = 40_000;
 
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -52,7 +51,8 @@ struct State<'a> {
     position: Position,
     unix_ms: u64,
     ownership: Option<Ownership>,
-    omits_abandoned_writes: bool,
+    /// A later position with the same time, because the clock was set back.
+    repeat: Option<Offset>,
     precedes_flush: bool,
 }
 
@@ -69,16 +69,15 @@ impl State<'_> {
 }
 
 impl Shard {
-    /// `known` is the ownership at `wanted`, if the caller has read it.
+    /// `known` is the ownership at `position`, if the caller has read it.
     fn state(
         &self,
-        wanted: Position,
+        position: Position,
         unix_ms: u64,
         known: Option<&Ownership>,
         headers: &mut Headers<'_>,
     ) -> Result<State<'_>, PlanError> {
-        let position = self.surviving(wanted.history, wanted.offset);
-        let mut ownership = known.filter(|known| known.offset <= position.offset).cloned();
+        let mut ownership = known.cloned();
         if self.path.is_cluster && ownership.is_none() {
             for at in self.lineage(position).take_while(|at| at.offset == position.offset) {
                 let segment = self.histories[at.history].furthest_segment(at.offset);
@@ -88,20 +87,24 @@ impl Shard {
                 }
             }
         }
-        let omits_abandoned_writes = position != wanted;
-        Ok(State { shard: self, position, unix_ms, ownership, omits_abandoned_writes, precedes_flush: false })
+        Ok(State { shard: self, position, unix_ms, ownership, repeat: None, precedes_flush: false })
+    }
+
+    fn state_of(
+        &self,
+        marked: &Marked<'_>,
+        unix_ms: u64,
+        headers: &mut Headers<'_>,
+    ) -> Result<State<'_>, PlanError> {
+        let position = marked.position();
+        self.state(position, unix_ms, marked.header.ownership_at(position.offset), headers)
     }
 
     fn state_at(&self, unix_ms: u64, headers: &mut Headers<'_>) -> Result<Option<State<'_>>, PlanError> {
-        let covering =
-            self.segments().filter(|it| it.has_marks() && (it.from_ms..=it.to_ms).contains(&unix_ms));
-        let Some(segment) = covering.max_by_key(|it| (self.histories[it.history].rank(), it.from_ms)) else {
+        let Some((marked, repeat)) = self.mark_at(unix_ms, headers).map_err(PlanError::Unreadable)? else {
             return Ok(None);
         };
-        let header = headers(&self.name_of(segment)).map_err(PlanError::Unreadable)?;
-        let Some(mark) = header.marks.iter().rfind(|mark| mark.time_ms <= unix_ms) else { return Ok(None) };
-        let position = Position { history: segment.history, offset: mark.offset };
-        self.state(position, unix_ms, header.ownership_at(mark.offset), headers).map(Some)
+        Ok(Some(State { repeat, ..self.state_of(&marked, unix_ms, headers)? }))
     }
 
     /// The last position of which the archive knows, whether or not it can be restored.
@@ -240,15 +243,15 @@ impl Timeline {
                     self.shards.iter().map(|it| it.state_at(unix_ms, headers)).collect::<Result<_, _>>()?,
                 )
             }
-            Target::BeforeFlush(id) => self.states_before_flush(id, headers)?,
+            Target::BeforeFlush(id) => self.states_at_position(id, headers)?,
         };
         let (mut parts, mut warnings) = (Vec::new(), BTreeSet::new());
         for (state, slots) in self.select(unix_ms, states, headers)? {
             let shard = &state.shard.path.shard;
-            if state.omits_abandoned_writes {
+            if let Some(offset) = state.repeat {
                 warnings.insert(format!(
-                    "a failover discarded any writes of {shard} after offset {}, so they are not restored",
-                    state.position.offset
+                    "the clock of {shard} was set back, so this time occurred twice; for the other state, give \
+                     --at {POSITION_PREFIX}{unix_ms}-{offset}"
                 ));
             }
             let delay_ms = if target == Target::Latest { SEGMENT_DELAY_MS_MAX } else { PRECISION_MS };
@@ -277,27 +280,46 @@ impl Timeline {
         Ok(())
     }
 
-    /// Each flushed shard stops before its own flush, and the others at the time of the first.
-    fn states_before_flush(
+    /// Each shard that the loss affects stops before its own, and the others at the time of the event.
+    fn states_at_position(
         &self,
         id: FlushId,
         headers: &mut Headers<'_>,
     ) -> Result<(u64, Vec<Option<State<'_>>>), PlanError> {
-        let unknown = || {
-            PlanError::Outside("there is no such flush; `vedette archive list` shows the positions".into())
+        let Some(loss) = self.find_loss(id, headers).map_err(PlanError::Unreadable)? else {
+            return Ok((id.time_ms, self.states_at_mark(id, headers)?));
         };
-        let event = self.find_flush(id, headers).map_err(PlanError::Unreadable)?.ok_or_else(unknown)?;
-        let (unix_ms, mut states) = (event.id().time_ms, Vec::new());
+        let (unix_ms, mut states) = (loss.id().time_ms, Vec::new());
         for (index, shard) in self.shards.iter().enumerate() {
-            states.push(match event.members.iter().find(|member| member.shard == index) {
+            states.push(match loss.members.iter().find(|member| member.shard == index) {
                 Some(member) => {
-                    let state = shard.state(member.position, member.flush.time_ms, None, headers)?;
-                    Some(State { precedes_flush: true, ..state })
+                    let state = shard.state(member.position, member.time_ms, None, headers)?;
+                    Some(State { precedes_flush: loss.cause().is_flush(), ..state })
                 }
                 None => shard.state_at(unix_ms, headers)?,
             });
         }
         Ok((unix_ms, states))
+    }
+
+    /// The offset chooses among the states of a time that occurred twice.
+    fn states_at_mark(
+        &self,
+        id: FlushId,
+        headers: &mut Headers<'_>,
+    ) -> Result<Vec<Option<State<'_>>>, PlanError> {
+        let (mut states, mut is_found) = (Vec::new(), false);
+        for shard in &self.shards {
+            let covering = shard.covering(id.time_ms, headers).map_err(PlanError::Unreadable)?;
+            let marked = covering.iter().find(|it| it.position().offset == id.offset);
+            is_found |= marked.is_some();
+            states.push(match marked {
+                Some(marked) => Some(shard.state_of(marked, id.time_ms, headers)?),
+                None => shard.state_at(id.time_ms, headers)?,
+            });
+        }
+        let unknown = "there is no such flush or rollback; `vedette archive list` shows the positions";
+        if is_found { Ok(states) } else { Err(PlanError::Outside(unknown.into())) }
     }
 
     /// Takes a state for each shard, and returns those to restore with their slots.

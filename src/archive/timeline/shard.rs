@@ -1,6 +1,6 @@
 //! The objects of one shard, indexed by replication ID and offset.
 
-use crate::archive::format::{Begins, ObjectKind, ObjectName, SegmentName, ShardPath};
+use crate::archive::format::{Begins, CLOCK_SKEW_MS, ObjectKind, ObjectName, SegmentName, ShardPath};
 use crate::model::{Offset, ReplId};
 use std::collections::BTreeMap;
 
@@ -67,16 +67,16 @@ pub(super) struct StoredRange {
 pub(crate) struct History {
     pub(super) replid: ReplId,
     pub(super) parent: Option<Position>,
-    /// Where another history took over. Later bytes of this one were abandoned.
-    pub(super) successor: Option<Position>,
+    /// The history that took over as master.
+    pub(super) successor: Option<usize>,
     /// Both ascend by offset.
     pub(crate) segments: Vec<SegmentEntry>,
     pub(crate) snapshots: Vec<SnapshotEntry>,
     /// For each segment, the index of the one up to it that ends last.
     furthest: Vec<usize>,
     pub(super) ranges: Vec<StoredRange>,
-    first_mark_ms: u64,
     pub(super) first_created_ms: u64,
+    /// Leaves out objects that are dated in the future.
     pub(super) last_created_ms: u64,
 }
 
@@ -102,7 +102,7 @@ impl History {
     }
 
     /// Of the segments that start at or before `offset`, the one that ends last.
-    pub(super) fn furthest_segment(&self, offset: Offset) -> Option<&SegmentEntry> {
+    pub(crate) fn furthest_segment(&self, offset: Offset) -> Option<&SegmentEntry> {
         let index = self.segments.partition_point(|segment| segment.start <= offset).checked_sub(1)?;
         Some(&self.segments[self.furthest[index]])
     }
@@ -115,17 +115,16 @@ impl History {
     pub(super) fn last_snapshot(&self, offset: Offset) -> Option<&SnapshotEntry> {
         self.snapshots[..self.snapshots.partition_point(|snapshot| snapshot.position.offset <= offset)].last()
     }
-
-    /// If two histories cover a time, the one with the higher rank is the new master's.
-    pub(super) fn rank(&self) -> (u64, u64) {
-        (self.first_mark_ms, self.first_created_ms)
-    }
 }
 
 pub(crate) struct Shard {
     pub(crate) path: ShardPath,
     pub(crate) histories: Vec<History>,
     pub(crate) branches: Vec<BranchEntry>,
+    /// Snapshots that cannot be replayed, with their sizes.
+    pub(crate) raw_snapshots: Vec<(ObjectName, u64)>,
+    /// Segments that were created earlier may be absent only because they were not listed.
+    pub(crate) listed_from_ms: u64,
 }
 
 impl Shard {
@@ -139,13 +138,10 @@ impl Shard {
         std::iter::successors(Some(position), parent).take(self.histories.len())
     }
 
-    /// The position at `offset`, or the branch point if the writes up to `offset` were abandoned.
-    pub(crate) fn surviving(&self, history: usize, offset: Offset) -> Position {
-        // A later failover can promote a replica that has not yet reached an earlier branch point.
-        let successor = |at: &Position| self.histories[at.history].successor;
-        let branches = std::iter::successors(self.histories[history].successor, successor);
-        let offset = branches.take(self.histories.len()).fold(offset, |end, branch| end.min(branch.offset));
-        Position { history, offset }
+    /// Whether `later` became the master after `earlier`, and descends from it.
+    pub(super) fn has_replaced(&self, later: usize, earlier: usize) -> bool {
+        let mut ancestors = self.lineage(Position { history: later, offset: 0 }).skip(1);
+        self.histories[earlier].successor.is_some() && ancestors.any(|at| at.history == earlier)
     }
 
     /// The snapshot from which a replay up to `position` starts.
@@ -154,9 +150,10 @@ impl Shard {
     }
 
     pub(crate) fn newest_history(&self) -> Option<usize> {
-        let written_last =
-            (0..self.histories.len()).max_by_key(|&index| self.histories[index].last_created_ms);
-        let successor = |&index: &usize| Some(self.histories[index].successor?.history);
+        let times =
+            |&index: &usize| (self.histories[index].last_created_ms, self.histories[index].first_created_ms);
+        let written_last = (0..self.histories.len()).max_by_key(times);
+        let successor = |&index: &usize| self.histories[index].successor;
         std::iter::successors(written_last, successor).take(self.histories.len()).last()
     }
 
@@ -170,7 +167,8 @@ impl Shard {
 
     pub(super) fn objects(&self) -> impl Iterator<Item = (ObjectName, u64)> + '_ {
         let snapshots = self.snapshots().map(|snapshot| (snapshot.name.clone(), snapshot.size));
-        snapshots.chain(self.segments().map(|segment| (self.name_of(segment), segment.size)))
+        let segments = self.segments().map(|segment| (self.name_of(segment), segment.size));
+        snapshots.chain(self.raw_snapshots.iter().cloned()).chain(segments)
     }
 
     pub(crate) fn name_of(&self, segment: &SegmentEntry) -> ObjectName {
@@ -190,12 +188,24 @@ impl Shard {
 pub(crate) struct ShardBuilder {
     shard: Shard,
     indexes: BTreeMap<ReplId, usize>,
+    now_ms: u64,
+}
+
+/// Whether only a wrong clock can have given this time.
+pub(crate) fn is_future(unix_ms: u64, now_ms: u64) -> bool {
+    unix_ms > now_ms.saturating_add(CLOCK_SKEW_MS)
 }
 
 impl ShardBuilder {
-    pub(crate) fn new(path: &ShardPath) -> Self {
-        let shard = Shard { path: path.clone(), histories: Vec::new(), branches: Vec::new() };
-        ShardBuilder { shard, indexes: BTreeMap::new() }
+    pub(crate) fn new(path: &ShardPath, now_ms: u64) -> Self {
+        let shard = Shard {
+            path: path.clone(),
+            histories: Vec::new(),
+            branches: Vec::new(),
+            raw_snapshots: Vec::new(),
+            listed_from_ms: 0,
+        };
+        ShardBuilder { shard, indexes: BTreeMap::new(), now_ms }
     }
 
     fn history(&mut self, replid: &ReplId) -> usize {
@@ -208,7 +218,6 @@ impl ShardBuilder {
                 snapshots: Vec::new(),
                 furthest: Vec::new(),
                 ranges: Vec::new(),
-                first_mark_ms: u64::MAX,
                 first_created_ms: u64::MAX,
                 last_created_ms: 0,
             });
@@ -221,7 +230,9 @@ impl ShardBuilder {
         let index = self.history(replid);
         let history = &mut self.shard.histories[index];
         history.first_created_ms = history.first_created_ms.min(created_ms);
-        history.last_created_ms = history.last_created_ms.max(created_ms);
+        if !is_future(created_ms, self.now_ms) {
+            history.last_created_ms = history.last_created_ms.max(created_ms);
+        }
         index
     }
 
@@ -257,11 +268,7 @@ impl ShardBuilder {
                     writer,
                     is_encrypted,
                 };
-                let history = &mut self.shard.histories[history];
-                if entry.has_marks() {
-                    history.first_mark_ms = history.first_mark_ms.min(from_ms);
-                }
-                history.segments.push(entry);
+                self.shard.histories[history].segments.push(entry);
             }
         }
     }
@@ -272,11 +279,10 @@ impl ShardBuilder {
         branches.sort_by_key(|branch| branch.name.created_ms);
         for &BranchEntry { child, parent, .. } in &*branches {
             histories[child].parent = Some(parent);
-            let outlived_ms =
-                histories[parent.history].last_created_ms.saturating_sub(histories[child].last_created_ms);
+            let child_ms = histories[child].last_created_ms.max(histories[child].first_created_ms);
+            let outlived_ms = histories[parent.history].last_created_ms.saturating_sub(child_ms);
             if outlived_ms < UNDONE_PROMOTION_MS || branches.iter().any(|next| next.parent.history == child) {
-                histories[parent.history].successor =
-                    Some(Position { history: child, offset: parent.offset });
+                histories[parent.history].successor = Some(child);
             }
         }
         self.shard

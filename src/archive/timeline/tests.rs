@@ -1,9 +1,9 @@
 //! Timelines and retention on archives that exist only as names and headers.
 
-use super::{Period, Plan, PlanError, Timeline};
+use super::{Cause, Period, Plan, PlanError, Timeline};
 use crate::archive::format::*;
-use crate::archive::moment::Target;
-use crate::archive::retention::Retention;
+use crate::archive::moment::{FlushId, Target};
+use crate::archive::retention::expired;
 use crate::model::ReplId;
 use crate::stdx::Rng;
 
@@ -89,15 +89,21 @@ impl Objects {
     }
 
     fn expired(&self, retain_ms: u64, now_ms: u64) -> Vec<ObjectName> {
-        let mut retention = Retention::new(&self.all[0].0.shard, retain_ms, now_ms);
-        self.all.iter().for_each(|(name, _)| retention.add(name.clone(), 1));
-        let expired = retention.finish();
-        expired.snapshots().chain(expired.segments_and_branches()).map(|(name, _)| name).collect()
+        expired(&Vec::from_iter(self.all.iter().map(|(name, _)| name.clone())), retain_ms, now_ms)
+    }
+
+    fn prune(&mut self, retain_ms: u64, now_ms: u64) {
+        let expired = self.expired(retain_ms, now_ms);
+        self.all.retain(|(name, _)| !expired.contains(name));
+    }
+
+    fn end(&self, unix_ms: u64) -> Option<String> {
+        self.parts(Target::Time(unix_ms)).map(|parts| parts.concat())
     }
 }
 
 #[test]
-fn overlaps_are_applied_once_and_abandoned_objects_never() {
+fn overlaps_are_applied_once_and_the_latest_state_follows_the_branch() {
     let mut objects = Objects::default();
     objects.snapshot(1, 1000, 10);
     objects.segment(1, &[(1000, 0), (2000, 100)]);
@@ -107,8 +113,7 @@ fn overlaps_are_applied_once_and_abandoned_objects_never() {
     objects.segment(2, &[(3000, 150), (4000, 300)]);
     let chain = objects.plan(Target::Latest).unwrap().parts.remove(0).chain;
     assert_eq!(Vec::from_iter(chain.steps.into_iter().map(|step| step.range)), [10..100, 100..150, 150..300]);
-    let plan = objects.plan(Target::Time(2600)).unwrap();
-    assert_eq!((plan.parts[0].chain.offset, plan.warnings.len()), (150, 1));
+    assert_eq!(objects.end(2600).unwrap(), "@id1:180");
     assert_eq!(objects.timeline().missing_objects(), [""; 0]);
 
     objects.all.retain(|(name, _)| !matches!(name.kind, ObjectKind::Branch(_)));
@@ -131,6 +136,87 @@ fn a_missing_segment_is_a_gap_until_the_next_snapshot() {
         [Period { from_ms: 1000, to_ms: 2000 }, Period { from_ms: 4000, to_ms: 5000 }]
     );
     assert_eq!(objects.timeline().missing_objects().len(), 1);
+}
+
+#[test]
+fn the_state_before_a_rollback_lasts_until_the_next_master_runs() {
+    let mut objects = Objects::default();
+    objects.snapshot(1, 1000, 0);
+    objects.segment(1, &[(1000, 0), (2000, 100), (3000, 900)]);
+    objects.branch(2, 60_000, 100);
+    objects.segment(2, &[(3000, 100), (60_000, 100), (61_000, 150)]);
+    let ends = [3000, 3001, 59_999, 60_000].map(|unix_ms| objects.end(unix_ms).unwrap());
+    assert_eq!(ends, ["@id1:900", "@id1:900", "@id1:900", "@id2:100"]);
+    let [rollback] = &objects.timeline().rollbacks()[..] else { panic!("not one rollback") };
+    assert_eq!(rollback.cause(), Cause::Rollback(100));
+    assert_eq!(objects.parts(Target::BeforeFlush(rollback.id())).unwrap(), ["@id1:900"]);
+}
+
+#[test]
+fn a_time_that_occurred_twice_keeps_its_first_state_and_names_the_second() {
+    let mut objects = Objects::default();
+    objects.snapshot(1, 1000, 0);
+    objects.segment(1, &[(1000, 0), (2000, 100), (3000, 200), (4000, 300)]);
+    objects.segment(1, &[(1500, 300), (2000, 400), (2500, 500)]);
+    let plan = objects.plan(Target::Time(2100)).unwrap();
+    assert_eq!(plan.parts[0].chain.offset, 100);
+    assert!(plan.warnings.concat().ends_with("--at position-2100-400"), "{plan:?}");
+    assert_eq!(
+        objects.parts(Target::BeforeFlush(FlushId { time_ms: 2100, offset: 400 })).unwrap(),
+        ["@id1:400"]
+    );
+}
+
+#[test]
+fn a_clock_that_jumped_ahead_hides_no_later_write() {
+    let mut objects = Objects::default();
+    objects.snapshot(1, 1000, 0);
+    objects.segment(1, &[(1000, 0), (2000, 100), (9_000_000, 110)]);
+    objects.segment(1, &[(5000, 110), (6000, 200), (7000, 300)]);
+    assert_eq!(
+        [4000, 6500, 8000].map(|ms| objects.end(ms)),
+        [Some("@id1:100".into()), Some("@id1:200".into()), None]
+    );
+}
+
+#[test]
+fn a_gap_is_blamed_on_its_restore_even_if_the_snapshot_follows_at_once() {
+    let mut objects = Objects::default();
+    objects.snapshot(1, 1000, 0);
+    objects.segment(1, &[(1000, 0), (2000, 100)]);
+    objects.snapshot(1, 2500, 150);
+    objects.segment(1, &[(3000, 150), (4000, 200)]);
+    let ObjectKind::Segment(segment) = &mut objects.all[3].0.kind else { panic!("not a segment") };
+    segment.begins = Some(Begins::Restore);
+    assert_eq!(objects.timeline().gaps(&objects.periods())[0].1, "a restore replaced the data");
+}
+
+#[test]
+fn retention_keeps_the_state_before_an_outage_until_a_newer_one_is_as_old() {
+    let mut objects = Objects::default();
+    objects.snapshot(1, 1000, 0);
+    objects.segment(1, &[(1000, 0), (2000, 100)]);
+    objects.snapshot(2, 100_000, 0);
+    objects.segment(2, &[(100_000, 0), (101_000, 10)]);
+    objects.prune(10_000, 101_000);
+    assert_eq!(objects.end(2000).unwrap(), "@id1:100");
+    assert_eq!(objects.timeline().rollbacks()[0].cause(), Cause::Restart);
+    objects.prune(10_000, 120_000);
+    assert_eq!((objects.end(2000), objects.all.len()), (None, 2));
+}
+
+#[test]
+fn objects_from_the_future_expire_with_their_neighbors() {
+    let (mut objects, future_ms) = (Objects::default(), 1 << 40);
+    objects.snapshot(1, future_ms, 0);
+    objects.segment(1, &[(future_ms, 0), (future_ms + 1000, 100)]);
+    for step in 1..10 {
+        objects.snapshot(1, step * 1000, step * 100);
+        objects.segment(1, &[(step * 1000, step * 100), (step * 1000 + 1000, step * 100 + 100)]);
+    }
+    objects.prune(2000, 10_000);
+    assert!(objects.all.iter().all(|(name, _)| (4000..future_ms).contains(&name.created_ms)));
+    assert_eq!(objects.timeline().missing_objects(), [""; 0]);
 }
 
 /// Slots 100 to 199 leave shard a at 1950 and reach shard b at `arrival_ms`. An offset equals its time.

@@ -1,9 +1,11 @@
-//! `vedette archive list`: restorable periods, gaps, sizes and flushes.
+//! `vedette archive list`: restorable periods, gaps, sizes, flushes and rollbacks.
 
 use super::source::SourceOptions;
 use crate::archive::format::ObjectKind;
-use crate::archive::timeline::{FlushEvent, Period, Timeline};
+use crate::archive::timeline::{Cause, Loss, Period, Timeline};
+use crate::backup::SharedCounts;
 use crate::cli::backup::progress::warn;
+use crate::cli::backup::shared::describe;
 use crate::cli::output::summary::counted;
 use crate::cli::{Failure, print_result};
 use crate::daemon::archive::read::Archive;
@@ -36,6 +38,17 @@ pub(super) struct Summary {
     segments: Amount,
     periods: Vec<PeriodReport>,
     gaps: Vec<PeriodReport>,
+    /// The newest shared users and settings.
+    shared: Option<SharedReport>,
+}
+
+#[derive(Serialize)]
+struct SharedReport {
+    /// The time of the last change.
+    time: String,
+    time_ms: u64,
+    #[serde(flatten)]
+    counts: SharedCounts,
 }
 
 #[derive(Default, Serialize)]
@@ -56,21 +69,37 @@ struct PeriodReport {
 }
 
 #[derive(Serialize)]
-struct FlushReport {
+struct LossReport {
     time: String,
     time_ms: u64,
-    command: &'static str,
-    db: Option<u32>,
+    #[serde(flatten)]
+    kind: LossKind,
     shards: Vec<String>,
     position: String,
     restorable: bool,
 }
 
 #[derive(Serialize)]
+#[serde(untagged)]
+enum LossKind {
+    Flush { command: &'static str, db: Option<u32> },
+    Rollback { cause: &'static str },
+}
+
+/// A snapshot that only `export --snapshot` can read.
+#[derive(Serialize)]
+struct RawSnapshotReport {
+    time: String,
+    time_ms: u64,
+}
+
+#[derive(Serialize)]
 struct Report {
     #[serde(flatten)]
     summary: Summary,
-    flushes: Vec<FlushReport>,
+    flushes: Vec<LossReport>,
+    rollbacks: Vec<LossReport>,
+    raw_snapshots: Vec<RawSnapshotReport>,
     warnings: Vec<String>,
 }
 
@@ -79,10 +108,20 @@ pub(super) fn run(options: &ListOptions) -> Result<(), Failure> {
     for archive in options.source.open_all()? {
         for timeline in archive.timelines() {
             let (flushes, mut warnings) = archive.flushes(timeline);
+            let summary = Summary::new(&archive, timeline)?;
             warnings.extend(timeline.missing_objects());
+            warnings.extend(summary.warnings());
             warnings.iter().for_each(|warning| warn(warning));
-            let flushes = flushes.into_iter().map(FlushReport::new).collect();
-            reports.push(Report { summary: Summary::new(&archive, timeline), flushes, warnings });
+            let raw_times = timeline.raw_snapshots().map(|(name, _)| name.created_ms);
+            reports.push(Report {
+                summary,
+                flushes: flushes.into_iter().map(LossReport::new).collect(),
+                rollbacks: archive.rollbacks(timeline).into_iter().map(LossReport::new).collect(),
+                raw_snapshots: raw_times
+                    .map(|time_ms| RawSnapshotReport { time: rfc3339(Wall(time_ms)), time_ms })
+                    .collect(),
+                warnings,
+            });
         }
     }
     let text = Vec::from_iter(reports.iter().map(Report::render)).join("\n");
@@ -90,7 +129,7 @@ pub(super) fn run(options: &ListOptions) -> Result<(), Failure> {
 }
 
 impl Summary {
-    pub(super) fn new(archive: &Archive, timeline: &Timeline) -> Self {
+    pub(super) fn new(archive: &Archive, timeline: &Timeline) -> Result<Self, Failure> {
         let (mut snapshots, mut segments) = (Amount::default(), Amount::default());
         let mut encrypted = false;
         for (name, size) in timeline.objects() {
@@ -101,7 +140,8 @@ impl Summary {
             amount.bytes += size;
         }
         let periods = archive.periods(timeline);
-        Summary {
+        let shared = archive.newest_shared(timeline)?;
+        Ok(Summary {
             name: timeline.name().to_owned(),
             directory: timeline.directory(),
             cluster: timeline.is_cluster(),
@@ -116,7 +156,16 @@ impl Summary {
                 .map(|(gap, why)| PeriodReport::new(gap, Some(why)))
                 .collect(),
             periods: periods.into_iter().map(|period| PeriodReport::new(period, None)).collect(),
-        }
+            shared: shared.map(|(time_ms, counts)| SharedReport {
+                time: rfc3339(Wall(time_ms)),
+                time_ms,
+                counts,
+            }),
+        })
+    }
+
+    pub(super) fn warnings(&self) -> Vec<String> {
+        self.shared.iter().flat_map(|shared| shared.counts.warnings("the archive")).collect()
     }
 
     pub(super) fn render(&self) -> String {
@@ -131,6 +180,9 @@ impl Summary {
             amount(&self.segments, "segment"),
             self.directory
         );
+        if let Some(SharedReport { time, counts, .. }) = &self.shared {
+            text += &format!("  shared      {}, last changed {time}\n", describe(*counts));
+        }
         let mut periods = Vec::from_iter(self.periods.iter().chain(&self.gaps));
         periods.sort_by_key(|period| period.from_ms);
         for PeriodReport { from, to, reason, .. } in periods {
@@ -152,16 +204,20 @@ impl PeriodReport {
     }
 }
 
-impl FlushReport {
-    fn new(event: FlushEvent) -> Self {
-        FlushReport {
-            time: rfc3339(Wall(event.id().time_ms)),
-            time_ms: event.id().time_ms,
-            command: event.command(),
-            db: event.db(),
-            position: event.id().to_string(),
-            restorable: event.is_restorable,
-            shards: event.shards,
+impl LossReport {
+    fn new(loss: Loss) -> Self {
+        let (name, time_ms) = (loss.cause().name(), loss.id().time_ms);
+        LossReport {
+            time: rfc3339(Wall(time_ms)),
+            time_ms,
+            kind: match loss.cause() {
+                Cause::FlushAll => LossKind::Flush { command: name, db: None },
+                Cause::FlushDb(db) => LossKind::Flush { command: name, db },
+                Cause::Rollback(_) | Cause::Restart => LossKind::Rollback { cause: name },
+            },
+            position: loss.position(),
+            restorable: loss.is_restorable,
+            shards: loss.shards,
         }
     }
 }
@@ -169,7 +225,13 @@ impl FlushReport {
 impl Report {
     fn render(&self) -> String {
         let mut text = self.summary.render();
-        for FlushReport { time, command, db, shards, position, restorable, .. } in &self.flushes {
+        let mut losses = Vec::from_iter(self.flushes.iter().chain(&self.rollbacks));
+        losses.sort_by_key(|loss| loss.time_ms);
+        for LossReport { time, kind, shards, position, restorable, .. } in losses {
+            let (name, db) = match *kind {
+                LossKind::Flush { command, db } => (command, db),
+                LossKind::Rollback { cause } => (cause, None),
+            };
             let place = match (db, &shards[..]) {
                 (_, [shard]) if self.summary.cluster => format!(" on {}", one_line(shard)),
                 _ if self.summary.cluster => format!(" on {} shards", shards.len()),
@@ -177,7 +239,10 @@ impl Report {
                 (None, _) => String::new(),
             };
             let remedy = if *restorable { format!("--at {position}") } else { "not restorable".to_owned() };
-            text += &format!("  {command:<10}  {time}{place}: {remedy}\n");
+            text += &format!("  {name:<10}  {time}{place}: {remedy}\n");
+        }
+        for RawSnapshotReport { time, .. } in &self.raw_snapshots {
+            text += &format!("  snapshot    {time} has unsupported types: export --snapshot --at {time}\n");
         }
         text
     }

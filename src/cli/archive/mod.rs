@@ -22,7 +22,7 @@ enum Action {
     /// Several archivers may use one destination: one is active, and the others stand by.
     #[command(after_help = "Example: vedette archive run mymaster --to s3://bucket/prefix")]
     Run(Box<run::RunOptions>),
-    /// Show the restorable periods, gaps, sizes, and each FLUSHALL or FLUSHDB with its position
+    /// Show the restorable periods, gaps, sizes, and the position before each flush or rollback
     List(list::ListOptions),
     /// Read and replay an archive without contacting any server
     Verify(verify::VerifyOptions),

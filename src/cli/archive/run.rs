@@ -14,9 +14,12 @@ use crate::daemon::process::logging::{self, LogLevel};
 use crate::daemon::process::systemd::Notifier;
 use crate::model::status::{GroupStatus, Status};
 use crate::resp::{RedisError, Reply};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 const PERIOD_MAX: Duration = Duration::from_secs(36_500 * 86_400);
+/// The sentinels report an archive as late after 30 s.
+const UPLOAD_PERIODS: RangeInclusive<Duration> = Duration::from_millis(800)..=Duration::from_secs(20);
 
 #[derive(clap::Args)]
 pub(crate) struct RunOptions {
@@ -31,6 +34,9 @@ pub(crate) struct RunOptions {
     /// Keep every moment of this period restorable, and delete what is older
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = period)]
     retain: Duration,
+    /// Store new writes this often, up to 20s: fewer requests, but more is lost with all machines [default: 800ms]
+    #[arg(long, value_name = "DURATION", value_parser = upload_period)]
+    upload_every: Option<Duration>,
     #[command(flatten)]
     encryption: EncryptionOptions,
     #[command(flatten, next_help_heading = "Access to the sentinels")]
@@ -62,6 +68,12 @@ fn period(text: &str) -> Result<Duration, &'static str> {
         .ok_or("expected a duration with a unit, from 1s to 36500d, such as 30m, 6h or 7d")
 }
 
+fn upload_period(text: &str) -> Result<Duration, &'static str> {
+    duration::parse(text)
+        .filter(|period| text.ends_with(char::is_alphabetic) && UPLOAD_PERIODS.contains(period))
+        .ok_or("expected a duration with a unit, from 800ms to 20s")
+}
+
 pub(super) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), Failure> {
     small_heap::ensure();
     let (access, sentinel) = (options.access.clone(), options.sentinel.clone());
@@ -73,6 +85,7 @@ pub(super) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), 
         reload_access: Box::new(move || access.load(&sentinel).ok()),
         snapshot_every: options.snapshot_every,
         retain: options.retain,
+        upload_every: options.upload_every,
     };
     let target = options.sentinel.resolve()?;
     // The archiver waits for its sentinels, which would hide a wrong path.

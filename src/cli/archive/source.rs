@@ -2,7 +2,7 @@
 
 use super::options::{IdentityOptions, LocationParser};
 use crate::cli::Failure;
-use crate::daemon::archive::read::{Archive, ReadError};
+use crate::daemon::archive::read::{Archive, ReadError, Source};
 use crate::daemon::archive::store::{Identities, Location, Store};
 
 #[derive(clap::Args, Debug)]
@@ -18,14 +18,15 @@ pub(super) struct SourceOptions {
 }
 
 impl SourceOptions {
-    pub(super) fn open(&self) -> Result<Archive, Failure> {
+    pub(super) fn open(&self) -> Result<Source, Failure> {
         let (store, identities) = self.access()?;
-        Ok(Archive::open(store, identities, self.name.as_deref())?)
+        Ok(Source::open(store, identities, self.name.as_deref())?)
     }
 
     pub(super) fn open_all(&self) -> Result<Vec<Archive>, Failure> {
         let (store, identities) = self.access()?;
-        Ok(Archive::open_all(store, identities, self.name.as_deref())?)
+        let sources = Source::open_all(store, identities, self.name.as_deref())?;
+        Ok(sources.iter().map(Source::list).collect::<Result<_, _>>()?)
     }
 
     fn access(&self) -> Result<(Store, Identities), Failure> {

@@ -2,7 +2,7 @@
 
 use super::list::Summary;
 use super::source::SourceOptions;
-use crate::cli::backup::progress::Progress;
+use crate::cli::backup::progress::{Progress, warn};
 use crate::cli::output::summary::counted;
 use crate::cli::{Failure, print_result};
 use serde::Serialize;
@@ -27,7 +27,8 @@ pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
     let mut reports = Vec::new();
     for archive in options.source.open_all()? {
         for timeline in archive.timelines() {
-            let summary = Summary::new(&archive, timeline);
+            let summary = Summary::new(&archive, timeline)?;
+            summary.warnings().iter().for_each(|warning| warn(warning));
             let progress = Progress::of_bytes(&format!("verifying {}", archive.name()), Some(summary.bytes));
             reports.push(Report {
                 summary,

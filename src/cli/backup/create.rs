@@ -5,12 +5,13 @@ use super::files::{Output, TemporaryOptions};
 use super::progress::{self, Progress};
 use super::report::BackupReport;
 use super::source::{Problem, Source};
-use super::{BackupOptions, now_ms};
-use crate::backup::{self, Contents, Manifest, Snapshot};
+use super::{BackupOptions, now_ms, shared};
+use crate::backup::{self, Contents, Manifest, SharedRecord, Snapshot};
 use crate::cli::Failure;
 use crate::cli::cluster::session::Session;
 use crate::cli::interrupt::Interrupt;
-use crate::cli::transfer::connection::{Access, in_parallel};
+use crate::cli::transfer::connection::{Access, Connection, in_parallel};
+use crate::daemon::data_client::snapshot_stream::is_sending_snapshot;
 use crate::model::Address;
 use crate::model::cluster::SlotSet;
 use crate::model::restore::RestorePhase;
@@ -36,6 +37,10 @@ struct Backup<'a> {
     temporary: TemporaryOptions,
     /// The number of failed attempts.
     failures: usize,
+    /// Whether to include the shared users and settings.
+    includes_shared: bool,
+    /// Those of the last attempt.
+    shared: Option<SharedRecord>,
 }
 
 pub(super) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
@@ -51,9 +56,11 @@ pub(super) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
         output,
         temporary: options.temporary.clone(),
         failures: 0,
+        includes_shared: true,
+        shared: None,
     };
     let (dataset, contents, sources) = backup.take(&mut session, options.name.as_deref())?;
-    let mut report = BackupReport::new(path, &contents, &sources);
+    let mut report = BackupReport::new(path, &contents, backup.shared.as_ref(), &sources);
     for shard in dataset.shards.iter().filter(|shard| sources.contains(&shard.group.master.address)) {
         if !options.from.contains(&shard.group.master.address) {
             report
@@ -75,7 +82,7 @@ pub(super) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
     crate::cli::print(text)
 }
 
-/// Backs up a group or cluster without a report.
+/// Backs up only the data of a group or cluster, without a report.
 pub(super) fn save(
     session: &mut Session,
     name: &str,
@@ -84,7 +91,16 @@ pub(super) fn save(
     interrupt: &Interrupt,
 ) -> Result<(), Failure> {
     let (access, interrupt, temporary) = (access.clone(), interrupt.clone(), TemporaryOptions::default());
-    let mut backup = Backup { from: &[], access, interrupt, output, temporary, failures: 0 };
+    let mut backup = Backup {
+        from: &[],
+        access,
+        interrupt,
+        output,
+        temporary,
+        failures: 0,
+        includes_shared: false,
+        shared: None,
+    };
     backup.take(session, Some(name))?;
     backup.output.commit()
 }
@@ -191,6 +207,13 @@ impl Backup<'_> {
         }
         let created_ms = now_ms();
         let mut sources = self.open_sources(dataset)?;
+        if self.includes_shared {
+            let reading = shared::read(session, dataset, &self.access).map_err(Problem::Transient)?;
+            self.shared = Some(reading.record).filter(|record| !record.is_empty());
+        }
+        if let Some((_, first)) = sources.first_mut() {
+            first.shared.clone_from(&self.shared);
+        }
         let addresses = sources.iter().map(|(_, source)| source.address.clone()).collect();
         let progress = Progress::of_keys("backing up", sources.iter().map(|(_, source)| source.keys).sum());
         if let (None, [(_, source)]) = (&dataset.cluster, sources.as_mut_slice()) {
@@ -244,9 +267,10 @@ impl Backup<'_> {
         Ok(sources)
     }
 
-    /// Each attempt uses the next replica, in case the previous one caused the failure.
+    /// Prefers a replica that is not sending a snapshot. Each attempt starts at the next replica, in case the
+    /// previous one caused the failure.
     fn choose<'a>(&'a self, shard: &'a Shard) -> Result<&'a Address, Problem> {
-        let (group, replicas) = (&shard.group, shard.replicas_in_sync());
+        let (group, mut replicas) = (&shard.group, shard.replicas_in_sync());
         match self.from.iter().find(|from| is_member(shard, from)) {
             Some(address) => Ok(address),
             None if group.replicas.is_empty() => Ok(&group.master.address),
@@ -254,8 +278,17 @@ impl Backup<'_> {
                 "no replica of {} is in sync (--from {} uses its master)",
                 group.name, group.master.address
             ))),
-            None => Ok(&replicas[self.failures % replicas.len()].address),
+            None => {
+                let first = self.failures % replicas.len();
+                replicas.rotate_left(first);
+                let free = replicas.iter().position(|replica| self.is_free(&replica.address));
+                Ok(&replicas[free.unwrap_or(0)].address)
+            }
         }
+    }
+
+    fn is_free(&self, address: &Address) -> bool {
+        Connection::new(address, &self.access).info().is_ok_and(|info| !is_sending_snapshot(&info))
     }
 
     /// A tar header holds the size of its file, so each snapshot first goes to a temporary file.

@@ -6,11 +6,12 @@ pub(super) mod files;
 pub(super) mod progress;
 mod report;
 pub(super) mod restore;
+pub(super) mod shared;
 mod source;
 
 use super::transfer::access::ServerAccessOptions;
 use super::{Failure, SentinelOptions};
-use crate::backup;
+use crate::backup::{self, SharedField};
 use crate::model::Address;
 pub(super) use create::save_replica;
 use files::{Input, TemporaryOptions};
@@ -57,9 +58,15 @@ pub(super) fn run(options: &BackupOptions) -> Result<(), Failure> {
 fn verify(path: &Path, json: bool) -> Result<(), Failure> {
     let input = Input::open(path)?;
     let from = Progress::of_bytes("verifying", input.bytes).into_tracked(&input.file);
-    let contents = backup::read(from, &mut |_| Ok(()))
-        .map_err(|error| Failure::new(format!("{} is not a usable backup: {error}", input.name)))?;
-    let report = BackupReport::new(path, &contents, &[]);
+    let mut field = SharedField::default();
+    let contents = backup::read(from, &mut |item| {
+        field.note(&item);
+        Ok(())
+    });
+    let contents =
+        contents.map_err(|error| Failure::new(format!("{} is not a usable backup: {error}", input.name)))?;
+    let mut report = BackupReport::new(path, &contents, field.record(), &[]);
+    report.warnings.extend(field.error().map(str::to_owned));
     report.warnings.iter().for_each(|warning| progress::warn(warning));
     super::print(report.render(&format!("{} is a valid backup", input.name), json)?)
 }

@@ -1,6 +1,7 @@
 //! The description of a backup, as text and as JSON.
 
-use crate::backup::{Contents, Snapshot};
+use super::shared::describe;
+use crate::backup::{Contents, SharedCounts, SharedRecord, Snapshot};
 use crate::cli::Failure;
 use crate::cli::output::summary::counted;
 use crate::model::Address;
@@ -25,6 +26,7 @@ pub(super) struct BackupReport {
     /// The size of the RDB files.
     bytes: u64,
     shards: Vec<ShardReport>,
+    shared: SharedCounts,
     /// The servers that sent the snapshots. Known only when the backup is taken.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     sources: Vec<Address>,
@@ -40,7 +42,12 @@ struct ShardReport {
 }
 
 impl BackupReport {
-    pub(super) fn new(path: &Path, contents: &Contents, sources: &[Address]) -> Self {
+    pub(super) fn new(
+        path: &Path,
+        contents: &Contents,
+        shared: Option<&SharedRecord>,
+        sources: &[Address],
+    ) -> Self {
         let Contents { manifest, snapshots } = contents;
         let mut keys_by_db = BTreeMap::new();
         for (db, keys) in snapshots.iter().flat_map(|snapshot| &snapshot.keys_by_db) {
@@ -52,7 +59,8 @@ impl BackupReport {
             keys: shard.keys,
             bytes: shard.bytes,
         });
-        let mut warnings = Vec::new();
+        let shared = shared.map_or(SharedCounts::NONE, SharedRecord::counts);
+        let mut warnings = shared.warnings("the backup");
         if snapshots.iter().any(|snapshot| snapshot.checksum == 0) {
             warnings.push("the file has no checksum, so damaged values cannot be detected".to_owned());
         }
@@ -65,6 +73,7 @@ impl BackupReport {
             keys_by_db,
             bytes: snapshots.iter().map(|snapshot| snapshot.bytes).sum(),
             shards: shards.collect(),
+            shared,
             sources: sources.to_vec(),
             warnings,
         }
@@ -79,6 +88,9 @@ impl BackupReport {
             }
             None if self.keys_by_db.len() > 1 => text += &format!(" in {} databases", self.keys_by_db.len()),
             None => {}
+        }
+        if self.shared != SharedCounts::NONE {
+            text += &format!(", {}", describe(self.shared));
         }
         text += &format!(", {}", BinaryBytes(self.bytes));
         if let Some(created_ms) = self.created_ms {

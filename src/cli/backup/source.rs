@@ -1,8 +1,10 @@
 //! Fetches the snapshot of one shard from one of its servers, over the replication protocol.
 
 use super::dataset::Shard;
-use crate::backup::{self, BackupError, Snapshot, Transfer};
+use super::progress;
+use crate::backup::{self, BackupError, SharedRecord, Snapshot, Transfer};
 use crate::cli::transfer::connection::{Access, Connection, NodeInfo};
+use crate::daemon::data_client::snapshot_stream::{SnapshotStream, is_sending_snapshot};
 use crate::model::cluster::{MapVersion, ServerReport, SlotSet};
 use crate::model::{Address, Offset};
 use crate::resp::RedisError;
@@ -39,6 +41,8 @@ pub(super) struct Source {
     pub(super) keys: u64,
     /// `None` outside cluster mode.
     pub(super) map_version: Option<MapVersion>,
+    /// The users and settings to add to the copy.
+    pub(super) shared: Option<SharedRecord>,
     master: Connection,
     replid: String,
     offset: Offset,
@@ -73,6 +77,7 @@ impl Source {
             address: address.clone(),
             keys: info.keys(),
             map_version: map_version(&info),
+            shared: None,
             master,
             replid: info.text("master_replid").to_owned(),
             offset: info.number("master_repl_offset"),
@@ -94,7 +99,11 @@ impl Source {
         if address != self.master.address {
             self.wait_for_offset(&mut server, is_cancelled)?;
         }
+        if is_sending_snapshot(&info(&mut server)?) {
+            progress::note(&format!("waiting: {address} is sending another snapshot"));
+        }
         let stream = request_snapshot(&mut server).map_err(|error| classify(&server, error))?;
+        let (stream, watch) = SnapshotStream::new(stream);
         let broken = |error: &dyn std::fmt::Display| match is_cancelled() {
             true => Problem::Cancelled,
             false => Problem::Transient(format!("the transfer from {address} failed: {error}")),
@@ -105,11 +114,13 @@ impl Source {
             let is_permanent = RedisError::of(&refusal).is_permanent();
             if is_permanent { Problem::Permanent(message) } else { Problem::Transient(message) }
         })?;
+        watch.start(server);
         let master = info(&mut self.master)?;
         self.check_position(&master, &transfer.replid, transfer.offset)?;
         self.wait_for_commit(master, &transfer.replid, transfer.offset, is_cancelled)?;
         let mut to = BufWriter::with_capacity(WRITE_BUFFER_BYTES, to);
-        backup::copy_snapshot(transfer, slots, &mut to, on_key).map_err(|error| match error {
+        let copied = backup::copy_snapshot_with(transfer, slots, self.shared.as_ref(), &mut to, on_key);
+        copied.map_err(|error| match error {
             BackupError::Write(error) => Problem::Permanent(format!("cannot write the backup: {error}")),
             _ if error.is_incomplete() => broken(&error),
             _ if error.is_unsupported() => Problem::Permanent(format!(
@@ -218,7 +229,7 @@ fn request_snapshot(server: &mut Connection) -> Result<Box<dyn Read + Send>, Str
 
 /// Blocking reads that can be cancelled.
 struct Socket<'a> {
-    stream: Box<dyn Read + Send>,
+    stream: SnapshotStream,
     is_cancelled: IsCancelled<'a>,
 }
 

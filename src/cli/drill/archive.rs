@@ -14,7 +14,7 @@ use crate::cli::backup::progress::{Progress, warn};
 use crate::cli::output::summary::counted;
 use crate::cli::up::plan::{self, CLUSTER, ClusterSpec, FleetSpec, GROUP, Plan};
 use crate::cli::{Failure, duration, print, print_json};
-use crate::daemon::archive::read::{Archive, Moment};
+use crate::daemon::archive::read::{Moment, Source};
 use crate::daemon::archive::store::{Location, Store};
 use crate::daemon::process::shutdown::Shutdown;
 use crate::drill::archive::ArchiveRecord;
@@ -184,7 +184,7 @@ impl Drill<'_> {
         let (name, moment) = blocking(move || {
             let identities = args.identity.identities().map_err(Stop::Aborted)?;
             let store = Store::open(&args.url).map_err(Stop::aborted)?;
-            let archive = Archive::open(store, identities, args.name.as_deref()).map_err(Stop::aborted)?;
+            let archive = Source::open(store, identities, args.name.as_deref()).map_err(Stop::aborted)?;
             match archive.moment(&args.at.unwrap_or_default()) {
                 Ok(moment) => Ok((archive.name().to_owned(), moment)),
                 Err(error) if error.is_usage() => Err(Stop::aborted(error)),

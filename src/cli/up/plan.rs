@@ -18,6 +18,8 @@ pub(super) const HOST: &str = "127.0.0.1";
 const SENTINEL_OFFSET: u16 = 20_000;
 /// Distance between sentinel ports. Each status page uses its sentinel's port plus 1.
 const SENTINEL_STEP: u16 = 100;
+/// An archiver that restarts reads the missed writes from the backlog. This holds 30 s of writes at 1 MB/s.
+const ARCHIVE_BACKLOG_SIZE: &str = "32mb";
 const FILE: &str = "fleet.json";
 /// Format version of `fleet.json` for a single group. A file without `version` has this version.
 const GROUP_VERSION: u64 = 1;
@@ -293,6 +295,9 @@ impl Plan {
                 argv.extend(to_args(&["--cluster-enabled", "yes"]));
             }
             argv.extend(to_args(&["--require-supervision", "yes"]));
+            if self.archive.is_some() {
+                argv.extend(to_args(&["--repl-backlog-size", ARCHIVE_BACKLOG_SIZE]));
+            }
             let master = index - index % self.group_size();
             if index != master {
                 argv.extend(to_args(&["--replicaof", &format!("{HOST} {}", self.data[master])]));
@@ -441,6 +446,18 @@ mod tests {
         for (keeps_data, word) in [(true, "--appendonly yes"), (false, "--appendonly no")] {
             let nodes = plan.nodes(Path::new("/x"), keeps_data);
             assert!(nodes[..3].iter().all(|node| node.argv.join(" ").contains(word)), "{nodes:?}");
+        }
+    }
+
+    #[test]
+    fn archive_enlarges_the_backlog_of_every_server() {
+        let (mut plan, _) = Plan::choose(SPEC, |_| true).unwrap();
+        for (archive, servers) in [(None, 0), (Some("file:///archive".to_owned()), 3)] {
+            plan.archive = archive;
+            let nodes = plan.nodes(Path::new("/x"), false);
+            let enlarged =
+                nodes.iter().filter(|node| node.argv.join(" ").contains("--repl-backlog-size 32mb"));
+            assert_eq!(enlarged.count(), servers);
         }
     }
 

@@ -3,4 +3,5 @@
 mod prune;
 pub(crate) mod read;
 pub(crate) mod run;
+mod shared_records;
 pub(crate) mod store;

@@ -1,8 +1,9 @@
 //! Deletes the objects that retention no longer keeps. It reads only names, so it needs no key.
 
 use super::read::{ReadError, listing};
+use super::shared_records;
 use super::store::Store;
-use crate::archive::format::{ObjectName, ShardPath};
+use crate::archive::format::{ObjectName, ShardPath, raw_marker};
 use crate::archive::retention::Retention;
 use crate::archive::timeline::installation_directory;
 use std::time::Duration;
@@ -16,32 +17,68 @@ pub(crate) struct Pruned {
     pub(crate) bytes: u64,
 }
 
-/// Prunes all shards of the installation of `own`, also removed ones. Other installations may keep theirs for longer.
+/// The directories of all shards of the installation of `own`, also removed ones. Other installations may keep their
+/// objects for longer.
+pub(crate) fn shards(store: &Store, own: &ShardPath) -> Result<Vec<String>, ReadError> {
+    listing::shards(store, &installation_directory(own))
+}
+
+/// Lists all of each shard's segments, because after a wrong clock any of them can need an old snapshot.
 pub(crate) fn prune(
     store: &Store,
-    own: &ShardPath,
+    shards: &[String],
     retain: Duration,
     now_ms: u64,
 ) -> Result<Pruned, ReadError> {
     let retain_ms = u64::try_from(retain.as_millis()).unwrap_or(u64::MAX);
     let mut pruned = Pruned::default();
-    for shard in listing::shards(store, &installation_directory(own))? {
+    for shard in shards {
+        let snapshots = listing::snapshots(store, shard)?;
         let mut retention = None;
-        for object in listing::objects(store, &shard) {
-            let (name, size) = object?;
+        let mut add = |name: ObjectName, size| {
             retention.get_or_insert_with(|| Retention::new(&name.shard, retain_ms, now_ms)).add(name, size);
+            true
+        };
+        for snapshot in &snapshots {
+            add(snapshot.name.clone(), snapshot.size);
         }
-        if let Some(expired) = retention.map(Retention::finish) {
-            delete(store, expired.snapshots(), &mut pruned)?;
-            delete(store, expired.segments_and_branches(), &mut pruned)?;
-        }
+        listing::segments_and_branches(store, shard, None, add)?;
+        let Some(expired) = retention.map(Retention::finish) else { continue };
+        delete(store, expired.snapshots(), &mut pruned)?;
+        let is_raw = |name: &ObjectName| snapshots.iter().any(|it| it.is_raw && it.name == *name);
+        let raw = expired.snapshots().filter(|(name, _)| is_raw(name));
+        raw.map(|(name, _)| [raw_marker(&name.to_string())]).try_for_each(|marker| store.delete(&marker))?;
+        delete(store, expired.segments_and_branches(), &mut pruned)?;
     }
     Ok(pruned)
 }
 
-fn delete(
+/// Keeps the record of shared users and settings that was in effect at the cutoff, and all later ones.
+pub(crate) fn prune_shared_records(
     store: &Store,
-    objects: impl Iterator<Item = (ObjectName, u64)>,
+    installation: &str,
+    cutoff_ms: u64,
+    pruned: &mut Pruned,
+) -> Result<(), ReadError> {
+    let Some(kept) = shared_records::at(store, installation, cutoff_ms)?.into_iter().next() else {
+        return Ok(());
+    };
+    let mut expired = Vec::new();
+    shared_records::list(store, installation, cutoff_ms, |name, size| {
+        if name.rank() < kept.rank() && name.created_ms < cutoff_ms {
+            expired.push((name, size));
+        }
+        if expired.len() == BATCH {
+            delete(store, expired.drain(..), pruned)?;
+        }
+        Ok(true)
+    })?;
+    delete(store, expired.into_iter(), pruned)
+}
+
+fn delete<N: ToString>(
+    store: &Store,
+    objects: impl Iterator<Item = (N, u64)>,
     pruned: &mut Pruned,
 ) -> Result<(), ReadError> {
     let mut objects = objects.map(|(name, size)| (name.to_string(), size)).peekable();

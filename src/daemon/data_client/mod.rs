@@ -3,3 +3,5 @@
 pub(crate) mod connection;
 pub(crate) mod reader;
 pub(crate) mod scan;
+pub(crate) mod shared_state;
+pub(crate) mod snapshot_stream;

@@ -46,12 +46,13 @@ type Outcomes = BTreeMap<Address, Result<ReplicaResult, RequestError>>;
 /// Fails only if `context` does.
 pub(crate) fn run(name: &str, plan: &Plan, context: &mut dyn Context) -> Result<GroupResult, String> {
     let (mut outcomes, mut replid) = (Outcomes::new(), String::new());
-    let (mut first_failure, mut delay) = (None, RETRY_DELAY_MIN);
+    let (mut first_failure, mut delay) = (None::<Instant>, RETRY_DELAY_MIN);
     let mut group = context.group(name)?;
     loop {
         let (mut open, _) = select(&group, plan);
         open.retain(|address| !matches!(outcomes.get(address), Some(Ok(_))));
-        match attempt(&group, &open, plan, context) {
+        let is_last = first_failure.map_or(Duration::ZERO, |at| at.elapsed()) >= plan.retry_period;
+        match attempt(&group, &open, plan, is_last, context) {
             Ok((current, results)) => {
                 if std::mem::replace(&mut replid, current) != replid {
                     outcomes.clear();
@@ -72,8 +73,9 @@ pub(crate) fn run(name: &str, plan: &Plan, context: &mut dyn Context) -> Result<
                 .unwrap_or_else(|| Err(format!("{name} changed during the comparison").into()))
         };
         if let Some(reason) = selected.iter().filter_map(|at| outcome(at).err()).find(|it| !it.is_permanent)
-            && first_failure.get_or_insert_with(Instant::now).elapsed() < plan.retry_period
+            && !is_last
         {
+            first_failure = first_failure.or_else(|| Some(Instant::now()));
             context.progress(&format!("{name}: retrying: {reason}"))?;
             std::thread::sleep(delay);
             delay = RETRY_DELAY_MAX.min(delay * 2);
@@ -94,10 +96,14 @@ fn select(group: &GroupStatus, plan: &Plan) -> (Vec<Address>, Vec<Address>) {
 }
 
 /// Returns the master's replication ID with the outcomes.
+///
+/// Checksums need the one snapshot of each server, which an archive or a backup can hold for hours. Aborting that
+/// export could keep it from ever finishing, so the last attempt reads the keys instead.
 fn attempt(
     group: &GroupStatus,
     replicas: &[Address],
     plan: &Plan,
+    is_last: bool,
     context: &mut dyn Context,
 ) -> Result<(String, Outcomes), RequestError> {
     if group.failover.is_some() {
@@ -119,15 +125,23 @@ fn attempt(
     let (mut outcomes, mut capable) = (Outcomes::new(), Vec::new());
     for address in replicas {
         let mut replica = connect(address);
-        let outcome = match replica_offset(&mut replica, replid).and_then(|_| replica.info()) {
+        let other = replica_offset(&mut replica, replid).and_then(|_| replica.info());
+        let pause = plan.pause_writes.then(|| reads::pause_length(group.down_after_ms));
+        let read = || reads::compare(connect(&group.master.address), replica, replid, pause, &mut progress);
+        let outcome = match other {
             Ok(other) if has_checksums(&info) && has_checksums(&other) => {
-                capable.push(address.clone());
-                continue;
+                match describe_export(&group.master.address, &info)
+                    .or_else(|| describe_export(address, &other))
+                {
+                    Some(export) if is_last => with_cause(read(), &export),
+                    Some(export) => Err(export.into()),
+                    None => {
+                        capable.push(address.clone());
+                        continue;
+                    }
+                }
             }
-            Ok(_) => {
-                let pause = plan.pause_writes.then(|| reads::pause_length(group.down_after_ms));
-                reads::compare(connect(&group.master.address), replica, replid, pause, &mut progress)
-            }
+            Ok(_) => read(),
             Err(reason) => Err(reason),
         };
         outcomes.insert(address.clone(), outcome);
@@ -137,6 +151,34 @@ fn attempt(
     outcomes.extend(checksums::compare(master, capable, replid, &mut progress));
     master_offset(&mut connect(&group.master.address), replid)?;
     Ok((replid.to_owned(), outcomes))
+}
+
+/// Says who reads the server's snapshot, if that is not a replica.
+fn describe_export(address: &Address, info: &NodeInfo) -> Option<String> {
+    let reader = match info.text("vedette_snapshot_export") {
+        "" => return None,
+        "archiver" => "the archiver",
+        _ => "a backup client",
+    };
+    Some(format!("{address} is sending a snapshot to {reader}"))
+}
+
+/// Adds to the reason of an incomplete comparison why it used no checksums.
+fn with_cause(
+    outcome: Result<ReplicaResult, RequestError>,
+    cause: &str,
+) -> Result<ReplicaResult, RequestError> {
+    let explain = |reason: &str| format!("{cause}, so the keys were read one by one: {reason}");
+    match outcome {
+        Ok(mut result) => {
+            result.reason = result.reason.as_deref().map(explain);
+            Ok(result)
+        }
+        Err(mut error) => {
+            error.problem = explain(&error.problem);
+            Err(error)
+        }
+    }
 }
 
 /// Reports an activity and the number of keys done.

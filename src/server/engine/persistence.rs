@@ -91,6 +91,9 @@ impl Server {
         if self.persistence.snapshot().is_scheduled() {
             self.verification.expedite();
         }
+        if self.restore.holds_clients() && self.persistence.requested_snapshot_result().is_none() {
+            self.replication.abort_export(&mut self.cx, "clients wait until a restore is saved");
+        }
         if self.persistence.is_requested_snapshot_due() {
             let _ = self.begin_save(now, Requester::SlotMove);
         }
@@ -210,7 +213,14 @@ impl Server {
     }
 
     pub(super) fn consider_rewrite(&mut self, now: Now) {
-        if self.persistence.aof().is_rewrite_due(&self.cx.config.aof, now)
+        let aof = self.persistence.aof();
+        let is_due = aof.is_rewrite_due(&self.cx.config.aof, now);
+        // No write is durable without a base. Retries abort nothing, so that a server with a failing disk can still
+        // be backed up.
+        if is_due && aof.lacks_base() && !aof.has_rewrite_failed() {
+            self.replication.abort_export(&mut self.cx, "the AOF needs a base file");
+        }
+        if is_due
             && !self.replication.is_loading()
             && !self.propagation.in_exec
             && !self.verification.expedite()

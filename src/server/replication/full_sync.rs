@@ -2,6 +2,9 @@
 //! and is produced in slices
 //! between commands.
 //!
+//! An export is a snapshot for the archiver or an `rdb-only` client. It runs at the speed of a store or a pipe, so
+//! it is aborted when a replica needs a snapshot.
+//!
 //! The `Pacer` decides when each slice is due.
 
 use super::rdb_transfer::{CHUNK_BYTES_MAX, MARK_BYTES, SyncSnapshot};
@@ -109,6 +112,9 @@ impl Replicator {
     ) -> bool {
         // Flush first: bytes already produced precede the snapshot's offset.
         self.flush(now);
+        if self.state.replicas.is_replica_waiting() {
+            self.abort_export(cx, "a replica waits for a full sync");
+        }
         // A late replica waits for the next snapshot, because it would also need the stream since this one started.
         if self.state.image.is_some() || cx.keyspace.is_snapshot_running() {
             return false;
@@ -194,6 +200,13 @@ impl Replicator {
             replica.phase = Phase::Image { next_chunk: 0 };
             image.serve(replica, &limit);
         }
+    }
+
+    /// Aborts the running snapshot if it is an export. Its readers get no EOF mark, or fewer bytes than announced.
+    pub(crate) fn abort_export(&mut self, cx: &mut Context, reason: &str) {
+        let Some(reader) = self.state.replicas.export_reader() else { return };
+        cx.log(Level::Warning, format!("snapshot export to {} aborted: {reason}", reader.address.host));
+        self.abort_full_sync(cx);
     }
 
     /// Aborts the running full sync, because its data set was replaced or its replicas are gone.

@@ -215,6 +215,11 @@ impl Replica {
         }
     }
 
+    /// Whether its snapshot is an export: a copy for an archive or a backup, which makes no server a replica.
+    pub(super) fn is_export(&self) -> bool {
+        self.reads_image_only || self.is_archiver
+    }
+
     pub fn is_online(&self) -> bool {
         self.phase == Phase::Online && !self.is_closed
     }

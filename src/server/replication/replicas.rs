@@ -248,6 +248,17 @@ impl Replicas {
         self.by_session.values().any(Replica::awaits_snapshot)
     }
 
+    /// Like `is_any_waiting`, without exports.
+    pub(super) fn is_replica_waiting(&self) -> bool {
+        self.by_session.values().any(|replica| replica.awaits_snapshot() && !replica.is_export())
+    }
+
+    /// A reader of the running snapshot, if that snapshot serves only exports.
+    pub(super) fn export_reader(&self) -> Option<&Replica> {
+        let reading = || self.readers().filter(|replica| matches!(replica.phase, Phase::Image { .. }));
+        reading().next().filter(|_| reading().all(Replica::is_export))
+    }
+
     /// Whether to start a full sync: `enough` replicas are waiting, or one has waited for `delay`.
     pub fn have_gathered(&self, now: Instant, delay: Duration, enough: usize) -> bool {
         let waiting = || self.by_session.values().filter(|replica| replica.awaits_snapshot());
@@ -291,14 +302,14 @@ impl Replicas {
         self.refusals.check(now, &replica.address, Reads::of(replica), needs)
     }
 
-    /// The dialect for the replica that has waited longest. Disconnects those that cannot hold what was written
-    /// since they asked; their next request is refused with the reason.
+    /// The dialect for the replica that has waited longest; exports come last. Disconnects those that cannot hold
+    /// what was written since they asked; their next request is refused with the reason.
     pub(super) fn next_dialect(&mut self, needs: FormatNeeds) -> Option<Dialect> {
         self.iter_mut()
             .filter(|replica| replica.awaits_snapshot() && Reads::of(replica).dialect(needs).is_err())
             .for_each(|replica| replica.close_because("cannot read the RDB version that the data needs now"));
         let waiting = self.by_session.values().filter(|replica| replica.awaits_snapshot());
-        Reads::of(waiting.min_by_key(|replica| replica.asked_at)?).dialect(needs).ok()
+        Reads::of(waiting.min_by_key(|replica| (replica.is_export(), replica.asked_at))?).dialect(needs).ok()
     }
 
     /// Attaches all waiting replicas to the version 10 snapshot that starts now.
@@ -314,7 +325,9 @@ impl Replicas {
         needs: FormatNeeds,
         dialect: Dialect,
     ) {
-        for replica in self.by_session.values_mut().filter(|replica| !replica.is_closed) {
+        // The slowest reader sets the pace, so an export shares no snapshot with a replica.
+        let is_export = !self.is_replica_waiting();
+        for replica in self.by_session.values_mut().filter(|replica| replica.is_export() == is_export) {
             let reads = Reads::of(replica);
             if !replica.awaits_snapshot() || reads.dialect(needs) != Ok(dialect) {
                 continue;

@@ -204,6 +204,9 @@ impl Replication {
         if let Some(fleet) = status.fleet {
             out.field("vedette_fleet", fleet);
         }
+        if let Some(reader) = self.replicas.export_reader() {
+            out.field("vedette_snapshot_export", if reader.is_archiver { "archiver" } else { "client" });
+        }
         if status.is_stopping {
             out.field("vedette_stopping", 1);
         }

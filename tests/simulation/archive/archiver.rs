@@ -6,7 +6,7 @@ use vedette::archive::format::{ObjectKind, ObjectName, Segment, ShardPath, Snaps
 use vedette::archive::record::{Action, Inventory, LinkRequest, Recorder, Settings};
 use vedette::model::Offset;
 use vedette::stdx::Rng;
-use vedette::stdx::time::{Duration, Now};
+use vedette::stdx::time::{Duration, Instant, Now};
 
 const QUEUED_OBJECTS_MAX: usize = 12;
 
@@ -23,7 +23,7 @@ pub(super) struct Store {
 }
 
 struct Upload {
-    done_ms: u64,
+    done_at: Instant,
     name: ObjectName,
     content: Content,
 }
@@ -65,6 +65,10 @@ impl Archiver {
 
     pub(super) fn lag(&self, now: Now) -> Option<Duration> {
         self.recorder.health().stored_until.map(|until| now.mono.since(until))
+    }
+
+    pub(super) fn is_uploading(&self) -> bool {
+        !self.uploads.is_empty()
     }
 
     pub(super) fn gap(&self) -> Option<(u64, u64)> {
@@ -118,7 +122,7 @@ impl Archiver {
         let mut upload = |kind, content, duration_ms| {
             let (shard, created_ms) = (self.path.clone(), now.wall.0);
             let name = ObjectName { shard, created_ms, writer: self.writer, is_encrypted: false, kind };
-            Upload { done_ms: created_ms + rng.u64(..duration_ms), name, content }
+            Upload { done_at: now.mono + Duration::from_millis(rng.u64(..duration_ms)), name, content }
         };
         match action {
             Action::Connect(request) => assert!(self.link.replace((request, None)).is_none()),
@@ -150,14 +154,14 @@ impl Archiver {
     }
 
     fn upload(&mut self, now: Now, store: &mut Store) {
-        let is_up = now.wall.0 >= store.down_until_ms;
+        let is_up = now.mono >= Instant::from_millis(store.down_until_ms);
         let mut put =
             |upload: Upload| store.objects.insert(upload.name.to_string(), (upload.name, upload.content));
-        if is_up && self.uploads.front().is_some_and(|upload| upload.done_ms <= now.wall.0) {
+        if is_up && self.uploads.front().is_some_and(|upload| upload.done_at <= now.mono) {
             put(self.uploads.pop_front().unwrap());
             self.recorder.stored();
         }
-        if let Some(upload) = self.snapshot.take_if(|upload| upload.done_ms <= now.wall.0) {
+        if let Some(upload) = self.snapshot.take_if(|upload| upload.done_at <= now.mono) {
             let ObjectKind::Snapshot(snapshot) = upload.name.kind.clone() else { unreachable!() };
             self.recorder.snapshot_ended(now, is_up.then_some((upload.name.created_ms, snapshot)));
             if is_up {

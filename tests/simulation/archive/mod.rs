@@ -2,6 +2,7 @@
 //! `VEDETTE_ARCHIVE_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first.
 
 mod archiver;
+mod past;
 mod shard;
 mod world;
 
@@ -28,20 +29,35 @@ enum Faults {
     OfArchivers,
     /// Backlogs that overflow, and restores.
     WithLoss,
+    /// Power cuts, empty restarts, reinstallations, wrong clocks and paused archivers.
+    Disasters,
 }
 
-fn timeline(world: &World) -> Timeline {
-    Timeline::from_objects(world.store.objects.values().map(|(name, _)| (name.clone(), 1))).pop().unwrap()
+fn timelines(world: &World, installation: Option<&str>) -> Vec<Timeline> {
+    let names = world.store.objects.values().map(|(name, _)| name);
+    let chosen = names.filter(|name| installation.is_none_or(|id| name.shard.id == id));
+    Timeline::from_objects_at(chosen.map(|name| (name.clone(), 1)), world.now_ms)
 }
 
-fn restore(world: &World, timeline: &Timeline, target: Target) -> Result<Values, PlanError> {
+/// If wrong clocks have made installations overlap, the operator is asked to name one, and names `installation`.
+fn restore(world: &World, all: &[Timeline], target: Target, installation: &str) -> Result<Values, PlanError> {
     let content = |name: &ObjectName| &world.store.objects[&name.to_string()].1;
     let segment = |name: &ObjectName| match content(name) {
         Content::Segment(segment) => segment,
         _ => panic!("{name} is not a segment"),
     };
     let mut restored = [0; KEYS];
-    for part in timeline.plan(target, &mut |name| Ok(segment(name).header.clone()))?.parts {
+    let plan = |timelines: &[Timeline]| {
+        let chosen = Timeline::choose(timelines, target, &mut |name| Ok(segment(name).header.clone()));
+        chosen
+            .map(|(_, plan)| plan)
+            .map_err(|directories| PlanError::Outside(format!("one of {directories:?}")))
+    };
+    let plan = match plan(all) {
+        Err(_) if !world.clock_returns.is_empty() => plan(&timelines(world, Some(installation)))?,
+        chosen => chosen?,
+    };
+    for part in plan?.parts {
         let &Content::Snapshot(mut values) = content(&part.chain.snapshot) else { panic!("not a snapshot") };
         let mut stream = Vec::new();
         for step in &part.chain.steps {
@@ -59,14 +75,14 @@ fn restore(world: &World, timeline: &Timeline, target: Target) -> Result<Values,
     Ok(restored)
 }
 
-fn values_at(world: &World, time_ms: u64) -> Values {
-    world.writes.each_ref().map(|writes| writes[writes.partition_point(|write| write.0 <= time_ms) - 1].1)
+fn values_at(writes: &[Vec<(u64, u64)>; KEYS], time_ms: u64) -> Values {
+    writes.each_ref().map(|writes| writes[writes.partition_point(|write| write.0 <= time_ms) - 1].1)
 }
 
 /// Checks what is left if all machines are lost now.
 fn check_latest(world: &World) -> Result<(), String> {
-    let (at, needed) = (world.now_ms - START_MS, values_at(world, world.now_ms - 2000));
-    match restore(world, &timeline(world), Target::Latest) {
+    let (at, needed) = (world.now_ms - START_MS, values_at(&world.writes, world.now_ms - 2000));
+    match restore(world, &timelines(world, None), Target::Latest, &world.installation_at(world.now_ms)) {
         Ok(values) if (0..KEYS).all(|key| values[key] >= needed[key]) => Ok(()),
         latest => Err(format!("at {at} ms the latest state is {latest:?}, but 2 s before it was {needed:?}")),
     }
@@ -80,14 +96,17 @@ struct Counts {
 }
 
 fn check_moments(world: &World, allows_gaps: bool, counts: &mut Counts) -> Result<(), String> {
-    let timeline = timeline(world);
+    let timelines = timelines(world, None);
     for at in (4000..world.now_ms - START_MS - 6000).step_by(410) {
         let time_ms = START_MS + at;
-        let (low, high) = (values_at(world, time_ms - 1000), values_at(world, time_ms + 1000));
+        // The archiver may or may not have read a write before a failover discarded it.
+        let (low, high) =
+            (values_at(&world.writes, time_ms - 1000), values_at(&world.all_writes, time_ms + 1000));
         let is_right = |key: usize, value| {
-            (low[key]..=high[key]).contains(&value) && world.writes[key].iter().any(|write| write.1 == value)
+            (low[key]..=high[key]).contains(&value)
+                && world.all_writes[key].iter().any(|write| write.1 == value)
         };
-        match restore(world, &timeline, Target::Time(time_ms)) {
+        match restore(world, &timelines, Target::Time(time_ms), &world.installation_at(time_ms)) {
             Ok(values) if (0..KEYS).all(|key| is_right(key, values[key])) => counts.restored += 1,
             Err(PlanError::Gap(_)) if allows_gaps => counts.in_gaps += 1,
             result => {
@@ -122,16 +141,24 @@ fn check(world: &mut World, shape: Shape, faults: Faults, counts: &mut Counts) -
     check_moments(world, allows_gaps, counts)
 }
 
-fn sweep(faults: Faults) -> Counts {
+fn seeds() -> std::ops::Range<u64> {
     let number = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let (first, seeds) = (number("VEDETTE_FIRST", 0), number("VEDETTE_ARCHIVE_SEEDS", 24));
+    let first = number("VEDETTE_FIRST", 0);
+    first..first + number("VEDETTE_ARCHIVE_SEEDS", 24)
+}
+
+fn shape_of(seed: u64) -> Shape {
+    [Shape::Bundled, Shape::Stock, Shape::Cluster][seed as usize % 3]
+}
+
+fn sweep(faults: Faults) -> Counts {
     let (mut counts, mut failures) = (Counts::default(), Vec::new());
-    for seed in first..first + seeds {
-        let shape = [Shape::Bundled, Shape::Stock, Shape::Cluster][seed as usize % 3];
+    for seed in seeds() {
+        let shape = shape_of(seed);
         let mut world = World::new(seed, shape, faults);
         if let Err(failure) = check(&mut world, shape, faults, &mut counts) {
             failures.push(format!("seed {seed}, {shape:?}: {failure}"));
-            if seeds == 1 {
+            if seeds().count() == 1 {
                 world.store.objects.keys().for_each(|name| println!("{name}"));
             }
         }

@@ -56,6 +56,13 @@ pub(super) struct Shard {
     next_control_ms: u64,
     /// A promoted master has no slot map until this time.
     map_ms: u64,
+    /// The replication IDs that led to the current one, each with the offset at which it ended.
+    ancestors: Vec<(ReplId, Offset)>,
+    /// The backlog does not reach back before a restart.
+    restarted_at: Offset,
+    is_off: bool,
+    /// How far the master's clock is ahead.
+    pub(super) clock_error_ms: i64,
 }
 
 impl Shard {
@@ -76,6 +83,10 @@ impl Shard {
             previous_turn: first,
             next_control_ms: 0,
             map_ms: 0,
+            ancestors: Vec::new(),
+            restarted_at: 0,
+            is_off: false,
+            clock_error_ms: 0,
         }
     }
 
@@ -89,13 +100,13 @@ impl Shard {
 
     pub(super) fn state(&self, server: usize) -> Option<ServerState> {
         let (is_master, offset) = (server == self.master, self.position(server).offset);
-        (!is_master || self.promotion_ms.is_none()).then(|| ServerState {
+        (!(is_master || self.is_off) || self.promotion_ms.is_none()).then(|| ServerState {
             run_id: server.to_string(),
             is_master,
             replid: self.replid.clone(),
             parent: self.parent.clone(),
             offset,
-            backlog_start: Some(offset.saturating_sub(self.backlog_size)),
+            backlog_start: Some(offset.saturating_sub(self.backlog_size).max(self.restarted_at)),
             backlog_size: self.backlog_size,
             can_serve: self.promotion_ms.is_none(),
             has_timestamps: self.has_timestamps,
@@ -139,8 +150,10 @@ impl Shard {
                 .as_ref()
                 .filter(|_| now_ms >= self.map_ms)
                 .map(|(layout, slots)| format!(":{layout}:{slots}"));
+            let [clock_ms, wrote_ms] =
+                [now_ms, wrote_ms].map(|ms| ms.saturating_add_signed(self.clock_error_ms));
             let timestamp =
-                format!("PING vedette-time:{now_ms}:{wrote_ms}:{turn_bytes}{}", slots.unwrap_or_default());
+                format!("PING vedette-time:{clock_ms}:{wrote_ms}:{turn_bytes}{}", slots.unwrap_or_default());
             let (command, period) =
                 if self.has_timestamps { (timestamp, 100) } else { ("PING".into(), 2000) };
             self.append(now_ms, &[command], |_| ());
@@ -153,6 +166,14 @@ impl Shard {
         }
     }
 
+    /// All servers stop, and will return with their state at `saved_ms`.
+    pub(super) fn lose_power(&mut self, saved_ms: u64, return_ms: u64) {
+        let saved = self.boundaries.partition_point(|it| it.time_ms <= saved_ms) - 1;
+        self.applied = [saved; SERVERS];
+        self.restarted_at = self.boundaries[saved].offset;
+        (self.promotion_ms, self.is_off) = (Some(return_ms), true);
+    }
+
     /// Promotes either replica, so the archiver may have read further on the other.
     pub(super) fn promote(&mut self, rng: &mut Rng) {
         self.master = (self.master + rng.usize(1..SERVERS)) % SERVERS;
@@ -161,8 +182,14 @@ impl Shard {
         self.boundaries.truncate(last + 1);
         self.previous_turn = self.boundaries[last];
         self.stream.truncate(self.previous_turn.offset as usize);
-        self.parent =
-            Some((std::mem::replace(&mut self.replid, ReplId::random(rng)), self.previous_turn.offset));
+        let offset = self.previous_turn.offset;
+        let mut parent = std::mem::replace(&mut self.replid, ReplId::random(rng));
+        // A saved file has the replication ID of its time.
+        while let Some((ancestor, _)) = self.ancestors.pop_if(|(_, end)| self.is_off && *end > offset) {
+            parent = ancestor;
+        }
+        self.ancestors.push((parent.clone(), offset));
+        (self.parent, self.is_off) = (Some((parent, offset)), false);
         let now_ms = self.promotion_ms.take().unwrap();
         self.map_ms = now_ms + rng.u64(..500);
         // It may have restarted, and then does not know the time of the last write.

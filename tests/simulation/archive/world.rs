@@ -3,6 +3,7 @@
 use super::archiver::{Archiver, Store};
 use super::shard::{KEYS, SERVERS, Shard, slots_of};
 use super::{Faults, Shape};
+use std::ops::RangeInclusive;
 use vedette::archive::format::{ObjectKind, ShardPath};
 use vedette::model::cluster::SlotSet;
 use vedette::stdx::Rng;
@@ -23,7 +24,11 @@ pub(super) struct World {
     pub(super) store: Store,
     /// For each key, the times and values of the writes that no failover has discarded. Values ascend.
     pub(super) writes: [Vec<(u64, u64)>; KEYS],
+    /// Also those that were discarded.
+    pub(super) all_writes: [Vec<(u64, u64)>; KEYS],
     pub(super) abandoned_writes: usize,
+    /// For each clock that was set back, the times that it may show again.
+    pub(super) clock_returns: Vec<RangeInclusive<u64>>,
     /// For each process, its restart time and an archiver for each shard.
     pub(super) processes: Vec<(u64, Vec<Archiver>)>,
     rng: Rng,
@@ -35,18 +40,26 @@ pub(super) struct World {
     value: u64,
     idle_until_ms: u64,
     last_promotion_ms: u64,
+    last_move_ms: u64,
+    reinstalled_ms: Vec<u64>,
+    /// How far the clocks of the masters and of the archivers are ahead.
+    clock_errors_ms: [i64; 2],
+    /// The first process does not run until then.
+    paused_until_ms: u64,
 }
 
 impl World {
     pub(super) fn new(seed: u64, shape: Shape, faults: Faults) -> Self {
         let mut rng = Rng::with_seed(seed);
         let count = if shape == Shape::Cluster { 2 } else { 1 };
-        let backlog_size = if faults == Faults::WithLoss { 8000 } else { 1 << 30 };
+        let backlog_size = if faults >= Faults::WithLoss { 8000 } else { 1 << 30 };
         let mut world = World {
             now_ms: START_MS,
             store: Store::default(),
             writes: std::array::from_fn(|_| vec![(0, 1)]),
+            all_writes: std::array::from_fn(|_| vec![(0, 1)]),
             abandoned_writes: 0,
+            clock_returns: Vec::new(),
             processes: (0..rng.usize(1..=2)).map(|_| (0, Vec::new())).collect(),
             shards: (0..count).map(|_| Shard::new(&mut rng, shape != Shape::Stock, backlog_size)).collect(),
             owners: std::array::from_fn(|key| key % count),
@@ -57,6 +70,10 @@ impl World {
             value: 1,
             idle_until_ms: 0,
             last_promotion_ms: 0,
+            last_move_ms: START_MS,
+            reinstalled_ms: Vec::new(),
+            clock_errors_ms: [0; 2],
+            paused_until_ms: 0,
         };
         if shape == Shape::Cluster {
             (0..count).for_each(|shard| world.announce_slots(shard));
@@ -65,7 +82,10 @@ impl World {
     }
 
     pub(super) fn now(&self) -> Now {
-        Now { mono: Instant::from_millis(self.now_ms), wall: Wall(self.now_ms) }
+        Now {
+            mono: Instant::from_millis(self.now_ms),
+            wall: Wall(self.now_ms.saturating_add_signed(self.clock_errors_ms[1])),
+        }
     }
 
     pub(super) fn run(&mut self, duration_ms: u64, faults: Option<Faults>) {
@@ -74,7 +94,10 @@ impl World {
             self.promote();
             match faults {
                 Some(faults) => self.inject(faults),
-                None => self.shards.iter_mut().for_each(|shard| shard.lag_ms = [0; SERVERS]),
+                None => {
+                    self.shards.iter_mut().for_each(|shard| shard.lag_ms = [0; SERVERS]);
+                    self.set_clocks([0; 2]);
+                }
             }
             self.continue_move();
             self.write();
@@ -114,6 +137,7 @@ impl World {
             shard.set(self.now_ms, key, value);
         }
         self.writes[key].push((self.now_ms, value));
+        self.all_writes[key].push((self.now_ms, value));
     }
 
     fn inject(&mut self, faults: Faults) {
@@ -131,8 +155,10 @@ impl World {
                 self.shards[index].promotion_ms = Some(self.last_promotion_ms);
             } else if self.shape == Shape::Cluster && self.is_settled() && self.about_every(4000) {
                 self.begin_move();
-            } else if self.shape == Shape::Bundled && faults == Faults::WithLoss && self.about_every(15_000) {
+            } else if self.shape == Shape::Bundled && faults >= Faults::WithLoss && self.about_every(15_000) {
                 self.restore();
+            } else if faults == Faults::Disasters {
+                self.inject_disaster();
             }
         }
         if faults > Faults::OfServers && self.about_every(8000) {
@@ -141,6 +167,57 @@ impl World {
         }
         if faults > Faults::OfServers && self.about_every(25_000) {
             self.store.down_until_ms = self.now_ms + self.rng.u64(..14_000);
+        }
+    }
+
+    pub(super) fn installation_at(&self, time_ms: u64) -> String {
+        self.reinstalled_ms.partition_point(|&ms| ms <= time_ms).to_string()
+    }
+
+    /// Whether no archiver holds back an object that it has dated earlier than those in the store.
+    pub(super) fn has_stored_everything(&self) -> bool {
+        let mut archivers = self.processes.iter().flat_map(|(_, archivers)| archivers);
+        self.now_ms > self.paused_until_ms + 1000 && !archivers.any(Archiver::is_uploading)
+    }
+
+    fn inject_disaster(&mut self) {
+        if self.about_every(12_000) {
+            self.last_promotion_ms = self.now_ms + self.rng.u64(..4000);
+            for shard in &mut self.shards {
+                shard.lose_power(self.rng.u64(self.last_move_ms..=self.now_ms), self.last_promotion_ms);
+            }
+        } else if self.about_every(25_000) {
+            self.lose_all_data();
+        } else if self.about_every(6000) {
+            let error_ms = self.rng.choice([-600_000, -2500, -400, 400, 2500, 600_000]).unwrap();
+            let errors = self.rng.choice([[error_ms, 0], [0, error_ms], [error_ms; 2]]).unwrap();
+            self.set_clocks(if self.clock_errors_ms == [0; 2] { errors } else { [0; 2] });
+        } else if self.about_every(12_000) {
+            self.paused_until_ms = self.now_ms + self.rng.u64(..6000);
+        }
+    }
+
+    fn set_clocks(&mut self, errors_ms: [i64; 2]) {
+        for (old, new) in self.clock_errors_ms.into_iter().zip(errors_ms).filter(|(old, new)| new < old) {
+            let [from, to] = [new, old].map(|error| self.now_ms.saturating_add_signed(error));
+            self.clock_returns.push(from..=to);
+        }
+        self.clock_errors_ms = errors_ms;
+        self.shards.iter_mut().for_each(|shard| shard.clock_error_ms = errors_ms[0]);
+    }
+
+    /// The servers restart empty, or the fleet is installed again.
+    fn lose_all_data(&mut self) {
+        self.set_clocks([0; 2]);
+        self.reinstalled_ms.extend(self.rng.bool().then_some(self.now_ms));
+        self.processes.iter_mut().for_each(|process| *process = (self.now_ms + 2000, Vec::new()));
+        self.writes = std::array::from_fn(|_| vec![(0, 1)]);
+        self.last_move_ms = self.now_ms;
+        for index in 0..self.shards.len() {
+            self.shards[index] = Shard::new(&mut self.rng, self.shape != Shape::Stock, 8000);
+            if self.shape == Shape::Cluster {
+                self.announce_slots(index);
+            }
         }
     }
 
@@ -167,7 +244,7 @@ impl World {
     fn restore(&mut self) {
         self.value += 1;
         self.shards[0].append(self.now_ms, &["VEDETTE RESTORED id".into()], |values| values.fill(self.value));
-        self.writes.iter_mut().for_each(|writes| writes.push((self.now_ms, self.value)));
+        self.writes.iter_mut().chain(&mut self.all_writes).for_each(|it| it.push((self.now_ms, self.value)));
     }
 
     fn begin_move(&mut self) {
@@ -190,7 +267,7 @@ impl World {
         }
         if self.now_ms == release_ms.max(acquire_ms) {
             self.shards.iter_mut().for_each(Shard::wait_for_replicas);
-            self.moving = None;
+            (self.moving, self.last_move_ms) = (None, self.now_ms);
         }
     }
 
@@ -201,13 +278,15 @@ impl World {
 
     fn run_archivers(&mut self, may_cut: bool) {
         let (now, is_cluster) = (self.now(), self.shape == Shape::Cluster);
-        for (restart_ms, archivers) in &mut self.processes {
+        let id = self.installation_at(self.now_ms);
+        let paused = usize::from(self.now_ms < self.paused_until_ms);
+        for (restart_ms, archivers) in &mut self.processes[paused..] {
             if archivers.is_empty() && self.now_ms >= self.store.down_until_ms.max(*restart_ms) {
                 archivers.extend((0..self.shards.len()).map(|shard| {
                     let path = ShardPath {
                         name: "data".into(),
                         is_cluster,
-                        id: "1".into(),
+                        id: id.clone(),
                         shard: shard.to_string(),
                     };
                     Archiver::start(now, &mut self.rng, path, &self.store)

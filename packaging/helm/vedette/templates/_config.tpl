@@ -79,6 +79,9 @@ port 6379
 cluster-enabled yes
 cluster-preferred-endpoint-type hostname
 {{- end }}
+{{- if (.Values.archive).url }}
+repl-backlog-size 32mb
+{{- end }}
 {{- with .Values.server.config }}
 {{ . }}
 {{- end }}

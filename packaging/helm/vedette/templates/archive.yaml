@@ -47,6 +47,9 @@ spec:
             - {{ printf "--to=%s" $archive.url | quote }}
             - --snapshot-every={{ $archive.snapshotEvery }}
             - --retain={{ $archive.retain }}
+            {{- with $archive.uploadEvery }}
+            - --upload-every={{ . }}
+            {{- end }}
             {{- range $archive.encryptTo }}
             - --encrypt-to={{ . }}
             {{- end }}

@@ -191,7 +191,7 @@ impl<'a> Load<'a> {
             let link = writer.link()?;
             // Without a reply, the flush may have happened.
             let flushed_before = std::mem::replace(&mut self.has_flushed, true);
-            if let Some(error) = link.exchange(&["FLUSHALL", "ASYNC"])?.error() {
+            if let Some(error) = link.exchange(&[crate::backup::RESTORE_FLUSH, "ASYNC"])?.error() {
                 self.has_flushed = flushed_before;
                 return Err(link.describe_refusal("FLUSHALL", error));
             }

@@ -11,6 +11,7 @@ mod method;
 mod origin;
 mod record;
 mod report;
+mod shared;
 mod upload;
 mod writer;
 
@@ -27,6 +28,7 @@ use crate::daemon::archive::read::Moment;
 use method::Method;
 use origin::{MomentOptions, Origin, Verified};
 use report::RestoreReport;
+use shared::SharedOptions;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::File;
@@ -62,6 +64,8 @@ pub(in crate::cli) struct RestoreOptions {
     no_save: bool,
     #[command(flatten)]
     temporary: TemporaryOptions,
+    #[command(flatten, next_help_heading = "Shared users and settings")]
+    shared: SharedOptions,
     #[command(flatten, next_help_heading = "Restoring from an archive")]
     moment: MomentOptions,
     #[command(flatten, next_help_heading = "Access to the sentinels")]
@@ -94,7 +98,7 @@ pub(in crate::cli) fn run(options: &RestoreOptions) -> Result<(), Failure> {
             false => print(format!("{}Dry run: nothing was changed.\n", report.describe_plan(&job.method))),
         };
     }
-    let report = if job.method.is_atomic && terminal.is_none() {
+    let mut report = if job.method.is_atomic && terminal.is_none() {
         // Staging verifies the backup, so one pass is enough, and a stream needs no temporary file.
         atomic::run(&mut job, &origin)?
     } else {
@@ -109,8 +113,16 @@ pub(in crate::cli) fn run(options: &RestoreOptions) -> Result<(), Failure> {
             false => in_place::run(&mut job, &origin, &verified)?,
         }
     };
+    let applied = shared::apply(&mut job, &mut report);
     job.show_warnings(&report);
-    if options.json { print_json(&report) } else { print(report.describe_result()) }
+    let printed = if options.json { print_json(&report) } else { print(report.describe_result()) };
+    applied.map_err(|reason| {
+        Failure::new(format!(
+            "the data is restored, but not all users and settings: {reason}. Before applications write, repeat the \
+             restore with --restore-users --restore-settings; --dry-run lists the logins that this brings back"
+        ))
+    })?;
+    printed
 }
 
 impl Job {

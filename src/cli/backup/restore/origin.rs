@@ -8,8 +8,9 @@ use crate::cli::archive::options::IdentityOptions;
 use crate::cli::backup::files::Input;
 use crate::cli::backup::now_ms;
 use crate::cli::backup::progress::Progress;
-use crate::daemon::archive::read::{Archive, Moment};
+use crate::daemon::archive::read::{Moment, Source};
 use crate::daemon::archive::store::{Location, Store};
+use crate::stdx::text::shell_word;
 use std::ffi::OsString;
 use std::io::Read;
 use std::path::Path;
@@ -17,7 +18,7 @@ use std::path::Path;
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct MomentOptions {
     #[arg(long, value_name = "MOMENT", help = AT_HELP)]
-    at: Option<At>,
+    pub(super) at: Option<At>,
     /// The group or cluster in the archive [default: NAME, or else the only one]
     #[arg(long, value_name = "NAME")]
     archive_name: Option<String>,
@@ -51,12 +52,25 @@ impl Origin {
         let store = Store::open(&location).map_err(|error| Failure::usage(error.to_string()))?;
         let identities = identity.identities().map_err(Failure::usage)?;
         let _progress = Progress::of_wait("listing the archive");
-        let open = |name: Option<&str>| Archive::open(store.clone(), identities.clone(), name);
+        let open = |name: Option<&str>| Source::open(store.clone(), identities.clone(), name);
         let archive = match open(Some(archive_name.as_deref().unwrap_or(&options.name))) {
             Err(error) if error.is_usage() && archive_name.is_none() => open(None)?,
             opened => opened?,
         };
-        let moment = archive.moment(&at.clone().unwrap_or_default())?;
+        let mut moment = archive.moment(&at.clone().unwrap_or_default())?;
+        if at.is_none() {
+            check_installation(&moment, &options.name, url)?;
+        }
+        let shared = options.shared;
+        // The newest users are the default, so that logins which were revoked after the moment stay revoked.
+        if (shared.is_explicit() || shared.is_automatic(options.pattern.is_none()))
+            && let Err(error) = moment.add_shared(shared.restore_users, shared.restore_settings)
+        {
+            if shared.is_explicit() {
+                return Err(super::unchanged(error.to_string()));
+            }
+            moment.add_warning(format!("no users or settings are restored: {error}"));
+        }
         let pattern = options.pattern.clone().map(OsString::into_encoded_bytes);
         Ok(Origin::Archive { name: format!("{location} ({})", moment.describe()), moment, pattern })
     }
@@ -116,4 +130,20 @@ impl Origin {
             _ => format!("{} is not a usable backup: {error}", self.name()),
         }
     }
+}
+
+/// After a reinstallation, the newest installation is the empty fleet that needs the restore.
+fn check_installation(moment: &Moment, name: &str, url: &str) -> Result<(), Failure> {
+    let commands =
+        String::from_iter(moment.installations_to_choose_from().iter().map(|(directory, period)| {
+            let (name, url) = (shell_word(name), shell_word(url));
+            format!("\n  # archived from {period}\n  vedette restore {name} {url} --archive-name {directory}")
+        }));
+    if commands.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "the archive has several installations, and the last is less than a day old; nothing was changed. Choose \
+         one, and add your other options:{commands}"
+    )))
 }

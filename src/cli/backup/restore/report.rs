@@ -4,6 +4,8 @@ use super::Job;
 use super::check::Target;
 use super::method::Method;
 use super::origin::Verified;
+use super::shared::{self, Changes};
+use crate::backup::SharedField;
 use crate::cli::backup::report::BackupReport;
 use crate::cli::output::summary::counted;
 use crate::model::Address;
@@ -28,6 +30,10 @@ pub(super) struct RestoreReport {
     pub(super) keys: u64,
     pub(super) expired_keys: u64,
     function_libraries: usize,
+    /// Users and settings that were, or would be, restored.
+    pub(super) shared: Changes,
+    #[serde(skip)]
+    pub(super) shared_field: SharedField,
     pub(super) shards: Vec<ShardReport>,
     pub(super) warnings: Vec<String>,
 }
@@ -48,8 +54,10 @@ fn keys(count: u64) -> String {
 }
 
 impl RestoreReport {
-    /// Fails if `--match` selects nothing, which is probably a mistake.
-    pub(super) fn new(job: &Job, verified: &Verified, target: &Target) -> Result<Self, String> {
+    /// Fails if `--match` selects nothing or an archive's default moment is empty, which is probably a mistake.
+    pub(super) fn new(job: &mut Job, verified: &Verified, target: &Target) -> Result<Self, String> {
+        let (shared_field, mut shared_warnings) = (verified.requirements.shared.clone(), Vec::new());
+        let shared = shared::plan(job, &shared_field, &mut shared_warnings)?;
         let (options, requirements) = (&job.options, &verified.requirements);
         let pattern = options.pattern.as_ref().map(|pattern| pattern.to_string_lossy().into_owned());
         let (keys, expired) = (requirements.keys_in(&SlotSet::all()), requirements.expired_keys);
@@ -58,7 +66,14 @@ impl RestoreReport {
                 if expired > 0 { format!(", except {expired} that have expired") } else { String::new() };
             return Err(format!("no key in the backup matches '{}'{detail}", one_line(pattern)));
         }
-        let backup = BackupReport::new(&options.file, &verified.contents, &[]);
+        if let Some(moment) = job.moment.as_ref().filter(|_| keys == 0 && options.moment.at.is_none()) {
+            let hints = String::from_iter(moment.warnings().iter().map(|warning| format!("\n  - {warning}")));
+            return Err(format!(
+                "the latest archived state has no keys:{hints}\n  - `vedette archive list` shows earlier moments for \
+                 --at\n  - to restore the empty state, give --at latest"
+            ));
+        }
+        let backup = BackupReport::new(&options.file, &verified.contents, shared_field.record(), &[]);
         let mut warnings = [&backup.warnings[..], &job.method.warnings, &target.warnings].concat();
         let headline = match &job.moment {
             Some(moment) => {
@@ -68,6 +83,7 @@ impl RestoreReport {
             None => format!("The backup is valid: {}.\n", backup.summary()),
         };
         warnings.extend(requirements.skipped_modules.warning());
+        warnings.extend(shared_warnings);
         for name in requirements.conflicting_libraries.iter().filter(|_| job.replaces_all()) {
             warnings.push(format!(
                 "the function library '{name}' differs between the shards of the backup; the first one is restored"
@@ -93,6 +109,8 @@ impl RestoreReport {
             keys,
             expired_keys: expired,
             function_libraries: if job.replaces_all() { requirements.library_count() } else { 0 },
+            shared,
+            shared_field,
             shards: shards.collect(),
             warnings,
         })
@@ -119,7 +137,7 @@ impl RestoreReport {
         for ShardReport { name, master, keys_before, keys: restored, .. } in &self.shards {
             text += &format!("  {name} ({master}): has {}, gets {}\n", keys(*keys_before), keys(*restored));
         }
-        text
+        text + &self.shared.describe_plan()
     }
 
     pub(super) fn describe_result(&self) -> String {
@@ -130,6 +148,7 @@ impl RestoreReport {
             count => format!(" and {count} function libraries"),
         };
         let (restored, replicas) = (keys(self.keys), counted(replicas, "replica"));
-        format!("Restored {restored}{libraries} into {}, confirmed by {replicas}.\n", self.name)
+        let shared = self.shared.describe_result();
+        format!("Restored {restored}{libraries} into {}, confirmed by {replicas}.\n{shared}", self.name)
     }
 }

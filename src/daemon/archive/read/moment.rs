@@ -3,7 +3,8 @@
 use super::ReadError;
 use super::objects::{Objects, Progress};
 use crate::archive::replay::{MergedRdb, ShardData};
-use crate::archive::timeline::{Part, Plan};
+use crate::archive::timeline::{Part, Period, Plan, installation_directory};
+use crate::backup::{SharedCounts, SharedRecord};
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
 use crate::store::FormatNeeds;
@@ -22,11 +23,51 @@ pub(crate) struct Moment {
     name: String,
     /// Has at least one part.
     plan: Arc<Plan>,
+    installations: Vec<(String, Period)>,
+    is_latest: bool,
+    warnings: Vec<String>,
+    /// The users and settings that the RDB carries.
+    shared: Option<Arc<SharedRecord>>,
 }
 
 impl Moment {
-    pub(super) fn new(objects: Objects, name: &str, plan: Plan) -> Self {
-        Moment { objects, name: name.to_owned(), plan: Arc::new(plan) }
+    pub(super) fn new(
+        objects: Objects,
+        name: &str,
+        mut plan: Plan,
+        installations: Vec<(String, Period)>,
+        is_latest: bool,
+    ) -> Self {
+        let (name, warnings) = (name.to_owned(), std::mem::take(&mut plan.warnings));
+        Moment { objects, name, plan: Arc::new(plan), installations, is_latest, warnings, shared: None }
+    }
+
+    /// Makes the RDB carry shared users and settings. Each part is that of this moment if its argument is true, and
+    /// otherwise the installation's newest.
+    pub(crate) fn add_shared(&mut self, past_users: bool, past_settings: bool) -> Result<(), ReadError> {
+        let installation = installation_directory(&self.plan.parts[0].chain.snapshot.shard);
+        // A change of a user can be later than the last archived write.
+        let time_ms = |is_past: bool| if is_past && !self.is_latest { self.plan.unix_ms } else { u64::MAX };
+        let (users_ms, settings_ms) = (time_ms(past_users), time_ms(past_settings));
+        let mut record = self.objects.shared_record_at(&installation, users_ms)?;
+        if settings_ms != users_ms {
+            record.settings = self.objects.shared_record_at(&installation, settings_ms)?.settings;
+        }
+        self.shared = (!record.is_empty()).then(|| Arc::new(record));
+        Ok(())
+    }
+
+    pub(crate) fn shared_counts(&self) -> SharedCounts {
+        self.shared.as_deref().map_or(SharedCounts::NONE, SharedRecord::counts)
+    }
+
+    pub(crate) fn add_warning(&mut self, warning: String) {
+        self.warnings.push(warning);
+    }
+
+    /// If this is the latest state of a new installation that has predecessors: the directory and the period of each.
+    pub(crate) fn installations_to_choose_from(&self) -> &[(String, Period)] {
+        &self.installations
     }
 
     pub(crate) fn unix_ms(&self) -> u64 {
@@ -38,7 +79,7 @@ impl Moment {
     }
 
     pub(crate) fn warnings(&self) -> &[String] {
-        &self.plan.warnings
+        &self.warnings
     }
 
     pub(crate) fn is_cluster(&self) -> bool {
@@ -111,6 +152,9 @@ impl Moment {
         let first = &self.plan.parts[0];
         let mut data = self.replay(first, progress)?;
         let mut merged = MergedRdb::new(data.dialect(later_needs), pattern, self.unix_ms());
+        if let Some(record) = &self.shared {
+            merged = merged.with_shared(record);
+        }
         merged = merged.add(data, first.slots.clone(), out).map_err(unwritable)?;
         for part in &self.plan.parts[1..] {
             merged = merged.add(self.replay(part, progress)?, part.slots.clone(), out).map_err(unwritable)?;

@@ -4,8 +4,11 @@ use super::ReadError;
 use crate::archive::format::{Header, ObjectKind, ObjectName, Segment, decompress};
 use crate::archive::replay::{Replay, ReplayError};
 use crate::archive::timeline::Chain;
+use crate::backup::SharedRecord;
+use crate::daemon::archive::shared_records::{self, RecordName};
 use crate::daemon::archive::store::{DecryptError, Identities, Store, StoreError, StoreErrorKind};
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::io::{self, Read};
 use std::sync::mpsc;
 use std::thread;
@@ -70,7 +73,33 @@ impl Objects {
         loaded.map_err(|error| not_replayable(name, &error))
     }
 
-    fn decrypt<R: Read>(&self, name: &ObjectName, from: R) -> Result<impl Read + use<R>, ReadError> {
+    pub(super) fn shared_record(&self, name: &RecordName) -> Result<SharedRecord, ReadError> {
+        let download = self.store.get(&name.to_string()).map_err(|error| failure(name, error.into()))?;
+        let from = decompress(self.decrypt(name, download)?).map_err(|error| failure(name, error))?;
+        let mut json = Vec::new();
+        let read = from.take(SharedRecord::BYTES_MAX as u64 + 1).read_to_end(&mut json);
+        read.map_err(|error| failure(name, error))?;
+        SharedRecord::decode(&json).map_err(|problem| ReadError::Object(format!("{name}: {problem}")))
+    }
+
+    /// The users and settings at this time. An earlier revision never replaces a damaged one, because it may have
+    /// revoked logins.
+    pub(super) fn shared_record_at(
+        &self,
+        installation: &str,
+        unix_ms: u64,
+    ) -> Result<SharedRecord, ReadError> {
+        let mut first_error = None;
+        for name in shared_records::at(&self.store, installation, unix_ms)? {
+            match self.shared_record(&name) {
+                Ok(record) => return Ok(record),
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        first_error.map_or_else(|| Ok(SharedRecord::empty()), Err)
+    }
+
+    fn decrypt<R: Read>(&self, name: &dyn Display, from: R) -> Result<impl Read + use<R>, ReadError> {
         self.identities.decrypt(from).map_err(|error| match error {
             DecryptError::Io(error) => failure(name, error),
             error => ReadError::Failed(format!("{name}: {error}")),
@@ -125,7 +154,7 @@ pub(super) fn prefetch<I: Sync, T: Send>(
     })
 }
 
-fn failure(name: &ObjectName, error: io::Error) -> ReadError {
+fn failure(name: &dyn Display, error: io::Error) -> ReadError {
     match StoreError::within(&error) {
         Some(error) if error.kind() == StoreErrorKind::NotFound => ReadError::Deleted(name.to_string()),
         Some(error) => error.clone().into(),

@@ -5,6 +5,7 @@ use super::{Archive, ReadError};
 use crate::archive::format::{ObjectKind, ObjectName};
 use crate::archive::moment::Target;
 use crate::archive::timeline::Timeline;
+use crate::daemon::archive::shared_records;
 use std::collections::{BTreeSet, HashSet};
 use std::hash::{BuildHasher, RandomState};
 
@@ -51,9 +52,14 @@ impl Archive {
                 note(result)
             },
         )?;
+        let mut records = Vec::new();
+        shared_records::list(self.objects.store(), &timeline.directory(), u64::MAX, |name, _| {
+            records.push(name);
+            Ok(true)
+        })?;
+        prefetch(&records, |name| self.objects.shared_record(name).map(drop), |_, result| note(result))?;
         // Retention deletes objects while a long check runs. That is a problem only if it leaves a hole.
-        let relisted =
-            has_deleted_objects.then(|| Archive::load(self.objects.clone(), &[timeline.directory()]));
+        let relisted = has_deleted_objects.then(|| Archive::list_all(&self.objects, &[timeline.directory()]));
         let relisted = relisted.transpose()?;
         let timeline = relisted.as_ref().map_or(timeline, |archive| &archive.timelines[0]);
         problems.extend(timeline.missing_objects());

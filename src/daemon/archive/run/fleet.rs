@@ -1,8 +1,9 @@
 //! The exchange with the sentinels: which servers form the shards, the health report, and whether to stand by.
 
 use super::shared::{ErrorSlot, Shared, Stop};
+use super::shared_records::RecordUploader;
 use crate::archive::format::ShardPath;
-use crate::daemon::archive::store::Location;
+use crate::daemon::archive::store::{Location, StorageId};
 use crate::daemon::data_client::connection::Connection;
 use crate::daemon::process::machine::host_name;
 use crate::model::Address;
@@ -14,9 +15,12 @@ use slog::{info, warn};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::sync::mpsc::{self, Receiver};
+use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_millis(400);
+/// A first report without the directory's id would make a standby start to record.
+const FIRST_STORAGE_ID_WAIT: Duration = Duration::from_secs(1);
 
 /// A connection to any sentinel of the fleet. After a failure, the next call tries another.
 pub(crate) trait Sentinels: Send + 'static {
@@ -37,9 +41,13 @@ pub(super) struct Members {
 pub(super) fn run(shared: &Arc<Shared>, mut sentinels: impl Sentinels, stop: &Stop) {
     let errors = ErrorSlot::new(shared);
     let (mut is_active, mut report_error, mut group_id) = (None, None, None);
+    let mut records = RecordUploader::new(shared);
+    let storage_ids = watch_storage_id(shared);
+    let mut storage_id = storage_ids.recv_timeout(FIRST_STORAGE_ID_WAIT).ok().flatten();
     while !stop.is_set() {
-        let reply =
-            report(shared, &mut sentinels, if is_active == Some(true) { "ACTIVE" } else { "STANDBY" });
+        storage_id = storage_ids.try_iter().last().unwrap_or(storage_id);
+        let state = if is_active == Some(true) { "ACTIVE" } else { "STANDBY" };
+        let reply = report(shared, &mut sentinels, state, storage_id.as_deref());
         // Two active archivers do no harm, so any doubt means active.
         let must_stand_by = reply.as_ref().is_ok_and(|reply| reply.as_str() == Some("STANDBY"));
         if is_active.replace(!must_stand_by) != Some(!must_stand_by) {
@@ -51,13 +59,40 @@ pub(super) fn run(shared: &Arc<Shared>, mut sentinels: impl Sentinels, stop: &St
         }
         report_error = reply.err();
         shared.is_standby.store(must_stand_by, Ordering::Relaxed);
-        if let Some(topology) = errors.check(discover(shared, &mut sentinels, &mut group_id)) {
+        if let Some((topology, groups)) = errors.check(discover(shared, &mut sentinels, &mut group_id)) {
+            let path = topology.keys().next().cloned();
             *shared.topology.lock() = topology;
+            records.tick(&mut sentinels, path.as_ref(), groups);
         }
         std::thread::sleep(INTERVAL);
     }
     // Without this report, a standby only takes over later.
-    let _ = report(shared, &mut sentinels, "STOPPED");
+    let _ = report(shared, &mut sentinels, "STOPPED", storage_id.as_deref());
+}
+
+/// Reads the id of a directory on another thread, because a mount can hang. Sends `None` while reading fails. For a
+/// bucket, the channel is closed.
+fn watch_storage_id(shared: &Arc<Shared>) -> Receiver<Option<String>> {
+    let (sender, receiver) = mpsc::channel();
+    let Some(mut storage) = StorageId::new(shared.settings.store.location(), &shared.settings.name) else {
+        return receiver;
+    };
+    shared.spawn(move |shared| {
+        let mut was_failing = false;
+        loop {
+            let id = storage.refresh(Instant::now(), shared.is_standby());
+            if let (Err(error), false) = (&id, was_failing) {
+                let url = shared.settings.store.location();
+                warn!(shared.logger, "cannot check whether other hosts share {url}: {error}");
+            }
+            was_failing = id.is_err();
+            if sender.send(id.ok()).is_err() {
+                return;
+            }
+            std::thread::sleep(StorageId::REFRESH_INTERVAL);
+        }
+    });
+    receiver
 }
 
 fn servers(group: &GroupStatus) -> impl Iterator<Item = &InstanceStatus> {
@@ -69,12 +104,13 @@ fn discover(
     shared: &Shared,
     sentinels: &mut impl Sentinels,
     known: &mut Option<(String, String)>,
-) -> Result<Topology, String> {
+) -> Result<(Topology, Vec<GroupStatus>), String> {
     let name = &shared.settings.name;
     let (status, groups) = sentinels.find(name)?;
+    shared.note_fleet_time(status.time_ms);
     let cluster = status.clusters.iter().find(|cluster| cluster.name == *name);
     let mut topology = Topology::new();
-    for group in groups {
+    for group in &groups {
         // Only polls can date the writes that stock servers take during a takeover.
         if shared.is_standby() && group.master.bundled {
             continue;
@@ -83,17 +119,18 @@ fn discover(
             (Some(cluster), _) => cluster.id.clone(),
             (None, Some((fleet, id))) if *fleet == status.cluster_id => id.clone(),
             (None, _) => {
-                known.insert((status.cluster_id.clone(), group_id(shared, &status, &group)?)).1.clone()
+                known.insert((status.cluster_id.clone(), group_id(shared, &status, group)?)).1.clone()
             }
         };
         let members = Members {
-            addresses: servers(&group).map(|server| server.address.clone()).collect(),
+            addresses: servers(group).map(|server| server.address.clone()).collect(),
             master_run_id: group.master.run_id.clone().filter(|_| group.why_not_served().is_none()),
         };
-        let path = ShardPath { name: name.clone(), is_cluster: cluster.is_some(), id, shard: group.name };
+        let shard = group.name.clone();
+        let path = ShardPath { name: name.clone(), is_cluster: cluster.is_some(), id, shard };
         topology.insert(path, members);
     }
-    Ok(topology)
+    Ok((topology, groups))
 }
 
 /// The id of bundled servers outlasts their sentinels and differs in a copy of the installation. Stock servers have
@@ -123,7 +160,12 @@ pub(crate) fn destination(location: &Location) -> String {
     location.to_string().replace(char::is_whitespace, "%20")
 }
 
-fn report(shared: &Shared, sentinels: &mut impl Sentinels, state: &str) -> Result<Reply, String> {
+fn report(
+    shared: &Shared,
+    sentinels: &mut impl Sentinels,
+    state: &str,
+    storage_id: Option<&str>,
+) -> Result<Reply, String> {
     let destination = destination(shared.settings.store.location());
     let host = host_name();
     // Containers can share both the host name and the pid.
@@ -140,7 +182,8 @@ fn report(shared: &Shared, sentinels: &mut impl Sentinels, state: &str) -> Resul
         details.extend(["GAP".to_owned(), from.to_string(), to.to_string()]);
     }
     if destination.starts_with("file:") {
-        details.extend(["HOST".to_owned(), host]);
+        // Archivers stand by only for one that sends the same value.
+        details.extend(["HOST".to_owned(), storage_id.map_or(host, str::to_owned)]);
     }
     let mut args = vec!["SENTINEL", "ARCHIVE", "REPORT", &shared.settings.name, &destination, &id, state];
     args.extend(details.iter().map(String::as_str));

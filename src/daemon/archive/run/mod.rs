@@ -8,12 +8,14 @@ mod poll;
 mod presence;
 mod shard;
 mod shared;
+mod shared_records;
 mod snapshot;
 mod upload;
 
-use super::prune::prune;
+use super::prune;
 use super::store::{Recipients, Store};
 use crate::archive::format::ShardPath;
+use crate::archive::timeline::installation_directory;
 use crate::daemon::data_client::connection::Access;
 use crate::daemon::process::panics::abort_on_panic;
 use crate::daemon::process::systemd::Notifier;
@@ -32,8 +34,10 @@ use std::time::{Duration, Instant};
 const TICK: Duration = Duration::from_millis(50);
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(10);
 const LAST_REPORT_WAIT_MAX: Duration = Duration::from_secs(1);
-const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
-const PRUNE_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Objects expire with their snapshot, so each new snapshot prunes its shard. This covers removed and failing shards.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+const PRUNE_RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
+const PRUNE_RETRY_DELAY_MAX: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Settings {
     /// The group or cluster.
@@ -45,6 +49,7 @@ pub(crate) struct Settings {
     pub(crate) reload_access: Box<dyn Fn() -> Option<Arc<Access>> + Send + Sync>,
     pub(crate) snapshot_every: Duration,
     pub(crate) retain: Duration,
+    pub(crate) upload_every: Option<Duration>,
 }
 
 /// Runs until `must_stop`. Fails if the last writes could not be stored then.
@@ -128,7 +133,8 @@ fn wait_for(threads: &[JoinHandle<()>], limit: Duration) {
 fn apply_retention(shared: &Arc<Shared>) {
     let Settings { store, retain, .. } = &shared.settings;
     let errors = ErrorSlot::new(shared);
-    let mut next = Instant::now() + PRUNE_INTERVAL;
+    // The first pass is complete too, in case the archiver restarts more often than the interval.
+    let (mut next_complete, mut not_before, mut retry_delay) = (None, Instant::now(), Duration::ZERO);
     loop {
         thread::sleep(Duration::from_secs(1));
         let Some(path) = shared.topology.lock().keys().next().filter(|_| !shared.is_standby()).cloned()
@@ -136,16 +142,39 @@ fn apply_retention(shared: &Arc<Shared>) {
             errors.clear();
             continue;
         };
-        if shared.has_new_snapshot.swap(false, Ordering::Relaxed) || Instant::now() >= next {
-            let began = Instant::now();
-            let result = prune(store, &path, *retain, clock::now().wall.as_millis());
-            let pruned = errors.check(result.map_err(|error| format!("cannot delete old objects: {error}")));
-            // Listing a large archive is expensive, so a slow attempt is repeated less often.
-            let retry_delay = (began.elapsed() * 4).max(PRUNE_RETRY_DELAY);
-            next = Instant::now() + if pruned.is_some() { PRUNE_INTERVAL } else { retry_delay };
-            if let Some(pruned) = pruned.filter(|pruned| pruned.objects > 0) {
-                info!(shared.logger, "deleted {} old objects with {} bytes", pruned.objects, pruned.bytes);
-            }
+        let began = Instant::now();
+        let has_due = !shared.prune_due.lock().is_empty();
+        if began < not_before || !(has_due || next_complete.is_some_and(|at| began >= at)) {
+            continue;
+        }
+        let due = std::mem::take(&mut *shared.prune_due.lock());
+        let is_complete = next_complete.is_none_or(|at| began >= at);
+        let shards = match is_complete {
+            true => prune::shards(store, &path),
+            false => Ok(due.iter().map(ShardPath::to_string).collect()),
+        };
+        let result = shards.and_then(|shards| {
+            let now_ms = shared.retention_time_ms();
+            let mut pruned = prune::prune(store, &shards, *retain, now_ms)?;
+            let cutoff_ms = now_ms.saturating_sub(u64::try_from(retain.as_millis()).unwrap_or(u64::MAX));
+            prune::prune_shared_records(store, &installation_directory(&path), cutoff_ms, &mut pruned)?;
+            Ok(pruned)
+        });
+        let Some(pruned) =
+            errors.check(result.map_err(|error| format!("cannot delete old objects: {error}")))
+        else {
+            // Each attempt lists the archive, and a bucket may refuse deletions for days.
+            retry_delay = (retry_delay * 2).clamp(PRUNE_RETRY_DELAY_MIN, PRUNE_RETRY_DELAY_MAX);
+            not_before = Instant::now() + retry_delay;
+            shared.prune_due.lock().extend(due);
+            continue;
+        };
+        retry_delay = Duration::ZERO;
+        if is_complete {
+            next_complete = Some(began + PRUNE_INTERVAL.min(*retain));
+        }
+        if pruned.objects > 0 {
+            info!(shared.logger, "deleted {} old objects with {} bytes", pruned.objects, pruned.bytes);
         }
     }
 }

@@ -4,9 +4,10 @@ use super::fleet::Members;
 use super::link::{self, LinkError, LinkEvent};
 use super::presence::PresenceCheck;
 use super::shared::{ErrorSlot, Shared, Stop, StopOnDrop};
+use super::snapshot::Taken;
 use super::upload::{self, Uploader};
 use super::{TICK, poll, snapshot};
-use crate::archive::format::{ObjectKind, Segment, ShardPath, SnapshotName};
+use crate::archive::format::{ObjectKind, Segment, ShardPath};
 use crate::archive::record::{Action, Health, Inventory, LinkRequest, Recorder, ServerState, Settings};
 use crate::model::Address;
 use crate::net::clock;
@@ -37,7 +38,7 @@ pub(super) enum Event {
     Link(Stop, LinkEvent),
     Listed(Box<Inventory>),
     Stored,
-    SnapshotEnded(Result<(u64, SnapshotName), String>),
+    SnapshotEnded(Result<Taken, String>),
 }
 
 pub(super) struct ShardHandle {
@@ -57,7 +58,10 @@ impl ShardHandle {
                 snapshot_every: shared.settings.snapshot_every,
                 segment_bytes: (OPEN_SEGMENT_BYTES / shards).max(SEGMENT_BYTES_MIN),
             };
-            let recorder = Recorder::new(clock::now(), settings, Inventory::default());
+            let mut recorder = Recorder::new(clock::now(), settings, Inventory::default());
+            if let Some(interval) = shared.settings.upload_every {
+                recorder.set_segment_interval(interval);
+            }
             let (sender, events) = mpsc::sync_channel(EVENTS_MAX);
             let mut shard = Shard::new(shared, path, recorder, sender);
             if shard.stand_by(&events, &stop) {
@@ -84,7 +88,7 @@ fn list_when_active(shared: &Arc<Shared>, path: &ShardPath, events: &SyncSender<
     while !stop.is_set() {
         if shared.is_standby() {
             std::thread::sleep(TICK);
-        } else if let Some(inventory) = errors.check(upload::list(shared, path)) {
+        } else if let Some(inventory) = errors.check(upload::list(shared, path, None)) {
             let _ = events.send(Event::Listed(Box::new(inventory)));
             return;
         } else {
@@ -104,6 +108,8 @@ struct Shard {
     link: Option<(LinkRequest, StopOnDrop)>,
     had_link_at: Instant,
     snapshot: Option<(JoinHandle<()>, StopOnDrop)>,
+    /// When the last snapshot with unsupported values was stored, and its creation time.
+    raw_snapshot: Option<(Instant, u64)>,
     link_errors: ErrorSlot,
     snapshot_errors: ErrorSlot,
     recorder_errors: ErrorSlot,
@@ -123,6 +129,7 @@ impl Shard {
             link: None,
             had_link_at: clock::mono(),
             snapshot: None,
+            raw_snapshot: None,
             link_errors: ErrorSlot::new(shared),
             snapshot_errors: ErrorSlot::new(shared),
             recorder_errors: ErrorSlot::new(shared),
@@ -227,10 +234,24 @@ impl Shard {
             Event::Link(_, event) => self.handle_link(now, event),
             Event::Listed(_) => {}
             Event::Stored => self.recorder.stored(),
-            Event::SnapshotEnded(result) => {
-                self.recorder.snapshot_ended(now, self.snapshot_errors.check(result))
-            }
+            Event::SnapshotEnded(result) => self.handle_snapshot(now, result),
         }
+    }
+
+    fn handle_snapshot(&mut self, now: Now, result: Result<Taken, String>) {
+        let result = result.and_then(|taken| match taken {
+            Taken::Replayable(created_ms, snapshot) => Ok((created_ms, snapshot)),
+            Taken::Unsupported { stored_ms } => {
+                self.raw_snapshot = stored_ms.map(|ms| (now.mono, ms)).or(self.raw_snapshot);
+                let last = self.raw_snapshot.map_or(0, |(_, ms)| ms);
+                Err(format!(
+                    "a key has an unsupported type, so only whole snapshots can be restored, the last from {}, with \
+                     `vedette archive export --snapshot`; the archiver's log names the key",
+                    rfc3339(Wall(last))
+                ))
+            }
+        });
+        self.recorder.snapshot_ended(now, self.snapshot_errors.check(result));
     }
 
     fn report_no_source(&self, master: &Result<ServerState, String>) {
@@ -309,8 +330,11 @@ impl Shard {
 
     fn start_snapshot(&mut self, address: Address) {
         let ((running, stop), path, events) = (StopOnDrop::new(), self.path.clone(), self.events.clone());
+        // The attempts in between only find out whether the unsupported keys are gone.
+        let every = self.shared.settings.snapshot_every;
+        let stores_raw = self.raw_snapshot.is_none_or(|(at, _)| clock::mono().since(at) >= every);
         let thread = self.shared.spawn(move |shared| {
-            let result = snapshot::take(shared, &path, &address, &stop)
+            let result = snapshot::take(shared, &path, &address, stores_raw, &stop)
                 .map_err(|error| format!("the snapshot of {} from {address} failed: {error}", path.shard));
             let _ = events.send(Event::SnapshotEnded(result));
         });

@@ -5,11 +5,12 @@ use super::fleet::Topology;
 use crate::archive::format::{ObjectKind, ObjectName, ShardPath};
 use crate::archive::record::Health;
 use crate::daemon::data_client::connection::Access;
+use crate::net::clock;
 use parking_lot::Mutex;
 use slog::{Logger, warn};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 
 /// Compressed segments of all shards that may wait for the store.
@@ -26,7 +27,11 @@ pub(super) struct Shared {
     pub(super) queued_bytes: AtomicUsize,
     /// Snapshots run one at a time, because each needs upload buffers.
     pub(super) snapshot_lock: Mutex<()>,
-    pub(super) has_new_snapshot: AtomicBool,
+    /// The shards that have a new snapshot.
+    pub(super) prune_due: Mutex<BTreeSet<ShardPath>>,
+    pub(super) snapshots_stored: AtomicU64,
+    /// The time that a sentinel last reported, or 0.
+    fleet_time_ms: AtomicU64,
     errors: Mutex<BTreeMap<usize, String>>,
     error_slots: AtomicUsize,
 }
@@ -42,7 +47,9 @@ impl Shared {
             health: Mutex::default(),
             queued_bytes: AtomicUsize::new(0),
             snapshot_lock: Mutex::default(),
-            has_new_snapshot: AtomicBool::new(false),
+            prune_due: Mutex::default(),
+            snapshots_stored: AtomicU64::new(0),
+            fleet_time_ms: AtomicU64::new(0),
             errors: Mutex::default(),
             error_slots: AtomicUsize::new(0),
         }
@@ -56,6 +63,19 @@ impl Shared {
     /// The credentials for a new connection, which may have been rotated since the start.
     pub(super) fn access(&self) -> Arc<Access> {
         (self.settings.reload_access)().unwrap_or_else(|| self.settings.access.clone())
+    }
+
+    pub(super) fn note_fleet_time(&self, unix_ms: u64) {
+        self.fleet_time_ms.store(unix_ms, Ordering::Relaxed);
+    }
+
+    /// The earlier of this host's time and the sentinels', so that one clock that is ahead expires nothing.
+    pub(super) fn retention_time_ms(&self) -> u64 {
+        let own_ms = clock::now().wall.as_millis();
+        match self.fleet_time_ms.load(Ordering::Relaxed) {
+            0 => own_ms,
+            fleet_ms => fleet_ms.min(own_ms),
+        }
     }
 
     pub(super) fn is_standby(&self) -> bool {

@@ -2,12 +2,14 @@
 
 use super::link::introduce;
 use super::shared::{Shared, Stop};
-use crate::archive::format::{ObjectKind, ShardPath, SnapshotName, compress};
+use crate::archive::format::{ObjectKind, ShardPath, SnapshotName, compress, raw_marker};
 use crate::backup::Transfer;
 use crate::daemon::data_client::connection::Connection;
+use crate::daemon::data_client::snapshot_stream::SnapshotStream;
 use crate::model::{Address, ReplId};
 use crate::net::clock;
 use crate::rdb::{Item, RdbError, Reader};
+use bytes::Bytes;
 use slog::{info, warn};
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::atomic::Ordering;
@@ -20,13 +22,21 @@ const CHUNK_BYTES: usize = 128 << 10;
 /// Valkey chooses its RDB version by the version that the replica reports.
 const VALKEY_VERSION: &str = "9.0.0";
 
-/// Returns the snapshot's creation time and position.
+pub(super) enum Taken {
+    /// The snapshot's creation time and position.
+    Replayable(u64, SnapshotName),
+    /// A key has an unsupported type. `stored_ms` is the creation time, if the snapshot was stored undecoded.
+    Unsupported { stored_ms: Option<u64> },
+}
+
+/// With `stores_raw`, a snapshot that holds an unsupported type is stored too, with a marker.
 pub(super) fn take(
     shared: &Shared,
     path: &ShardPath,
     address: &Address,
+    stores_raw: bool,
     stop: &Stop,
-) -> io::Result<(u64, SnapshotName)> {
+) -> io::Result<Taken> {
     let _turn = shared.snapshot_lock.lock();
     check(stop)?;
     info!(shared.logger, "{}: taking a snapshot from {address}", path.shard);
@@ -57,15 +67,26 @@ pub(super) fn take(
         Ok(count)
     };
     // Decoding needs memory for the largest key, and a bundled server has only supported types.
-    if is_stock {
-        decode(ReadFn(&mut copy)).map_err(|error| describe(shared, path, error))?;
+    let is_replayable = !is_stock || has_only_supported_types(shared, path, ReadFn(&mut copy))?;
+    if !is_replayable && !stores_raw {
+        return Ok(Taken::Unsupported { stored_ms: None });
     }
     let mut buffer = vec![0; CHUNK_BYTES];
     while copy(&mut buffer)? > 0 {}
-    let stored = output.finish()?.finish()?.finish()?;
+    drop(transfer);
+    let upload = output.finish()?.finish()?;
+    // The marker comes first, so that no listing shows this snapshot as replayable.
+    if !is_replayable {
+        shared.settings.store.put(&raw_marker(&name), Bytes::new())?;
+    }
+    let stored = upload.finish()?;
     info!(shared.logger, "{}: stored a snapshot of {bytes} bytes in {stored} bytes", path.shard);
-    shared.has_new_snapshot.store(true, Ordering::Relaxed);
-    Ok((created_ms, snapshot))
+    shared.prune_due.lock().insert(path.clone());
+    shared.snapshots_stored.fetch_add(1, Ordering::Relaxed);
+    Ok(match is_replayable {
+        true => Taken::Replayable(created_ms, snapshot),
+        false => Taken::Unsupported { stored_ms: Some(created_ms) },
+    })
 }
 
 struct ReadFn<F>(F);
@@ -82,22 +103,23 @@ fn decode(rdb: impl Read) -> Result<(), RdbError> {
     Ok(())
 }
 
-/// Only the log names a key, because the error reaches status and alerts.
-fn describe(shared: &Shared, path: &ShardPath, error: RdbError) -> io::Error {
-    if error.is_unsupported_type() || matches!(error, RdbError::UnknownType { .. }) {
-        warn!(shared.logger, "{}: {error}", path.shard);
-        return io::Error::other(
-            "a key has an unsupported type; delete the key that the archiver's log names",
-        );
+/// Reads up to the first unsupported key. Only the log names it, because errors reach status and alerts.
+fn has_only_supported_types(shared: &Shared, path: &ShardPath, rdb: impl Read) -> io::Result<bool> {
+    match decode(rdb) {
+        Ok(()) => Ok(true),
+        Err(error) if error.is_unsupported_type() || matches!(error, RdbError::UnknownType { .. }) => {
+            warn!(shared.logger, "{}: {error}", path.shard);
+            Ok(false)
+        }
+        Err(error) => Err(io::Error::other(error)),
     }
-    io::Error::other(error)
 }
 
 fn check(stop: &Stop) -> io::Result<()> {
     if stop.is_set() { Err(io::Error::other("it was cancelled")) } else { Ok(()) }
 }
 
-fn request(shared: &Shared, address: &Address) -> io::Result<Transfer<Box<dyn Read + Send>>> {
+fn request(shared: &Shared, address: &Address) -> io::Result<Transfer<SnapshotStream>> {
     let mut server = Connection::new(address, &shared.access());
     let stream = introduce(&mut server).and_then(|()| {
         // Servers that lack these options send a usable snapshot anyway.
@@ -105,6 +127,9 @@ fn request(shared: &Shared, address: &Address) -> io::Result<Transfer<Box<dyn Re
         server.exchange(&["REPLCONF", "version", VALKEY_VERSION])?;
         server.detach(&["PSYNC", "?", "-1"], SILENCE_MAX)
     });
-    Transfer::begin(stream.map_err(io::Error::other)?)?
-        .map_err(|refusal| io::Error::other(server.describe_refusal(&["PSYNC"], &refusal)))
+    let (stream, watch) = SnapshotStream::new(stream.map_err(io::Error::other)?);
+    let transfer = Transfer::begin(stream)?
+        .map_err(|refusal| io::Error::other(server.describe_refusal(&["PSYNC"], &refusal)))?;
+    watch.start(server);
+    Ok(transfer)
 }

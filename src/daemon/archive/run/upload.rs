@@ -2,8 +2,11 @@
 
 use super::shard::Event;
 use super::shared::{ErrorSlot, Shared};
-use crate::archive::format::{NameError, ObjectName, ShardPath};
+use crate::archive::format::{CLOCK_SKEW_MS, ObjectName, ShardPath};
 use crate::archive::record::Inventory;
+use crate::archive::timeline::shard::is_future;
+use crate::daemon::archive::read::listing;
+use crate::net::clock;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,8 +15,6 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// Another archiver's clock may date a segment before the snapshot that it follows.
-const CLOCK_SKEW_MS: u64 = 300_000;
 
 pub(super) struct Uploader {
     queue: Sender<(String, Bytes)>,
@@ -49,32 +50,29 @@ impl Uploader {
     }
 }
 
-/// Lists the snapshots, the branches, and the segments since the newest snapshot.
-pub(super) fn list(shared: &Shared, path: &ShardPath) -> Result<Inventory, String> {
-    let add = |inventory: &mut Inventory, directory: &str, after: Option<&str>| {
-        for object in shared.settings.store.list(&format!("{path}/{directory}"), after) {
-            let object = object.map_err(|error| error.to_string())?;
-            match ObjectName::parse(&object.name) {
-                Ok(name) => {
-                    inventory.add(name.created_ms, name.kind);
-                    // The current keys alone must be enough to restore the latest state.
-                    let has_other_keys = name.writer >> 16 != shared.writer >> 16;
-                    if has_other_keys && Some(name.created_ms) >= inventory.newest_snapshot_ms() {
-                        inventory.require_snapshot();
-                    }
-                }
-                Err(NameError::Unknown) => {}
-                Err(error) => return Err(format!("cannot continue after {}: {error}", object.name)),
-            }
+/// Lists the snapshots, the branches, and the segments since the newest snapshot or since `since_ms`, if that is earlier.
+pub(super) fn list(shared: &Shared, path: &ShardPath, since_ms: Option<u64>) -> Result<Inventory, String> {
+    let (store, directory, now_ms) =
+        (&shared.settings.store, path.to_string(), clock::now().wall.as_millis());
+    let add = |inventory: &mut Inventory, name: ObjectName| {
+        inventory.add(name.created_ms, name.kind);
+        // The current keys alone must be enough to restore the latest state.
+        let has_other_keys = name.writer >> 16 != shared.writer >> 16;
+        if has_other_keys && Some(name.created_ms) >= inventory.newest_snapshot_ms() {
+            inventory.require_snapshot();
         }
-        Ok(())
     };
+    let mut snapshots = listing::snapshots(store, &directory).map_err(|error| error.to_string())?;
+    // One from a clock that was ahead must not count as the newest.
+    snapshots.sort_by_key(|it| !is_future(it.name.created_ms, now_ms));
     let mut inventory = Inventory::default();
-    add(&mut inventory, "snapshots", None)?;
-    if let Some(created_ms) = inventory.newest_snapshot_ms() {
-        add(&mut inventory, "segments", Some(&path.segments_from(created_ms.saturating_sub(CLOCK_SKEW_MS))))?;
-    }
-    // Last, because another archiver stores a branch before its segments.
-    add(&mut inventory, "branches", None)?;
-    Ok(inventory)
+    snapshots.into_iter().filter(|it| !it.is_raw).for_each(|it| add(&mut inventory, it.name));
+    let since_ms = [inventory.newest_snapshot_ms(), since_ms].into_iter().flatten().fold(now_ms, u64::min);
+    // Another archiver's clock may date a segment before the snapshot that it follows.
+    let after = path.segments_from(since_ms.saturating_sub(CLOCK_SKEW_MS));
+    let listed = listing::segments_and_branches(store, &directory, Some(&after), |name, _| {
+        add(&mut inventory, name);
+        true
+    });
+    listed.map(|()| inventory).map_err(|error| error.to_string())
 }

@@ -12,12 +12,14 @@ mod s3;
 mod s3_errors;
 mod s3_settings;
 mod staged_file;
+mod storage_id;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use encryption::{DecryptError, Identities, Recipients};
 pub(crate) use error::{StoreError, StoreErrorKind};
 pub(crate) use location::Location;
+pub(crate) use storage_id::StorageId;
 
 use bytes::Bytes;
 use std::io::{self, Read, Write};

@@ -1,4 +1,7 @@
 //! The store behind `s3://` URLs: blocking calls over the async client of `object_store`.
+//!
+//! Object Lock requires a checksum header that some services refuse, and some services have no bulk deletion. Requests
+//! therefore start with the library's defaults, and change only after the service has refused one.
 
 use super::s3_settings::Settings;
 use super::{
@@ -12,14 +15,14 @@ use object_store::{
     GetOptions, GetRange, MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload, PutPayloadMut,
 };
 use std::io::{self, Read};
-use std::sync::{Arc, LazyLock, mpsc};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::task::AbortOnDropHandle;
 
 const PART_BYTES: usize = 8 << 20;
 const BLOCK_BYTES: usize = 64 << 10;
-/// How long dropping an upload waits for the abort, which then continues in the background.
+/// How long a failed or dropped upload waits for the abort, which then continues in the background.
 const ABORT_WAIT: Duration = Duration::from_secs(2);
 
 /// Has a worker thread, so that one part is sent while the caller produces the next.
@@ -29,6 +32,9 @@ static RUNTIME: LazyLock<io::Result<Runtime>> =
 #[derive(Clone)]
 pub(super) struct Bucket {
     client: AmazonS3,
+    /// Each is set once it has succeeded with a request that the service refused from `client`.
+    checksum_client: Arc<OnceLock<AmazonS3>>,
+    single_delete_client: Arc<OnceLock<AmazonS3>>,
     runtime: &'static Runtime,
     settings: Arc<Settings>,
     name: String,
@@ -40,6 +46,8 @@ impl Bucket {
     pub(super) fn open(name: &str, prefix: &str, settings: &Settings) -> Result<Bucket, String> {
         Ok(Bucket {
             client: settings.client(name)?,
+            checksum_client: Arc::default(),
+            single_delete_client: Arc::default(),
             runtime: RUNTIME.as_ref().map_err(ToString::to_string)?,
             settings: Arc::new(settings.clone()),
             name: name.to_owned(),
@@ -65,6 +73,67 @@ impl Bucket {
             credentials.map_err(|error| s3_errors::no_credentials(&self.settings, &url(), &error))?;
             request.await.map_err(|error| s3_errors::explain(&self.settings, action, &url(), &error))
         })
+    }
+
+    /// Sends an upload's first request with content, and repeats it with a checksum if the bucket requires one.
+    async fn with_checksum_if_needed<T, F>(&self, request: impl Fn(AmazonS3) -> F) -> object_store::Result<T>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        if let Some(client) = self.checksum_client.get() {
+            return request(client.clone()).await;
+        }
+        let error = match request(self.client.clone()).await {
+            Err(error) if s3_errors::needs_checksum(&error) => error,
+            result => return result,
+        };
+        let client = self.client_with("AWS_CHECKSUM_ALGORITHM", "sha256").ok_or(error)?;
+        let output = request(client.clone()).await?;
+        let _ = self.checksum_client.set(client);
+        Ok(output)
+    }
+
+    fn client_with(&self, variable: &str, value: &str) -> Option<AmazonS3> {
+        self.settings.client_with(&self.name, &self.client, variable, value)
+    }
+
+    async fn put(&self, path: &Path, content: PutPayload) -> object_store::Result<()> {
+        let request = |client: AmazonS3| {
+            let content = content.clone();
+            async move { client.put(path, content).await.map(drop) }
+        };
+        let result = self.with_checksum_if_needed(request).await;
+        // After a lost response, a bucket that forbids overwriting would refuse the repeated request forever.
+        if result.as_ref().is_err_and(s3_errors::is_refusal) && self.holds(path, content).await {
+            return Ok(());
+        }
+        result
+    }
+
+    async fn holds(&self, path: &Path, content: PutPayload) -> bool {
+        let Ok(stored) = self.client.get(path).await else { return false };
+        let content = Bytes::from(content);
+        stored.meta.size == content.len() as u64 && stored.bytes().await.is_ok_and(|bytes| bytes == content)
+    }
+
+    /// Returns a client that deletes one object per request if the objects must be deleted that way.
+    async fn try_bulk_delete(&self, paths: &[Path]) -> object_store::Result<Option<AmazonS3>> {
+        if let Some(client) = self.single_delete_client.get() {
+            return Ok(Some(client.clone()));
+        }
+        let mut results = delete_stream(&self.client, paths);
+        while let Some(result) = results.next().await {
+            let Err(error) = result else { continue };
+            if s3_errors::needs_single_deletes(&error)
+                && let Some(client) = self.client_with("AWS_DISABLE_BULK_DELETE", "true")
+            {
+                return Ok(Some(client));
+            }
+            if !s3_errors::is_missing(&error) {
+                return Err(error);
+            }
+        }
+        Ok(None)
     }
 
     fn listing(self, directory: &str, after: Option<&str>) -> Result<Listing, StoreError> {
@@ -130,15 +199,43 @@ impl Backend for Bucket {
 
     fn delete(&self, names: &[String]) -> Result<(), StoreError> {
         let paths = names.iter().map(|name| self.path(name)).collect::<Result<Vec<_>, _>>()?;
-        let mut results = self.client.delete_stream(stream::iter(paths.clone()).map(Ok).boxed()).fuse();
+        let Some(first) = paths.first() else { return Ok(()) };
+        let Some(client) = self.run("delete", first, self.try_bulk_delete(&paths))? else { return Ok(()) };
+        let mut results = delete_stream(&client, &paths).fuse();
         for path in &paths {
             match self.run("delete", path, results.try_next()) {
                 Err(error) if error.kind() != StoreErrorKind::NotFound => return Err(error),
                 _ => {}
             }
         }
+        let _ = self.single_delete_client.set(client);
         Ok(())
     }
+}
+
+fn delete_stream(client: &AmazonS3, paths: &[Path]) -> BoxStream<'static, object_store::Result<Path>> {
+    let paths: Vec<object_store::Result<Path>> = paths.iter().cloned().map(Ok).collect();
+    client.delete_stream(stream::iter(paths).boxed())
+}
+
+async fn start_multipart(
+    client: AmazonS3,
+    path: &Path,
+    first_part: PutPayload,
+) -> object_store::Result<Box<dyn MultipartUpload>> {
+    let mut multipart = client.put_multipart(path).await?;
+    let sent = multipart.put_part(first_part).await;
+    if let Err(error) = sent {
+        abort(multipart).await;
+        return Err(error);
+    }
+    Ok(multipart)
+}
+
+/// S3 keeps and charges for the parts of an upload until it is aborted.
+async fn abort(mut multipart: Box<dyn MultipartUpload>) {
+    let task = tokio::spawn(async move { multipart.abort().await });
+    let _ = tokio::time::timeout(ABORT_WAIT, task).await;
 }
 
 /// Holds at most two parts: one that is being sent and one that is being filled.
@@ -168,13 +265,17 @@ impl ObjectWriter {
 
     fn send_part(&mut self) -> Result<(), StoreError> {
         self.wait_for_part()?;
-        let mut multipart = match self.multipart.take() {
-            Some(multipart) => multipart,
-            None => self.bucket.run("write", &self.path, self.bucket.client.put_multipart(&self.path))?,
-        };
-        let request = multipart.put_part(self.take_buffer());
-        self.in_flight = Some(AbortOnDropHandle::new(self.bucket.runtime.spawn(request)));
-        self.multipart = Some(multipart);
+        let part = self.take_buffer();
+        let ObjectWriter { bucket, path, multipart, in_flight, .. } = &mut *self;
+        if let Some(multipart) = multipart {
+            *in_flight = Some(AbortOnDropHandle::new(bucket.runtime.spawn(multipart.put_part(part))));
+        } else {
+            // The first part is awaited, because a bucket that requires a checksum refuses only the parts, and the
+            // upload must then start again.
+            let path: &Path = path;
+            let request = |client: AmazonS3| start_multipart(client, path, part.clone());
+            *multipart = Some(bucket.run("write", path, bucket.with_checksum_if_needed(request))?);
+        }
         self.parts += 1;
         Ok(())
     }
@@ -206,26 +307,21 @@ impl PartialObject for ObjectWriter {
         match multipart {
             Some(multipart) => {
                 bucket.run("write", path, multipart.put_part(rest))?;
-                bucket.run("write", path, multipart.complete())?
+                bucket.run("write", path, multipart.complete())?;
             }
-            None => bucket.run("write", path, bucket.client.put(path, rest))?,
-        };
+            None => bucket.run("write", path, bucket.put(path, rest))?,
+        }
         self.multipart = None;
         Ok(())
     }
 }
 
 impl Drop for ObjectWriter {
-    /// S3 keeps and charges for the parts of an upload until it is aborted.
     fn drop(&mut self) {
         self.in_flight = None;
-        let Some(mut multipart) = self.multipart.take() else { return };
-        let (done, finished) = mpsc::channel();
-        self.bucket.runtime.spawn(async move {
-            let _ = multipart.abort().await;
-            let _ = done.send(());
-        });
-        let _ = finished.recv_timeout(ABORT_WAIT);
+        if let Some(multipart) = self.multipart.take() {
+            self.bucket.runtime.block_on(abort(multipart));
+        }
     }
 }
 

@@ -15,27 +15,24 @@ pub(super) fn explain(
     error: &object_store::Error,
 ) -> StoreError {
     let service = settings.endpoint().unwrap_or("S3");
-    let request = failed_request(error);
-    let (kind, cause, remedy) = match request.and_then(RetryError::status) {
-        Some(status) => {
-            let body = request.and_then(RetryError::body).unwrap_or_default();
-            let code = element(body, "Code");
-            if code == "NoSuchKey" {
-                return StoreError::not_found(url);
-            }
-            let answer = match code {
-                "" => status.to_string(),
-                _ => {
-                    format!("{} {code} ({})", status.as_u16(), element(body, "Message").trim_end_matches('.'))
+    let (kind, cause, remedy) = match Answer::of(error) {
+        Some(Answer { code: "NoSuchKey", .. }) => return StoreError::not_found(url),
+        Some(answer) => {
+            let text = match answer.code {
+                "" => answer.status.to_string(),
+                code => {
+                    format!("{} {code} ({})", answer.status.as_u16(), answer.message.trim_end_matches('.'))
                 }
             };
-            let (kind, remedy) = classify(status.as_u16(), code);
-            (kind, format!("{service} answered {}", settings.redact(&answer)), remedy)
+            let (kind, remedy) = answer.classify(action);
+            (kind, format!("{service} answered {}", settings.redact(&text)), remedy)
         }
         None => {
             let cause = settings.root_cause(error);
-            // The library exposes no type for these two causes.
-            let remedy = if cause.contains("certificate") {
+            // The library exposes no type for these causes.
+            let remedy = if cause.starts_with("DeleteObjects request failed for key") {
+                ALLOW_DELETION
+            } else if cause.contains("certificate") {
                 "check the host name, or set AWS_CA_BUNDLE to the certificate of a private CA"
             } else if cause.contains("region") {
                 SET_REGION
@@ -56,25 +53,98 @@ pub(super) fn no_credentials(settings: &Settings, url: &str, error: &object_stor
     StoreError::new(Refused, "use", url, format!("{cause}; {SET_CREDENTIALS}"))
 }
 
-const SET_REGION: &str = "set AWS_REGION to the bucket's region";
+/// Whether the service gave an answer that repeating the same request would not change.
+pub(super) fn is_refusal(error: &object_store::Error) -> bool {
+    Answer::of(error).is_some_and(|answer| answer.classify("").0 == Refused)
+}
 
-fn classify(status: u16, code: &str) -> (StoreErrorKind, &'static str) {
-    match (status, code) {
-        (_, "NoSuchBucket") => (Refused, "create the bucket or correct the URL"),
-        (_, "InvalidAccessKeyId") => (Refused, "check AWS_ACCESS_KEY_ID and AWS_ENDPOINT_URL"),
-        (_, "SignatureDoesNotMatch") => (Refused, "check AWS_SECRET_ACCESS_KEY"),
-        (_, "ExpiredToken" | "InvalidToken" | "InvalidTokenId") => (Refused, "renew AWS_SESSION_TOKEN"),
-        (_, "RequestTimeTooSkewed") => (Refused, "correct this host's clock"),
-        (300..=399, _) | (_, "AuthorizationHeaderMalformed") => (Refused, SET_REGION),
-        (401 | 403, _) => (
-            Refused,
-            "allow s3:ListBucket and s3:GetObject, and for the archiver also s3:PutObject, s3:DeleteObject and \
-             s3:AbortMultipartUpload",
-        ),
-        (429, _) | (_, "SlowDown") => (Unavailable, "raise the service's request limit or reduce its load"),
-        (507, _) => (Unavailable, "free space or lower --retain"),
-        (200 | 408 | 500.., _) | (_, "RequestTimeout" | "NoSuchUpload") => (Unavailable, "check the service"),
-        _ => (Refused, "check the bucket's settings, and that AWS_ENDPOINT_URL names an S3 API"),
+pub(super) fn is_missing(error: &object_store::Error) -> bool {
+    Answer::of(error).is_some_and(|answer| answer.code == "NoSuchKey")
+}
+
+pub(super) fn needs_checksum(error: &object_store::Error) -> bool {
+    Answer::of(error).is_some_and(|answer| answer.is_about_checksum())
+}
+
+/// Services without bulk deletion answer with many different codes, so only an outage is excluded. The failure of
+/// one object in a successful request is included, because the library drops its status.
+pub(super) fn needs_single_deletes(error: &object_store::Error) -> bool {
+    is_refusal(error) || failed_request(error).is_none()
+}
+
+const SET_REGION: &str = "set AWS_REGION to the bucket's region";
+const ALLOW_DELETION: &str =
+    "allow s3:DeleteObject, or if the bucket locks its objects, make --retain longer than the lock";
+
+/// An error response.
+struct Answer<'a> {
+    status: reqwest::StatusCode,
+    code: &'a str,
+    message: &'a str,
+}
+
+impl<'a> Answer<'a> {
+    fn of(error: &'a object_store::Error) -> Option<Self> {
+        let request = failed_request(error)?;
+        let body = request.body().unwrap_or_default();
+        Some(Answer {
+            status: request.status()?,
+            code: element(body, "Code"),
+            message: element(body, "Message"),
+        })
+    }
+
+    fn mentions(&self, lowercase: &str) -> bool {
+        self.message.to_ascii_lowercase().contains(lowercase)
+    }
+
+    /// S3 uses the general code `InvalidRequest` for a missing checksum, so only the message identifies the cause.
+    fn is_about_checksum(&self) -> bool {
+        self.mentions("content-md5") || self.mentions("x-amz-checksum")
+    }
+
+    fn classify(&self, action: &str) -> (StoreErrorKind, &'static str) {
+        match (self.status.as_u16(), self.code) {
+            (_, "NoSuchBucket") => (Refused, "create the bucket or correct the URL"),
+            (_, "InvalidAccessKeyId") => (Refused, "check AWS_ACCESS_KEY_ID and AWS_ENDPOINT_URL"),
+            (_, "SignatureDoesNotMatch") => (Refused, "check AWS_SECRET_ACCESS_KEY"),
+            (_, "ExpiredToken" | "InvalidToken" | "InvalidTokenId") => (Refused, "renew AWS_SESSION_TOKEN"),
+            (_, "RequestTimeTooSkewed") => (Refused, "correct this host's clock"),
+            (300..=399, _) | (_, "AuthorizationHeaderMalformed") => (Refused, SET_REGION),
+            (_, "InvalidObjectState") => (
+                Refused,
+                "the object is in a storage class such as Glacier; restore the archive's objects with `aws s3api \
+                 restore-object`, and exclude them from the bucket's lifecycle transitions",
+            ),
+            (400 | 403, code) if code.starts_with("KMS.") || self.mentions("kms:") => {
+                (Refused, "enable the KMS key, and allow kms:GenerateDataKey and kms:Decrypt on it")
+            }
+            (400 | 501, _) if action == "write" && self.is_about_checksum() => (
+                Refused,
+                "unset AWS_CHECKSUM_ALGORITHM; if the service accepts only Content-MD5, turn off the bucket's \
+                 default retention",
+            ),
+            (401 | 403 | 409, _) if action == "delete" => (Refused, ALLOW_DELETION),
+            (400, _) if action == "delete" && self.mentions("worm") => (Refused, ALLOW_DELETION),
+            // A policy that requires an encryption header gives the same answer as a missing permission.
+            (401 | 403, _) if action == "write" => (
+                Refused,
+                "allow s3:PutObject and s3:AbortMultipartUpload; if the bucket's policy requires encryption, set \
+                 AWS_SERVER_SIDE_ENCRYPTION to AES256, or to aws:kms with AWS_SSE_KMS_KEY_ID",
+            ),
+            (401 | 403, _) => (Refused, "allow s3:ListBucket and s3:GetObject"),
+            (429, _) | (_, "SlowDown") => {
+                (Unavailable, "raise the service's request limit or reduce its load")
+            }
+            (507, _) => (Unavailable, "free space or lower --retain"),
+            (200 | 408 | 500 | 502.., _) | (_, "RequestTimeout" | "NoSuchUpload") => {
+                (Unavailable, "check the service")
+            }
+            _ if action == "delete" => {
+                (Refused, "check the bucket's settings, and unset AWS_DISABLE_BULK_DELETE")
+            }
+            _ => (Refused, "check the bucket's settings, and that AWS_ENDPOINT_URL names an S3 API"),
+        }
     }
 }
 

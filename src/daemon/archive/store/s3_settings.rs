@@ -6,6 +6,7 @@ use object_store::{BackoffConfig, Certificate, ClientOptions, RetryConfig};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Short, so that an outage is reported soon. The archiver then tries again.
@@ -76,6 +77,29 @@ impl Settings {
     }
 
     pub(super) fn client(&self, bucket: &str) -> Result<AmazonS3, String> {
+        self.builder(bucket)?.build().map_err(|error| {
+            let cause = self.root_cause(&error);
+            format!("{cause}; check the AWS_* variables, and that ca-certificates is installed")
+        })
+    }
+
+    /// A client with one more variable, which shares the cached credentials of `base`. Returns `None` if the user
+    /// has set that variable.
+    pub(super) fn client_with(
+        &self,
+        bucket: &str,
+        base: &AmazonS3,
+        name: &str,
+        value: &str,
+    ) -> Option<AmazonS3> {
+        let mut settings = self.clone();
+        if settings.variables.insert(name.to_owned(), value.to_owned()).is_some() {
+            return None;
+        }
+        settings.builder(bucket).ok()?.with_credentials(Arc::clone(base.credentials())).build().ok()
+    }
+
+    fn builder(&self, bucket: &str) -> Result<AmazonS3Builder, String> {
         self.check_credentials()?;
         self.check_addresses()?;
         let _ = rustls::crypto::ring::default_provider().install_default();
@@ -88,10 +112,7 @@ impl Settings {
                 builder = builder.with_config(key, value);
             }
         }
-        builder.with_bucket_name(bucket).build().map_err(|error| {
-            let cause = self.root_cause(&error);
-            format!("{cause}; check the AWS_* variables, and that ca-certificates is installed")
-        })
+        Ok(builder.with_bucket_name(bucket))
     }
 
     /// The outer errors repeat the request and the retry counts, which would make every message different.

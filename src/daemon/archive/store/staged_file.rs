@@ -109,7 +109,7 @@ fn hidden_path(root: &Path) -> PathBuf {
 }
 
 /// Like `create_dir_all`, but private and durable.
-fn create_directories(path: &Path) -> io::Result<()> {
+pub(super) fn create_directories(path: &Path) -> io::Result<()> {
     let Some(parent) = path.parent().filter(|_| !path.exists()) else { return Ok(()) };
     create_directories(parent)?;
     match DirBuilder::new().mode(0o700).create(path) {

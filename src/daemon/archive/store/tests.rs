@@ -6,6 +6,7 @@ use age::secrecy::ExposeSecret;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 fn open(root: &Path) -> Store {
     Store::open(&Location::Directory(root.to_owned())).unwrap()
@@ -84,6 +85,44 @@ fn partial_file_of_a_dead_writer_is_removed_and_that_of_a_live_one_is_kept() {
     assert_eq!(names(store.list("", None)), ["a"]);
     live.publish(&dir.path().join("b")).unwrap();
     assert_eq!(entries(dir.path()), 2);
+}
+
+fn storage_id(root: &Path, name: &str) -> StorageId {
+    StorageId::new(&Location::Directory(root.to_owned()), name).unwrap()
+}
+
+#[test]
+fn archivers_of_one_directory_share_an_id_that_a_copy_loses() {
+    let [shared, copy] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let start = Instant::now();
+    let (mut active, mut standby) = (storage_id(shared.path(), "a"), storage_id(shared.path(), "a"));
+    let id = active.refresh(start, false).unwrap();
+    fs::copy(shared.path().join(".storage-id-a"), copy.path().join(".storage-id-a")).unwrap();
+    let (mut on_copy, mut other_group) = (storage_id(copy.path(), "a"), storage_id(copy.path(), "b"));
+    for second in 0..9 {
+        let now = start + Duration::from_secs(second);
+        assert_eq!(active.refresh(now, false).unwrap(), id);
+        assert_eq!(standby.refresh(now, true).unwrap(), id);
+        assert_ne!(other_group.refresh(now, false).unwrap(), id);
+        assert_eq!(on_copy.refresh(now, true).unwrap() == id, second < 5, "second {second}");
+    }
+    assert_eq!(open(shared.path()).list("", None).count(), 0);
+}
+
+#[test]
+fn archivers_agree_on_a_new_storage_id_after_a_stall_or_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut active, mut standby) = (storage_id(dir.path(), "a"), storage_id(dir.path(), "a"));
+    let start = Instant::now();
+    let later = start + Duration::from_secs(60);
+    assert_eq!(active.refresh(start, false).unwrap(), standby.refresh(start, true).unwrap());
+    assert_eq!(standby.refresh(later, true).unwrap(), active.refresh(later, false).unwrap());
+    for damaged in [&b""[..], &b"12"[..], &[0; 100][..]] {
+        fs::write(dir.path().join(".storage-id-a"), damaged).unwrap();
+        let id = active.refresh(later, false).unwrap();
+        assert!(u64::from_str_radix(&id, 16).is_ok(), "{id:?}");
+        assert_eq!(standby.refresh(later, true).unwrap(), id);
+    }
 }
 
 #[test]

@@ -51,7 +51,7 @@ pub struct ArchiveReport {
     pub(crate) lag_ms: Option<u64>,
     pub(crate) error: Option<String>,
     pub(crate) gap: Option<ArchiveGap>,
-    /// Set for a directory, because the same path on another host may be another disk.
+    /// Identifies the storage of a directory, because the same path on another host may be another disk.
     pub(crate) host: Option<String>,
 }
 

@@ -107,6 +107,10 @@ impl Aof {
         self.state == State::Waiting
     }
 
+    pub(crate) fn has_rewrite_failed(&self) -> bool {
+        self.rewrite.failing
+    }
+
     pub(crate) fn clear_retry_delay(&mut self) {
         self.rewrite.retry_at = Instant::ZERO;
     }

@@ -1,0 +1,128 @@
+//! Chooses the mark that a time stands for.
+//!
+//! Several segments can cover a time: after a rollback, after a clock was set back, or with two archivers. The one that
+//! was recorded first wins, so that later objects never change a moment.
+
+use super::Headers;
+use super::shard::{Position, SegmentEntry, Shard, is_future};
+use crate::archive::format::{Header, Mark};
+use crate::model::Offset;
+
+/// How far the restored state may be from the requested time.
+pub(super) const PRECISION_MS: u64 = 1000;
+
+/// A segment, with its last mark at or before some time.
+pub(super) struct Marked<'a> {
+    segment: &'a SegmentEntry,
+    pub(super) header: Header,
+    mark: Mark,
+}
+
+impl Marked<'_> {
+    pub(super) fn position(&self) -> Position {
+        Position { history: self.segment.history, offset: self.mark.offset }
+    }
+
+    /// The offsets of its first and last mark.
+    fn offsets(&self) -> [Offset; 2] {
+        [self.header.marks[0].offset, self.segment.resume]
+    }
+
+    /// Whether the master may never have run at this time: its clock jumped over it, or was ahead of the archiver's.
+    fn is_doubtful(&self, unix_ms: u64) -> bool {
+        self.mark.time_ms + PRECISION_MS < unix_ms || is_future(self.segment.to_ms, self.segment.created_ms)
+    }
+}
+
+impl Shard {
+    fn marked<'a>(
+        &self,
+        segment: &'a SegmentEntry,
+        unix_ms: u64,
+        headers: &mut Headers<'_>,
+    ) -> Result<Option<Marked<'a>>, String> {
+        let header = headers(&self.name_of(segment))?;
+        let mark = header.marks.iter().rfind(|mark| mark.time_ms <= unix_ms).copied();
+        Ok(mark.map(|mark| Marked { segment, header, mark }))
+    }
+
+    /// Compares places in the stream, which do not depend on any clock.
+    fn precedes(&self, one: &Marked<'_>, other: &Marked<'_>) -> bool {
+        match one.segment.history == other.segment.history {
+            true => one.offsets() != other.offsets() && one.offsets()[1] <= other.offsets()[0],
+            false => self.has_replaced(other.segment.history, one.segment.history),
+        }
+    }
+
+    /// The segments that cover this time, best first.
+    pub(super) fn covering(
+        &self,
+        unix_ms: u64,
+        headers: &mut Headers<'_>,
+    ) -> Result<Vec<Marked<'_>>, String> {
+        let mut all = Vec::new();
+        for segment in
+            self.segments().filter(|it| it.has_marks() && (it.from_ms..=it.to_ms).contains(&unix_ms))
+        {
+            all.extend(self.marked(segment, unix_ms, headers)?);
+        }
+        let ranks = Vec::from_iter(all.iter().map(|one| {
+            let is_doubtful = one.is_doubtful(unix_ms);
+            let peers = all.iter().filter(|other| other.is_doubtful(unix_ms) == is_doubtful);
+            (is_doubtful, peers.filter(|other| self.precedes(other, one)).count(), one.segment.created_ms)
+        }));
+        let mut ranked = Vec::from_iter(ranks.into_iter().zip(all));
+        ranked.sort_by_key(|(rank, _)| *rank);
+        Ok(ranked.into_iter().map(|(_, marked)| marked).collect())
+    }
+
+    /// Also returns the offset of a later mark with this time, if the clock was set back over it.
+    pub(super) fn mark_at(
+        &self,
+        unix_ms: u64,
+        headers: &mut Headers<'_>,
+    ) -> Result<Option<(Marked<'_>, Option<Offset>)>, String> {
+        let mut covering = self.covering(unix_ms, headers)?.into_iter();
+        let Some(best) = covering.next() else { return Ok(None) };
+        if best.is_doubtful(unix_ms) && self.was_set_back(&best, unix_ms) {
+            return Ok(None);
+        }
+        // A new master's first segment reaches back to the old one's last mark, but with the data after the rollback.
+        let history = best.segment.history;
+        let former = self.segments().filter(|it| {
+            (best.mark.time_ms.max(1)..unix_ms).contains(&it.to_ms)
+                && it.history != history
+                && !self.has_replaced(it.history, history)
+        });
+        if let Some(former) = former.max_by_key(|it| (it.to_ms, it.resume)) {
+            return Ok(self.marked(former, unix_ms, headers)?.map(|marked| (marked, None)));
+        }
+        let repeat =
+            covering.find(|other| !other.is_doubtful(unix_ms) && self.repeats(&best, other, unix_ms));
+        Ok(Some((best, repeat.map(|other| other.mark.offset))))
+    }
+
+    /// Whether the clock jumped over this time and was then corrected, so that the state of this time is still to come.
+    fn was_set_back(&self, marked: &Marked<'_>, unix_ms: u64) -> bool {
+        let SegmentEntry { history, resume, .. } = *marked.segment;
+        let is_later = |it: &SegmentEntry| match it.history == history {
+            true => it.resume > resume,
+            false => self.has_replaced(it.history, history),
+        };
+        self.segments().any(|it| it.from_ms > marked.mark.time_ms && it.to_ms < unix_ms && is_later(it))
+    }
+
+    /// Whether the clock went well past this time between the two marks.
+    fn repeats(&self, first: &Marked<'_>, second: &Marked<'_>, unix_ms: u64) -> bool {
+        let history = &self.histories[second.segment.history];
+        let end = match second.segment.history == first.segment.history {
+            true => second.mark.offset,
+            false if history.parent.is_some_and(|parent| second.mark.offset <= parent.offset) => {
+                return false;
+            }
+            false => Offset::MAX,
+        };
+        let mut segments = self.histories[first.segment.history].segments.iter();
+        segments.any(|it| it.to_ms > unix_ms + PRECISION_MS && (first.mark.offset..end).contains(&it.resume))
+    }
+}

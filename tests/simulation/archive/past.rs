@@ -1,0 +1,112 @@
+//! A moment that could once be restored gives the same data until retention ends it.
+
+use super::archiver::Content;
+use super::shard::Values;
+use super::world::{START_MS, World};
+use super::{Faults, check_latest, restore, seeds, shape_of, timelines};
+use std::collections::BTreeMap;
+use vedette::archive::format::{ObjectName, ShardPath};
+use vedette::archive::moment::Target;
+use vedette::archive::retention::expired;
+
+const RETAIN_MS: u64 = 25_000;
+const SAMPLE_MS: usize = 410;
+
+/// The first answer for each time, and whether every shard had a mark shortly before that time.
+type Answers = BTreeMap<u64, (Values, bool)>;
+
+fn objects_by_shard(world: &World) -> BTreeMap<ShardPath, Vec<ObjectName>> {
+    let mut shards = BTreeMap::<_, Vec<_>>::new();
+    for (name, _) in world.store.objects.values() {
+        shards.entry(name.shard.clone()).or_default().push(name.clone());
+    }
+    shards
+}
+
+fn prune(world: &mut World) -> usize {
+    let shards = objects_by_shard(world);
+    let names = shards.values().flat_map(|objects| expired(objects, RETAIN_MS, world.now_ms));
+    Vec::from_iter(names).iter().filter_map(|name| world.store.objects.remove(&name.to_string())).count()
+}
+
+fn is_marked(world: &World, time_ms: u64) -> bool {
+    let mut shards = BTreeMap::new();
+    for (name, content) in world.store.objects.values() {
+        let Content::Segment(segment) = content else { continue };
+        let mark = segment.header.marks.iter().rfind(|mark| mark.time_ms <= time_ms);
+        let is_near =
+            segment.name.to_ms >= time_ms && mark.is_some_and(|mark| time_ms - mark.time_ms <= 1000);
+        *shards.entry(&name.shard.shard).or_insert(false) |= is_near;
+    }
+    shards.values().all(|is_near| *is_near)
+}
+
+/// Asks for the last seconds, or for all kept moments. Returns the number of answers that were compared.
+fn compare(world: &World, answers: &mut Answers, is_complete: bool) -> Result<usize, String> {
+    let (timelines, mut compared) = (timelines(world, None), 0);
+    let age_ms = if is_complete { RETAIN_MS } else { 3000 };
+    for time_ms in (START_MS..world.now_ms).step_by(SAMPLE_MS).filter(|ms| ms + age_ms >= world.now_ms) {
+        // An archive cannot distinguish an outage from a time that a clock skipped. If the clock then shows that
+        // time, the state from then is the better answer.
+        let is_repeated = world.clock_returns.iter().any(|times| times.contains(&time_ms));
+        let result = restore(world, &timelines, Target::Time(time_ms), &world.installation_at(time_ms));
+        match (answers.get(&time_ms), result) {
+            (Some((_, false)), _) if is_repeated => {}
+            (Some((first, _)), Ok(values)) if values == *first => compared += 1,
+            (Some((first, _)), result) => {
+                let (at, now) = (time_ms - START_MS, world.now_ms - START_MS);
+                return Err(format!("{at} ms gave {first:?}, but at {now} ms it gives {result:?}"));
+            }
+            (None, Ok(values)) if world.has_stored_everything() => {
+                answers.insert(time_ms, (values, is_marked(world, time_ms)));
+            }
+            (None, _) => {}
+        }
+    }
+    Ok(compared)
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    compared: usize,
+    pruned: usize,
+    abandoned_writes: usize,
+    clock_returns: usize,
+    reinstallations: usize,
+}
+
+fn check(world: &mut World, counts: &mut Counts) -> Result<(), String> {
+    let mut answers = Answers::new();
+    world.run(5000, None);
+    for second in 0..80 {
+        world.run(1000, (second < 55).then_some(Faults::Disasters));
+        counts.pruned += prune(world);
+        counts.compared += compare(world, &mut answers, second % 8 == 7)?;
+    }
+    counts.abandoned_writes += world.abandoned_writes;
+    counts.clock_returns += world.clock_returns.len();
+    counts.reinstallations += timelines(world, None).len() - 1;
+    check_latest(world)
+}
+
+#[test]
+fn a_restorable_moment_never_changes() {
+    let (mut counts, mut failures) = (Counts::default(), Vec::new());
+    for seed in seeds() {
+        let mut world = World::new(seed, shape_of(seed), Faults::Disasters);
+        if let Err(failure) = check(&mut world, &mut counts) {
+            failures.push(format!("seed {seed}, {:?}: {failure}", shape_of(seed)));
+            if seeds().count() == 1 {
+                world.store.objects.keys().for_each(|name| println!("{name}"));
+                println!("{:?}", world.clock_returns);
+            }
+        }
+    }
+    println!("{counts:?}");
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+    let Counts { compared, pruned, abandoned_writes, clock_returns, reinstallations } = counts;
+    assert!(
+        [compared, pruned, abandoned_writes, clock_returns, reinstallations].iter().all(|&n| n > 0),
+        "{counts:?}"
+    );
+}
