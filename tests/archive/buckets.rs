@@ -115,3 +115,17 @@ fn archivers_with_one_url_and_copied_directories_both_record() {
     original.await_archived(&first);
     assert_exports_current_data(&copy, "", master);
 }
+
+#[test]
+fn unanswered_upload_of_a_segment_is_repeated_before_the_read_timeout() {
+    let minio = Minio::start();
+    let (fleet, _, sentinel) = start_group();
+    let archive = Destination::s3(&minio).with_variable("AWS_READ_TIMEOUT", "1h");
+    let archiver = archive.archiver(GROUP, sentinel, &[]);
+    archive.await_archived(&archiver);
+    minio.set(Fault::Silence);
+    write_until(&fleet, &archiver, "a segment is sent twice", || {
+        let requests = minio.proxy.requests("PUT", "/segments/");
+        matches!(&requests[..], [.., first, second] if first == second)
+    });
+}

@@ -59,6 +59,11 @@ impl Destination {
         Destination::new(format!("s3://{}/some/prefix", Minio::BUCKET), minio.environment())
     }
 
+    pub(super) fn with_variable(mut self, name: &'static str, value: &str) -> Destination {
+        self.environment.push((name, value.to_owned()));
+        self
+    }
+
     /// The directory of a `file://` archive, also during an outage.
     pub(super) fn root(&self) -> PathBuf {
         self.storage.path().join("disk/archive")

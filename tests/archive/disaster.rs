@@ -138,7 +138,7 @@ fn damaged_record_is_reported_and_does_not_block_the_data() {
     archive.ok("archive verify URL");
     records(&archive).iter().for_each(|path| fs::write(path, "damaged").unwrap());
     archive.fails("archive verify URL", 1, "shared.state");
-    let restore = at_sentinel("restore mymaster URL --yes --at latest", fleet.sentinels[0].port);
+    let restore = at_sentinel("restore mymaster URL --yes --allow-empty", fleet.sentinels[0].port);
     archive.fails(&format!("{restore} --restore-settings"), 1, "nothing was changed");
     assert!(archive.ok(&restore).stderr.contains("no users or settings are restored"));
 }

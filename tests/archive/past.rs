@@ -89,8 +89,10 @@ fn the_state_before_an_outage_outlasts_the_retention_time_and_is_not_mistaken_fo
     archiver.restart();
     eventually_with_logs("retention runs", || archiver.log(), || archiver.log().contains("deleted 1 old"));
     archive.await_archived(&archiver);
-    archive.fails(&restore(&fleet, ""), 1, "the latest archived state has no keys");
-    archive.ok(&restore(&fleet, "--at latest --dry-run"));
+    for at in ["", "--at latest"] {
+        archive.fails(&restore(&fleet, at), 1, "no keys at that moment");
+    }
+    archive.ok(&restore(&fleet, "--allow-empty --dry-run"));
 
     archiver.kill();
     for path in archive.files().into_iter().filter(|path| path.starts_with(&shard)) {
@@ -144,7 +146,7 @@ fn a_recent_moment_needs_no_listing_of_older_days() {
 }
 
 #[test]
-fn the_advice_to_undo_a_flush_ends_with_the_restore() {
+fn the_advice_to_undo_a_flush_names_the_first_and_ends_with_the_restore() {
     for data in [Data::Bundled, Data::Stock] {
         let builder = Fleet::builder().data(data).nodes(1).sentinels(1);
         let fleet = builder.directive("repl-diskless-sync-delay", "0").start();
@@ -153,10 +155,11 @@ fn the_advice_to_undo_a_flush_ends_with_the_restore() {
         archive.await_archived(&archiver);
         fleet.write(master, &["SET", "key", "1"]);
         archive.await_archived(&archiver);
-        fleet.write(master, &["FLUSHALL"]);
+        run(&mut Wire::connect(master), &["FLUSHALL", "FLUSHALL"]);
         archive.await_archived(&archiver);
         let advice = archive.ok("archive export URL -o flushed.rdb").stderr;
-        archive.ok(&restore(&fleet, &advice[advice.find("--at").expect(&advice)..]));
+        let first = advice[advice.find("--at").expect(&advice)..].lines().next().unwrap();
+        archive.ok(&restore(&fleet, first));
         archive.await_archived(&archiver);
         let exported = archive.ok("archive export URL -o restored.rdb");
         assert!(exported.stdout.contains("1 key") && exported.stderr.is_empty(), "{exported:?}");

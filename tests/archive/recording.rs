@@ -228,6 +228,13 @@ fn unsupported_data_is_a_problem_until_it_is_deleted() {
         || data[0].log(),
         || value().is_some_and(|it| it.as_str() == Some("x")),
     );
+    let other = archive.root().join("mymaster/group-other/mymaster/snapshots");
+    std::fs::create_dir_all(&other).unwrap();
+    for suffix in ["", ".raw"] {
+        std::fs::write(other.join(format!("0000000001000-aa-0-00000000.v1.rdb.zst{suffix}")), "").unwrap();
+    }
+    archive.fails("archive export URL --snapshot -o other.rdb", 2, "mymaster/group-other");
+    std::fs::remove_dir_all(archive.root().join("mymaster/group-other")).unwrap();
     let refused = format!("archive export URL -o refused.rdb --at {}", now());
 
     run(&mut Wire::connect(master), &["DEL array"]);

@@ -14,14 +14,16 @@ const FLUSH_PAUSE_MS_MAX: u64 = 10_000;
 const ROLLBACK_PAUSE_MS_MAX: u64 = 60_000;
 /// How far from a flush the other flushes of its event are searched.
 pub(crate) const SEARCH_MS: u64 = 600_000;
+/// For each shard. An application may flush a database all day.
+const RECENT_FLUSH_SEGMENTS_MAX: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     FlushAll,
     /// With the database, if it is known.
     FlushDb(Option<u32>),
-    /// The next master lacked the stream after this offset.
-    Rollback(Offset),
+    /// The next master lacked the stream after this offset, or all of this history.
+    Rollback(Option<Offset>),
     /// The next master's stream does not continue any earlier one, so its data may be anything.
     Restart,
 }
@@ -88,13 +90,17 @@ impl Shard {
         ended.filter_map(move |(index, history)| {
             let last = history.furthest_segment(Offset::MAX)?;
             let children = self.branches.iter().filter(|branch| branch.parent.history == index);
-            let later = self.histories.iter().filter(|it| it.first_created_ms > history.first_created_ms);
-            let is_next_linked =
-                later.min_by_key(|it| it.first_created_ms).is_some_and(|it| it.parent.is_some());
+            let later = self
+                .histories
+                .iter()
+                .enumerate()
+                .filter(|(_, it)| it.first_created_ms > history.first_created_ms);
+            let root = |history| self.lineage(Position { history, offset: 0 }).last().map(|at| at.history);
+            let next = later.min_by_key(|(_, it)| it.first_created_ms);
             let cause = match children.map(|branch| branch.parent.offset).max() {
                 Some(offset) if offset >= last.end => return None,
-                Some(offset) => Cause::Rollback(offset),
-                None if is_next_linked => Cause::Rollback(history.segments[0].start),
+                Some(offset) => Cause::Rollback(Some(offset)),
+                None if next.is_some_and(|(next, _)| root(next) == root(index)) => Cause::Rollback(None),
                 None => Cause::Restart,
             };
             let position = Position { history: index, offset: last.end };
@@ -168,8 +174,8 @@ impl Timeline {
         let steps = |member: &ShardLoss| {
             let (shard, position) = (&self.shards[member.shard], member.position);
             match member.cause {
-                Cause::Restart => None,
-                Cause::Rollback(offset) => {
+                Cause::Restart | Cause::Rollback(None) => None,
+                Cause::Rollback(Some(offset)) => {
                     let steps =
                         Vec::from_iter(shard.steps_from(Position { offset, ..position }).take(steps_max));
                     (steps.last().map_or(offset, |step| step.range.end) == position.offset).then_some(steps)
@@ -186,8 +192,7 @@ impl Timeline {
     pub(crate) fn recent_losses(&self, plan: &Plan, age_ms: u64, headers: &mut Headers<'_>) -> Vec<Loss> {
         let mut segments = self.flush_segments();
         segments.retain(|(_, it)| it.time_ms() + age_ms >= plan.unix_ms && it.from_ms <= plan.unix_ms);
-        // The flushes of a shard's last segment may all follow the moment.
-        let omitted = segments.len().saturating_sub(2 * self.shards.len());
+        let omitted = segments.len().saturating_sub(RECENT_FLUSH_SEGMENTS_MAX * self.shards.len());
         let mut losses = self.flush_events(&segments[omitted..], headers).unwrap_or_default();
         losses.extend(self.rollbacks());
         losses.retain(|loss| {

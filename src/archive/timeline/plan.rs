@@ -107,6 +107,17 @@ impl Shard {
         Ok(Some(State { repeat, ..self.state_of(&marked, unix_ms, headers)? }))
     }
 
+    /// Also accepts an archive that has ended shortly before this time, as that of an idle shard does when all machines
+    /// are lost.
+    fn state_until(&self, unix_ms: u64, headers: &mut Headers<'_>) -> Result<Option<State<'_>>, PlanError> {
+        let state = self.state_at(unix_ms, headers)?;
+        if state.is_some() || self.now_ms < unix_ms + SEGMENT_DELAY_MS_MAX {
+            return Ok(state);
+        }
+        let ends = unix_ms.saturating_sub(SEGMENT_DELAY_MS_MAX)..unix_ms;
+        Ok(self.latest_state(headers)?.filter(|state| ends.contains(&state.unix_ms)))
+    }
+
     /// The last position of which the archive knows, whether or not it can be restored.
     fn latest_state(&self, headers: &mut Headers<'_>) -> Result<Option<State<'_>>, PlanError> {
         let Some(index) = self.newest_history() else { return Ok(None) };
@@ -296,7 +307,7 @@ impl Timeline {
                     let state = shard.state(member.position, member.time_ms, None, headers)?;
                     Some(State { precedes_flush: loss.cause().is_flush(), ..state })
                 }
-                None => shard.state_at(unix_ms, headers)?,
+                None => shard.state_until(unix_ms, headers)?,
             });
         }
         Ok((unix_ms, states))

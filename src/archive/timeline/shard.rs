@@ -125,6 +125,8 @@ pub(crate) struct Shard {
     pub(crate) raw_snapshots: Vec<(ObjectName, u64)>,
     /// Segments that were created earlier may be absent only because they were not listed.
     pub(crate) listed_from_ms: u64,
+    /// When its objects were listed.
+    pub(crate) now_ms: u64,
 }
 
 impl Shard {
@@ -188,7 +190,6 @@ impl Shard {
 pub(crate) struct ShardBuilder {
     shard: Shard,
     indexes: BTreeMap<ReplId, usize>,
-    now_ms: u64,
 }
 
 /// Whether only a wrong clock can have given this time.
@@ -204,8 +205,9 @@ impl ShardBuilder {
             branches: Vec::new(),
             raw_snapshots: Vec::new(),
             listed_from_ms: 0,
+            now_ms,
         };
-        ShardBuilder { shard, indexes: BTreeMap::new(), now_ms }
+        ShardBuilder { shard, indexes: BTreeMap::new() }
     }
 
     fn history(&mut self, replid: &ReplId) -> usize {
@@ -227,10 +229,10 @@ impl ShardBuilder {
 
     /// Records that a history was written to at this time, and returns its index.
     pub(crate) fn note(&mut self, replid: &ReplId, created_ms: u64) -> usize {
-        let index = self.history(replid);
+        let (index, now_ms) = (self.history(replid), self.shard.now_ms);
         let history = &mut self.shard.histories[index];
         history.first_created_ms = history.first_created_ms.min(created_ms);
-        if !is_future(created_ms, self.now_ms) {
+        if !is_future(created_ms, now_ms) {
             history.last_created_ms = history.last_created_ms.max(created_ms);
         }
         index

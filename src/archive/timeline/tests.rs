@@ -148,7 +148,7 @@ fn the_state_before_a_rollback_lasts_until_the_next_master_runs() {
     let ends = [3000, 3001, 59_999, 60_000].map(|unix_ms| objects.end(unix_ms).unwrap());
     assert_eq!(ends, ["@id1:900", "@id1:900", "@id1:900", "@id2:100"]);
     let [rollback] = &objects.timeline().rollbacks()[..] else { panic!("not one rollback") };
-    assert_eq!(rollback.cause(), Cause::Rollback(100));
+    assert_eq!(rollback.cause(), Cause::Rollback(Some(100)));
     assert_eq!(objects.parts(Target::BeforeFlush(rollback.id())).unwrap(), ["@id1:900"]);
 }
 
@@ -254,6 +254,27 @@ fn the_position_before_a_cluster_flush_precedes_it_on_every_shard() {
     let parts =
         Vec::from_iter(events.iter().map(|event| objects.parts(Target::BeforeFlush(event.id())).unwrap()));
     assert_eq!(parts, [["0-99@id1:3007", "100-16383@id2:3000"], ["100-16383@id2:7007", "0-99@id1:7307"]]);
+}
+
+#[test]
+fn the_position_before_a_flush_takes_an_idle_shard_from_the_end_of_its_archive() {
+    let mut objects = slot_move(2000);
+    objects.segment(2, &[(9000, 9000), (20_000, 9500), (20_100, 9600)]).ownership =
+        vec![owns(0, 2, "100-16383")];
+    objects.all[4].1.flushes = vec![Flush { time_ms: 20_000, offset: 9500, all: true, db: None }];
+    let plan = objects.plan(Target::BeforeFlush(FlushId { time_ms: 20_000, offset: 9500 })).unwrap();
+    assert_eq!(Vec::from_iter(plan.parts.iter().map(|part| part.chain.offset)), [9500, 9000]);
+    assert!(plan.warnings.concat().contains("slots of a are restored as of"), "{plan:?}");
+}
+
+#[test]
+fn a_master_with_an_unknown_parent_follows_a_restart() {
+    let mut objects = Objects::default();
+    objects.snapshot(1, 1000, 0);
+    objects.segment(1, &[(1000, 0), (2000, 100)]);
+    objects.branch(5, 9000, 0);
+    objects.segment(5, &[(9000, 0), (10_000, 10)]);
+    assert_eq!(objects.timeline().rollbacks()[0].cause(), Cause::Restart);
 }
 
 #[test]

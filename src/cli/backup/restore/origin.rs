@@ -18,7 +18,10 @@ use std::path::Path;
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct MomentOptions {
     #[arg(long, value_name = "MOMENT", help = AT_HELP)]
-    pub(super) at: Option<At>,
+    at: Option<At>,
+    /// Restore the moment even if it has no keys
+    #[arg(long)]
+    pub(super) allow_empty: bool,
     /// The group or cluster in the archive [default: NAME, or else the only one]
     #[arg(long, value_name = "NAME")]
     archive_name: Option<String>,
@@ -39,7 +42,7 @@ pub(super) struct Verified {
 
 impl Origin {
     pub(super) fn open(options: &RestoreOptions) -> Result<Self, Failure> {
-        let MomentOptions { at, archive_name, identity } = &options.moment;
+        let MomentOptions { at, archive_name, identity, .. } = &options.moment;
         let Some(url) = options.file.to_str().filter(|text| Location::is_url(text)) else {
             if at.is_some() || archive_name.is_some() || identity.identity_file.is_some() {
                 return Err(Failure::usage(
@@ -58,9 +61,7 @@ impl Origin {
             opened => opened?,
         };
         let mut moment = archive.moment(&at.clone().unwrap_or_default())?;
-        if at.is_none() {
-            check_installation(&moment, &options.name, url)?;
-        }
+        check_installation(&moment, &options.name, url)?;
         let shared = options.shared;
         // The newest users are the default, so that logins which were revoked after the moment stay revoked.
         if (shared.is_explicit() || shared.is_automatic(options.pattern.is_none()))

@@ -54,7 +54,7 @@ fn keys(count: u64) -> String {
 }
 
 impl RestoreReport {
-    /// Fails if `--match` selects nothing or an archive's default moment is empty, which is probably a mistake.
+    /// Fails if `--match` selects nothing or an archived moment is empty, which is probably a mistake.
     pub(super) fn new(job: &mut Job, verified: &Verified, target: &Target) -> Result<Self, String> {
         let (shared_field, mut shared_warnings) = (verified.requirements.shared.clone(), Vec::new());
         let shared = shared::plan(job, &shared_field, &mut shared_warnings)?;
@@ -66,11 +66,11 @@ impl RestoreReport {
                 if expired > 0 { format!(", except {expired} that have expired") } else { String::new() };
             return Err(format!("no key in the backup matches '{}'{detail}", one_line(pattern)));
         }
-        if let Some(moment) = job.moment.as_ref().filter(|_| keys == 0 && options.moment.at.is_none()) {
+        if let Some(moment) = job.moment.as_ref().filter(|_| keys == 0 && !options.moment.allow_empty) {
             let hints = String::from_iter(moment.warnings().iter().map(|warning| format!("\n  - {warning}")));
             return Err(format!(
-                "the latest archived state has no keys:{hints}\n  - `vedette archive list` shows earlier moments for \
-                 --at\n  - to restore the empty state, give --at latest"
+                "the archive has no keys at that moment:{hints}\n  - `vedette archive list` shows earlier moments for \
+                 --at\n  - to restore the empty state, give --allow-empty"
             ));
         }
         let backup = BackupReport::new(&options.file, &verified.contents, shared_field.record(), &[]);

@@ -41,25 +41,15 @@ impl Archive {
         timeline.rollbacks().into_iter().filter(|loss| self.may_have_lost_writes(timeline, loss)).collect()
     }
 
-    pub(super) fn recent_loss_warning(&self, timeline: &Timeline, plan: &Plan) -> Option<String> {
-        let recent = timeline.recent_losses(plan, RECENT_MS, &mut self.objects.headers());
-        let loss =
-            recent.into_iter().find(|it| it.cause().is_flush() || self.may_have_lost_writes(timeline, it))?;
-        if !loss.is_restorable || self.is_start_of_restore(timeline, &loss) {
-            return None;
-        }
-        let (time, position) = (rfc3339(Wall(loss.id().time_ms)), loss.position());
-        Some(match loss.cause() {
-            Cause::Rollback(_) => format!(
-                "this moment follows a rollback: a new master lacked writes up to {time}; to get them, give --at {position}"
-            ),
-            Cause::Restart => format!(
-                "this moment follows a restart that may have lost data; for the state at {time}, give --at {position}"
-            ),
-            flush => {
-                format!("this moment follows a {} at {time}; to undo it, give --at {position}", flush.name())
-            }
-        })
+    /// Names the last loss before the moment, and the first recent one. A repeated flush leaves nothing before the last.
+    pub(super) fn recent_loss_warnings(&self, timeline: &Timeline, plan: &Plan) -> Vec<String> {
+        let recent = timeline.recent_losses(plan, RECENT_MS, &mut self.objects.headers()).into_iter();
+        let mut losses = recent
+            .filter(|it| it.cause().is_flush() || self.may_have_lost_writes(timeline, it))
+            .take_while(|it| !self.is_start_of_restore(timeline, it))
+            .filter(|it| it.is_restorable);
+        let last = losses.next();
+        losses.last().iter().chain(&last).map(advice).collect()
     }
 
     /// Most failovers discard only timestamps and pings.
@@ -86,6 +76,21 @@ impl Archive {
     fn bytes(&self, step: &Step) -> Option<Vec<u8>> {
         let (Segment { name, mut stream, .. }, _) = self.objects.segment(&step.segment).ok()?;
         Some(stream.split_off((step.range.start - name.start) as usize))
+    }
+}
+
+fn advice(loss: &Loss) -> String {
+    let (time, position) = (rfc3339(Wall(loss.id().time_ms)), loss.position());
+    match loss.cause() {
+        Cause::Rollback(_) => format!(
+            "this moment follows a rollback: a new master lacked writes up to {time}; to get them, give --at {position}"
+        ),
+        Cause::Restart => format!(
+            "this moment follows a restart that may have lost data; for the state at {time}, give --at {position}"
+        ),
+        flush => {
+            format!("this moment follows a {} at {time}; to undo it, give --at {position}", flush.name())
+        }
     }
 }
 

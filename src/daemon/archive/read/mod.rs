@@ -96,24 +96,27 @@ impl Archive {
     }
 
     fn moment(&self, timeline: &Timeline, mut plan: Plan, target: Target, now_ms: u64) -> Moment {
-        if !matches!(target, Target::BeforeFlush(_)) {
-            let warning = self.recent_loss_warning(timeline, &plan);
-            plan.warnings.extend(warning);
-        }
+        let warnings = self.recent_loss_warnings(timeline, &plan);
+        plan.warnings.extend(warnings);
         // Nothing in an archive shows that its last objects were deleted.
         if target == Target::Latest && plan.unix_ms + SEGMENT_DELAY_MS_MAX < now_ms {
             plan.warnings
                 .push(format!("the archive ends at {}; it has no later writes", rfc3339(Wall(plan.unix_ms))));
         }
         let mut choices = Vec::new();
-        if let (Target::Latest, [.., earlier, _]) = (target, &self.timelines[..]) {
-            plan.warnings.push(format!(
-                "this is the newest installation, {}; for the one that ended at {}, use the archive name {}",
-                timeline.directory(),
-                rfc3339(Wall(earlier.written().to_ms)),
-                earlier.directory()
-            ));
-            if timeline.written().from_ms.saturating_add(NEW_INSTALLATION_MS) > plan.unix_ms {
+        if let [.., earlier, newest] = &self.timelines[..]
+            && newest.directory() == timeline.directory()
+        {
+            let is_new = newest.written().from_ms.saturating_add(NEW_INSTALLATION_MS) > plan.unix_ms;
+            if is_new || target == Target::Latest {
+                plan.warnings.push(format!(
+                    "this is the newest installation, {}; for the one that ended at {}, use the archive name {}",
+                    newest.directory(),
+                    rfc3339(Wall(earlier.written().to_ms)),
+                    earlier.directory()
+                ));
+            }
+            if is_new && target == Target::Latest {
                 choices.extend(self.timelines.iter().map(|it| (it.directory(), it.written())));
             }
         }

@@ -5,11 +5,12 @@ use super::objects::{Objects, prefetch};
 use super::{Archive, Moment, ReadError, listing};
 use crate::archive::format::ObjectName;
 use crate::archive::moment::{At, Target};
-use crate::archive::timeline::{SEARCH_MS, SEGMENT_DELAY_MS_MAX, Timeline};
+use crate::archive::timeline::{SEARCH_MS, SEGMENT_DELAY_MS_MAX, Timeline, installation_directory};
 use crate::daemon::archive::store::{Identities, Store};
 use crate::net::clock;
 use crate::stdx::calendar::rfc3339;
 use crate::stdx::time::Wall;
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -105,6 +106,13 @@ impl Source {
         let (store, mut raw) = (self.objects.store(), Vec::new());
         for shard in shards(store, &self.installations)? {
             raw.extend(listing::snapshots(store, &shard)?.into_iter().filter(|it| it.is_raw));
+        }
+        let directories = BTreeSet::from_iter(raw.iter().map(|it| installation_directory(&it.name.shard)));
+        if *at == At::Latest && directories.len() > 1 {
+            let names = Vec::from_iter(directories).join(", ");
+            return Err(ReadError::Usage(format!(
+                "several installations have such snapshots; give --at, or --name with one of: {names}"
+            )));
         }
         let first_ms = raw.iter().map(|it| it.name.created_ms).min();
         let last =

@@ -39,7 +39,7 @@ pub(super) struct Members {
 }
 
 pub(super) fn run(shared: &Arc<Shared>, mut sentinels: impl Sentinels, stop: &Stop) {
-    let errors = ErrorSlot::new(shared);
+    let (errors, clock_errors) = (ErrorSlot::new(shared), ErrorSlot::new(shared));
     let (mut is_active, mut report_error, mut group_id) = (None, None, None);
     let mut records = RecordUploader::new(shared);
     let storage_ids = watch_storage_id(shared);
@@ -60,6 +60,7 @@ pub(super) fn run(shared: &Arc<Shared>, mut sentinels: impl Sentinels, stop: &St
         report_error = reply.err();
         shared.is_standby.store(must_stand_by, Ordering::Relaxed);
         if let Some((topology, groups)) = errors.check(discover(shared, &mut sentinels, &mut group_id)) {
+            clock_errors.check(shared.check_clock());
             let path = topology.keys().next().cloned();
             *shared.topology.lock() = topology;
             records.tick(&mut sentinels, path.as_ref(), groups);

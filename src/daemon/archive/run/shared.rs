@@ -2,7 +2,7 @@
 
 use super::Settings;
 use super::fleet::Topology;
-use crate::archive::format::{ObjectKind, ObjectName, ShardPath};
+use crate::archive::format::{CLOCK_SKEW_MS, ObjectKind, ObjectName, ShardPath};
 use crate::archive::record::Health;
 use crate::daemon::data_client::connection::Access;
 use crate::net::clock;
@@ -67,6 +67,18 @@ impl Shared {
 
     pub(super) fn note_fleet_time(&self, unix_ms: u64) {
         self.fleet_time_ms.store(unix_ms, Ordering::Relaxed);
+    }
+
+    /// Readers order replication streams by this host's clock, so a wrong one can make an old state the latest.
+    pub(super) fn check_clock(&self) -> Result<(), &'static str> {
+        let fleet_ms = self.fleet_time_ms.load(Ordering::Relaxed);
+        if fleet_ms != 0 && fleet_ms.abs_diff(clock::now().wall.as_millis()) > CLOCK_SKEW_MS {
+            return Err(
+                "the clocks of this archiver and a sentinel differ by over 5 minutes, so a restore may choose \
+                        the wrong state; correct them",
+            );
+        }
+        Ok(())
     }
 
     /// The earlier of this host's time and the sentinels', so that one clock that is ahead expires nothing.

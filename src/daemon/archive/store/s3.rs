@@ -21,6 +21,9 @@ use tokio::runtime::{Builder, Runtime};
 use tokio_util::task::AbortOnDropHandle;
 
 const PART_BYTES: usize = 8 << 20;
+/// An object up to this size is sent again if its first request takes longer than `SMALL_OBJECT_WAIT`.
+const SMALL_OBJECT_BYTES: usize = 2 << 20;
+const SMALL_OBJECT_WAIT: Duration = Duration::from_secs(2);
 const BLOCK_BYTES: usize = 64 << 10;
 /// How long a failed or dropped upload waits for the abort, which then continues in the background.
 const ABORT_WAIT: Duration = Duration::from_secs(2);
@@ -100,7 +103,15 @@ impl Bucket {
     async fn put(&self, path: &Path, content: PutPayload) -> object_store::Result<()> {
         let request = |client: AmazonS3| {
             let content = content.clone();
-            async move { client.put(path, content).await.map(drop) }
+            async move {
+                // Segments are stored in order, so one stalled request would hold back all later writes.
+                let is_small = content.content_length() <= SMALL_OBJECT_BYTES;
+                let limit = if is_small { SMALL_OBJECT_WAIT } else { Duration::MAX };
+                match tokio::time::timeout(limit, client.put(path, content.clone())).await {
+                    Ok(result) => result.map(drop),
+                    Err(_) => client.put(path, content).await.map(drop),
+                }
+            }
         };
         let result = self.with_checksum_if_needed(request).await;
         // After a lost response, a bucket that forbids overwriting would refuse the repeated request forever.
