@@ -162,6 +162,6 @@ fn the_advice_to_undo_a_flush_names_the_first_and_ends_with_the_restore() {
         archive.ok(&restore(&fleet, first));
         archive.await_archived(&archiver);
         let exported = archive.ok("archive export URL -o restored.rdb");
-        assert!(exported.stdout.contains("1 key") && exported.stderr.is_empty(), "{exported:?}");
+        assert!(exported.stdout.contains("1 key") && !exported.stderr.contains("--at"), "{exported:?}");
     }
 }

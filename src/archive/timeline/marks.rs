@@ -16,6 +16,8 @@ pub(super) struct Marked<'a> {
     segment: &'a SegmentEntry,
     pub(super) header: Header,
     mark: Mark,
+    /// The mark only repeats the time at which the previous master's recording ended.
+    is_inherited: bool,
 }
 
 impl Marked<'_> {
@@ -28,9 +30,12 @@ impl Marked<'_> {
         [self.header.marks[0].offset, self.segment.resume]
     }
 
-    /// Whether the master may never have run at this time: its clock jumped over it, or was ahead of the archiver's.
+    /// Whether the master may not have run at this time: it had not begun, its clock jumped over it, or its clock was
+    /// ahead of the archiver's.
     fn is_doubtful(&self, unix_ms: u64) -> bool {
-        self.mark.time_ms + PRECISION_MS < unix_ms || is_future(self.segment.to_ms, self.segment.created_ms)
+        self.is_inherited
+            || self.mark.time_ms + PRECISION_MS < unix_ms
+            || is_future(self.segment.to_ms, self.segment.created_ms)
     }
 }
 
@@ -43,7 +48,10 @@ impl Shard {
     ) -> Result<Option<Marked<'a>>, String> {
         let header = headers(&self.name_of(segment))?;
         let mark = header.marks.iter().rfind(|mark| mark.time_ms <= unix_ms).copied();
-        Ok(mark.map(|mark| Marked { segment, header, mark }))
+        let is_first =
+            self.histories[segment.history].parent.is_some_and(|parent| segment.start <= parent.offset);
+        let is_inherited = is_first && mark.as_ref() == header.marks.first();
+        Ok(mark.map(|mark| Marked { segment, header, mark, is_inherited }))
     }
 
     /// Compares places in the stream, which do not depend on any clock.

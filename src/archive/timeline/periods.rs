@@ -110,8 +110,9 @@ impl Timeline {
                 continue;
             }
             let by_names = absent.iter().all(|&around| around == [false, false]);
-            let is_complete =
-                |unix_ms| super::plan::own_all_slots(&present, unix_ms, headers).unwrap_or(by_names);
+            let is_complete = |unix_ms| {
+                super::plan::own_all_slots(&present, unix_ms, by_names, headers).unwrap_or(by_names)
+            };
             periods.extend(narrow(Period { from_ms, to_ms: next_ms - 1 }, is_complete));
         }
         merge(periods)

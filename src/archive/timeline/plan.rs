@@ -189,16 +189,18 @@ impl Shard {
     }
 }
 
+/// `are_all` means that no other shard may have had slots.
 pub(super) fn own_all_slots(
     shards: &[&Shard],
     unix_ms: u64,
+    are_all: bool,
     headers: &mut Headers<'_>,
 ) -> Result<bool, PlanError> {
     let mut states = Vec::new();
     for shard in shards {
         states.extend(shard.state_at(unix_ms, headers)?);
     }
-    Ok(find_owners(states, PRECISION_MS, headers)?.unowned.is_empty())
+    Ok(find_owners(states, if are_all { PRECISION_MS } else { 0 }, headers)?.unowned.is_empty())
 }
 
 struct Owners<'a> {
@@ -356,7 +358,7 @@ impl Timeline {
             );
         }
         // An absent shard may have received the slots and written to them.
-        let handover_ms = if gap.is_some() { PRECISION_MS } else { HANDOVER_MS_MAX };
+        let handover_ms = if gap.is_some() { 0 } else { HANDOVER_MS_MAX };
         let Owners { states, unowned } = find_owners(states.collect(), handover_ms, headers)?;
         if unowned.is_empty() {
             return Ok(states);

@@ -12,8 +12,16 @@ use vedette::archive::retention::expired;
 const RETAIN_MS: u64 = 25_000;
 const SAMPLE_MS: usize = 410;
 
-/// The first answer for each time, and whether every shard had a mark shortly before that time.
-type Answers = BTreeMap<u64, (Values, bool)>;
+struct Answer {
+    values: Values,
+    /// Whether every shard had a mark shortly before its time.
+    is_marked: bool,
+    /// The installation to name if several have this time.
+    installation: String,
+}
+
+/// The first answer for each time.
+type Answers = BTreeMap<u64, Answer>;
 
 fn objects_by_shard(world: &World) -> BTreeMap<ShardPath, Vec<ObjectName>> {
     let mut shards = BTreeMap::<_, Vec<_>>::new();
@@ -49,16 +57,22 @@ fn compare(world: &World, answers: &mut Answers, is_complete: bool) -> Result<us
         // An archive cannot distinguish an outage from a time that a clock skipped. If the clock then shows that
         // time, the state from then is the better answer.
         let is_repeated = world.clock_returns.iter().any(|times| times.contains(&time_ms));
-        let result = restore(world, &timelines, Target::Time(time_ms), &world.installation_at(time_ms));
+        let stored = world.store.objects.values().next_back().map(|(name, _)| name.shard.id.clone());
+        let installation = match answers.get(&time_ms) {
+            Some(first) => first.installation.clone(),
+            None => world.installation_at(time_ms).min(stored.unwrap_or_default()),
+        };
+        let result = restore(world, &timelines, Target::Time(time_ms), &installation);
         match (answers.get(&time_ms), result) {
-            (Some((_, false)), _) if is_repeated => {}
-            (Some((first, _)), Ok(values)) if values == *first => compared += 1,
-            (Some((first, _)), result) => {
+            (Some(first), _) if is_repeated && !first.is_marked => {}
+            (Some(first), Ok(values)) if values == first.values => compared += 1,
+            (Some(Answer { values: first, .. }), result) => {
                 let (at, now) = (time_ms - START_MS, world.now_ms - START_MS);
                 return Err(format!("{at} ms gave {first:?}, but at {now} ms it gives {result:?}"));
             }
             (None, Ok(values)) if world.has_stored_everything() => {
-                answers.insert(time_ms, (values, is_marked(world, time_ms)));
+                answers
+                    .insert(time_ms, Answer { values, is_marked: is_marked(world, time_ms), installation });
             }
             (None, _) => {}
         }
