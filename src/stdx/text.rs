@@ -21,7 +21,7 @@ pub(crate) fn one_line(text: &str) -> Cow<'_, str> {
 
 /// Quotes the text if a shell would not read it as one literal word.
 pub(crate) fn shell_word(text: &str) -> String {
-    if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/:._-".contains(&byte)) {
+    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/:._-".contains(&byte)) {
         text.to_owned()
     } else {
         format!("'{}'", text.replace('\'', r"'\''"))

@@ -2,6 +2,7 @@
 
 use super::shard::Event;
 use super::shared::{ErrorSlot, Shared, Stop};
+use crate::archive::format::CLOCK_SKEW_MS;
 use crate::archive::record::ServerState;
 use crate::daemon::data_client::connection::{Connection, RequestError};
 use crate::model::timestamp::TIMESTAMPS_OPTION;
@@ -14,16 +15,25 @@ use std::time::{Duration, Instant};
 const INTERVAL: Duration = Duration::from_millis(100);
 /// A refused login is repeated less often, because servers log it.
 const REFUSED_INTERVAL: Duration = Duration::from_secs(2);
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A slower answer does not tell when the server had its offset.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(700);
 
 pub(super) fn run(shared: &Arc<Shared>, address: &Address, events: &SyncSender<Event>, stop: &Stop) {
-    let errors = ErrorSlot::new(shared);
+    let (errors, clock_errors) = (ErrorSlot::new(shared), ErrorSlot::new(shared));
+    let mut next_clock_check = Instant::now();
     let mut probe: Option<Probe> = None;
     while !stop.is_set() {
         let began = Instant::now();
         let result = probe.take().map_or_else(|| Probe::open(shared, address), Ok).and_then(|mut open| {
             let state = open.state()?;
+            if !state.is_master || !state.has_timestamps {
+                clock_errors.clear();
+            } else if began >= next_clock_check {
+                next_clock_check = began + CLOCK_CHECK_INTERVAL;
+                let master_ms = open.connection.info_section("server")?.number("server_time_usec") / 1000;
+                clock_errors.check(check_clock(address, master_ms, clock::now().wall.as_millis()));
+            }
             probe = Some(open);
             Ok(state)
         });
@@ -35,6 +45,17 @@ pub(super) fn run(shared: &Arc<Shared>, address: &Address, events: &SyncSender<E
         }
         std::thread::sleep(pause);
     }
+}
+
+/// The times in the archive are those of the master.
+fn check_clock(address: &Address, master_ms: u64, own_ms: u64) -> Result<(), String> {
+    if master_ms.abs_diff(own_ms) <= CLOCK_SKEW_MS {
+        return Ok(());
+    }
+    Err(format!(
+        "the clocks of the master {address} and this archiver differ by over 5 minutes, so --at may restore another \
+         moment than you ask for; correct them"
+    ))
 }
 
 /// A connection to one process. It must be dropped after an error, because a reconnect may reach another.
@@ -92,5 +113,16 @@ impl Probe {
             },
             has_timestamps: self.supports_archivers,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_master_whose_clock_is_ahead_or_behind_is_an_error() {
+        let is_accepted = |master_ms| check_clock(&Address::new("master", 1), master_ms, 10_000_000).is_ok();
+        assert_eq!([2_800_000, 9_900_000, 17_200_000].map(is_accepted), [false, true, false]);
     }
 }
