@@ -11,11 +11,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
-use vedette::config::server::ServerConfig;
-use vedette::resp::{Batch, Limits, Parser, encode};
+use vedette::base::config::server::ServerConfig;
+use vedette::base::resp::{Batch, Limits, Parser, encode};
+use vedette::base::session::{Outbox, SessionId};
+use vedette::base::stdx::time::Now;
 use vedette::server::Server;
-use vedette::session::{Outbox, SessionId};
-use vedette::stdx::time::Now;
 
 const RUN: Duration = Duration::from_millis(1500);
 /// Connections per thread that are ready at once, which bounds the requests in flight in the queue.
@@ -55,7 +55,7 @@ impl Connection {
 }
 
 fn now() -> Now {
-    vedette::daemon::process::clock::now()
+    vedette::io::process::clock::now()
 }
 
 fn connections(server: &Mutex<Server>, threads: usize, pipeline: usize) -> Vec<Vec<Connection>> {

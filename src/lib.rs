@@ -12,57 +12,43 @@
 //! released paths keep compiling. `docs/internals/architecture.md` describes them.
 
 pub mod lock;
-pub mod redlock;
+pub use lock::redlock;
 
-#[doc(hidden)]
-pub mod agent;
-#[doc(hidden)]
-pub mod alerts;
+mod client;
+mod compat;
+mod deploy;
+
 #[doc(hidden)]
 pub mod archive;
 #[doc(hidden)]
-pub mod backup;
+pub mod base;
 #[doc(hidden)]
 pub mod cli;
 #[doc(hidden)]
-pub mod commands;
-#[doc(hidden)]
-pub mod config;
-#[doc(hidden)]
-pub mod consensus;
-#[doc(hidden)]
 pub mod daemon;
 #[doc(hidden)]
-pub mod disk;
+pub mod data;
 #[doc(hidden)]
-pub mod drill;
+pub mod io;
 #[doc(hidden)]
-pub mod model;
+pub mod monitoring;
 #[doc(hidden)]
-pub mod net;
-#[doc(hidden)]
-pub mod observe;
+pub mod ops;
 #[doc(hidden)]
 pub mod proxy;
-#[doc(hidden)]
-pub mod rdb;
-#[doc(hidden)]
-pub mod resp;
 #[doc(hidden)]
 pub mod sentinel;
 #[doc(hidden)]
 pub mod server;
+
 #[doc(hidden)]
-pub mod session;
-#[doc(hidden)]
-pub mod stdx;
-#[doc(hidden)]
-pub mod store;
+#[allow(deprecated)]
+pub use compat::*;
 
 // These two functions are the only references against the import order. Each command's row is next to its
 // handler, but `session` must parse the same ACL rules for a server and for a sentinel.
 
-fn all_commands() -> impl Iterator<Item = &'static resp::command::Command> {
+fn all_commands() -> impl Iterator<Item = &'static base::resp::command::Command> {
     server::all_commands()
 }
 

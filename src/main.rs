@@ -1,6 +1,6 @@
 //! argv to one daemon or one command; nothing else lives here.
 
-use vedette::daemon::process::memory_meter::Counting;
+use vedette::io::process::memory_meter::Counting;
 
 #[global_allocator]
 static ALLOCATOR: Counting<mimalloc::MiMalloc> = Counting(mimalloc::MiMalloc);

@@ -5,10 +5,10 @@
 //! committing.
 
 use std::path::Path;
-use vedette::config::sentinel::Mode;
-use vedette::model::Address;
-use vedette::resp::decode::split_words;
-use vedette::resp::{Protocol, Writer};
+use vedette::base::config::sentinel::Mode;
+use vedette::base::model::Address;
+use vedette::base::resp::decode::split_words;
+use vedette::base::resp::{Protocol, Writer};
 use vedette::sentinel::api::{
     self, ApiSnapshot, GroupFacts, InstanceFacts, Outcome, PeerFacts, ProcessFacts, ReplicaFacts, ScriptFacts,
 };

@@ -2,6 +2,7 @@
 //! `docs/internals/archive.md` describes the mechanism.
 
 pub mod format;
+pub(crate) mod io;
 pub mod moment;
 pub mod record;
 pub(crate) mod replay;

@@ -3,18 +3,18 @@
 //! The commands run in a server core that is a replica. A replica never expires a key by its own clock, so the result
 //! does not depend on when the replay runs.
 
-use crate::backup::{SHARED_FIELD, SharedRecord};
-use crate::config::server::ServerConfig;
-use crate::model::cluster::{SlotSet, key_slot};
-use crate::model::{Address, ReplId};
-use crate::rdb::{self, Dialect, PART_BYTES, RdbError, RdbWriteOptions, RdbWriter};
+use crate::base::config::server::ServerConfig;
+use crate::base::model::cluster::{SlotSet, key_slot};
+use crate::base::model::{Address, ReplId};
+use crate::base::stdx::time::{Instant, Now, Wall};
+use crate::base::stdx::{Rng, glob};
+use crate::data::backup::{SHARED_FIELD, SharedRecord};
+use crate::data::rdb::{self, Dialect, PART_BYTES, RdbError, RdbWriteOptions, RdbWriter};
+use crate::data::store::access::KeyUsage;
+use crate::data::store::{FormatNeeds, Keyspace, SliceSize, SnapshotSink, Value};
 use crate::server::function::metadata;
 use crate::server::replication::upstream::LinkFault;
 use crate::server::{Action, Server};
-use crate::stdx::time::{Instant, Now, Wall};
-use crate::stdx::{Rng, glob};
-use crate::store::access::KeyUsage;
-use crate::store::{FormatNeeds, Keyspace, SliceSize, SnapshotSink, Value};
 use std::any::Any;
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
@@ -200,7 +200,7 @@ impl SnapshotSink for MergedRdb {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resp::encode;
+    use crate::base::resp::encode;
 
     /// The keys at `unix_ms`, after a replay of these commands at that time.
     fn keys_after(lines: &[&str], unix_ms: u64) -> Vec<String> {

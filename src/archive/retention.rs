@@ -8,7 +8,7 @@
 use super::format::{ObjectKind, ObjectName, ShardPath};
 use super::timeline::HANDOVER_MS_MAX;
 use super::timeline::shard::{Position, SegmentEntry, Shard, ShardBuilder, is_future};
-use crate::model::Offset;
+use crate::base::model::Offset;
 use std::collections::BTreeMap;
 
 /// The lowest offset that matters, by the index of a history.

@@ -1,13 +1,13 @@
 //! `vedette check-aof`: checks an append-only file offline, and cuts it before its first fault on request.
 
-use super::{Failure, confirm, print_result};
-use crate::daemon::process::clock;
-use crate::disk::aof::Folder;
-use crate::disk::aof::check::check;
-use crate::disk::aof::manifest::{Manifest, Part};
-use crate::disk::aof::read::Cut;
-use crate::disk::aof::repair::repair;
-use crate::disk::claim::Claim;
+use crate::client::{Failure, confirm, print_result};
+use crate::io::disk::aof::Folder;
+use crate::io::disk::aof::check::check;
+use crate::io::disk::aof::manifest::{Manifest, Part};
+use crate::io::disk::aof::read::Cut;
+use crate::io::disk::aof::repair::repair;
+use crate::io::disk::claim::Claim;
+use crate::io::process::clock;
 use std::path::{Path, PathBuf};
 
 #[derive(clap::Args)]

@@ -1,6 +1,6 @@
 //! `vedette man`: manual pages generated from the command-line definitions.
 
-use super::{Failure, print};
+use crate::client::{Failure, print};
 use clap::Command;
 use clap_mangen::Man;
 use std::path::Path;

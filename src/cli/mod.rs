@@ -7,35 +7,23 @@
 
 mod admin;
 mod archive;
-mod backup;
 mod check_aof;
 mod cluster;
 mod config;
-mod confirm;
-mod connection;
 mod daemons;
-mod drill;
-mod durability;
-mod duration;
 mod help;
-mod init;
 mod inspect;
-mod interrupt;
-mod kubernetes;
 mod lock;
 mod man;
-mod migrate;
-mod output;
-mod rotate;
 mod small_heap;
-mod transfer;
-mod up;
-mod verify;
 
-use crate::daemon::process::logging::{LogFormat, LogLevel};
-use crate::daemon::process::reload;
+use crate::client::{Failure, SentinelOptions, print};
+use crate::deploy::config_files::flags::{ProcessOptions, SentinelStart};
+use crate::deploy::config_files::{self, fleet_options::FleetOptions};
+use crate::deploy::{check, drill, host, init, kubernetes, rotate, up};
+use crate::io::process::reload;
+use crate::ops::{backup, failover, migrate, restore, verify};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use connection::options::SentinelOptions;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -51,27 +39,6 @@ struct Cli {
     command: Command,
 }
 
-/// Options shared by all long-running commands.
-#[derive(clap::Args, Clone, Debug)]
-struct ProcessOptions {
-    /// Log level: error, warning, info, debug or trace [default: info]
-    #[arg(long, global = true, display_order = 900, env = "VEDETTE_LOG_LEVEL", value_name = "LEVEL")]
-    log_level: Option<LogLevel>,
-    /// Format of the log lines on stderr
-    #[arg(
-        long,
-        global = true,
-        display_order = 900,
-        default_value = "auto",
-        env = "VEDETTE_LOG_FORMAT",
-        value_name = "FORMAT"
-    )]
-    log_format: LogFormat,
-    /// Exit when this parent process exits, for any reason
-    #[arg(long, hide = true, value_name = "PID")]
-    parent: Option<i32>,
-}
-
 #[derive(Subcommand)]
 enum Command {
     /// Start a local fleet (a master, replicas and sentinels as real processes) or cluster, and show it live
@@ -85,7 +52,7 @@ enum Command {
     ///
     /// Run it with sudo on a host of the fleet, next to the folder that `vedette init` wrote. On another machine it uses
     /// the settings and secrets in that folder, which lack later edits and rotations.
-    Host(init::hosts::HostOptions),
+    Host(host::HostOptions),
     /// Run a data server, configured by a redis.conf or by directives on the command line
     ///
     /// FILE is a redis.conf, or `-` for standard input. Directives are those of Redis: --port 6379 --bind 127.0.0.1 --dir DIR --save "" --replicaof "HOST PORT"
@@ -97,7 +64,7 @@ enum Command {
     /// Run a sentinel: it monitors the groups and agrees with its peers on each group's master
     Sentinel {
         #[command(flatten)]
-        options: daemons::SentinelStart,
+        options: SentinelStart,
     },
     /// Show, add, replace and remove sentinels of a running fleet
     Peer {
@@ -105,7 +72,7 @@ enum Command {
         action: admin::peer::PeerAction,
     },
     /// Show and change the replicated settings, and compare them with the configuration files
-    Config(admin::config::ConfigOptions),
+    Config(config::ConfigOptions),
     /// List, add and remove monitored groups
     Group(admin::group::GroupOptions),
     /// Remove a replica that is gone
@@ -138,7 +105,7 @@ enum Command {
         json: bool,
     },
     /// Promote a replica of a group without losing writes, and print the outcome
-    Failover(admin::failover::FailoverOptions),
+    Failover(failover::FailoverOptions),
     /// Move a live group from Redis or Valkey onto Vedette's data servers, with a way back
     ///
     /// With --servers it checks compatibility, attaches the new servers as replicas, compares the data and switches over
@@ -155,12 +122,12 @@ enum Command {
     ///
     /// Compares them while writes continue, and names the keys that differ. The exit status is 0 if all are
     /// identical, 1 if any differs, and 3 if the comparison is incomplete.
-    Verify(Box<verify::VerifyOptions>),
+    Verify(Box<verify::command::VerifyOptions>),
     /// Replace the data of a serving group or cluster from a backup or an archive
     ///
     /// It verifies the backup, checks the servers and asks. Bundled servers then switch to it atomically. On stock
     /// servers it saves the current data, writes the keys through the masters, and rolls back after a failure.
-    Restore(Box<backup::restore::RestoreOptions>),
+    Restore(Box<restore::RestoreOptions>),
     /// Create, inspect and reshape clusters: shards, slot moves and rebalancing
     Cluster {
         #[command(flatten, next_help_heading = "Connection options")]
@@ -244,7 +211,7 @@ enum Command {
         #[arg(value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]
-        fleet: config::fleet_options::FleetOptions,
+        fleet: FleetOptions,
         /// Write to this file instead of stdout, and write passwords to files next to it (mode 0600)
         #[arg(long, short, value_name = "FILE")]
         output: Option<PathBuf>,
@@ -256,7 +223,7 @@ enum Command {
     ///
     /// A file that an installed systemd unit reads is judged with that unit's user, credentials and
     /// directories. The exit status is 2 if any file has an error; warnings leave it at 0.
-    Check(config::check::CheckOptions),
+    Check(check::CheckOptions),
     /// Check an append-only file offline; with --fix, cut it before its first fault and keep the original
     ///
     /// It checks the format, the command names and the checksums, without running the commands. The exit status is 0
@@ -275,37 +242,6 @@ enum Command {
         #[arg(long, value_name = "DIR")]
         dir: Option<PathBuf>,
     },
-}
-
-/// An early exit of a command: its status and error message.
-#[derive(Debug)]
-struct Failure {
-    status: u8,
-    /// Empty if the error was already printed.
-    message: String,
-}
-
-impl Failure {
-    /// The operation failed (status 1).
-    fn new(message: impl Into<String>) -> Self {
-        Failure { status: 1, message: message.into() }
-    }
-
-    /// The command line or a file is invalid (status 2).
-    fn usage(message: impl Into<String>) -> Self {
-        Failure { status: 2, message: message.into() }
-    }
-
-    /// Exits with `status` and no message, because the error was already printed.
-    fn silent(status: u8) -> Self {
-        Failure { status, message: String::new() }
-    }
-}
-
-impl From<std::io::Error> for Failure {
-    fn from(error: std::io::Error) -> Self {
-        Failure::new(error.to_string())
-    }
 }
 
 pub fn main() -> ExitCode {
@@ -342,23 +278,23 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Up(options) => up::run(&options),
         Command::Init(options) => init::run(&options),
         Command::Certs(options) => init::certs::run(&options),
-        Command::Host(options) => init::hosts::run(&options),
+        Command::Host(options) => host::run(&options),
         Command::Server { args } => daemons::server(&cli.process, &args),
         Command::Sentinel { options } => daemons::sentinel(&cli.process, &options),
         Command::Peer { action } => admin::peer::run(&action),
         Command::Upgrade(options) => admin::upgrade::run(&options),
-        Command::Config(options) => admin::config::run(&options),
+        Command::Config(options) => config::run(&options),
         Command::Group(options) => admin::group::run(&options),
         Command::Replica { action } => admin::replica::run(&action),
         Command::Recover(options) => daemons::recover::run(&options),
         Command::Status { to, json, verbose } => inspect::status::run(&to, json, verbose),
         Command::Watch { to, json } => inspect::watch::run(&to, json),
-        Command::Failover(options) => admin::failover::run(&options),
+        Command::Failover(options) => failover::run(&options),
         Command::Migrate(options) => migrate::run(&options),
-        Command::Verify(options) => verify::run(&options),
+        Command::Verify(options) => verify::command::run(&options),
         Command::Archive(options) => archive::run(&cli.process, &options),
         Command::Backup(options) => backup::run(&options),
-        Command::Restore(options) => backup::restore::run(&options),
+        Command::Restore(options) => restore::run(&options),
         Command::Cluster { to, action } => cluster::run(&to, action),
         Command::Incidents { name, to, json } => inspect::incidents::list(&to, name.as_deref(), json),
         Command::Incident { id, to, json } => inspect::incidents::show(&to, &id, json),
@@ -375,11 +311,11 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Health(options) => daemons::health::run(&cli.process, &options),
         Command::Proxy(options) => daemons::proxy::run(&cli.process, &options),
         Command::Import { file, fleet, output, json } => {
-            config::import::run(&file, &fleet, output.as_ref(), json)
+            config_files::import::run(&file, &fleet, output.as_ref(), json)
         }
-        Command::Check(options) => config::check::run(&options),
+        Command::Check(options) => check::run(&options),
         Command::CheckAof(options) => check_aof::run(&options),
-        Command::Kubernetes(options) => kubernetes::run(*options),
+        Command::Kubernetes(options) => kubernetes::run(*options, |args| run(Cli::parse_from(args))),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "vedette", &mut script);
@@ -400,27 +336,6 @@ fn exit_with_parent(parent: i32) -> Result<(), Failure> {
     } else {
         Err(Failure::new(format!("the parent process {parent} is gone; not starting")))
     }
-}
-
-/// Writes to stdout. A closed pipe (`| head`) ends the command with status 0.
-fn print(bytes: impl AsRef<[u8]>) -> Result<(), Failure> {
-    let mut stdout = std::io::stdout().lock();
-    match stdout.write_all(bytes.as_ref()).and_then(|()| stdout.flush()) {
-        // The reader closed the pipe, as `| head` does.
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Err(Failure::silent(0)),
-        other => Ok(other?),
-    }
-}
-
-fn print_json(value: &impl serde::Serialize) -> Result<(), Failure> {
-    let mut text = serde_json::to_string_pretty(value).map_err(|error| Failure::new(error.to_string()))?;
-    text.push('\n');
-    print(text)
-}
-
-/// Prints the result of a command: `value` with `--json`, and otherwise `text`.
-fn print_result(json: bool, value: &impl serde::Serialize, text: impl AsRef<[u8]>) -> Result<(), Failure> {
-    if json { print_json(value) } else { print(text) }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! Does nothing if either variable is already set. A failed `exec` is not an error: the process only uses
 //! more memory.
 
-use crate::daemon::process::memory_meter::SMALL_HEAP_ENV;
+use crate::io::process::memory_meter::SMALL_HEAP_ENV;
 use std::os::unix::process::CommandExt;
 
 pub(super) fn ensure() {

@@ -1,21 +1,21 @@
 //! The host agent process: connects the agent state machine to its server and to the sentinels.
 
-use super::process::clock;
-use super::process::reload;
-use super::process::shutdown::Shutdown;
-use super::process::systemd::Notifier;
-use super::secrets::secret_file;
-use super::secrets::tls_files::{self, TlsClientFiles};
-use crate::agent::problem::LinkProblem;
-use crate::agent::{Action, Agent, Input, Peer, Plan};
-use crate::config::agent::AgentConfig;
-use crate::config::renames::Renames;
-use crate::config::tls::ClientFiles;
-use crate::model::TlsFault;
-use crate::net::dial::Dialer;
-use crate::net::link::{LinkEvent, Links, Route};
+use crate::base::config::agent::AgentConfig;
+use crate::base::config::renames::Renames;
+use crate::base::config::tls::ClientFiles;
+use crate::base::model::TlsFault;
+use crate::base::stdx::time::Duration;
+use crate::io::net::dial::Dialer;
+use crate::io::net::probe_link::{LinkEvent, Links, Route};
+use crate::io::process::clock;
+use crate::io::process::reload;
+use crate::io::process::shutdown::Shutdown;
+use crate::io::process::systemd::Notifier;
+use crate::io::secrets::secret_file;
+use crate::io::secrets::tls_files::{self, TlsClientFiles};
+use crate::sentinel::agent::problem::LinkProblem;
+use crate::sentinel::agent::{Action, Agent, Input, Peer, Plan};
 use crate::sentinel::{Auth, LinkError};
-use crate::stdx::time::Duration;
 use slog::{Logger, error, info, warn};
 use std::path::PathBuf;
 use tokio::sync::mpsc;

@@ -21,7 +21,7 @@ pub mod aof_writer {
 
 #[deprecated = "moved to `daemon::process::clock`"]
 pub mod clock {
-    pub use crate::daemon::process::clock::{mono, now, wall_micros};
+    pub use crate::io::process::clock::{mono, now, wall_micros};
 }
 
 #[deprecated = "moved to `daemon::delivery::hook_runner`"]
@@ -36,21 +36,19 @@ pub mod lock {
 
 #[deprecated = "moved to `daemon::process::logging`"]
 pub mod logging {
-    pub use crate::daemon::process::logging::{
+    pub use crate::io::process::logging::{
         LogFormat, LogGuard, LogLevel, level_name, level_named, set_level, start, start_in_file,
     };
 }
 
 #[deprecated = "moved to `daemon::process::memory_meter`"]
 pub mod memory_meter {
-    pub use crate::daemon::process::memory_meter::{
-        Counting, allocated_bytes, flush, purge, take_peak_bytes,
-    };
+    pub use crate::io::process::memory_meter::{Counting, allocated_bytes, flush, purge, take_peak_bytes};
 }
 
 #[deprecated = "moved to `daemon::process::reload`"]
 pub mod reload {
-    pub use crate::daemon::process::reload::{ReloadReason as Why, watch};
+    pub use crate::io::process::reload::{ReloadReason as Why, watch};
 }
 
 #[deprecated = "moved to `daemon::server::passwords`"]
@@ -72,7 +70,7 @@ pub mod server_loop {
 
 #[deprecated = "moved to `daemon::process::shutdown`"]
 pub mod shutdown {
-    pub use crate::daemon::process::shutdown::{Shutdown, Signals};
+    pub use crate::io::process::shutdown::{Shutdown, Signals};
 }
 
 #[deprecated = "moved to `daemon::server::snapshot_writer`"]
@@ -87,20 +85,21 @@ pub mod state_writer {
 
 #[deprecated = "moved to `daemon::process::systemd`"]
 pub mod systemd {
-    pub use crate::daemon::process::systemd::Notifier;
+    pub use crate::io::process::systemd::Notifier;
 }
 
 #[deprecated = "moved to `daemon::secrets::tls_files`"]
 pub mod tls_files {
-    pub use crate::daemon::secrets::tls_files::{
+    pub use crate::io::secrets::tls_files::{
         TlsClientFiles as Dialling, TlsServerFiles as Serving, log_reload_results as tell_of_reload, read,
     };
 }
 
-pub(super) mod in_drill {
-    #[deprecated = "use the name that this alias refers to"]
-    pub use crate::daemon::drill::{
-        DrillPlan as Order, DrillTarget as Field, FaultInjector as Hand, health_problems as whole,
-        preflight_check as rehearse, run_drill as conduct,
-    };
-}
+#[deprecated = "moved to `ops::drill::run`"]
+pub use crate::ops::drill::run as drill;
+
+#[deprecated = "moved to `io::process`"]
+pub use crate::io::process;
+
+#[deprecated = "moved to `io::secrets`"]
+pub use crate::io::secrets;

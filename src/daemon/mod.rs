@@ -2,17 +2,10 @@
 //! contains no decision logic.
 
 pub mod agent;
-pub(crate) mod archive;
 mod compat;
-pub(crate) mod data_client;
 pub mod delivery;
-pub mod drill;
-pub mod process;
-pub(crate) mod proxy;
-pub mod secrets;
 pub mod sentinel;
 pub mod server;
-pub(crate) mod verify;
 
 #[doc(hidden)]
 #[allow(deprecated)]

@@ -4,13 +4,13 @@
 //! so no backlog builds up for a hung server.
 
 use super::{Access, Place};
-use crate::model::Address;
-use crate::net::client::{Client, ClientError};
-use crate::net::clock;
-use crate::net::sentinel_query::{master_of, monitors_group};
-use crate::redlock::wire::{Exchange, Keys, Step, Way};
-use crate::redlock::{Answer, Input, Request};
-use crate::stdx::time::Instant;
+use crate::base::model::Address;
+use crate::base::stdx::time::Instant;
+use crate::io::net::client::{Client, ClientError};
+use crate::io::net::clock;
+use crate::io::net::sentinel_query::{master_of, monitors_group};
+use crate::lock::redlock::wire::{Exchange, Keys, Step, Way};
+use crate::lock::redlock::{Answer, Input, Request};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;

@@ -28,15 +28,16 @@
 //! ```
 
 mod member;
+pub mod redlock;
 
-pub use crate::model::auth::Auth;
+pub use crate::base::model::auth::Auth;
 
-pub use crate::model::Address;
-use crate::net::clock;
-pub use crate::net::dial::Dialer;
-pub use crate::net::link::Route;
-use crate::redlock::wire::Keys;
-use crate::redlock::{Action, BadPlan, Grant, Input, Lock, Loss, Plan, Refusal};
+pub use crate::base::model::Address;
+use crate::io::net::clock;
+pub use crate::io::net::dial::Dialer;
+pub use crate::io::net::probe_link::Route;
+use crate::lock::redlock::wire::Keys;
+use crate::lock::redlock::{Action, BadPlan, Grant, Input, Lock, Loss, Plan, Refusal};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};

@@ -3,7 +3,7 @@
 //! A server accepts a request that is larger than the whole budget. One client at a time is therefore exempt, and
 //! its buffers do not count against the others.
 
-use crate::resp::Limits;
+use crate::base::resp::Limits;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 

@@ -13,6 +13,7 @@ mod cluster;
 mod commands;
 mod context;
 mod framing;
+pub(crate) mod io;
 mod link;
 mod replies;
 mod request;
@@ -26,7 +27,7 @@ pub use close_reason::CloseReason;
 pub use shared::{Counter, InjectedBugs, Settings, Shared};
 pub use topology::{Shard, Topology};
 
-use crate::model::Address;
+use crate::base::model::Address;
 use std::sync::Arc;
 
 /// One attempt to connect to a server. A client never uses an ID twice.

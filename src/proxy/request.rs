@@ -3,8 +3,8 @@
 use super::commands::{self, Class};
 use super::replies::Sequence;
 use super::topology::{HOME, Topology};
-use crate::model::cluster::{Slot, SlotSet};
-use crate::stdx::time::Instant;
+use crate::base::model::cluster::{Slot, SlotSet};
+use crate::base::stdx::time::Instant;
 use bytes::Bytes;
 
 /// A period in which a server keeps a connection's WATCH and MULTI. A refusal or a new connection ends it.

@@ -2,7 +2,7 @@
 
 use super::budget::Budget;
 use super::commands::{CommandTable, ScriptCache};
-use crate::stdx::time::Duration;
+use crate::base::stdx::time::Duration;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

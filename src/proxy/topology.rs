@@ -1,7 +1,7 @@
 //! The masters that the proxy serves, and the slots of each. A group is one shard without routing.
 
-use crate::model::Address;
-use crate::model::cluster::{ClusterMap, SLOT_COUNT, Slot, SlotSet};
+use crate::base::model::Address;
+use crate::base::model::cluster::{ClusterMap, SLOT_COUNT, Slot, SlotSet};
 use std::collections::BTreeSet;
 use std::fmt;
 

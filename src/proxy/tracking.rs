@@ -1,9 +1,9 @@
 //! The options of `CLIENT TRACKING`, the requests that restore them, and the invalidation of a whole cache.
 
-use crate::resp::{Protocol, Writer, encode};
-use crate::session::client_ids;
-use crate::session::tracking::{CHANNEL, Mode};
-use crate::stdx::number::parse_i64;
+use crate::base::resp::{Protocol, Writer, encode};
+use crate::base::session::client_ids;
+use crate::base::session::tracking::{CHANNEL, Mode};
+use crate::base::stdx::number::parse_i64;
 use std::collections::BTreeSet;
 
 pub(super) const TRACKING_OFF: &[u8] = b"*3\r\n$6\r\nCLIENT\r\n$8\r\nTRACKING\r\n$3\r\nOFF\r\n";

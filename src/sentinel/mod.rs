@@ -24,10 +24,12 @@
 //! | `api` | `ApiSnapshot` | replies to clients, the status and EXPLAIN, built from read-only state |
 //! | `node` | [`Sentinel`] | owns the components and routes inputs and decisions between them |
 
+pub mod agent;
 pub mod api;
 mod archives;
 mod cluster;
 mod compat;
+pub mod consensus;
 pub mod drill;
 mod failover;
 pub mod fleet;
@@ -41,14 +43,13 @@ mod replicas;
 mod rule;
 mod shared_state;
 
-use crate::config::Secret;
-use crate::config::hooks::HookConfig;
-use crate::consensus;
-pub use crate::model::auth::Auth;
-use crate::model::drill::Scorecard;
-use crate::model::event::{Event, EventKind};
-use crate::model::{Address, Epoch, NodeId, TlsFault};
-use crate::resp::Reply;
+use crate::base::config::Secret;
+use crate::base::config::hooks::HookConfig;
+pub use crate::base::model::auth::Auth;
+use crate::base::model::drill::Scorecard;
+use crate::base::model::event::{Event, EventKind};
+use crate::base::model::{Address, Epoch, NodeId, TlsFault};
+use crate::base::resp::Reply;
 pub use failover::pre_hook::Verdict;
 pub use fleet::command::Command;
 pub use fleet::command::failover_args::{FailoverRequest, Switchover};
@@ -65,7 +66,7 @@ pub use node::{Sentinel, StartError, recovery};
 use std::collections::BTreeMap;
 
 /// The id of an inbound client connection, assigned by the caller.
-pub use crate::session::SessionId;
+pub use crate::base::session::SessionId;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use compat::*;
@@ -143,7 +144,7 @@ pub enum Input {
         verdict: Verdict,
     },
     /// This node's webhook delivery progress.
-    Webhook(crate::model::webhook::Progress),
+    Webhook(crate::base::model::webhook::Progress),
     /// The drill that this node runs has ended, with any outcome.
     DrillEnded {
         card: Box<Scorecard>,
@@ -211,7 +212,7 @@ pub enum Action {
     Respond { session: SessionId, bytes: Vec<u8> },
     /// Assigns this webhook's deliveries to this node (`None`: to another node). Repeated when an operator
     /// changes the webhook.
-    Webhook { name: String, office: Option<crate::model::webhook::WebhookAssignment> },
+    Webhook { name: String, office: Option<crate::base::model::webhook::WebhookAssignment> },
     /// Assigns scripts and hooks to this node, except those in `done` (`None`: to another node).
     Errands { done: Option<hooks::queue::Done> },
     /// Ask this hook, within its deadline, whether the failover of this epoch may go on; the body is JSON.

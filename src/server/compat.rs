@@ -2,10 +2,10 @@
 
 #![allow(deprecated)]
 
-use crate::resp::command::Command;
-use crate::resp::spec::CommandSpec;
+use crate::base::resp::command::Command;
+use crate::base::resp::spec::CommandSpec;
+use crate::base::session::acl::catalogue;
 use crate::server::{Handler, ServerRow};
-use crate::session::acl::catalogue;
 
 /// The spec and handler of a server-level command.
 #[derive(Clone, Copy)]
@@ -100,7 +100,7 @@ pub mod execute {}
 
 #[deprecated = "moved to `server::shared::gate`"]
 pub mod gate {
-    pub use crate::server::shared::gate::{Durability as Proof, Gate};
+    pub use crate::server::common::gate::{Durability as Proof, Gate};
 }
 
 #[deprecated = "moved to `server::metrics::latency`"]
@@ -141,7 +141,7 @@ pub mod stats {
 
 #[deprecated = "moved to `server::shared::table`"]
 pub mod table {
-    pub use crate::server::shared::table::{CommandId, Entry, LookupError as Misfit, Run, Table};
+    pub use crate::server::common::table::{CommandId, Entry, LookupError as Misfit, Run, Table};
 }
 
 #[deprecated = "moved to `server::pipeline::transaction`"]
@@ -183,7 +183,7 @@ pub(super) mod in_admin {
 
     #[deprecated = "the command row finds the keys"]
     pub mod keys {
-        use crate::resp::spec::CommandSpec;
+        use crate::base::resp::spec::CommandSpec;
         use crate::server::compat::command;
 
         pub fn positions(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<usize> {
@@ -244,15 +244,15 @@ pub(super) mod in_migrate {
 
 #[deprecated = "moved to `server::pipeline::notify`"]
 pub mod notify {
-    pub use crate::commands::notify::{Event, ExecutedWrite as Happened};
+    pub use crate::data::commands::notify::{Event, ExecutedWrite as Happened};
 
-    use crate::commands::notify::Events;
+    use crate::data::commands::notify::Events;
 
     impl<'a> Happened<'a> {
         /// Emits the command's events and returns whether its row declares any.
         #[doc(hidden)]
         pub fn events(&self, exists: &dyn Fn(usize, &[u8]) -> bool, emit: &mut dyn FnMut(Event<'a>)) -> bool {
-            let Some(row) = crate::commands::find(self.name.as_bytes()) else { return false };
+            let Some(row) = crate::data::commands::find(self.name.as_bytes()) else { return false };
             Events { write: self, exists, sink: emit }.apply(row.notify)
         }
     }
@@ -335,7 +335,7 @@ pub(super) mod in_script {
 
     #[deprecated = "the command row has these flags"]
     pub mod manners {
-        use crate::resp::spec::{ALLOW_BUSY, Flags, MAY_REPLICATE, NO_SCRIPT, PUBSUB};
+        use crate::base::resp::spec::{ALLOW_BUSY, Flags, MAY_REPLICATE, NO_SCRIPT, PUBSUB};
         use crate::server::compat::command;
         use crate::server::pipeline::admit::is_allowed_while_busy;
 
@@ -361,12 +361,12 @@ pub(super) mod in_script {
 
 pub(super) mod in_supervised {
     #[deprecated = "use the name that this alias refers to"]
-    pub use crate::server::supervised::{AssignedRole as Told, LeaseSource as VouchedBy};
+    pub use crate::server::supervision::state::{AssignedRole as Told, LeaseSource as VouchedBy};
 }
 
 pub(super) mod in_supervised_record {
     #[deprecated = "use the name that this alias refers to"]
-    pub use crate::server::supervised::record::AssignedRole as Told;
+    pub use crate::server::supervision::state::record::AssignedRole as Told;
 }
 
 pub(super) mod in_function {
@@ -388,3 +388,9 @@ pub(super) mod in_supervised_commands {
     #[deprecated = "the server builds its table from the command rows"]
     pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::supervision::ROWS);
 }
+
+#[deprecated = "moved to `server::common`"]
+pub use crate::server::common as shared;
+
+#[deprecated = "moved to `server::supervision::state`"]
+pub use crate::server::supervision::state as supervised;

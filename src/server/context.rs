@@ -1,16 +1,16 @@
 //! The state that all components use. The engine lends it to one component at a time.
 
-use crate::config::server::ServerConfig;
-use crate::model::RunId;
-use crate::server::completion::Completions;
+use crate::base::config::server::ServerConfig;
+use crate::base::model::RunId;
+use crate::base::session::outbox::Hold;
+use crate::base::session::{Hub, HubSettings, PortCallbacks, Session, SessionId};
+use crate::base::stdx::Rng;
+use crate::base::stdx::time::{Duration, Now};
+use crate::data::store::Keyspace;
+use crate::server::common::table::Table;
 use crate::server::metrics::{Metrics, Recorder};
-use crate::server::shared::table::Table;
+use crate::server::proxied::records::Completions;
 use crate::server::{Action, Gate, Level};
-use crate::session::outbox::Hold;
-use crate::session::{Hub, HubSettings, PortCallbacks, Session, SessionId};
-use crate::stdx::Rng;
-use crate::stdx::time::{Duration, Now};
-use crate::store::Keyspace;
 use bytes::Bytes;
 use std::sync::Arc;
 

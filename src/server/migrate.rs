@@ -7,18 +7,18 @@
 //! Redis, bounded by the command's timeout.
 
 use super::Action;
-use crate::commands::CommandError;
-use crate::model::Address;
-use crate::resp::command::prelude::*;
-use crate::resp::encode;
+use crate::base::model::Address;
+use crate::base::resp::command::prelude::*;
+use crate::base::resp::encode;
+use crate::base::session::outbox::Hold;
+use crate::base::session::pause::PauseReason;
+use crate::base::session::{Close, GateDecision, SessionId};
+use crate::base::stdx::number::parse_i64;
+use crate::base::stdx::time::{Duration, Now};
+use crate::data::commands::CommandError;
 #[doc(hidden)]
 pub use crate::server::compat::in_migrate::*;
 use crate::server::context::Context;
-use crate::session::outbox::Hold;
-use crate::session::pause::PauseReason;
-use crate::session::{Close, GateDecision, SessionId};
-use crate::stdx::number::parse_i64;
-use crate::stdx::time::{Duration, Now};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;

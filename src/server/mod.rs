@@ -13,16 +13,14 @@
 pub mod admin;
 pub mod blocking;
 pub mod cluster;
+pub mod common;
 mod compat;
-mod completion;
 mod context;
 mod durability;
 mod engine;
 pub mod function;
-mod group_state;
 mod injected_bugs;
 pub mod memory;
-mod messages;
 pub mod metrics;
 pub mod migrate;
 pub mod persistence;
@@ -32,32 +30,31 @@ pub mod replication;
 #[doc(hidden)]
 pub mod restore;
 pub mod script;
-pub mod shared;
-pub mod supervised;
-mod supervisor;
+mod shared_state;
+pub mod supervision;
 
-use crate::commands::CommandError;
-use crate::config::Secret;
-use crate::config::server::compatibility::Compatibility;
-use crate::model::{Address, GroupId};
-use crate::resp::Writer;
-use crate::resp::command::Row;
-use crate::session::acl::Order;
-use crate::session::{Session, SessionId};
-use crate::stdx::time::{Duration, Now};
-use crate::store::garbage::Garbage;
+use crate::base::config::Secret;
+use crate::base::config::server::compatibility::Compatibility;
+use crate::base::model::{Address, GroupId};
+use crate::base::resp::Writer;
+use crate::base::resp::command::Row;
+use crate::base::session::acl::Order;
+use crate::base::session::{Session, SessionId};
+use crate::base::stdx::time::{Duration, Now};
+use crate::data::commands::CommandError;
+use crate::data::store::garbage::Garbage;
 use bytes::Bytes;
+pub use common::gate::Gate;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use compat::*;
 pub use engine::Server;
 pub(crate) use engine::commands::all_commands;
-pub(crate) use group_state::{Lines, OnDisk, ReadOnDisk};
 #[doc(hidden)]
 pub use injected_bugs::CompletionBugs;
 pub use injected_bugs::InjectedBugs;
 use replication::divergent::{Content, Diverged};
-pub use shared::gate::Gate;
+pub(crate) use shared_state::{Lines, OnDisk, ReadOnDisk};
 
 /// The Redis version that the server reports unless `redis-compatibility` selects another.
 pub const REDIS_VERSION: &str = Compatibility::Default.redis_version();
@@ -90,7 +87,7 @@ pub enum Input {
     /// An event of a connection that `Action::Link` opened.
     Link(cluster::link::LinkEvent),
     /// The map of an `Action::StoreMap` is on disk.
-    MapStored { cluster_id: crate::model::GroupId, layout: u64 },
+    MapStored { cluster_id: crate::base::model::GroupId, layout: u64 },
     /// A result of [`Action::Restore`].
     Restore(restore::job::Event),
     /// An attempt to execute [`Action::StoreSharedState`] has ended. A failed one is repeated.
@@ -129,7 +126,7 @@ pub enum Action {
     BaseBegin,
     /// Compress and append a part. Completes with `Input::SnapshotPartWritten`.
     SnapshotPart {
-        part: crate::rdb::Part,
+        part: crate::data::rdb::Part,
         /// The snapshot is urgent: SAVE, a flush, a replica or a shutdown is waiting for it.
         in_haste: bool,
     },
@@ -154,12 +151,12 @@ pub enum Action {
     /// Write the record to the state file. Completes with `Input::Kept` once it is on disk.
     Keep {
         ticket: u64,
-        record: supervised::Record,
+        record: supervision::state::Record,
     },
     /// Like `Keep`, for a server that has a group ID. The ID is stored with the record.
     KeepWithGroupId {
         ticket: u64,
-        record: supervised::Record,
+        record: supervision::state::Record,
         group_id: GroupId,
     },
     /// Write the content to the report's file in the data directory. Completes with `Input::DivergentKept`.

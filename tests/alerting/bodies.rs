@@ -3,12 +3,12 @@
 
 use serde_json::Value;
 use std::path::Path;
-use vedette::alerts::{FORMATS, Files, Target, request};
-use vedette::config::webhook::WebhookConfig;
-use vedette::model::Address;
-use vedette::model::event::{Event, EventKind, Severity};
-use vedette::stdx::calendar::rfc3339;
-use vedette::stdx::time::Wall;
+use vedette::base::config::webhook::WebhookConfig;
+use vedette::base::model::Address;
+use vedette::base::model::event::{Event, EventKind, Severity};
+use vedette::base::stdx::calendar::rfc3339;
+use vedette::base::stdx::time::Wall;
+use vedette::monitoring::alerts::{FORMATS, Files, Target, request};
 
 const KEY: &str = "R0123456789abcdefghijklmnopqrstu";
 

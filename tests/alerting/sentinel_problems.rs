@@ -4,7 +4,7 @@ use super::receiver::Receiver;
 use super::tools::PATIENCE;
 use crate::support::fleet::{Daemon, Fleet, PATIENT_RAFT};
 use crate::support::{Ended, Wire, spawn_vedette, vedette};
-use vedette::model::status::Status;
+use vedette::base::model::status::Status;
 
 fn webhook(receiver: &Receiver) -> String {
     format!("webhooks: [{{ name: ops, url: \"http://127.0.0.1:{}/hook\" }}]\n", receiver.port)

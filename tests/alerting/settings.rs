@@ -210,7 +210,7 @@ fn heartbeats_follow_their_url_file_and_keep_it_secret() {
         ("events: [+heartbeat]", "is needed for +heartbeat"),
     ] {
         let errors =
-            vedette::config::sentinel::parse(&valid.replace("heartbeat-seconds: 1", keys)).unwrap_err();
+            vedette::base::config::sentinel::parse(&valid.replace("heartbeat-seconds: 1", keys)).unwrap_err();
         assert!(format!("{errors:?}").contains(message), "{errors:?}");
     }
 }

@@ -24,8 +24,8 @@ fn committed_event_ids(fleet: &Fleet) -> BTreeSet<u64> {
     // The catalogue defines which kinds are delivered. Unknown kinds cannot be in the log.
     let delivered = |event: &&Value| {
         let kind = event["kind"].as_str().unwrap();
-        let row = vedette::model::event::EventKind::parse(kind).unwrap().row();
-        row.severity >= vedette::model::event::Severity::Notice
+        let row = vedette::base::model::event::EventKind::parse(kind).unwrap().row();
+        row.severity >= vedette::base::model::event::Severity::Notice
     };
     ["events", "newer_events"]
         .into_iter()

@@ -7,7 +7,7 @@ use std::io::Write;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 #[test]
 fn crash_loses_no_acked_write_with_fsync_always() {

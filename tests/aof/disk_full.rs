@@ -8,7 +8,7 @@ use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// A private tmpfs that is unmounted when the holder process exits.
 pub(crate) struct Disk {

@@ -4,7 +4,7 @@ use super::{await_aof_written, check_aof, files, rewrite};
 use crate::replication::{ALL_TYPES, content};
 use crate::support::{Process, eventually};
 use std::path::Path;
-use vedette::resp::encode;
+use vedette::base::resp::encode;
 
 const LATER: &[&str] = &[
     "APPEND text more",
@@ -138,7 +138,7 @@ fn scripts_in_aof_are_executed() {
     encode::command(&mut bytes, &["SELECT", "0"]);
     encode::command(&mut bytes, &["EVAL", script, "1", "by:text", "one"]);
     encode::command(&mut bytes, &["SCRIPT", "LOAD", "redis.call('INCRBY', KEYS[1], 7) return 'x'"]);
-    let digest = vedette::stdx::sha1::hex(b"redis.call('INCRBY', KEYS[1], 7) return 'x'");
+    let digest = vedette::base::stdx::sha1::hex(b"redis.call('INCRBY', KEYS[1], 7) return 'x'");
     encode::command(&mut bytes, &["EVALSHA", &digest, "1", "by:digest"]);
     std::fs::write(super::last_increment(&server), bytes).unwrap();
     start(&mut server);

@@ -4,7 +4,7 @@
 use super::{check_aof, last_increment, rewrite};
 use crate::replication::{info, offset};
 use crate::support::{Process, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn supervised_master() -> Process {
     let master = Process::vedette(&["--appendonly", "yes", "--appendfsync", "always"]);

@@ -3,7 +3,7 @@
 use super::{await_aof_written, check_aof, info};
 use crate::replication::{content, follow, follows, offset};
 use crate::support::{Process, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn stat(server: &Process, field: &str) -> u64 {
     let reply = server.connect().line("INFO stats");

@@ -3,7 +3,7 @@
 use super::{await_aof_written, check_aof, info, rewrite, rewrites};
 use crate::replication::content;
 use crate::support::{Process, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 #[test]
 fn enabling_aof_at_runtime_includes_existing_data() {

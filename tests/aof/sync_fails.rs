@@ -4,7 +4,7 @@ use super::{check_aof, info};
 use crate::support::{Process, Wire, eventually};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 const SHIM: &str = r#"
 #define _GNU_SOURCE

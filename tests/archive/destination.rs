@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::SystemTime;
 use tempfile::{NamedTempFile, TempDir, TempPath};
-use vedette::stdx::{calendar::rfc3339, time::Wall};
+use vedette::base::stdx::calendar::rfc3339;
+use vedette::base::stdx::time::Wall;
 
 /// `vedette` without the developer's credentials, proxies and profile, so that it stays on loopback.
 pub(super) fn command() -> Command {

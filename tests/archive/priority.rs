@@ -19,7 +19,10 @@ fn fill(port: u16) {
     for key in 0..32 {
         getrandom::fill(&mut value).unwrap();
         let mut request = Vec::new();
-        vedette::resp::encode::command(&mut request, &[&b"SET"[..], key.to_string().as_bytes(), &value]);
+        vedette::base::resp::encode::command(
+            &mut request,
+            &[&b"SET"[..], key.to_string().as_bytes(), &value],
+        );
         wire.send_raw(&request);
         assert_eq!(wire.next().unwrap().error(), None);
     }

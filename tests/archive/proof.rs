@@ -10,8 +10,10 @@ use crate::support::{DEADLINE, Peer, Process};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::time::Duration;
-use vedette::model::cluster::key_slot;
-use vedette::stdx::{Rng, calendar::rfc3339, time::Wall};
+use vedette::base::model::cluster::key_slot;
+use vedette::base::stdx::Rng;
+use vedette::base::stdx::calendar::rfc3339;
+use vedette::base::stdx::time::Wall;
 
 const SHARDS: [&str; 2] = ["shard-1", "shard-2"];
 
@@ -138,7 +140,7 @@ fn prove(mut subject: Subject, data: Data, mut judge: Process, default_failovers
         }
         judge.kill();
         judge.restart();
-        let keyspace = vedette::rdb::load(File::open(&file).unwrap(), 1, None).unwrap().keyspace;
+        let keyspace = vedette::data::rdb::load(File::open(&file).unwrap(), 1, None).unwrap().keyspace;
         distance_ms = distance_ms.max(record.check(at_ms, &mut judge.connect(), &keyspace, &moved));
     }
     println!(

@@ -20,7 +20,10 @@ pub(super) fn write_random(port: u16, keys: impl Iterator<Item = usize>) {
     for key in keys {
         getrandom::fill(&mut value).unwrap();
         let mut request = Vec::new();
-        vedette::resp::encode::command(&mut request, &[&b"SET"[..], key.to_string().as_bytes(), &value]);
+        vedette::base::resp::encode::command(
+            &mut request,
+            &[&b"SET"[..], key.to_string().as_bytes(), &value],
+        );
         wire.send_raw(&request);
         assert_eq!(wire.next().unwrap().error(), None);
     }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, SystemTime};
-use vedette::resp::Reply;
-use vedette::store::Keyspace;
+use vedette::base::resp::Reply;
+use vedette::data::store::Keyspace;
 
 pub(super) const TAGS: usize = 8;
 const TOLERANCE_MS: u64 = 1000;

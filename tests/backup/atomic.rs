@@ -8,8 +8,8 @@ use crate::support::{DEADLINE, Ended, Wire};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Write};
 use std::process::Child;
-use vedette::model::restore::{RestorePhase, Served};
-use vedette::resp::Reply;
+use vedette::base::model::restore::{RestorePhase, Served};
+use vedette::base::resp::Reply;
 
 const KEYS: i64 = 10_000;
 

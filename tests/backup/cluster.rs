@@ -4,8 +4,8 @@ use super::Operator;
 use super::data::{KEYS, contents, fill, run};
 use crate::support::fleet::Cluster;
 use crate::support::{Process, Wire};
-use vedette::model::cluster::status::MoveState;
-use vedette::resp::Reply;
+use vedette::base::model::cluster::status::MoveState;
+use vedette::base::resp::Reply;
 
 const PLAIN_KEYS: u64 = 300;
 

@@ -2,7 +2,7 @@
 
 use crate::support::{Process, Wire};
 use std::collections::BTreeMap;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 pub const LIBRARY: &str = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
 /// The number of keys that `fill` writes.
@@ -60,7 +60,7 @@ fn sorted(reply: &Reply, width: usize) -> Vec<String> {
 
 fn text(replies: &[Reply]) -> String {
     let one = |reply: &Reply| match (reply.as_bytes(), reply.as_array()) {
-        (Some(bytes), _) => vedette::stdx::sha1::hex(bytes),
+        (Some(bytes), _) => vedette::base::stdx::sha1::hex(bytes),
         (_, Some(items)) => format!("[{}]", text(items)),
         _ => format!("{reply:?}"),
     };
@@ -78,7 +78,7 @@ fn describe(wire: &mut Wire, key: &str) -> String {
         "stream" => text(&[ask("XRANGE # - +"), ask("XINFO GROUPS #"), ask("XPENDING # g")]),
         other => panic!("{key} has the type {other}"),
     };
-    format!("{} expires {:?}", vedette::stdx::sha1::hex(value.as_bytes()), ask("PEXPIRETIME #"))
+    format!("{} expires {:?}", vedette::base::stdx::sha1::hex(value.as_bytes()), ask("PEXPIRETIME #"))
 }
 
 /// Every key of these servers in the given databases, and their function libraries.

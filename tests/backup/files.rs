@@ -1,8 +1,8 @@
 //! Verification without servers.
 
 use super::Operator;
-use vedette::backup::{self, Manifest, Snapshot};
-use vedette::model::cluster::SlotSet;
+use vedette::base::model::cluster::SlotSet;
+use vedette::data::backup::{self, Manifest, Snapshot};
 
 const RDB: &[u8] = include_bytes!("../fuzz/corpus/backups/group");
 pub const ARCHIVE: &[u8] = include_bytes!("../fuzz/corpus/backups/cluster");

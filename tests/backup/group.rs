@@ -5,7 +5,7 @@ use super::data::{KEYS, contents, fill, run};
 use crate::support::fleet::{Data, Fleet, info_field};
 use crate::support::{DEADLINE, Ended, Peer, Wire, eventually};
 use std::os::unix::fs::PermissionsExt;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 const DATABASES: &[u32] = &[0, 3];
 

@@ -6,7 +6,7 @@ use super::group::start;
 use crate::support::fleet::{Data, Fleet, info_field};
 use crate::support::{DEADLINE, Ended, Wire, eventually};
 use rustix::process::{Pid, Signal, kill_process};
-use vedette::model::restore::RestorePhase;
+use vedette::base::model::restore::RestorePhase;
 
 fn await_phase(fleet: &Fleet, phase: RestorePhase) {
     fleet.wait(&format!("the restore is {phase:?}"), DEADLINE, || {

@@ -2,8 +2,8 @@
 
 use super::mock_sentinel::{MockCluster, node};
 use crate::support::{Authority, Process, eventually, free_port, redis_cli};
-use vedette::model::cluster::{SlotSet, key_slot};
-use vedette::resp::Reply;
+use vedette::base::model::cluster::{SlotSet, key_slot};
+use vedette::base::resp::Reply;
 
 /// Arguments are separated by spaces, or by `|` if the line has one.
 #[rustfmt::skip]

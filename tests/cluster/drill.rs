@@ -2,7 +2,7 @@
 
 use crate::support::fleet::Cluster;
 use crate::support::{Ended, Wire, spawn_vedette};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 #[test]
 fn live_drill_on_a_shard_uses_its_slots_and_leaves_no_keys() {

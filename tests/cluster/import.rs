@@ -8,9 +8,9 @@ use std::process::Child;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
-use vedette::model::cluster::SlotSet;
-use vedette::model::status::Status;
-use vedette::resp::Reply;
+use vedette::base::model::cluster::SlotSet;
+use vedette::base::model::status::Status;
+use vedette::base::resp::Reply;
 
 /// Uneven and not contiguous, so that an even split cannot pass for a copy of it.
 const LAYOUT: [&str; 3] = ["0-999,16383", "1000-8999", "9000-16382"];

@@ -3,7 +3,7 @@
 use super::workload::{Client, Writer, keys_in};
 use crate::support::fleet::{Cluster, report};
 use crate::support::{DEADLINE, Ended, Wire};
-use vedette::model::cluster::{ExportPhase, SlotSet};
+use vedette::base::model::cluster::{ExportPhase, SlotSet};
 
 /// Each point of `DEBUG CLUSTER-HOLD-MOVE`, and the phase that the source reports there.
 const HOLD_POINTS: [(&str, ExportPhase); 5] = [

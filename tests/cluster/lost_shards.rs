@@ -6,8 +6,8 @@ use crate::support::{Ended, Process, Wire, eventually_with_logs, free_ports, spa
 use serde_json::json;
 use std::fs;
 use std::path::PathBuf;
-use vedette::model::cluster::{ClusterMap, ExportPhase, SlotSet};
-use vedette::model::status::Status;
+use vedette::base::model::cluster::{ClusterMap, ExportPhase, SlotSet};
+use vedette::base::model::status::Status;
 
 /// The cluster `c` of the groups `s0`, `s1` and so on. Unlike with `vedette up`, a killed process stays down.
 struct Fleet {
@@ -184,7 +184,7 @@ fn names(shards: &[usize]) -> Vec<String> {
 /// The keys in these slots that `Fleet::start` stores.
 fn keys(first: u16, last: u16) -> Vec<String> {
     let mut keys = keys_in(&SlotSet::all(), "key", 60);
-    keys.retain(|key| (first..=last).contains(&vedette::model::cluster::key_slot(key.as_bytes())));
+    keys.retain(|key| (first..=last).contains(&vedette::base::model::cluster::key_slot(key.as_bytes())));
     assert!(!keys.is_empty());
     keys
 }

@@ -3,11 +3,11 @@
 
 use crate::replication::{follows, info};
 use crate::support::{Process, Wire, eventually};
-use vedette::model::cluster::{
+use vedette::base::model::cluster::{
     ClusterMap, MapVersion, MoveAttempt, Node, SLOT_COUNT, ServerReport, Shard, Slot, SlotSet, key_slot,
 };
-use vedette::model::{Address, GroupId};
-use vedette::resp::Reply;
+use vedette::base::model::{Address, GroupId};
+use vedette::base::resp::Reply;
 
 pub struct MockCluster {
     /// The next map to send. A test that edits it calls [`MockCluster::publish`].

@@ -7,9 +7,9 @@ use crate::support::scan::{self, Scan};
 use crate::support::{Process, Wire, eventually};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use vedette::model::cluster::{ExportPhase, ExportReport, SlotSet};
-use vedette::resp::{Reply, encode};
-use vedette::stdx::Rng;
+use vedette::base::model::cluster::{ExportPhase, ExportReport, SlotSet};
+use vedette::base::resp::{Reply, encode};
+use vedette::base::stdx::Rng;
 
 const MOVING_SLOTS: u16 = 20;
 /// An expiry time that no test reaches.
@@ -476,7 +476,7 @@ fn scripts_functions_and_script_effects_move() {
     }
     // Scripts from EVAL move too, and only they can be evicted afterwards.
     let mut target = cluster.master(1).connect();
-    let digests = ["return", script].map(|text| vedette::stdx::sha1::hex(text.as_bytes()));
+    let digests = ["return", script].map(|text| vedette::base::stdx::sha1::hex(text.as_bytes()));
     let exists = ["SCRIPT", "EXISTS", &digests[0], &digests[1]];
     assert_eq!(target.ask(&exists).as_array().unwrap(), [1, 1].map(Reply::Integer));
     for number in 0..500 {

@@ -4,7 +4,7 @@ use super::moves::{
     abort, await_error, await_phase, await_stored_keys, begin, commit, fill, hold, info_field, run, run_all,
     start,
 };
-use vedette::model::cluster::ExportPhase;
+use vedette::base::model::cluster::ExportPhase;
 
 #[test]
 fn full_cache_evicts_its_own_keys_for_a_move_that_can_fit() {

@@ -6,7 +6,7 @@ use super::moves::{
     start, stored_keys, tags,
 };
 use crate::support::eventually;
-use vedette::model::cluster::ExportPhase;
+use vedette::base::model::cluster::ExportPhase;
 
 #[test]
 fn a_target_with_snapshots_saves_the_keys_once_before_the_freeze() {

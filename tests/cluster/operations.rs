@@ -4,8 +4,8 @@ use super::workload::{Client, Writer, keys_in};
 use crate::support::fleet::{Cluster, info_field, report};
 use crate::support::{Ended, Process, Wire, spawn_vedette};
 use rustix::process::{Pid, Signal, kill_process};
-use vedette::model::cluster::SlotSet;
-use vedette::model::cluster::status::MoveState;
+use vedette::base::model::cluster::SlotSet;
+use vedette::base::model::cluster::status::MoveState;
 
 fn slot_counts(fleet: &Cluster) -> Vec<usize> {
     let mut counts: Vec<usize> = fleet.layout().iter().map(|(_, slots)| slots.len()).collect();

@@ -2,7 +2,7 @@
 
 use crate::support::Wire;
 use crate::support::fleet::{CLUSTER, Cluster};
-use vedette::model::cluster::status::Plan;
+use vedette::base::model::cluster::status::Plan;
 
 #[test]
 fn a_weaker_target_gets_slots_only_from_an_operator_and_large_moves_share_a_snapshot() {

@@ -6,9 +6,9 @@ use crate::support::ReadSome;
 use crate::support::{Authority, Process, Wire, eventually, free_port};
 use std::io::Write;
 use std::net::TcpListener;
-use vedette::model::cluster::{Announcement, Node};
-use vedette::model::{Address, GroupId};
-use vedette::resp::Reply;
+use vedette::base::model::cluster::{Announcement, Node};
+use vedette::base::model::{Address, GroupId};
+use vedette::base::resp::Reply;
 
 fn subscribe(server: &Process, command: &str, channel: &str) -> Wire {
     let mut wire = server.connect();

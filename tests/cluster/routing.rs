@@ -2,9 +2,9 @@
 
 use super::mock_sentinel::{MockCluster, await_blocked, moved, report};
 use crate::support::{Process, WAIT_FOR_CLIENTS_SCRIPT, Wire, eventually};
-use vedette::model::GroupId;
-use vedette::model::cluster::{ClusterMap, ExportPhase, SlotSet, key_slot};
-use vedette::resp::Reply;
+use vedette::base::model::GroupId;
+use vedette::base::model::cluster::{ClusterMap, ExportPhase, SlotSet, key_slot};
+use vedette::base::resp::Reply;
 
 fn slot_of(key: &str) -> SlotSet {
     [key_slot(key.as_bytes())].into_iter().collect()

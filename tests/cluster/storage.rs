@@ -4,8 +4,8 @@ use crate::replication::follow;
 use crate::support::{Process, free_port};
 use std::io::Write;
 use std::process::Command;
-use vedette::model::cluster::key_slot;
-use vedette::resp::{Reply, encode};
+use vedette::base::model::cluster::key_slot;
+use vedette::base::resp::{Reply, encode};
 
 fn slot_len(server: &Process, key: &str) -> Reply {
     server.connect().line(&format!("CLUSTER COUNTKEYSINSLOT {}", key_slot(key.as_bytes())))

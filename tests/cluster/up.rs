@@ -4,8 +4,8 @@ use super::workload::{Client, Writer, keys_in};
 use crate::support::fleet::{CLUSTER, Cluster, port_of, report};
 use crate::support::{Ended, Wire, spawn_vedette};
 use serde_json::Value;
-use vedette::model::cluster::SlotSet;
-use vedette::resp::Reply;
+use vedette::base::model::cluster::SlotSet;
+use vedette::base::resp::Reply;
 
 #[test]
 fn the_json_line_describes_a_usable_cluster_that_resumes_with_its_data() {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use vedette::model::cluster::{SlotSet, key_slot};
-use vedette::resp::Reply;
+use vedette::base::model::cluster::{SlotSet, key_slot};
+use vedette::base::resp::Reply;
 
 /// Follows `MOVED` and nothing else, so that tests see every other error.
 pub struct Client {

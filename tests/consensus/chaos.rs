@@ -2,8 +2,8 @@
 //! entries in the same order, and no applied entry may be lost.
 
 use super::fleet::Fleet;
-use vedette::consensus::Change;
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
+use vedette::sentinel::consensus::Change;
 
 struct AppliedLog {
     /// The longest sequence of values applied by any node.

@@ -2,12 +2,12 @@
 //! The seed determines the run.
 
 use std::collections::{BTreeMap, BTreeSet};
-use vedette::consensus::{
+use vedette::base::model::NodeId;
+use vedette::base::stdx::time::Now;
+use vedette::sentinel::consensus::{
     Action, Change, ChangeError, Consensus, Input, MAX_STATE, Members, Persist, ProposeError, Settings,
     StartError, Stored, codec,
 };
-use vedette::model::NodeId;
-use vedette::stdx::time::Now;
 
 /// Applies one write to a stored log. Independent of the node's implementation, so that each checks the
 /// other.
@@ -264,7 +264,7 @@ impl Fleet {
             Action::RoleChanged { role, term, leader } => {
                 let leader = leader.map_or("nobody".to_owned(), |id| format!("n{id}"));
                 self.record(id, format!("{} in term {term}, follows {leader}", role.name()));
-                if role == vedette::consensus::Role::Leader {
+                if role == vedette::sentinel::consensus::Role::Leader {
                     let known = *self.leader_by_term.entry(term).or_insert(id);
                     assert_eq!(known, id, "two leaders in term {term}");
                 }

@@ -29,7 +29,7 @@ pub mod fleet;
 use fleet::Fleet;
 use std::fmt::Write;
 use std::path::Path;
-use vedette::consensus::{Change, Consensus};
+use vedette::sentinel::consensus::{Change, Consensus};
 
 #[test]
 fn golden_scripts() {

@@ -1,10 +1,10 @@
 //! How variables and references become settings, without starting a process.
 
 use std::path::Path;
-use vedette::config::environment::Environment;
-use vedette::config::sentinel::SentinelConfig;
-use vedette::config::server::{ConfigFile, ServerConfig};
-use vedette::config::{Secret, agent, sentinel};
+use vedette::base::config::environment::Environment;
+use vedette::base::config::sentinel::SentinelConfig;
+use vedette::base::config::server::{ConfigFile, ServerConfig};
+use vedette::base::config::{Secret, agent, sentinel};
 
 const FILE: &str = "id: 1\ndir: /d\npeers: [{ id: 1, address: \"127.0.0.1:1\" }]\n\
                     masters:\n  - name: 007\n    address: 127.0.0.1:6379\n    quorum: 1\n";

@@ -1,7 +1,7 @@
 //! Rules for comparing two replies.
 
-use vedette::resp::Reply;
-use vedette::resp::reply::parse;
+use vedette::base::resp::Reply;
+use vedette::base::resp::reply::parse;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {

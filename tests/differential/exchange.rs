@@ -3,8 +3,8 @@
 use super::compare::{self, Mode};
 use super::executor::Executor;
 use super::stock::Stock;
-use vedette::resp::Protocol;
-use vedette::resp::reply::parse;
+use vedette::base::resp::Protocol;
+use vedette::base::resp::reply::parse;
 
 fn split_args(line: &str) -> Vec<Vec<u8>> {
     line.split(' ').map(|word| word.as_bytes().to_vec()).collect()
@@ -12,7 +12,7 @@ fn split_args(line: &str) -> Vec<Vec<u8>> {
 
 fn bulk(reply: &[u8]) -> Vec<u8> {
     match parse(reply, 1 << 26).expect("a reply").expect("a whole one").0 {
-        vedette::resp::Reply::Bulk(bytes) => bytes.to_vec(),
+        vedette::base::resp::Reply::Bulk(bytes) => bytes.to_vec(),
         other => panic!("not a bulk string: {other:?}"),
     }
 }

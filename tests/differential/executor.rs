@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
-use vedette::commands::{self, CommandContext, CommandError, DataCommand, Effects, Propagate};
-use vedette::resp::{Protocol, Writer};
-use vedette::stdx::Rng;
-use vedette::stdx::time::{Instant, Now, Wall};
-use vedette::store::{Keyspace, Value};
+use vedette::base::resp::{Protocol, Writer};
+use vedette::base::stdx::Rng;
+use vedette::base::stdx::time::{Instant, Now, Wall};
+use vedette::data::commands::{self, CommandContext, CommandError, DataCommand, Effects, Propagate};
+use vedette::data::store::{Keyspace, Value};
 
 pub struct Executor {
     keyspace: Keyspace,
@@ -98,7 +98,7 @@ impl Executor {
 
     pub fn is_write(&self, argv: &[Vec<u8>]) -> bool {
         let name = String::from_utf8_lossy(&argv[0]).to_ascii_lowercase();
-        self.by_name[name.as_str()].spec.has(vedette::resp::spec::WRITE)
+        self.by_name[name.as_str()].spec.has(vedette::base::resp::spec::WRITE)
     }
 
     /// Returns the commands propagated since the last call.

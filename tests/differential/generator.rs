@@ -6,8 +6,8 @@
 use super::served;
 use super::streams;
 use super::templates::TEMPLATES;
-use vedette::stdx::Rng;
-use vedette::store::{Hash, HashSeed, List, Set, Str, Value, ZSet};
+use vedette::base::stdx::Rng;
+use vedette::data::store::{Hash, HashSeed, List, Set, Str, Value, ZSet};
 
 const INTEGERS: &[&str] = &[
     "0",
@@ -108,7 +108,7 @@ fn payloads() -> Vec<Vec<u8>> {
         Value::Set(set),
         Value::ZSet(zset),
     ];
-    let mut payloads: Vec<Vec<u8>> = values.iter().map(vedette::rdb::dump).collect();
+    let mut payloads: Vec<Vec<u8>> = values.iter().map(vedette::data::rdb::dump).collect();
     let mut damaged = payloads[2].clone();
     damaged[3] ^= 1;
     let mut newer = payloads[0].clone();

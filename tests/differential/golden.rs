@@ -8,8 +8,8 @@
 use super::executor::Executor;
 use super::stock::Stock;
 use std::path::PathBuf;
-use vedette::resp::Protocol;
-use vedette::resp::decode::split_words;
+use vedette::base::resp::Protocol;
+use vedette::base::resp::decode::split_words;
 
 struct Step {
     /// The comment and `!` lines before the request, verbatim.
@@ -92,11 +92,11 @@ fn stock_redis_matches_golden_scripts() {
         for (protocol, argv) in script.iter().filter(|step| !step.vedette_only).map(request) {
             if protocol != current_protocol {
                 let version = if protocol == Protocol::Resp3 { "3" } else { "2" };
-                vedette::resp::encode::command(&mut requests, &["HELLO", version]);
+                vedette::base::resp::encode::command(&mut requests, &["HELLO", version]);
                 is_compared.push(false);
                 current_protocol = protocol;
             }
-            vedette::resp::encode::command(&mut requests, &argv);
+            vedette::base::resp::encode::command(&mut requests, &argv);
             is_compared.push(true);
         }
         stock.send(&requests);

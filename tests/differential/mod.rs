@@ -21,7 +21,7 @@ use compare::Mode;
 use executor::Executor;
 use generator::Generator;
 use stock::Stock;
-use vedette::resp::Protocol;
+use vedette::base::resp::Protocol;
 
 const COMMANDS_PER_SEED: usize = 12_000;
 /// Commands per pipeline. With `VEDETTE_DIFFERENTIAL_BATCH=1`, a failure also shows the data on both sides;
@@ -38,7 +38,7 @@ fn state(executor: &Executor, stock: &mut Stock, argv: &[Vec<u8>], before: &[Vec
     let held = executor.dump();
     stock.send(b"KEYS *\r\n");
     let reply =
-        vedette::resp::reply::parse(&stock.receive(), 1 << 26).expect("a reply").expect("a whole one");
+        vedette::base::resp::reply::parse(&stock.receive(), 1 << 26).expect("a reply").expect("a whole one");
     let theirs: std::collections::BTreeSet<Vec<u8>> = reply
         .0
         .as_array()
@@ -118,13 +118,13 @@ fn run_seed(
                 replica.execute(command, Protocol::Resp2);
             }
             let replies = if mode == Mode::RandomWrite {
-                propagated.iter().for_each(|command| vedette::resp::encode::command(&mut out, command));
+                propagated.iter().for_each(|command| vedette::base::resp::encode::command(&mut out, command));
                 propagated.len()
             } else {
                 if is_sort(&argv) {
-                    vedette::resp::encode::command(&mut out, CLEAR_ERRNO);
+                    vedette::base::resp::encode::command(&mut out, CLEAR_ERRNO);
                 }
-                vedette::resp::encode::command(&mut out, &argv);
+                vedette::base::resp::encode::command(&mut out, &argv);
                 1
             };
             sent.push(Sent { prepared: is_sort(&argv), argv, reply, mode, replies });

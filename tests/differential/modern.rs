@@ -9,8 +9,8 @@ use super::{BATCH, modern_rules, modern_templates, setting, show, streams, templ
 use crate::support::{Peer, Process};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use vedette::resp::Protocol;
-use vedette::stdx::split_args::{quote, split_words};
+use vedette::base::resp::Protocol;
+use vedette::base::stdx::split_args::{quote, split_words};
 
 /// A seed must end before the shortest expiry in it, which is the 100 s of an idempotence record.
 const COMMANDS_PER_SEED: u64 = 6000;
@@ -70,7 +70,7 @@ impl Reference<'_> {
 
 fn pipeline(server: &mut Stock, batch: &[Step]) -> Vec<Vec<u8>> {
     let mut requests = Vec::new();
-    batch.iter().for_each(|step| vedette::resp::encode::command(&mut requests, &step.argv));
+    batch.iter().for_each(|step| vedette::base::resp::encode::command(&mut requests, &step.argv));
     server.send(&requests);
     batch.iter().filter_map(|step| Some(server.receive()).filter(|_| step.ours.is_some())).collect()
 }

@@ -3,8 +3,8 @@
 
 use super::compare::{self, Mode};
 use crate::support::Peer;
-use vedette::resp::Reply;
-use vedette::resp::reply::parse;
+use vedette::base::resp::Reply;
+use vedette::base::resp::reply::parse;
 
 pub struct Rule {
     pub name: &'static str,

@@ -10,7 +10,7 @@ use crate::support::{Process, ReadSome};
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::thread;
-use vedette::resp::{Protocol, Reply, encode, reply};
+use vedette::base::resp::{Protocol, Reply, encode, reply};
 
 const BATCHES_PER_SEED: usize = 15;
 

@@ -9,9 +9,9 @@ use super::stock::Stock;
 use super::{BATCH, modern_templates, show};
 use crate::support::Process;
 use std::collections::{BTreeSet, VecDeque};
-use vedette::resp::reply::parse;
-use vedette::resp::{Protocol, Reply};
-use vedette::stdx::Rng;
+use vedette::base::resp::reply::parse;
+use vedette::base::resp::{Protocol, Reply};
+use vedette::base::stdx::Rng;
 
 /// `;` separates commands that are sent back to back. `@` stands for a random data command.
 pub const TEMPLATES: &[&str] = &[
@@ -455,7 +455,7 @@ fn compare_servers(
         let mut batch: Vec<Vec<Vec<u8>>> = (0..BATCH).map(|_| source.next()).collect();
         batch.extend(source.pending.drain(..));
         let mut out = Vec::new();
-        batch.iter().for_each(|argv| vedette::resp::encode::command(&mut out, argv));
+        batch.iter().for_each(|argv| vedette::base::resp::encode::command(&mut out, argv));
         ours.send(&out);
         theirs.send(&out);
         for argv in batch {

@@ -4,8 +4,8 @@
 use super::executor::Executor;
 use super::stock::Stock;
 use crate::support::{Peer, Process};
-use vedette::resp::Protocol;
-use vedette::stdx::Rng;
+use vedette::base::resp::Protocol;
+use vedette::base::stdx::Rng;
 
 /// Includes the lengths at which Redis changes how it chooses a pivot.
 const LENGTHS: [usize; 7] = [3, 6, 7, 8, 40, 41, 100];

@@ -6,8 +6,8 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
-use vedette::resp::Protocol;
-use vedette::resp::reply::parse;
+use vedette::base::resp::Protocol;
+use vedette::base::resp::reply::parse;
 
 pub struct Stock {
     child: Option<(Child, tempfile::TempDir)>,
@@ -78,7 +78,7 @@ impl Stock {
 
     pub fn ask(&mut self, argv: &[Vec<u8>]) -> Vec<u8> {
         let mut request = Vec::new();
-        vedette::resp::encode::command(&mut request, argv);
+        vedette::base::resp::encode::command(&mut request, argv);
         self.send(&request);
         self.receive()
     }

@@ -1,7 +1,7 @@
 //! Stream templates and ID generation. IDs grow during the run, so most XADDs succeed and most reads find
 //! entries. Idle thresholds are either always or never met, so replies do not depend on timing.
 
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 pub const TEMPLATES: &[&str] = &[
     "XADD {r} {new} *({f} {v})",

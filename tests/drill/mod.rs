@@ -274,7 +274,7 @@ fn cli_follows_drill_after_its_sentinel_dies() {
     std::thread::sleep(Duration::from_millis(200));
     fleet.sentinels[asked].kill();
     let ended = Wire::once(leader, &["SENTINEL", "DRILL", "ABORT"]);
-    assert!(ended.as_ref().is_some_and(vedette::resp::Reply::is_ok), "{ended:?}");
+    assert!(ended.as_ref().is_some_and(vedette::base::resp::Reply::is_ok), "{ended:?}");
     let output = live.follow(|| {});
     assert_eq!(scorecards(&output)[0]["verdict"], "aborted");
     assert_eq!(output.status.code(), Some(2));

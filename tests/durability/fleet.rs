@@ -3,7 +3,7 @@
 use crate::support::fleet::{Builder, Data, Fleet, GROUP, PATIENT_RAFT, info_field};
 use crate::support::{DEADLINE, Ended, Wire, spawn_vedette};
 use std::time::Duration;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn plan(setting: &str) -> Builder {
     Fleet::builder().extra(format!("    {setting}\n{PATIENT_RAFT}"))

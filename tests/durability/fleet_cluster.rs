@@ -2,7 +2,7 @@
 
 use crate::support::Wire;
 use crate::support::fleet::{CLUSTER, Cluster, info_field};
-use vedette::model::settings::SettingsReport;
+use vedette::base::model::settings::SettingsReport;
 
 #[test]
 fn every_shard_gets_the_mode_and_no_slot_moves_to_a_weaker_one() {

@@ -3,7 +3,7 @@
 use super::server_support::{Master, MockReplica, assert_error, assert_silent, grant, number};
 use crate::replication::{follows, info};
 use crate::support::{Process, Wire, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn sending(master: &Master, lines: &[&str]) -> Wire {
     let mut client = master.connect();

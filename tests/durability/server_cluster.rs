@@ -3,7 +3,7 @@
 use super::server_support::{MockReplica, assert_error, assert_silent, grant, number};
 use crate::cluster::mock_sentinel::{MockCluster, report};
 use crate::support::eventually;
-use vedette::model::cluster::{ExportPhase, SlotSet};
+use vedette::base::model::cluster::{ExportPhase, SlotSet};
 
 /// Makes the shard synchronous, with one member that acknowledges only what the test says.
 fn make_synchronous(cluster: &MockCluster, shard: usize) -> MockReplica {

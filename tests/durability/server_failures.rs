@@ -2,7 +2,7 @@
 
 use super::server_support::{Master, MockReplica, assert_error, assert_silent, grant, number};
 use crate::support::{Process, WAIT_FOR_CLIENTS_SCRIPT, Wire, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn await_blocked(wire: &mut Wire, count: usize) {
     let line = format!("blocked_clients:{count}\r\n");

@@ -3,7 +3,7 @@
 use super::server_support::{Master, assert_error, assert_silent, grant};
 use crate::support::{Process, eventually};
 use std::time::Duration;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 #[test]
 fn leased_reads_of_an_async_group_need_the_role_and_the_lease() {

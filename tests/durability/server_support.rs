@@ -3,7 +3,7 @@
 use crate::replication::info;
 use crate::support::{Process, Wire, eventually};
 use std::time::Duration;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// Sends two leases of 60 s, because the first one has no stamp to echo. `terms` starts with the quorum.
 #[track_caller]

@@ -7,7 +7,7 @@ use crate::support::{
     DEADLINE, Ended, Process, Wire, eventually, eventually_with_logs, free_port, spawn_vedette, vedette,
 };
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// More than the socket buffers on the way hold.
 const VALUE_BYTES: usize = 20_000_000;

@@ -1,7 +1,7 @@
 //! Runs seeded random scripts that use cjson, cmsgpack, struct and bit on both servers.
 
 use super::*;
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 /// Lua helper that prints a script's result byte for byte.
 const SHOW: &str = include_str!("../../src/server/script/lua/libraries/show.lua");

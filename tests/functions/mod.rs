@@ -5,7 +5,7 @@ mod generated;
 mod persistence;
 
 use super::support::{Process, Wire};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// Builds library source from text in which `|` separates lines.
 pub fn library(text: &str) -> String {
@@ -184,7 +184,7 @@ fn function_commands_match_redis() {
         compare_replies(&mut us, &mut them, &["FCALL", "v", "0"], &mut different);
         compare_replies(&mut us, &mut them, &["FCALL", "v2", "0"], &mut different);
         for line in REQUESTS {
-            let args = vedette::resp::decode::split_words(line.as_bytes()).expect("balanced quotes");
+            let args = vedette::base::resp::decode::split_words(line.as_bytes()).expect("balanced quotes");
             let args: Vec<&str> = args.iter().map(|word| std::str::from_utf8(word).expect("text")).collect();
             compare_replies(&mut us, &mut them, &args, &mut different);
         }

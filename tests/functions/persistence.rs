@@ -108,7 +108,7 @@ fn functions_transfer_to_and_from_redis_by_rdb_and_dump() {
             let mut wire = to.connect();
             let mut request = Vec::new();
             let words: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", &payload, policy.as_bytes()];
-            vedette::resp::encode::command(&mut request, &words);
+            vedette::base::resp::encode::command(&mut request, &words);
             wire.send_raw(&request);
             wire.next().expect("a reply")
         };

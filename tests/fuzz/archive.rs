@@ -4,9 +4,9 @@ use super::{Target, Verdict};
 use std::io::Write;
 use vedette::archive::format::{ObjectKind, ObjectName, Segment, compress};
 use vedette::archive::record::{Action, Inventory, Recorder, ServerState, Settings};
-use vedette::model::{Address, ReplId};
-use vedette::stdx::Rng;
-use vedette::stdx::time::{Duration, Now};
+use vedette::base::model::{Address, ReplId};
+use vedette::base::stdx::Rng;
+use vedette::base::stdx::time::{Duration, Now};
 
 fn recorder(inventory: Inventory, is_cluster: bool, segment_bytes: usize) -> Recorder {
     let (now, address) = (Now::default(), Address::new("master", 1));

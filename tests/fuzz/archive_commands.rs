@@ -1,8 +1,8 @@
 //! Fuzzes the arguments of `SENTINEL ARCHIVE`.
 
 use super::Verdict;
+use vedette::base::stdx::Rng;
 use vedette::sentinel::Command;
-use vedette::stdx::Rng;
 
 /// A command is refused, or reaches the other sentinels unchanged and without control characters.
 pub(super) fn archive_command(input: &[u8], _: &mut Rng) -> Verdict {

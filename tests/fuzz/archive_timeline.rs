@@ -4,8 +4,8 @@ use super::{Target, Verdict};
 use vedette::archive::format::{Header, Mark, ObjectKind, ObjectName, Ownership};
 use vedette::archive::moment::{self, At};
 use vedette::archive::timeline::{Chain, Timeline};
-use vedette::model::cluster::SlotSet;
-use vedette::stdx::Rng;
+use vedette::base::model::cluster::SlotSet;
+use vedette::base::stdx::Rng;
 
 fn moments(input: &[u8], rng: &mut Rng) -> Verdict {
     for line in String::from_utf8_lossy(input).lines() {

@@ -2,9 +2,9 @@
 
 use super::Verdict;
 use crate::support::bench::Bench;
-use vedette::resp::proxy::{AttachReply, Notice, Request, SessionReply};
-use vedette::resp::{Reply, reply};
-use vedette::stdx::Rng;
+use vedette::base::resp::proxy::{AttachReply, Notice, Request, SessionReply};
+use vedette::base::resp::{Reply, reply};
+use vedette::base::stdx::Rng;
 
 /// Whatever parses is encoded without loss, and a server that gets the commands still serves other clients.
 pub(super) fn attached_link(input: &[u8], _: &mut Rng) -> Verdict {

@@ -2,9 +2,9 @@
 
 use super::{Target, Verdict};
 use std::io::Read;
-use vedette::backup::{self, Transfer};
-use vedette::model::cluster::SLOT_COUNT;
-use vedette::stdx::Rng;
+use vedette::base::model::cluster::SLOT_COUNT;
+use vedette::base::stdx::Rng;
+use vedette::data::backup::{self, Transfer};
 
 /// Returns its bytes in reads of at most `step`.
 struct Pieces<'a> {

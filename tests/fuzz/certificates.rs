@@ -2,8 +2,8 @@
 
 use super::Verdict;
 use base64::Engine;
-use vedette::net::tls::{alt_names, common_name_only, dates};
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
+use vedette::io::net::tls::{alt_names, common_name_only, dates};
 
 pub(super) fn certificate(der: &[u8], _: &mut Rng) -> Verdict {
     let text = base64::engine::general_purpose::STANDARD.encode(der);

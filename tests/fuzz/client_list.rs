@@ -1,12 +1,12 @@
 //! Fuzzes the reader that shortens a long CLIENT LIST.
 
 // The reader is private to the library.
-#[path = "../../src/net/link/client_list.rs"]
+#[path = "../../src/io/net/probe_link/client_list.rs"]
 mod reader;
 
 use super::Verdict;
 use reader::ClientListReader;
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 fn read_in_chunks(input: &[u8], size: usize) -> Option<(usize, String)> {
     let (mut reader, header) = ClientListReader::begin(input, 0)?;

@@ -1,9 +1,9 @@
 //! Fuzzes the arguments of `SENTINEL CLUSTER`.
 
 use super::Verdict;
+use vedette::base::stdx::Rng;
 use vedette::sentinel::Command;
 use vedette::sentinel::fleet::command::ClusterCommand;
-use vedette::stdx::Rng;
 
 /// A command is refused with a one-line error, or reaches the leader unchanged.
 pub(super) fn cluster_command(input: &[u8], _: &mut Rng) -> Verdict {

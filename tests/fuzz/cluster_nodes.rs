@@ -1,9 +1,9 @@
 //! Fuzzes the parser for the reply to `CLUSTER NODES`, which `vedette cluster import` reads from Redis.
 
 use super::{Target, Verdict};
-use vedette::model::Address;
-use vedette::model::cluster::nodes::parse_nodes;
-use vedette::stdx::Rng;
+use vedette::base::model::Address;
+use vedette::base::model::cluster::nodes::parse_nodes;
+use vedette::base::stdx::Rng;
 
 fn node_list(input: &[u8], _: &mut Rng) -> Verdict {
     let Ok(nodes) = parse_nodes(&String::from_utf8_lossy(input), "127.0.0.1") else { return Ok(()) };

@@ -3,15 +3,15 @@
 #![allow(dead_code, reason = "the library uses more of the included modules")]
 
 // Both are private to the library.
-#[path = "../../src/model/message.rs"]
+#[path = "../../src/base/model/message.rs"]
 mod message;
-#[path = "../../src/resp/redis_error.rs"]
+#[path = "../../src/base/resp/redis_error.rs"]
 mod redis_error;
 
 use super::Verdict;
 use message::Message;
 use redis_error::RedisError;
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 const FIRST_RELEASE: &str = include_str!("corpus/messages/0395119.txt");
 const LAST_RELEASE: &str = include_str!("corpus/messages/6960f0bb.txt");

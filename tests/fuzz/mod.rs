@@ -35,7 +35,7 @@ use crate::support::peak;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 type Verdict = Result<(), String>;
 

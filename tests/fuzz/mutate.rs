@@ -1,6 +1,6 @@
 //! Deterministic input mutation.
 
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 /// Boundary values.
 const NUMBERS: &[&str] = &[

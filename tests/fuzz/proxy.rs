@@ -4,10 +4,10 @@ use super::Verdict;
 use crate::support::bench::{Bench, now};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use vedette::model::Address;
-use vedette::model::cluster::SlotSet;
+use vedette::base::model::Address;
+use vedette::base::model::cluster::SlotSet;
+use vedette::base::stdx::Rng;
 use vedette::proxy::{Action, Client, Input, Settings, Shard, Shared, Socket, Topology};
-use vedette::stdx::Rng;
 
 /// Takes the bytes of one link and returns the response.
 type Peer<'a> = Box<dyn FnMut(&[u8]) -> Vec<u8> + 'a>;
@@ -102,7 +102,7 @@ pub(super) fn proxy_reply(input: &[u8], rng: &mut Rng) -> Verdict {
     for topology in [group(), cluster()] {
         let received = run(topology, &sections[0], 1 << rng.usize(..12), server)?;
         let mut rest = &received[..];
-        while let Ok(Some((_, len))) = vedette::resp::reply::parse(rest, 1 << 20) {
+        while let Ok(Some((_, len))) = vedette::base::resp::reply::parse(rest, 1 << 20) {
             rest = &rest[len..];
         }
         if rest.starts_with(b"@") {

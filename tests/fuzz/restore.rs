@@ -2,10 +2,10 @@
 
 use super::Verdict;
 use crate::support::bench::Bench;
-use vedette::resp::encode;
+use vedette::base::resp::encode;
+use vedette::base::stdx::Rng;
 use vedette::sentinel::Command;
 use vedette::server::Action;
-use vedette::stdx::Rng;
 
 pub(super) fn restore_message(bytes: &[u8], _: &mut Rng) -> Verdict {
     let mut bench = Bench::new();

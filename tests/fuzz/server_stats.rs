@@ -1,9 +1,9 @@
 //! Fuzzes the reader of a data server's figures, which takes any INFO that a server sends.
 
 use super::Verdict;
-use vedette::model::info::Info;
-use vedette::model::server_stats::ServerStats;
-use vedette::stdx::Rng;
+use vedette::base::model::info::Info;
+use vedette::base::model::server_stats::ServerStats;
+use vedette::base::stdx::Rng;
 
 /// One per bound of the commit latency histogram, and one for the overflow.
 const HISTOGRAM_BUCKETS: usize = 14;

@@ -1,8 +1,8 @@
 //! Fuzzes the record of shared users and settings in backups and archives.
 
 use super::{Target, Verdict};
-use vedette::backup::SharedRecord;
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
+use vedette::data::backup::SharedRecord;
 
 /// A part of the password hashes in the corpus.
 const HASH: &str = "5e884898da28";

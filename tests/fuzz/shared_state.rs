@@ -1,13 +1,13 @@
 //! Fuzzes the messages that carry shared users and settings, and the ledger that takes them.
 
 use super::Verdict;
-use vedette::model::Address;
-use vedette::model::shared_state::{RequestOutcome, SharedState, UserRequest};
+use vedette::base::model::Address;
+use vedette::base::model::shared_state::{RequestOutcome, SharedState, UserRequest};
+use vedette::base::stdx::Rng;
 use vedette::sentinel::Command;
 use vedette::sentinel::ledger::Ledger;
 use vedette::sentinel::ledger::decision::{Decision, Entry};
 use vedette::sentinel::ledger::shared_state::{Scope, SharedChange};
-use vedette::stdx::Rng;
 
 pub(super) fn shared_message(bytes: &[u8], rng: &mut Rng) -> Verdict {
     let mut ledger = Ledger::default();

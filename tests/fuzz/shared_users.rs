@@ -2,9 +2,9 @@
 
 use super::{Target, Verdict};
 use crate::support::bench::Bench;
-use vedette::model::shared_state::{Entry, SharedState, SharedUser};
+use vedette::base::model::shared_state::{Entry, SharedState, SharedUser};
+use vedette::base::stdx::Rng;
 use vedette::server::Action;
-use vedette::stdx::Rng;
 
 fn shared_user(input: &[u8], _: &mut Rng) -> Verdict {
     let value = Some(SharedUser::Rules(String::from_utf8_lossy(input).into_owned()));

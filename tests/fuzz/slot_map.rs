@@ -1,8 +1,8 @@
 //! Fuzzes the parsers for the slot map, a server's cluster report and slot ranges.
 
 use super::{Target, Verdict};
-use vedette::model::cluster::{ClusterMap, SLOT_COUNT, ServerReport, SlotSet};
-use vedette::stdx::Rng;
+use vedette::base::model::cluster::{ClusterMap, SLOT_COUNT, ServerReport, SlotSet};
+use vedette::base::stdx::Rng;
 
 fn slot_map(input: &[u8], _: &mut Rng) -> Verdict {
     let Ok(map) = ClusterMap::decode(input) else { return Ok(()) };

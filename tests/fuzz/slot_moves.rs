@@ -4,16 +4,16 @@ use super::{Target, Verdict};
 use crate::support::bench::now;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use vedette::config::server::ServerConfig;
-use vedette::model::cluster::{
+use vedette::base::config::server::ServerConfig;
+use vedette::base::model::cluster::{
     Announcement, ClusterMap, MapVersion, MoveAttempt, Node, Shard, SlotSet, key_slot,
 };
-use vedette::model::{Address, GroupId};
-use vedette::resp::{Batch, Limits, Parser, encode};
+use vedette::base::model::{Address, GroupId};
+use vedette::base::resp::{Batch, Limits, Parser, encode};
+use vedette::base::session::{Outbox, SessionId};
+use vedette::base::stdx::Rng;
 use vedette::server::cluster::link::{LinkAction, LinkEvent};
 use vedette::server::{Action, Input, Server};
-use vedette::session::{Outbox, SessionId};
-use vedette::stdx::Rng;
 
 /// The master of the shard `own`, with one connection.
 struct Master {

@@ -2,9 +2,9 @@
 
 use super::Verdict;
 use crate::support::bench::Bench;
-use vedette::resp::encode;
+use vedette::base::resp::encode;
+use vedette::base::stdx::Rng;
 use vedette::server::Action;
-use vedette::stdx::Rng;
 
 pub(super) fn state_record(bytes: &[u8], _: &mut Rng) -> Verdict {
     apply(&mut Bench::new(), bytes.split(|byte| *byte == b'\n'))

@@ -3,13 +3,13 @@
 
 use super::{Target, Verdict};
 use crate::support::bench::Bench;
-use vedette::model::Address;
-use vedette::model::installation::InstallationName;
+use vedette::base::model::Address;
+use vedette::base::model::installation::InstallationName;
+use vedette::base::stdx::Rng;
 use vedette::server::persistence::integrity::ShutdownPosition;
 use vedette::server::replication::handshake::{Handshake, Outcome};
-use vedette::server::supervised::{AssignedRole, Record, ReleasedRole};
+use vedette::server::supervision::state::{AssignedRole, Record, ReleasedRole};
 use vedette::server::{Action, Input};
-use vedette::stdx::Rng;
 
 fn state_file(input: &[u8], _: &mut Rng) -> Verdict {
     let Some(record) = Record::decode(&String::from_utf8_lossy(input)) else { return Ok(()) };

@@ -17,21 +17,21 @@ use super::verify::verify_message;
 use super::{Target, Verdict, corpus};
 use crate::support::bench::{Bench, now};
 use crc_fast::CrcAlgorithm;
-use vedette::config::sentinel_conf::{self, Fleet};
-use vedette::config::server::ServerConfig;
-use vedette::consensus::codec;
-use vedette::disk::aof::manifest::Manifest;
-use vedette::rdb;
-use vedette::resp::{Batch, Limits, Parser};
+use vedette::base::config::sentinel_conf::{self, Fleet};
+use vedette::base::config::server::ServerConfig;
+use vedette::base::resp::{Batch, Limits, Parser};
+use vedette::base::session::acl::Acl;
+use vedette::base::stdx::{Rng, cursor, glob};
+use vedette::data::rdb;
+use vedette::data::store::Keyspace;
+use vedette::io::disk::aof::manifest::Manifest;
 use vedette::sentinel::PeerMessage;
+use vedette::sentinel::consensus::codec;
 use vedette::sentinel::fleet::peer::codec as peer_codec;
 use vedette::server::persistence::aof::replay::Replay;
 use vedette::server::replication::handshake::{Handshake, Outcome};
 use vedette::server::replication::snapshot_receiver::{SnapshotFraming, SnapshotReceiver};
 use vedette::server::{Action, Input, Server};
-use vedette::session::acl::Acl;
-use vedette::stdx::{Rng, cursor, glob};
-use vedette::store::Keyspace;
 
 const MIB: u64 = 1 << 20;
 
@@ -358,7 +358,7 @@ fn sentinel_conf(input: &[u8], _: &mut Rng) -> Verdict {
 }
 
 fn sentinel_yaml(input: &[u8], _: &mut Rng) -> Verdict {
-    match vedette::config::sentinel::parse(&String::from_utf8_lossy(input)) {
+    match vedette::base::config::sentinel::parse(&String::from_utf8_lossy(input)) {
         Err(errors) if errors.is_empty() => Err("rejected without an error message".into()),
         Err(errors) => errors.iter().try_for_each(|error| check_error(error, &[])),
         Ok(_) => Ok(()),
@@ -366,7 +366,7 @@ fn sentinel_yaml(input: &[u8], _: &mut Rng) -> Verdict {
 }
 
 fn cli_yaml(input: &[u8], _: &mut Rng) -> Verdict {
-    match vedette::config::cli::CliConfig::parse(&String::from_utf8_lossy(input)) {
+    match vedette::base::config::cli::CliConfig::parse(&String::from_utf8_lossy(input)) {
         Err(errors) if errors.is_empty() => Err("rejected without an error message".into()),
         Err(errors) => errors.iter().try_for_each(|error| check_error(error, &[])),
         Ok(config) if config.sentinels.is_empty() => Err("accepted without a sentinel".into()),
@@ -375,9 +375,9 @@ fn cli_yaml(input: &[u8], _: &mut Rng) -> Verdict {
 }
 
 fn template(input: &[u8], _: &mut Rng) -> Verdict {
-    let mut config = vedette::config::webhook::WebhookConfig::new("ops", "http://127.0.0.1/");
+    let mut config = vedette::base::config::webhook::WebhookConfig::new("ops", "http://127.0.0.1/");
     (config.format, config.template) = ("template".into(), Some(String::from_utf8_lossy(input).into_owned()));
-    match vedette::alerts::Target::new(&config, &vedette::alerts::Files::default()) {
+    match vedette::monitoring::alerts::Target::new(&config, &vedette::monitoring::alerts::Files::default()) {
         Err(error) => check_error(&error, &["webhook 'ops': template: "]),
         Ok(_) => Ok(()),
     }
@@ -385,7 +385,7 @@ fn template(input: &[u8], _: &mut Rng) -> Verdict {
 
 fn webhook_error(input: &[u8], _: &mut Rng) -> Verdict {
     let secrets = ["/hook/s3cr3tT0ken".to_owned(), "abc".to_owned()];
-    let reason = vedette::alerts::error_body::reason(input, &secrets).unwrap_or_default();
+    let reason = vedette::monitoring::alerts::error_body::reason(input, &secrets).unwrap_or_default();
     let printable = reason.bytes().all(|b| b == b' ' || b.is_ascii_graphic());
     let safe = printable && reason.len() <= 180 && !reason.contains("s3cr3tT0ken") && !reason.contains("abc");
     if safe { Ok(()) } else { Err(format!("unfit for a log: {reason:?}")) }

@@ -1,8 +1,8 @@
 //! Fuzzes the reader of systemd units and environment files.
 
 use super::Verdict;
-use vedette::config::unit_file::{Service, environment_file};
-use vedette::stdx::Rng;
+use vedette::base::config::unit_file::{Service, environment_file};
+use vedette::base::stdx::Rng;
 
 pub(super) fn unit_file(input: &[u8], _: &mut Rng) -> Verdict {
     let text = String::from_utf8_lossy(input);

@@ -2,11 +2,11 @@
 
 use super::{Target, Verdict};
 use std::path::Path;
-use vedette::config::environment::{Environment, escape};
-use vedette::config::sentinel::{self, SentinelConfig};
-use vedette::config::server::ServerConfig;
-use vedette::config::{ConfigError, agent};
-use vedette::stdx::Rng;
+use vedette::base::config::environment::{Environment, escape};
+use vedette::base::config::sentinel::{self, SentinelConfig};
+use vedette::base::config::server::ServerConfig;
+use vedette::base::config::{ConfigError, agent};
+use vedette::base::stdx::Rng;
 
 fn environment<'a>(variables: impl IntoIterator<Item = (&'a str, &'a str)>) -> Environment {
     let variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();

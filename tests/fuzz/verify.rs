@@ -2,10 +2,10 @@
 
 use super::Verdict;
 use crate::support::bench::Bench;
-use vedette::model::verify::VerifyReport;
-use vedette::resp::encode;
+use vedette::base::model::verify::VerifyReport;
+use vedette::base::resp::encode;
+use vedette::base::stdx::Rng;
 use vedette::server::Action;
-use vedette::stdx::Rng;
 
 pub(super) fn verify_message(bytes: &[u8], _: &mut Rng) -> Verdict {
     if let Some(report) = VerifyReport::parse(bytes)

@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use vedette::config::sentinel::{self, SentinelConfig};
+use vedette::base::config::sentinel::{self, SentinelConfig};
 
 const HOSTS: &str = "10.0.0.1,db2.example,fd00::3";
 
@@ -313,7 +313,7 @@ fn certs_creates_a_ca_but_never_replaces_a_damaged_one() {
 
 #[test]
 fn durability_is_set_on_the_group_or_on_the_cluster() {
-    use vedette::model::durability::{Durability, WhenDegraded};
+    use vedette::base::model::durability::{Durability, WhenDegraded};
 
     let workspace = Workspace::new();
     workspace.assert_refused(&["init", "--hosts", HOSTS, "--durability", "strong"], "sync-disk");

@@ -5,7 +5,7 @@ use crate::support::free_port;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use vedette::config::sentinel::parse;
+use vedette::base::config::sentinel::parse;
 use vedette::sentinel::ledger::GROUPS_MAX;
 
 /// `timeout` ends a daemon that wrongly accepts the file.

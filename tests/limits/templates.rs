@@ -2,10 +2,10 @@
 //! output.
 
 use crate::support::peak;
-use vedette::alerts::{Files, Target, request};
-use vedette::config::webhook::WebhookConfig;
-use vedette::model::event::{Event, EventKind};
-use vedette::stdx::time::Wall;
+use vedette::base::config::webhook::WebhookConfig;
+use vedette::base::model::event::{Event, EventKind};
+use vedette::base::stdx::time::Wall;
+use vedette::monitoring::alerts::{Files, Target, request};
 
 fn render(template: &str) -> Result<String, String> {
     let mut config = WebhookConfig::new("ops", "http://127.0.0.1/");

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::time::Duration;
-use vedette::redlock::{Action, Answer, Grant, Input, Lock, Plan, Request, Wait};
-use vedette::stdx::Rng;
-use vedette::stdx::time::Instant;
+use vedette::base::stdx::Rng;
+use vedette::base::stdx::time::Instant;
+use vedette::lock::redlock::{Action, Answer, Grant, Input, Lock, Plan, Request, Wait};
 
 /// The faults to inject and their severity.
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 
 use super::clients::{error_of, info_number, texts};
 use crate::support::Process;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 const NO_DATABASE: &str = "NOPERM No permissions to access database";
 

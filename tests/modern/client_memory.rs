@@ -2,7 +2,7 @@
 
 use super::clients::info_number;
 use crate::support::{Process, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 #[test]
 fn slow_readers_lose_their_connections_and_no_key_is_evicted() {

@@ -3,7 +3,7 @@
 
 use crate::support::{Process, Wire, eventually};
 use std::time::Duration;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 const SILENCE: Duration = Duration::from_millis(50);
 
@@ -254,7 +254,7 @@ fn info_reports_a_waiting_shutdown_and_keys_that_expired_before_the_start() {
 fn eval_scripts_are_evicted_least_recently_used_first() {
     let server = Process::vedette(&[]);
     let wire = &mut server.connect();
-    let digest = |number: u32| vedette::stdx::sha1::hex(format!("return({number})").as_bytes());
+    let digest = |number: u32| vedette::base::stdx::sha1::hex(format!("return({number})").as_bytes());
     wire.line("SCRIPT LOAD return(0)");
     for number in 0..505 {
         wire.line(&format!("EVAL return({number}) 0"));

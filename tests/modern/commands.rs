@@ -1,7 +1,7 @@
 //! The new string, bitmap, sorted set and geo commands: what a transcript cannot show.
 
 use crate::support::{Process, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 #[test]
 fn a_redis_7_replica_follows_the_new_commands() {

@@ -10,8 +10,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use vedette::config::server::{DIRECTIVES, ServerConfig, directives};
-use vedette::resp::{Reply, encode};
+use vedette::base::config::server::{DIRECTIVES, ServerConfig, directives};
+use vedette::base::resp::{Reply, encode};
 
 /// Directives that `CONFIG GET *` omits in at least one peer.
 const HIDDEN: &str = "cluster-message-gossip-perc cluster-ping-interval cluster-slot-migration-max-archived-tasks \

@@ -1,7 +1,7 @@
 //! Expiry of hash fields on real servers: background removal, replication and the append-only file.
 
 use crate::support::{Peer, Process, Wire, eventually};
-use vedette::resp::{Reply, reply};
+use vedette::base::resp::{Reply, reply};
 
 const DIRECTIVES: [&str; 4] = ["--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0"];
 

@@ -1,7 +1,7 @@
 //! Released entries, idempotence records and claims on real servers: in replicas, files and blocked reads.
 
 use crate::support::{Peer, Process, Wire, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 const LATEST: [&str; 2] = ["--redis-compatibility", "latest"];
 

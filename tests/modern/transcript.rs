@@ -17,8 +17,8 @@ use crate::support::{DEADLINE, Peer, Process};
 use std::io::Write;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use vedette::resp::reply::parse;
-use vedette::stdx::split_args::split_words;
+use vedette::base::resp::reply::parse;
+use vedette::base::stdx::split_args::split_words;
 
 struct Connection {
     stream: TcpStream,
@@ -47,7 +47,7 @@ impl Connection {
 
     fn ask(&mut self, argv: &[Vec<u8>]) -> Vec<u8> {
         let mut request = Vec::new();
-        vedette::resp::encode::command(&mut request, argv);
+        vedette::base::resp::encode::command(&mut request, argv);
         self.stream.write_all(&request).unwrap();
         let is_answered_by_push = argv[0].to_ascii_lowercase().ends_with(b"subscribe");
         let mut reply = Vec::new();

@@ -7,12 +7,12 @@ use std::io::{BufRead, BufReader, Write};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use vedette::model::Address;
-use vedette::model::cluster::status::MoveState;
-use vedette::model::cluster::{SLOT_COUNT, Slot, SlotSet};
-use vedette::model::status::{GroupStatus, PeerStatus, Status};
-use vedette::net::http;
-use vedette::observe::{prometheus, status_page};
+use vedette::base::model::Address;
+use vedette::base::model::cluster::status::MoveState;
+use vedette::base::model::cluster::{SLOT_COUNT, Slot, SlotSet};
+use vedette::base::model::status::{GroupStatus, PeerStatus, Status};
+use vedette::io::net::http;
+use vedette::monitoring::status::{prometheus, status_page};
 
 /// A cluster whose shards have one replica each. All servers of the shards in `stopped` are down.
 fn cluster(shards: usize, stopped: &[usize]) -> Status {

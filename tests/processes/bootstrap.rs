@@ -5,7 +5,7 @@ use crate::support::{Wire, free_port, vedette};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 const LONG: Duration = Duration::from_secs(60);
 

@@ -211,7 +211,11 @@ fn sentinel_without_quorum_answers_ping_and_names_no_master() {
     }
     assert!(took < Duration::from_secs(2), "no PONG within two seconds: {took:?}\n{}", sentinel.log());
     let answer = Wire::once(ports[0], &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m"]);
-    assert_eq!(answer, Some(vedette::resp::Reply::Null), "without a quorum it must not report a master");
+    assert_eq!(
+        answer,
+        Some(vedette::base::resp::Reply::Null),
+        "without a quorum it must not report a master"
+    );
     assert!(sentinel.ended().is_none());
 }
 

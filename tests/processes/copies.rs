@@ -140,7 +140,7 @@ fn a_restored_cluster_keeps_its_slots() {
         let map = live.dir.path().join(format!("{}/vedette-{}.slots", server.name, server.port));
         live.wait("the new map is stored", DEADLINE, || {
             let Ok(stored) = fs::read(&map) else { return false };
-            let map = vedette::model::cluster::ClusterMap::decode(&stored).unwrap();
+            let map = vedette::base::model::cluster::ClusterMap::decode(&stored).unwrap();
             map.shards[1].slots.iter().next() == Some(5061)
         });
     }

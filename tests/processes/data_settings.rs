@@ -2,8 +2,8 @@
 
 use crate::support::fleet::{Builder, CLUSTER, Cluster, Data, Fleet, info_field};
 use crate::support::{DEADLINE, Ended, Peer, Wire, eventually, external, free_port, spawn_vedette, vedette};
-use vedette::model::problems::{Problem, Severity};
-use vedette::model::status::Status;
+use vedette::base::model::problems::{Problem, Severity};
+use vedette::base::model::status::Status;
 
 const GB: &str = "1073741824";
 

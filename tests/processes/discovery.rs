@@ -5,7 +5,7 @@ use crate::support::{Wire, free_port};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// Longer than Redis Sentinel's retry delay after a split vote, which is twice the failover-timeout.
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -6,9 +6,9 @@ use crate::support::fleet::{Data, Fleet, GROUP, PATIENT_RAFT};
 use crate::support::{DEADLINE, Wire};
 use std::cell::Cell;
 use std::time::{Duration, Instant};
-use vedette::model::Address;
-use vedette::model::status::Status;
-use vedette::resp::Reply;
+use vedette::base::model::Address;
+use vedette::base::model::status::Status;
+use vedette::base::resp::Reply;
 
 fn sentinel_ports(fleet: &Fleet) -> Vec<u16> {
     fleet.sentinels.iter().map(|sentinel| sentinel.port).collect()

@@ -5,7 +5,7 @@ use crate::support::fleet::{Daemon, Fleet, GROUP, field, peers};
 use crate::support::{DEADLINE, Wire, free_port, free_ports, vedette};
 use std::fs;
 use std::process::Command;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// ID and state of each sentinel, from `SENTINEL PEERS` on `port`.
 fn members(port: u16) -> Vec<(u64, String)> {

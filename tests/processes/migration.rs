@@ -4,7 +4,7 @@ use super::writer::{Writer, lost};
 use crate::support::fleet::{Data, Fleet, GROUP, PATIENT_RAFT};
 use crate::support::{DEADLINE, Peer, Process, Wire, vedette};
 use std::process::Command;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn stock_fleet(data: Data) -> Fleet {
     let plan = Fleet::builder().data(data).nodes(2).extra(PATIENT_RAFT);

@@ -5,7 +5,7 @@ use crate::support::{DEADLINE, WAIT_FOR_CLIENTS_SCRIPT, Wire, python_with_client
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 #[test]
 fn redis_py_is_notified_of_planned_switchover() {

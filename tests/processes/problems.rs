@@ -6,7 +6,7 @@ use crate::support::{Authority, DEADLINE, Ended, Wire, require, spawn_vedette};
 use std::fs;
 use std::io::Write;
 use std::net::TcpStream;
-use vedette::model::problems::{Problem, Severity};
+use vedette::base::model::problems::{Problem, Severity};
 
 fn pair(data: Data) -> Builder {
     let builder = Fleet::builder().data(data).nodes(2).sentinels(1).down_after_ms(30_000);

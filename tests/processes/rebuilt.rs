@@ -5,7 +5,7 @@ use crate::support::fleet::{Daemon, Fleet, GROUP, field};
 use crate::support::{DEADLINE, Wire, free_port, vedette};
 use std::fs;
 use std::process::Command;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn replicas(sentinel: &Daemon) -> Vec<String> {
     let reply = Wire::once(sentinel.port, &["SENTINEL", "REPLICAS", GROUP]);

@@ -4,7 +4,7 @@ use super::switchover::{PlainWriter, members, writes};
 use crate::support::fleet::{Data, Fleet, GROUP};
 use crate::support::{DEADLINE, Wire};
 use std::time::Duration;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn start(data: Data) -> Fleet {
     Fleet::builder().data(data).down_after_ms(3000).start()
@@ -24,7 +24,8 @@ fn replica_that_refuses_an_optional_command_is_not_reported_as_away() {
     let note = format!("At 127.0.0.1:{}: PUBLISH", fleet.data[1].port);
     fleet.wait("only the dead replica is away", DEADLINE, || {
         let reply = Wire::once(fleet.sentinels[0].port, &["SENTINEL", "STATUS"]).unwrap();
-        let status: vedette::model::status::Status = serde_json::from_str(reply.as_str().unwrap()).unwrap();
+        let status: vedette::base::model::status::Status =
+            serde_json::from_str(reply.as_str().unwrap()).unwrap();
         let away = status.problems.iter().filter(|problem| problem.kind == "replica-away");
         status.groups[0].summary.contains(&note)
             && away.flat_map(|problem| &problem.servers).map(|it| it.port).eq([fleet.data[2].port])

@@ -3,7 +3,7 @@
 use crate::support::fleet::{Daemon, Data, Fleet, GROUP};
 use crate::support::{DEADLINE, Wire};
 use std::time::{Duration, Instant};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn setting(port: u16, name: &str) -> Option<String> {
     let reply = Wire::once(port, &["CONFIG", "GET", name])?;

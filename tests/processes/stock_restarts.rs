@@ -3,8 +3,8 @@
 use crate::support::fleet::{Daemon, info_field};
 use crate::support::{Process, Wire, eventually_with_logs, free_port, vedette};
 use std::process::Command;
-use vedette::model::status::{GroupStatus, Status};
-use vedette::resp::Reply;
+use vedette::base::model::status::{GroupStatus, Status};
+use vedette::base::resp::Reply;
 
 const DROP_IN: &str = include_str!("../../systemd/redis-start-frozen.conf");
 

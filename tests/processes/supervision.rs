@@ -2,7 +2,7 @@
 
 use crate::support::fleet::{Fleet, GROUP};
 use crate::support::{DEADLINE, Wire};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn info_has(port: u16, text: &str) -> bool {
     Wire::once(port, &["INFO"]).is_some_and(|reply| reply.as_str().is_some_and(|info| info.contains(text)))

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// The replies received by a client that writes without WAIT.
 #[derive(Default)]

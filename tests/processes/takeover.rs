@@ -4,7 +4,7 @@
 use crate::support::fleet::{Daemon, Data, Fleet, GROUP, field};
 use crate::support::{DEADLINE, Wire, free_ports, vedette};
 use std::fs;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn role(port: u16) -> Option<String> {
     Wire::once(port, &["ROLE"])?.as_array()?.first()?.as_str().map(str::to_owned)

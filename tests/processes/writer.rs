@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 const TIMEOUT: Duration = Duration::from_millis(700);
 

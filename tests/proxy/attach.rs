@@ -5,8 +5,8 @@ use crate::support::{DEADLINE, Process, eventually};
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use vedette::model::cluster::{ExportPhase, SlotSet};
-use vedette::resp::proxy::{AddressTrust, AttachReply, Attached, scan_slot};
+use vedette::base::model::cluster::{ExportPhase, SlotSet};
+use vedette::base::resp::proxy::{AddressTrust, AttachReply, Attached, scan_slot};
 
 const LOCAL: &str = "127.0.0.1:7";
 /// Only reported to servers, never connected to.

@@ -8,8 +8,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
-use vedette::resp::Reply;
-use vedette::stdx::sha1;
+use vedette::base::resp::Reply;
+use vedette::base::stdx::sha1;
 
 /// Their slots are 3300, 7365 and 15495: one on each of three shards.
 const KEYS: [&str; 3] = ["b", "c", "a"];

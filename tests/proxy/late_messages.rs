@@ -4,7 +4,7 @@ use super::support::Proxy;
 use crate::support::fleet::{CLUSTER, Cluster, info_field};
 use crate::support::{Wire, all_threads_stopped, eventually};
 use rustix::process::{Pid, Signal, kill_process};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 struct Shard {
     master_port: u16,

@@ -8,9 +8,9 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
-use vedette::model::Address;
+use vedette::base::model::Address;
+use vedette::base::resp::{Batch, Limits, Parser, Reply, encode, reply};
 use vedette::proxy::{Action, Client, CloseReason, Input, LinkId, Settings, Shared, Socket, Topology};
-use vedette::resp::{Batch, Limits, Parser, Reply, encode, reply};
 use vedette::server::persistence::aof::replay::Replay;
 
 const NO_HISTORY: &str = "-NOHISTORY the messages since this position are not available";

@@ -1,10 +1,10 @@
 //! The proxy's core against a scripted server, for limits and timeouts that real servers rarely reach.
 
 use std::sync::Arc;
-use vedette::model::Address;
-use vedette::model::cluster::SlotSet;
+use vedette::base::model::Address;
+use vedette::base::model::cluster::SlotSet;
+use vedette::base::stdx::time::{Duration, Instant};
 use vedette::proxy::{Action, Client, CloseReason, Input, LinkId, Settings, Shard, Shared, Socket, Topology};
-use vedette::stdx::time::{Duration, Instant};
 
 const ATTACHED: &str = "+OK id=1 address=trusted login=0 bulk-max=536870912\r\n";
 

@@ -8,7 +8,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 use vedette::server::Action;
 
 const ATTACH: &str = "VPROXY ATTACH 1 127.0.0.1:7";
@@ -258,7 +258,7 @@ fn restart_keeps_sessions_unless_records_may_be_missing() {
     Link::attach(server.port).send(&resume(1, 2, 3, 1)).expect(UNKNOWN).send("GET n").expect("$1|3");
 
     let mut backup = Vec::new();
-    vedette::backup::copy_snapshot(snapshot.as_slice(), None, &mut backup, || ()).unwrap();
+    vedette::data::backup::copy_snapshot(snapshot.as_slice(), None, &mut backup, || ()).unwrap();
     for (file, replies) in [(snapshot, replies), (backup, UNKNOWN)] {
         server.kill();
         fs::write(server.path("dump.rdb"), file).unwrap();

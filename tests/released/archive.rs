@@ -5,7 +5,7 @@ use crate::support::{Ended, spawn_vedette};
 use std::fs;
 use std::path::{Path, PathBuf};
 use vedette::archive::format::{NameError, ObjectKind, ObjectName, Segment};
-use vedette::rdb::Item;
+use vedette::data::rdb::Item;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/archive-1")
@@ -33,7 +33,7 @@ fn archive_of_version_1_is_restored() {
             }
             Ok(())
         };
-        vedette::backup::read(&fs::read(file).unwrap()[..], &mut collect).unwrap();
+        vedette::data::backup::read(&fs::read(file).unwrap()[..], &mut collect).unwrap();
         keys.sort();
         assert_eq!(keys.join(" "), expected, "{at}");
     }

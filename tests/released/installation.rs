@@ -1,6 +1,6 @@
 //! The file that stores the installation name.
 
-use vedette::model::installation::InstallationName;
+use vedette::base::model::installation::InstallationName;
 
 const FILE: &str = include_str!("level-8/vedette.installation");
 

@@ -8,8 +8,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use vedette::consensus::{LogEntry, Persist, SnapshotRecord, codec};
-use vedette::disk::raft_log::{self, OpenError};
+use vedette::io::disk::raft_log::{self, OpenError};
+use vedette::sentinel::consensus::{LogEntry, Persist, SnapshotRecord, codec};
 use vedette::sentinel::fleet::bootstrap::Statement;
 use vedette::sentinel::fleet::peer::codec as peer_codec;
 use vedette::sentinel::ledger::Ledger;
@@ -82,8 +82,11 @@ fn log_with(state: Vec<u8>, proposals: &[&[u8]]) -> tempfile::TempDir {
     let snapshot = SnapshotRecord { index: 1, term: 1, voters: vec![NODE], learners: Vec::new(), state };
     let entry = |(index, data): (u64, &&[u8])| LogEntry { index, term: 1, kind: 0, data: data.to_vec() };
     let entries: Vec<LogEntry> = (2..).zip(proposals).map(entry).collect();
-    let hard_state =
-        Some(vedette::consensus::HardState { term: 1, vote: NODE, commit: 1 + entries.len() as u64 });
+    let hard_state = Some(vedette::sentinel::consensus::HardState {
+        term: 1,
+        vote: NODE,
+        commit: 1 + entries.len() as u64,
+    });
     let (mut log, ..) = raft_log::open(dir.path(), NODE).unwrap();
     log.append(&Persist { snapshot: Some(snapshot), entries, hard_state, ..Persist::default() }).unwrap();
     dir

@@ -1,8 +1,8 @@
 //! What sentinels send to each other, and the bootstrap file.
 
 use super::{fixture, fixture_text};
-use vedette::consensus::codec;
-use vedette::model::Address;
+use vedette::base::model::Address;
+use vedette::sentinel::consensus::codec;
 use vedette::sentinel::fleet::bootstrap::{BootstrapPeer, BootstrapState, Stage, Statement};
 use vedette::sentinel::fleet::peer::codec as peer_codec;
 use vedette::sentinel::fleet::peer::{PeerMessage, View};

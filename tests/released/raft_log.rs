@@ -4,12 +4,12 @@ use super::{assert_same_bytes, copy_fixture, fixture, fixture_text};
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 use std::collections::BTreeMap;
 use std::path::Path;
-use vedette::config::Secret;
-use vedette::consensus::{Persist, Stored};
-use vedette::disk::raft_log::{self, NodeIdentity};
-use vedette::model::NodeId;
+use vedette::base::config::Secret;
+use vedette::base::model::NodeId;
+use vedette::base::stdx::time::{Instant, Now, Wall};
+use vedette::io::disk::raft_log::{self, NodeIdentity};
+use vedette::sentinel::consensus::{Persist, Stored};
 use vedette::sentinel::{Identity, Sentinel, StartError};
-use vedette::stdx::time::{Instant, Now, Wall};
 
 pub(super) const NODE: NodeId = 3;
 pub(super) const CLUSTER_SECRET: &str = "fixture-cluster-secret";
@@ -66,7 +66,7 @@ pub(super) fn start_sentinel(
     settings: &str,
 ) -> Result<Sentinel, StartError> {
     let yaml = format!("id: {0}\ndir: unused\npeers: [{{ id: {0}, address: '127.0.0.1:26379' }}]\n", node.id);
-    let config = vedette::config::sentinel::parse(&(yaml + settings)).unwrap();
+    let config = vedette::base::config::sentinel::parse(&(yaml + settings)).unwrap();
     let identity = Identity { uuid: node.uuid.clone(), run_id: "0".repeat(40) };
     let now = Now { mono: Instant::from_millis(1), wall: Wall(1_800_000_000_000) };
     Sentinel::new(&config, identity, stored, 1, now, BTreeMap::new()).map(|(sentinel, _)| sentinel)

@@ -4,10 +4,10 @@ use super::{expected_variants, released_json};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use vedette::model::cluster::{ExportPhase, status as cluster};
-use vedette::model::event::{CATALOGUE, Event};
-use vedette::model::status::{DeadLetterStatus, Status, WebhookStatus};
-use vedette::model::{
+use vedette::base::model::cluster::{ExportPhase, status as cluster};
+use vedette::base::model::event::{CATALOGUE, Event};
+use vedette::base::model::status::{DeadLetterStatus, Status, WebhookStatus};
+use vedette::base::model::{
     archive_status, drill, durability, incident, problems, restore, settings, shared_state,
 };
 

@@ -5,7 +5,7 @@ use crate::support::Process;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// Fields of XINFO that describe the memory layout or the time of loading, not the data.
 const VOLATILE_FIELDS: [&str; 4] = ["radix-tree-keys", "radix-tree-nodes", "seen-time", "active-time"];
@@ -99,8 +99,8 @@ fn state_files_restore_every_field() {
         let text = fixture_text(&name);
         let stored: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once(' ')).collect();
         let record =
-            vedette::server::supervised::Record::decode(text.split_once("data ").unwrap().0).unwrap();
-        let list = vedette::server::supervised::record::list;
+            vedette::server::supervision::state::Record::decode(text.split_once("data ").unwrap().0).unwrap();
+        let list = vedette::server::supervision::state::record::list;
         assert_eq!(list(&record.peers), stored["peers"]);
         assert_eq!(list(&record.known), stored["known"]);
         assert_eq!(record.history.as_ref().map_or("", |id| id.as_str()), stored["history"]);

@@ -5,7 +5,7 @@ use crate::support::{Ended, spawn_vedette};
 use serde_json::json;
 use std::fs;
 use std::process::Command;
-use vedette::backup::SharedRecord;
+use vedette::data::backup::SharedRecord;
 
 const OBJECT: &str = "9998232394599999-1767605400010-2-1-00000001.v1.json.zst";
 

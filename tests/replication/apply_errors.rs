@@ -3,10 +3,10 @@
 use super::mock_master::{MockLink, MockMaster, REPLID, encoded, snapshot};
 use super::*;
 use crate::support::bench::Bench;
-use vedette::model::ReplId;
+use vedette::base::model::ReplId;
+use vedette::base::stdx::time::Duration;
+use vedette::data::store::Keyspace;
 use vedette::server::Action;
-use vedette::stdx::time::Duration;
-use vedette::store::Keyspace;
 
 /// Has an option that a future master might know.
 const NEWER_SET: &str = "SET secret-key secret-value IFNEWER old";

@@ -1,7 +1,7 @@
 //! Text from outside cannot add lines or fields to INFO, the state file or the log.
 
 use super::*;
-use vedette::config::server::ServerConfig;
+use vedette::base::config::server::ServerConfig;
 
 const BAD_HOSTS: &[&str] =
     &["a\r\nrole:master", "a\nb", "a b", "a,port=1", "[a", "role:master", "::1%a,b", "\u{e9}"];

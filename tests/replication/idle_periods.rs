@@ -3,11 +3,11 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use vedette::config::server::ServerConfig;
-use vedette::resp::{Batch, Limits, Parser};
+use vedette::base::config::server::ServerConfig;
+use vedette::base::resp::{Batch, Limits, Parser};
+use vedette::base::session::{Outbox, SessionId};
+use vedette::base::stdx::time::{Duration, Now};
 use vedette::server::{Action, Input, Server};
-use vedette::session::{Outbox, SessionId};
-use vedette::stdx::time::{Duration, Now};
 
 /// A master with 20 MB of data that has started a full sync or a save.
 struct Master {

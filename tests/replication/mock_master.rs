@@ -4,7 +4,7 @@ use crate::support::ReadSome;
 use crate::support::{Process, eventually};
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
-use vedette::resp::{encode, reply};
+use vedette::base::resp::{encode, reply};
 
 pub const REPLID: &str = "0123456789abcdef0123456789abcdef01234567";
 

@@ -21,7 +21,7 @@ mod sync;
 mod write_hold;
 
 use super::support::{Process, Wire, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 pub const ALL_TYPES: &[&str] = &[
     "SET text value",

@@ -1,10 +1,10 @@
 //! Replication from a master older than Redis 7, which propagates scripts verbatim.
 
 use crate::support::bench::Bench;
-use vedette::model::ReplId;
-use vedette::resp::encode;
+use vedette::base::model::ReplId;
+use vedette::base::resp::encode;
+use vedette::data::store::Keyspace;
 use vedette::server::Action;
-use vedette::store::Keyspace;
 
 /// Returns a socketless replica that has loaded an empty snapshot, and its link generation.
 fn replica() -> (Bench, u64) {
@@ -34,7 +34,7 @@ fn replicated_scripts_run_on_read_only_replica() {
     let push: &[u8] = b"redis.call('RPUSH', KEYS[1], ARGV[1], redis.call('GET', 'other') or 'none') return 1";
     let refused = bench.ask(&[b"EVAL", push, b"1", b"list", b"x"]);
     assert!(refused.starts_with(b"-READONLY"), "{}", refused.escape_ascii());
-    let digest = vedette::stdx::sha1::hex(push);
+    let digest = vedette::base::stdx::sha1::hex(push);
     stream(
         &mut bench,
         generation,

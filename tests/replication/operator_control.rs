@@ -2,7 +2,7 @@
 
 use super::{assert_accepted, assert_error, follow, follows, info, offset, same_content};
 use crate::support::{Process, Wire, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn pair(master_directives: &[&str]) -> (Process, Process) {
     let (master, replica) = (Process::vedette(master_directives), Process::vedette(&[]));

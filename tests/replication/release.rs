@@ -58,9 +58,9 @@ fn only_an_operator_releases_a_server_that_waits_for_a_role() {
 
 #[test]
 fn remote_vedette_commands_are_restricted_only_by_acl() {
-    use vedette::resp::{Batch, Limits, Parser};
-    let now = vedette::stdx::time::Now::at_millis(1_000_000);
-    let config = vedette::config::server::ServerConfig { protected_mode: false, ..Default::default() };
+    use vedette::base::resp::{Batch, Limits, Parser};
+    let now = vedette::base::stdx::time::Now::at_millis(1_000_000);
+    let config = vedette::base::config::server::ServerConfig { protected_mode: false, ..Default::default() };
     let mut server = vedette::server::Server::new(config, 1, now);
     // No socket is opened: the address only labels the session.
     let peer = "192.0.2.1:5000".parse().unwrap();

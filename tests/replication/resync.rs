@@ -8,7 +8,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use vedette::model::ReplId;
+use vedette::base::model::ReplId;
 use vedette::server::{Action, Input};
 
 const MB: usize = 1 << 20;
@@ -175,7 +175,7 @@ fn load_from_disk_precedes_role_changes_and_the_final_snapshot() {
             .unwrap();
         bench.ask(&[b"MULTI"]);
         bench.ask(&[b"DBSIZE"]);
-        let loaded = vedette::rdb::load(&data[..], bench.server.link_seed(), None).unwrap();
+        let loaded = vedette::data::rdb::load(&data[..], bench.server.link_seed(), None).unwrap();
         assert!(bench.server.link_begin_load(bench.now, generation, &loaded, &replid, 7).unwrap().is_some());
         for line in ["EXEC", "GET new", "REPLICAOF NO ONE", "VEDETTE PROMOTE orders 1", "BGSAVE"] {
             let reply = bench.ask(&Vec::from_iter(line.split(' ').map(str::as_bytes)));

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::support::scan::{COMMANDS, ELEMENTS, Scan, fill};
-use vedette::stdx::sha1;
+use vedette::base::stdx::sha1;
 
 const AOF: &[&str] = &["--appendonly", "yes", "--appendfsync", "always", "--save", ""];
 

@@ -1,7 +1,7 @@
 //! A supervised server repeats a failed write of its state file until the disk works again.
 
 use crate::support::bench::Bench;
-use vedette::server::supervised::{AssignedRole, Record};
+use vedette::server::supervision::state::{AssignedRole, Record};
 use vedette::server::{Action, Input};
 
 /// Advances the clock by 25 s, answers each write of the state file with `result`, and returns the records.

@@ -4,7 +4,7 @@ use super::flat;
 use crate::support::fleet::Daemon;
 use crate::support::{Process, Wire, eventually, free_port};
 use std::process::Command;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// Commands that must get identical replies from both servers.
 const SAME: &[&str] = &[

@@ -6,7 +6,7 @@ use super::flat;
 use crate::support::fleet::Daemon;
 use crate::support::{Process, Wire, eventually, free_port, vedette};
 use std::collections::BTreeSet;
-use vedette::session::acl::catalogue;
+use vedette::base::session::acl::catalogue;
 
 /// Everything on the sentinel port that needs neither `@admin` nor `@dangerous`, apart from connection commands.
 /// Add a name only if it changes nothing.
@@ -50,7 +50,7 @@ fn commands(port: u16) -> BTreeSet<String> {
     let containers: Vec<String> =
         names.iter().filter(|name| catalogue::find(&format!("{name}|help")).is_some()).cloned().collect();
     for container in containers {
-        let vedette::resp::Reply::Array(lines) = wire.ask(&[&container, "HELP"]) else { continue };
+        let vedette::base::resp::Reply::Array(lines) = wire.ask(&[&container, "HELP"]) else { continue };
         let first_words = lines.iter().skip(1).filter_map(|line| line.as_str()?.split(' ').next());
         names.extend(
             first_words

@@ -4,7 +4,7 @@ use crate::support::fleet::{Builder, Data, Fleet};
 use crate::support::{DEADLINE, Ended, Wire, spawn_vedette};
 use std::fs;
 use tempfile::TempDir;
-use vedette::model::problems::{Problem, Severity};
+use vedette::base::model::problems::{Problem, Severity};
 
 const PASSWORD: &str = "canary-3c9e-password";
 

@@ -2,7 +2,7 @@
 
 use super::flat;
 use crate::support::{Process, Wire, eventually};
-use vedette::session::acl::catalogue;
+use vedette::base::session::acl::catalogue;
 
 /// A team's user, restricted as it would be on Redis.
 const TEAM: &str = "~shop:* &shop:* +@all -acl -config";

@@ -1,8 +1,8 @@
 //! Cloud metadata addresses receive no webhooks. Only the pure classification is called; nothing is dialled.
 
 use std::net::{IpAddr, SocketAddr};
-use vedette::alerts::Endpoint;
-use vedette::alerts::destination_guard::Host;
+use vedette::monitoring::alerts::Endpoint;
+use vedette::monitoring::alerts::destination_guard::Host;
 
 /// Whether the address is accepted as a literal, and as what a name resolves to under `allow-private`.
 fn accepted(address: &str) -> (bool, bool) {

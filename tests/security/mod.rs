@@ -27,7 +27,7 @@ mod tls_tools;
 mod user_files;
 mod users_against_redis;
 
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// Flattens a reply to text, with a space after each array element.
 pub fn flat(reply: &Reply) -> String {

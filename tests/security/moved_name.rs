@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use vedette::model::Address;
-use vedette::net::dial::{DialError, Dialer};
-use vedette::net::names::{Found, Names};
+use vedette::base::model::Address;
+use vedette::io::net::dial::{DialError, Dialer};
+use vedette::io::net::names::{Found, Names};
 
 const OLD: [u8; 4] = [127, 0, 0, 2];
 const NEW: [u8; 4] = [127, 0, 0, 3];

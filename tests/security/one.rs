@@ -4,7 +4,7 @@ use crate::support::fleet::Daemon;
 use crate::support::{Wire, eventually, eventually_with_logs, vedette};
 use std::fs;
 use std::path::{Path, PathBuf};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 pub struct TestSentinel {
     pub process: Daemon,

@@ -5,7 +5,7 @@ use super::tls_server::hangup;
 use crate::support::{Process, Wire, eventually, eventually_with_logs, free_ports};
 use std::fs;
 use std::path::Path;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 const PASSWORD: &str = "canary-5d1f-password";
 const SECOND: &str = "canary-77aa-password";

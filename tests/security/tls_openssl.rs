@@ -7,9 +7,11 @@ use crate::support::{eventually_with_logs, external, free_ports, redis_cli, vede
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use vedette::config::tls_rules::{TlsRules, Versions};
-use vedette::model::TlsFault;
-use vedette::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, ServerPems, TlsContextError, TlsError};
+use vedette::base::config::tls_rules::{TlsRules, Versions};
+use vedette::base::model::TlsFault;
+use vedette::io::net::tls::{
+    Acceptor, ClientAuth, ClientPems, Connector, ServerPems, TlsContextError, TlsError,
+};
 
 const ALT_NAME: &str = "subjectAltName=DNS:other.example";
 const NO_ALT_NAME: &str = "keyUsage=digitalSignature,keyEncipherment";

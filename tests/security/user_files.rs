@@ -5,7 +5,7 @@ use crate::support::fleet::{Builder, Daemon, Fleet, GROUP};
 use crate::support::{DEADLINE, Process, free_port};
 use rustix::process::Signal;
 use std::fs;
-use vedette::model::shared_state::SharedStatus;
+use vedette::base::model::shared_state::SharedStatus;
 
 fn write_users(fleet: &Fleet, index: usize, text: &str) {
     fs::write(fleet.dir.path().join(&fleet.data[index].name).join("users.acl"), text).unwrap();

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 const STEPS: usize = 45;
 const SERVERS: usize = 3;
@@ -70,7 +70,7 @@ fn parse<'a>(lines: impl Iterator<Item = &'a str>) -> Lines {
 }
 
 impl Twin {
-    fn ask(&self, line: &str) -> vedette::resp::Reply {
+    fn ask(&self, line: &str) -> vedette::base::resp::Reply {
         let mut wire = self.process.connect();
         assert!(wire.line(AUTH).is_ok());
         let reply = wire.line(line);

@@ -3,8 +3,8 @@
 use super::world::World;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use vedette::config::webhook::WebhookConfig;
-use vedette::model::Address;
+use vedette::base::config::webhook::WebhookConfig;
+use vedette::base::model::Address;
 use vedette::sentinel::Command;
 
 /// Down-after plus 10 s.
@@ -294,7 +294,7 @@ fn a_pager_whose_events_were_dropped_is_brought_up_to_date() {
     world.webhooks.failure = Some(503);
     one_ended_and_one_open_outage(&mut world);
     // The leader takes an identical command for a retry.
-    for value in 1..=vedette::alerts::delivery::RING / 16 + 1 {
+    for value in 1..=vedette::monitoring::alerts::delivery::RING / 16 + 1 {
         command(&mut world, &format!("SET m{}", format!(" parallel-syncs {value}").repeat(16)));
         world.run(10);
     }

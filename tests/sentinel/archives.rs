@@ -2,9 +2,9 @@
 
 use super::problems::assert_well_formed;
 use super::world::World;
-use vedette::config::webhook::WebhookConfig;
-use vedette::model::problems::{self, Problem};
-use vedette::observe::{prometheus, status_page};
+use vedette::base::config::webhook::WebhookConfig;
+use vedette::base::model::problems::{self, Problem};
+use vedette::monitoring::status::{prometheus, status_page};
 use vedette::sentinel::Command;
 
 const HEALTHY: &str = "a ACTIVE LAG 800";

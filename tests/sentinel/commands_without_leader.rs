@@ -1,7 +1,7 @@
 //! Commands sent while there is no leader, and commands that must not enter the log.
 
 use super::world::World;
-use vedette::model::Address;
+use vedette::base::model::Address;
 use vedette::sentinel::{Command, Input};
 
 fn down_after(ms: &str) -> Command {

@@ -1,8 +1,8 @@
 //! When a durability mode takes effect, and the conditions of the guarantees in the status.
 
 use super::world::World;
-use vedette::model::safeguard::Safeguard;
-use vedette::model::{Address, Durability};
+use vedette::base::model::safeguard::Safeguard;
+use vedette::base::model::{Address, Durability};
 use vedette::sentinel::Command;
 use vedette::sentinel::ledger::DURABILITY_LEVEL;
 use vedette::sentinel::ledger::decision::LOG_VERSION;

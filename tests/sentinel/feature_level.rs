@@ -1,7 +1,7 @@
 //! The feature level rises when every sentinel supports it, and nothing newer is written before.
 
 use super::world::World;
-use vedette::model::{Address, Durability};
+use vedette::base::model::{Address, Durability};
 use vedette::sentinel::Command;
 use vedette::sentinel::ledger::decision::LOG_VERSION;
 use vedette::sentinel::ledger::{BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL};
@@ -103,7 +103,7 @@ fn assert_reply(world: &mut World, command: &Command, expected: &str) {
 fn assert_level(world: &World, level: u16, held: bool) {
     for status in world.sentinels.keys().map(|id| world.status(*id)) {
         assert_eq!((status.feature_level, status.feature_level_held), (level, held));
-        let problems = vedette::model::problems::of(&status);
+        let problems = vedette::base::model::problems::of(&status);
         assert_eq!(problems.iter().any(|it| it.kind == "upgrade-held" && !it.fails_status()), held);
     }
 }

@@ -1,7 +1,7 @@
 //! Incident records, which must be identical on every sentinel.
 
 use super::world::World;
-use vedette::model::incident::Incident;
+use vedette::base::model::incident::Incident;
 use vedette::sentinel::ledger::Ledger;
 
 impl World {
@@ -23,7 +23,7 @@ impl World {
 }
 
 fn format_incident(incident: &Incident) -> Vec<String> {
-    let port = |address: &vedette::model::Address| address.port.to_string();
+    let port = |address: &vedette::base::model::Address| address.port.to_string();
     let successor = incident.successor.as_ref().map_or("nobody".to_owned(), port);
     let mut lines = vec![format!(
         "  [{}: {}, {} to {successor}, {}, outage {:?} repair {:?} by {:?}]",

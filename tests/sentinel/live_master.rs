@@ -3,7 +3,7 @@
 use super::node::Node;
 use super::server_faults::ServerFault;
 use super::world::World;
-use vedette::model::Address;
+use vedette::base::model::Address;
 use vedette::sentinel::{Command, FailoverRequest};
 
 const SYNC_DISK: &str = "safe\n    durability: sync-disk\n    when-degraded: continue";

@@ -21,9 +21,9 @@ mod world;
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use vedette::model::Address;
+use vedette::base::model::Address;
+use vedette::base::stdx::time::Now;
 use vedette::sentinel::{Command, FailoverRequest, Sentinel, Verdict};
-use vedette::stdx::time::Now;
 use world::World;
 
 fn step(world: &mut Option<World>, line: &str) -> Vec<String> {

@@ -2,9 +2,9 @@
 //! because only the sentinel is under test.
 
 use super::server_faults::ServerFault;
-use vedette::model::Address;
-use vedette::model::info::InfoWriter;
-use vedette::resp::Reply;
+use vedette::base::model::Address;
+use vedette::base::model::info::InfoWriter;
+use vedette::base::resp::Reply;
 
 #[derive(Clone, Debug)]
 pub struct Node {

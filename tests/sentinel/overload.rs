@@ -1,7 +1,7 @@
 //! Sentinels with many groups get too little CPU time.
 
 use super::world::World;
-use vedette::model::Address;
+use vedette::base::model::Address;
 
 #[test]
 fn late_sentinels_keep_their_leader_and_their_links_and_still_fail_over() {

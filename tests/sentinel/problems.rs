@@ -3,12 +3,12 @@
 use super::world::World;
 use std::fs;
 use std::path::Path;
+use vedette::base::model::Address;
+use vedette::base::model::problems::catalogue::{CONDITIONS, KINDS};
+use vedette::base::model::problems::{self, Problem, Severity};
+use vedette::base::model::server_fault::LoginFault;
+use vedette::base::model::status::Status;
 use vedette::cli::check_command_line;
-use vedette::model::Address;
-use vedette::model::problems::catalogue::{CONDITIONS, KINDS};
-use vedette::model::problems::{self, Problem, Severity};
-use vedette::model::server_fault::LoginFault;
-use vedette::model::status::Status;
 
 fn kinds() -> impl Iterator<Item = &'static str> {
     KINDS.iter().map(|kind| kind.name).chain(CONDITIONS.iter().copied())
@@ -56,7 +56,7 @@ fn every_kind_has_an_entry_in_the_troubleshooting_page() {
     let page = read("docs/troubleshooting.md");
     let missing = Vec::from_iter(kinds().filter(|kind| !page.contains(&format!("`{kind}`"))));
     assert!(missing.is_empty(), "{missing:?}");
-    let status = started(0).sentinels[&1].status(vedette::stdx::time::Now::at_millis(0));
+    let status = started(0).sentinels[&1].status(vedette::base::stdx::time::Now::at_millis(0));
     for situation in status.situations.iter().filter(|name| **name != "ok") {
         assert!(kinds().any(|kind| kind == *situation), "{situation} is not in the catalogue");
     }
@@ -192,7 +192,7 @@ fn login_fault_of_a_later_release_is_no_problem() {
 #[test]
 fn cluster_problems_yield_to_the_outage_of_a_shard() {
     let mut status = snapshot(&started(0));
-    let slots = vedette::model::cluster::SlotSet::all();
+    let slots = vedette::base::model::cluster::SlotSet::all();
     status.time_ms = 61_000;
     status.clusters = serde_json::from_value(serde_json::json!([{
         "name": "c",

@@ -1,8 +1,8 @@
 //! How the leader handles a master that requests a switchover before it shuts down.
 
 use super::world::World;
-use vedette::model::Address;
-use vedette::resp::Reply;
+use vedette::base::model::Address;
+use vedette::base::resp::Reply;
 use vedette::sentinel::{Command, Input};
 
 fn at(port: u16) -> Address {

@@ -28,7 +28,7 @@ fn unreachable_sentinel_and_its_return_are_reported_once_per_group() {
         assert!(events[1].starts_with(&(line(sign, lost, "m2", 7379) + " same_as=")), "{events:?}");
         let others = world.sentinels.values().filter(|sentinel| sentinel.id() != lost);
         for sentinel in others {
-            let status = sentinel.status(vedette::stdx::time::Now::at_millis(0));
+            let status = sentinel.status(vedette::base::stdx::time::Now::at_millis(0));
             assert_eq!(status.lost_sentinels().is_some(), sign == "+", "every sentinel reports the same");
         }
         world.heal_partitions();

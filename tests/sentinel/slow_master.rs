@@ -2,10 +2,10 @@
 
 use super::slowdown::Slowdown;
 use super::world::World;
-use vedette::model::Address;
+use vedette::base::model::Address;
+use vedette::base::stdx::time::Now;
 use vedette::sentinel::Command;
 use vedette::sentinel::ledger::DURABILITY_LEVEL;
-use vedette::stdx::time::Now;
 
 const MASTER: u16 = 6379;
 const PORTS: [u16; 3] = [MASTER, 6380, 6381];

@@ -1,7 +1,7 @@
 //! Delays the replies of servers, and adds the INFO counters that show why.
 
 use std::collections::BTreeMap;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// TCP's shortest retransmission timeout.
 const RETRANSMISSION_MS: u64 = 200;

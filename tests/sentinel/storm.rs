@@ -2,7 +2,7 @@
 //! every new master within 5 s of simulated time.
 
 use super::world::World;
-use vedette::model::Address;
+use vedette::base::model::Address;
 
 const GROUPS: u16 = 1000;
 const LIMIT_MS: u64 = 5000;

@@ -9,16 +9,16 @@ use super::node::Node;
 use super::server_faults::ServerFault;
 use super::slowdown::Slowdowns;
 use std::collections::{BTreeMap, BTreeSet};
-use vedette::config::sentinel::{SentinelConfig, parse};
-use vedette::consensus::{Persist, Stored};
-use vedette::model::Address;
-use vedette::model::Durability;
-use vedette::model::event::EventKind;
-use vedette::model::status::GroupStatus;
-use vedette::resp::Reply;
+use vedette::base::config::sentinel::{SentinelConfig, parse};
+use vedette::base::model::Address;
+use vedette::base::model::Durability;
+use vedette::base::model::event::EventKind;
+use vedette::base::model::status::GroupStatus;
+use vedette::base::resp::Reply;
+use vedette::base::stdx::time::{Instant, Now, Wall};
+use vedette::sentinel::consensus::{Persist, Stored};
 use vedette::sentinel::ledger::decision::LOG_VERSION;
 use vedette::sentinel::{Action, Command, Identity, Input, LinkError, Sentinel, Verdict};
-use vedette::stdx::time::{Instant, Now, Wall};
 
 pub struct World {
     now: u64,
@@ -176,7 +176,7 @@ impl World {
         self.configs.values_mut().for_each(|config| config.masters[0].durability = mode);
     }
 
-    pub fn status(&self, id: u64) -> vedette::model::status::Status {
+    pub fn status(&self, id: u64) -> vedette::base::model::status::Status {
         self.sentinels[&id].status(self.current_time())
     }
 
@@ -238,7 +238,7 @@ impl World {
 
     pub fn leader(&self) -> u64 {
         let leads = |s: &&Sentinel| {
-            s.role() == vedette::consensus::Role::Leader && s.is_fresh(self.current_time().mono)
+            s.role() == vedette::sentinel::consensus::Role::Leader && s.is_fresh(self.current_time().mono)
         };
         self.sentinels.values().find(leads).map_or(0, Sentinel::id)
     }

@@ -1,7 +1,7 @@
 //! Client-side caching, sharded Pub/Sub, MONITOR and latency tracking.
 
 use crate::support::Process;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn bulk(reply: &Reply, at: usize) -> String {
     let words = reply.as_array().expect("an array");

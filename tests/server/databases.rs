@@ -3,7 +3,7 @@
 use super::start::failing;
 use crate::replication::{follow, follows};
 use crate::support::{Process, eventually_with_logs, free_port};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 const MANY: &[&str] = &["--databases", "64"];
 

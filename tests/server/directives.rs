@@ -2,7 +2,7 @@
 
 use crate::support::{Process, Wire, eventually, free_port};
 use std::net::{Ipv4Addr, TcpListener};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn set(wire: &mut Wire, name: &str, value: &str) -> Reply {
     wire.ask(&["CONFIG", "SET", name, value])

@@ -1,7 +1,7 @@
 //! Key access counting, which determines LFU eviction.
 
 use crate::support::{Process, Wire};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// Counts every access and disables decay.
 const COUNTING: [&str; 6] =

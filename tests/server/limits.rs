@@ -1,7 +1,7 @@
 //! Per-session memory limits and their enforcement.
 
 use crate::support::{Process, Wire, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn client_line(server: &Process, name: &str) -> Option<String> {
     let list = server.connect().line("CLIENT LIST");

@@ -1,7 +1,7 @@
 //! `maxmemory`, eviction and memory reporting on real processes.
 
 use crate::support::{Process, Wire, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn field(wire: &mut Wire, section: &str, name: &str) -> u64 {
     info_number(&wire.line(&format!("INFO {section}")), name)

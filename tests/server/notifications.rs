@@ -233,7 +233,7 @@ fn notifications_match_redis() {
     let mut differences = Vec::new();
     for (index, line) in LINES.lines().filter(|line| !line.is_empty()).enumerate() {
         let mark = format!("mark{index}");
-        let results: Vec<(vedette::resp::Reply, Vec<String>)> = sides
+        let results: Vec<(vedette::base::resp::Reply, Vec<String>)> = sides
             .iter_mut()
             .map(|(client, listener)| {
                 let reply = client.line(line);

@@ -3,7 +3,7 @@
 use crate::replication::content;
 use crate::support::{Process, eventually, free_port};
 use std::process::Command;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// A far-future expiry time in seconds that fits the signed 32-bit field of old formats.
 const FAR_S: u32 = 2_000_000_000;

@@ -1,7 +1,7 @@
 //! Resident memory follows the data: defragmentation, and snapshots of large strings.
 
 use crate::support::{Process, Wire, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 const MIB: u64 = 1 << 20;
 

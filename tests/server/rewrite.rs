@@ -7,7 +7,7 @@ use crate::support::{Wire, eventually_with_logs, free_port, vedette};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// Starts a server with its configuration file as the only argument, and connects to it.
 fn started(program: &str, file: &Path) -> (Daemon, Wire) {

@@ -3,7 +3,7 @@
 
 use crate::replication::{content, follows, offset};
 use crate::support::{Process, WAIT_FOR_CLIENTS_SCRIPT, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// One script per line (`\n` is a line break within it), or a plain request after `> `.
 const LINES: &str = include_str!("scripts.txt");

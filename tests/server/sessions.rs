@@ -1,7 +1,7 @@
 //! Client session edge cases that must match redis-server.
 
 use crate::support::{Process, Wire, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn both(directives: &[&str]) -> [Process; 2] {
     [Process::vedette(directives), Process::redis(directives)]

@@ -3,7 +3,7 @@
 use crate::support::{Process, Wire, eventually, external, free_port};
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 pub fn failing(arguments: &[&str]) -> (Output, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_vedette")).arg("server").args(arguments).output().unwrap();

@@ -2,7 +2,7 @@
 //! with Redis.
 
 use crate::support::{Process, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 const LINES: &[&str] = &[
     "CONFIG GET hz",

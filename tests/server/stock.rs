@@ -2,7 +2,7 @@
 
 use crate::support::{Process, eventually, free_port};
 use std::process::{Command, Stdio};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// Redis settings that this test overrides or cannot compare.
 const OTHER: &[&str] = &["bind", "port", "dir", "daemonize", "save", "logfile", "unixsocket"];

@@ -2,7 +2,7 @@
 
 use crate::support::{Process, eventually};
 use std::time::Duration;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn elements(reply: &Reply) -> Vec<String> {
     let of = |item: &Reply| match item {

@@ -1,7 +1,7 @@
 //! Blocking stream reads: clients are served in order and get an error when their group is removed.
 
 use crate::support::{Process, Wire, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn waiting(wire: &mut Wire, count: usize) {
     let want = format!("blocked_clients:{count}\r\n");

@@ -1,7 +1,7 @@
 //! A client blocked on several keys is served from the first one written, on both servers.
 
 use crate::support::{Process, eventually};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// All elements of a possibly nested reply, joined by spaces.
 fn flat(reply: &Reply) -> String {

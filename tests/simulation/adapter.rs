@@ -1,12 +1,12 @@
 //! The simulator's adapter to the sentinel API.
 
 use super::world::SentinelHost;
-use vedette::config::sentinel::SentinelConfig;
-use vedette::consensus::{Persist, Role, Stored};
-use vedette::model::Address;
+use vedette::base::config::sentinel::SentinelConfig;
+use vedette::base::model::Address;
+use vedette::base::stdx::time::Now;
+use vedette::sentinel::consensus::{Persist, Role, Stored};
 use vedette::sentinel::ledger::Membership;
 use vedette::sentinel::{Action, Identity, Sentinel};
-use vedette::stdx::time::Now;
 
 /// Bugs that tests inject into the sentinel's I/O layer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

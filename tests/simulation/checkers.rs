@@ -28,9 +28,9 @@ use super::schedule::Plan;
 use super::values::Values;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use vedette::consensus::{Persist, Role};
-use vedette::model::Address;
-use vedette::model::event::{Event, EventKind};
+use vedette::base::model::Address;
+use vedette::base::model::event::{Event, EventKind};
+use vedette::sentinel::consensus::{Persist, Role};
 
 /// P7 (no stale answers): a reply may lag the committed state by one election timeout, doubled for a
 /// heartbeat in flight.

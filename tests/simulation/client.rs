@@ -1,8 +1,8 @@
 //! A client that gets the master from a sentinel and writes unique values with WAIT. It asks again after an
 //! error or timeout, and counts only writes that got a reply.
 
-use vedette::model::Address;
-use vedette::stdx::Rng;
+use vedette::base::model::Address;
+use vedette::base::stdx::Rng;
 
 const DEADLINE_US: u64 = 600_000;
 

@@ -16,8 +16,8 @@ use super::cluster::{Answer, Key, Observation};
 pub use bugs::Bugs;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
-use vedette::model::Address;
-use vedette::resp::Reply;
+use vedette::base::model::Address;
+use vedette::base::resp::Reply;
 
 /// A write by a client, or 0 for a keep-alive.
 pub type Entry = u64;

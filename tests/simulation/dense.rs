@@ -7,7 +7,7 @@ use super::network::Host;
 use super::schedule::{Fault, Kind, Plan, When, Who, draw_timed};
 use super::world::{Event, GROUP, MS, World};
 use std::collections::VecDeque;
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 /// After this long, the next fault is injected even if the group has not recovered.
 const PATIENCE_US: u64 = 4_000 * MS;

@@ -5,7 +5,7 @@ use super::schedule::{Fault, Kind, Plan, When, Who};
 use super::sweep::number;
 use super::world::World;
 use super::{Outcome, converge, heal, report};
-use vedette::model::event::EventKind;
+use vedette::base::model::event::EventKind;
 
 /// The failover step at which the fault is injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use super::schedule::{Fault, Kind, Plan, When, Who, draw_timed, write};
 use super::sweep::run_catching_panics;
 use super::world::{Event, MS, World};
 use super::{QUIET_US, SECOND, report};
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 fn fault(at_ms: u64, for_ms: u64, kind: Kind, who: Who, size: i64) -> Fault {
     Fault { when: When::At, at_ms, for_ms, kind, who, with: Who::Nobody, size }

@@ -36,7 +36,7 @@ mod values;
 mod world;
 
 use schedule::{Fault, Plan, When};
-use vedette::model::safeguard::Safeguard;
+use vedette::base::model::safeguard::Safeguard;
 use world::{MS, World};
 
 const SECOND: u64 = 1_000_000;

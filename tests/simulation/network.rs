@@ -5,7 +5,7 @@
 //! harder case, so it is the default.
 
 use std::collections::BTreeMap;
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 /// A host: sentinels, data nodes and the client each have their own.
 pub type Host = usize;

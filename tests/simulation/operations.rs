@@ -6,7 +6,7 @@ use super::data_node::DataNode;
 use super::schedule::{Fault, Kind, Plan, When, Who, draw_timed};
 use super::sweep::{fail_with_schedule, sweep};
 use std::fmt;
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 /// How the servers of an operations world are set up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -16,8 +16,8 @@ use super::data_node::{DataNode, Output, ReplMessage};
 use crate::support::{Process, Wire};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
-use vedette::model::Address;
-use vedette::resp::Reply;
+use vedette::base::model::Address;
+use vedette::base::resp::Reply;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Delay before comparing again, because an acknowledgement or GETACK may be in flight.

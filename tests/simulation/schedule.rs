@@ -10,8 +10,8 @@ use super::operations::Deployment;
 use super::proxy::ProxyPlan;
 use std::fmt;
 use std::str::FromStr;
+use vedette::base::stdx::Rng;
 use vedette::sentinel::InjectedBugs;
-use vedette::stdx::Rng;
 
 /// The target of a fault, resolved when it is injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ pub struct Plan {
     /// Set only in proxy worlds, which also have `durability`.
     pub proxy: Option<ProxyPlan>,
     /// Set only in restore worlds, which also have `cluster`.
-    pub restore: Option<(vedette::model::Durability, super::process::Persistence)>,
+    pub restore: Option<(vedette::base::model::Durability, super::process::Persistence)>,
     pub bugs: InjectedBugs,
     pub node_bugs: super::data_node::Bugs,
     pub shell_bugs: super::adapter::Bugs,

@@ -4,7 +4,7 @@ use super::combined::CombinedPlan;
 use super::schedule::{Plan, read};
 use super::world::{MS, World};
 use super::{heal, outcome, report};
-use vedette::model::safeguard::Safeguard;
+use vedette::base::model::safeguard::Safeguard;
 
 const SEEDS: u64 = 3;
 

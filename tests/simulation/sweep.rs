@@ -8,7 +8,7 @@ use std::io::Write;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
-use vedette::model::Durability;
+use vedette::base::model::Durability;
 
 #[derive(Default)]
 pub struct Totals {

@@ -24,11 +24,11 @@ use disk::Disk;
 pub use event::Event;
 use event::Queue;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use vedette::model::Address;
-use vedette::resp::Reply;
+use vedette::base::model::Address;
+use vedette::base::resp::Reply;
+use vedette::base::stdx::Rng;
+use vedette::base::stdx::time::{Instant, Now, Wall};
 use vedette::sentinel::{Command, Input, LinkError, PeerMessage, Sentinel};
-use vedette::stdx::Rng;
-use vedette::stdx::time::{Instant, Now, Wall};
 
 pub const GROUP: &str = "mymaster";
 pub const MS: u64 = 1000;

@@ -2,11 +2,11 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use vedette::config::server::ServerConfig;
-use vedette::resp::{Batch, Limits, Parser, encode};
+use vedette::base::config::server::ServerConfig;
+use vedette::base::resp::{Batch, Limits, Parser, encode};
+use vedette::base::session::{Outbox, SessionId, Stop};
+use vedette::base::stdx::time::{Duration, Now};
 use vedette::server::{Action, Input, Server};
-use vedette::session::{Outbox, SessionId, Stop};
-use vedette::stdx::time::{Duration, Now};
 
 pub fn now() -> Now {
     Now::at_millis(1_700_000_000_000)

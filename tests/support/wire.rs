@@ -5,7 +5,7 @@ use super::ReadSome;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
-use vedette::resp::{Reply, encode, reply};
+use vedette::base::resp::{Reply, encode, reply};
 
 pub struct Wire {
     stream: TcpStream,

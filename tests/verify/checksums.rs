@@ -2,10 +2,10 @@
 
 use crate::support::bench::Bench;
 use std::collections::BTreeMap;
-use vedette::model::ReplId;
-use vedette::resp::encode;
+use vedette::base::model::ReplId;
+use vedette::base::resp::encode;
+use vedette::data::store::Keyspace;
 use vedette::server::Action;
-use vedette::store::Keyspace;
 
 const MARKER: &str = "PING vedette-verify:1:7:1000";
 
@@ -57,7 +57,7 @@ impl Replica {
         }
         let result = self.bench.feed(b"VEDETTE VERIFY RESULT 7\r\n");
         assert!(result.starts_with(b"*4"), "{}", result.escape_ascii());
-        (vedette::stdx::sha1::hex(&result), slices)
+        (vedette::base::stdx::sha1::hex(&result), slices)
     }
 
     fn checksum(&mut self) -> String {

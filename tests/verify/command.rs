@@ -9,7 +9,7 @@ use std::io::Write;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::mpsc;
 use std::time::Duration;
-use vedette::model::cluster::status::MoveState;
+use vedette::base::model::cluster::status::MoveState;
 
 #[track_caller]
 fn vedette(sentinel: u16, line: &str, code: i32) -> Ended {

@@ -1,7 +1,7 @@
 //! Object names. They hold all that resuming and retention need, because the archiver cannot decrypt its objects.
 
 use super::VERSION;
-use crate::model::{Offset, ReplId};
+use crate::base::model::{Offset, ReplId};
 use std::fmt;
 use std::ops::RangeInclusive;
 

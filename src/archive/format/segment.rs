@@ -1,8 +1,8 @@
 //! A segment: a line with the version and the name, a line of JSON, and a range of the replication stream.
 
 use super::{SegmentName, VERSION, compress, decompress};
-use crate::model::Offset;
-use crate::model::cluster::SlotSet;
+use crate::base::model::Offset;
+use crate::base::model::cluster::SlotSet;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read, Write};
 

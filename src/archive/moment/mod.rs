@@ -3,7 +3,7 @@
 mod timestamp;
 
 use self::timestamp::Timestamp;
-use crate::model::Offset;
+use crate::base::model::Offset;
 use chrono::NaiveDateTime;
 use std::fmt;
 use std::str::FromStr;

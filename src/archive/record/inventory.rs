@@ -1,7 +1,7 @@
 //! What the archive of one shard holds, as far as object names tell: where to resume, and which snapshots lead there.
 
 use crate::archive::format::{Begins, BranchName, Mark, ObjectKind, SegmentName, SnapshotName};
-use crate::model::{Offset, ReplId};
+use crate::base::model::{Offset, ReplId};
 use std::collections::{BTreeMap, VecDeque};
 
 const SNAPSHOTS_MAX: usize = 16;

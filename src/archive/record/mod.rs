@@ -11,8 +11,8 @@ mod segmenter;
 mod servers;
 
 use super::format::{BranchName, Segment};
-use crate::model::{Address, Offset, ReplId};
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::{Address, Offset, ReplId};
+use crate::base::stdx::time::{Duration, Instant};
 pub use inventory::Inventory;
 pub use recorder::Recorder;
 pub(crate) use scanner::{Effect, Scanner};

@@ -6,8 +6,8 @@ use super::servers::{CaughtUp, Preference, ServerState, Servers};
 use super::{Action, Health, LinkRequest, Settings};
 use crate::archive::format::{Begins, ObjectKind, SnapshotName};
 use crate::archive::timeline::shard::is_future;
-use crate::model::{Address, Offset, ReplId};
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::base::model::{Address, Offset, ReplId};
+use crate::base::stdx::time::{Duration, Instant, Now};
 use std::collections::VecDeque;
 
 /// Leaves the rest of 2 s for replication lag and the upload.
@@ -409,7 +409,7 @@ impl Recorder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stdx::time::Wall;
+    use crate::base::stdx::time::Wall;
 
     #[test]
     fn a_snapshot_without_segments_is_not_a_period_that_a_gap_could_follow() {

@@ -1,12 +1,12 @@
 //! Finds transaction boundaries and the commands that matter to the archive in a replication stream. It skips keys and
 //! values, so its memory does not depend on their size.
 
-use crate::model::Offset;
-use crate::model::cluster::SlotSet;
-use crate::model::timestamp::Timestamp;
-use crate::rdb::{display_key, is_unsupported_kind};
-use crate::server::shared::table::Table;
-use crate::stdx::number::parse_i64;
+use crate::base::model::Offset;
+use crate::base::model::cluster::SlotSet;
+use crate::base::model::timestamp::Timestamp;
+use crate::base::stdx::number::parse_i64;
+use crate::data::rdb::{display_key, is_unsupported_kind};
+use crate::server::common::table::Table;
 use std::sync::LazyLock;
 
 const LINE_BYTES_MAX: usize = 32;

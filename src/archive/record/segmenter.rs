@@ -3,9 +3,9 @@
 use super::inventory::Start;
 use super::scanner::{BadStream, Effect, Scanner};
 use crate::archive::format::{Begins, BranchName, Flush, Header, Mark, Ownership, Segment, SegmentName};
-use crate::model::cluster::SlotSet;
-use crate::model::timestamp::Timestamp;
-use crate::model::{Offset, ReplId};
+use crate::base::model::cluster::SlotSet;
+use crate::base::model::timestamp::Timestamp;
+use crate::base::model::{Offset, ReplId};
 use std::collections::VecDeque;
 use std::ops::Range;
 

@@ -1,8 +1,8 @@
 //! What polling has shown of a shard's servers, and the choice of the one to read from.
 
 use crate::archive::format::{BranchName, Mark};
-use crate::model::{Address, Offset, ReplId};
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::base::model::{Address, Offset, ReplId};
+use crate::base::stdx::time::{Duration, Instant, Now};
 use std::collections::{BTreeMap, VecDeque};
 
 /// With the segment interval, this keeps the archive within 2 s of the master.

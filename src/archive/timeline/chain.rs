@@ -2,7 +2,7 @@
 
 use super::shard::{Position, Shard};
 use crate::archive::format::{Begins, ObjectName};
-use crate::model::{Offset, ReplId};
+use crate::base::model::{Offset, ReplId};
 use std::collections::BTreeMap;
 use std::ops::Range;
 

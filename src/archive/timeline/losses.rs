@@ -5,7 +5,7 @@ use super::shard::{Position, SegmentEntry, Shard};
 use super::{Headers, Plan, Step, Timeline};
 use crate::archive::format::{Begins, Header, ObjectName};
 use crate::archive::moment::{FLUSH_PREFIX, FlushId, ROLLBACK_PREFIX};
-use crate::model::Offset;
+use crate::base::model::Offset;
 use std::collections::BTreeMap;
 
 /// The longest pause between two shards' flushes of one event.

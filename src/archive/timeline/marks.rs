@@ -6,7 +6,7 @@
 use super::Headers;
 use super::shard::{Position, SegmentEntry, Shard, is_future};
 use crate::archive::format::{Header, Mark};
-use crate::model::Offset;
+use crate::base::model::Offset;
 
 /// How far the restored state may be from the requested time.
 pub(super) const PRECISION_MS: u64 = 1000;

@@ -4,8 +4,8 @@ use super::chain::{RESTORED, UNSUPPORTED};
 use super::shard::{Position, SegmentEntry, Shard};
 use super::{Headers, Timeline};
 use crate::archive::format::Begins;
-use crate::stdx::calendar::rfc3339;
-use crate::stdx::time::Wall;
+use crate::base::stdx::calendar::rfc3339;
+use crate::base::stdx::time::Wall;
 use std::collections::BTreeSet;
 use std::fmt;
 

@@ -5,10 +5,10 @@ use super::shard::{Position, Shard};
 use super::{Chain, Headers, Timeline};
 use crate::archive::format::Ownership;
 use crate::archive::moment::{FlushId, POSITION_PREFIX, Target};
-use crate::model::Offset;
-use crate::model::cluster::SlotSet;
-use crate::stdx::calendar::rfc3339;
-use crate::stdx::time::Wall;
+use crate::base::model::Offset;
+use crate::base::model::cluster::SlotSet;
+use crate::base::stdx::calendar::rfc3339;
+use crate::base::stdx::time::Wall;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! The objects of one shard, indexed by replication ID and offset.
 
 use crate::archive::format::{Begins, CLOCK_SKEW_MS, ObjectKind, ObjectName, SegmentName, ShardPath};
-use crate::model::{Offset, ReplId};
+use crate::base::model::{Offset, ReplId};
 use std::collections::BTreeMap;
 
 /// A parent that is recorded for this much longer than its child remained the master: the promotion was undone.

@@ -4,8 +4,8 @@ use super::{Cause, Period, Plan, PlanError, Timeline};
 use crate::archive::format::*;
 use crate::archive::moment::{FlushId, Target};
 use crate::archive::retention::expired;
-use crate::model::ReplId;
-use crate::stdx::Rng;
+use crate::base::model::ReplId;
+use crate::base::stdx::Rng;
 
 #[derive(Clone, Default)]
 struct Objects {

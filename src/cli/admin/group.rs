@@ -1,18 +1,18 @@
 //! `vedette group`: lists, adds and removes monitored groups.
 
-use super::config::change::{self, Assignment};
-use super::config::fetch::Comparison;
-use super::failover::find;
-use crate::cli::cluster::session::Session;
-use crate::cli::connection::client::Client;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::{render, summary};
-use crate::cli::{Failure, SentinelOptions, confirm, print_result};
-use crate::config::validate::is_group_name;
-use crate::model::Address;
-use crate::model::settings::Scope;
-use crate::model::status::{GroupStatus, Status};
-use crate::stdx::tally;
+use crate::base::config::validate::is_group_name;
+use crate::base::model::Address;
+use crate::base::model::settings::Scope;
+use crate::base::model::status::{GroupStatus, Status};
+use crate::base::stdx::tally;
+use crate::cli::config::change::{self, Assignment};
+use crate::client::dataset::find_group;
+use crate::client::fleet::FleetClient;
+use crate::client::interrupt::Interrupt;
+use crate::client::output::{render, summary};
+use crate::client::sentinel::client::Client;
+use crate::client::{Failure, SentinelOptions, confirm, print_result};
+use crate::deploy::comparison::Comparison;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -83,8 +83,8 @@ fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
     if !status.fresh {
         return Err(Failure::new(summary::fleet(&status)));
     }
-    let problems = crate::model::problems::of(&status);
-    let overview = crate::observe::overview::GroupProblems::new(&status, &problems);
+    let problems = crate::base::model::problems::of(&status);
+    let overview = crate::monitoring::status::overview::GroupProblems::new(&status, &problems);
     let mut table = render::table(&["name", "master", "replicas", "quorum", "state", "cluster"]);
     for group in &status.groups {
         table.add_row([
@@ -112,11 +112,11 @@ fn cluster_of<'a>(status: &'a Status, group: &str) -> Option<&'a str> {
 fn add(to: &SentinelOptions, options: &AddOptions, json: bool) -> Result<(), Failure> {
     let AddOptions { name, address, .. } = options;
     let assignments = assignments(options)?;
-    let mut session = Session::open(to, None, Interrupt::default())?;
+    let mut session = FleetClient::open(to, None, Interrupt::default())?;
     let status = session.status()?;
     let voters = 1 + status.peers.iter().filter(|peer| peer.id != status.node && !peer.learner).count();
     change::check_quorum(&assignments, voters)?;
-    let is_new = match find(&status, name) {
+    let is_new = match find_group(&status, name) {
         // Repeating the command is not an error, even after a failover.
         Ok(group) if render::instances(group).any(|server| server.address == *address) => false,
         Ok(group) => {
@@ -128,7 +128,7 @@ fn add(to: &SentinelOptions, options: &AddOptions, json: bool) -> Result<(), Fai
     if is_new {
         let quorum = options.quorum.map_or(tally::majority(voters), usize::from);
         change::monitor(&mut session, name, address, &quorum.to_string())?;
-        session.poll(APPLY_TIMEOUT, |status| find(status, name).is_ok())?;
+        session.poll(APPLY_TIMEOUT, |status| find_group(status, name).is_ok())?;
     }
     change::commit(&mut session, Scope::Group, name, &assignments).map_err(|failure| {
         Failure::new(format!(
@@ -139,8 +139,9 @@ fn add(to: &SentinelOptions, options: &AddOptions, json: bool) -> Result<(), Fai
     })?;
 
     let limit = Duration::from_secs(if options.no_wait { 0 } else { options.timeout });
-    let (status, is_seen) = session.poll(limit, |status| find(status, name).is_ok_and(has_working_master))?;
-    let group = find(&status, name)?;
+    let (status, is_seen) =
+        session.poll(limit, |status| find_group(status, name).is_ok_and(has_working_master))?;
+    let group = find_group(&status, name)?;
     if !is_seen && !options.no_wait {
         return Err(Failure::new(not_seen(group, options.timeout)));
     }
@@ -198,9 +199,9 @@ fn not_seen(group: &GroupStatus, seconds: u64) -> String {
 }
 
 fn remove(to: &SentinelOptions, name: &str, is_confirmed: bool, json: bool) -> Result<(), Failure> {
-    let mut session = Session::open(to, None, Interrupt::default())?;
+    let mut session = FleetClient::open(to, None, Interrupt::default())?;
     let status = session.status()?;
-    let group = find(&status, name)?;
+    let group = find_group(&status, name)?;
     if let Some(cluster) = cluster_of(&status, name) {
         return Err(Failure::new(format!(
             "{name} is a shard of {cluster}; first run vedette cluster drain-shard {cluster} {name}, then vedette \
@@ -217,7 +218,7 @@ fn remove(to: &SentinelOptions, name: &str, is_confirmed: bool, json: bool) -> R
         confirm::ask(&format!("remove {name}"), "remove the group")?;
     }
     session.request(&["SENTINEL", "REMOVE", name])?;
-    if !session.poll(APPLY_TIMEOUT, |status| find(status, name).is_err())?.1 {
+    if !session.poll(APPLY_TIMEOUT, |status| find_group(status, name).is_err())?.1 {
         return Err(Failure::new(format!(
             "{name} changed while it was being removed, and is still monitored; try again"
         )));

@@ -1,7 +1,5 @@
 //! Commands that change a running fleet.
 
-pub(super) mod config;
-pub(super) mod failover;
 pub(super) mod group;
 pub(super) mod peer;
 pub(super) mod policy;

@@ -1,11 +1,11 @@
 //! `vedette peer`: lists and changes fleet membership. A change is requested once, then polled until it
 //! completes.
 
-use crate::cli::connection::client::Client;
-use crate::cli::connection::peers::{Peer, peers};
-use crate::cli::{Failure, SentinelOptions, print, print_result};
-use crate::model::message::Message;
-use crate::model::{Address, NodeId};
+use crate::base::model::message::Message;
+use crate::base::model::{Address, NodeId};
+use crate::client::sentinel::client::Client;
+use crate::client::sentinel::peers::{Peer, peers};
+use crate::client::{Failure, SentinelOptions, print, print_result};
 use clap::Subcommand;
 use std::time::{Duration, Instant};
 

@@ -1,9 +1,9 @@
 //! `vedette pause`, `resume` and `acknowledge`: maintenance and failover holds, committed through Raft.
 
-use crate::cli::connection::client::Client;
+use crate::base::model::Address;
 use crate::cli::inspect::explain;
-use crate::cli::{Failure, SentinelOptions, print_result};
-use crate::model::Address;
+use crate::client::sentinel::client::Client;
+use crate::client::{Failure, SentinelOptions, print_result};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
@@ -192,7 +192,7 @@ fn poll_until<T>(
 
 /// Rounds up, because sentinels take whole seconds.
 fn seconds(text: &str) -> Result<u64, &'static str> {
-    let length = crate::cli::duration::parse(text)
+    let length = crate::client::duration::parse(text)
         .ok_or("expected a number followed by s, m, h or d, for example 30m")?;
     match length.as_secs_f64().ceil() as u64 {
         0 => Err("the duration must be greater than 0"),

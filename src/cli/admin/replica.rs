@@ -1,12 +1,12 @@
 //! `vedette replica forget`: removes one replica that is gone from its group. The leader decides whether that
 //! is safe.
 
-use super::failover::find;
-use crate::cli::cluster::session::{Sent, Session};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::{Failure, SentinelOptions, print_result};
-use crate::model::Address;
-use crate::model::status::Status;
+use crate::base::model::Address;
+use crate::base::model::status::Status;
+use crate::client::dataset::find_group;
+use crate::client::fleet::{FleetClient, Sent};
+use crate::client::interrupt::Interrupt;
+use crate::client::{Failure, SentinelOptions, print_result};
 use std::time::{Duration, Instant};
 
 /// How long a follower may take to apply a committed entry.
@@ -35,15 +35,15 @@ pub(in crate::cli) enum ReplicaAction {
 
 pub(in crate::cli) fn run(action: &ReplicaAction) -> Result<(), Failure> {
     let ReplicaAction::Forget { group, address, timeout, json, to } = action;
-    let mut session = Session::open(to, None, Interrupt::default())?;
+    let mut session = FleetClient::open(to, None, Interrupt::default())?;
     let status = session.status()?;
-    if find(&status, group)?.master.address == *address {
+    if find_group(&status, group)?.master.address == *address {
         return Err(Failure::usage(format!(
             "{address} is the master of {group}; first run: vedette failover {group}"
         )));
     }
     let is_gone = |status: &Status| {
-        find(status, group)
+        find_group(status, group)
             .is_ok_and(|group| group.replicas.iter().all(|replica| replica.address != *address))
     };
     let command = ["SENTINEL", "FORGET", group.as_str(), &address.to_string()].map(str::to_owned);
@@ -76,7 +76,8 @@ pub(in crate::cli) fn run(action: &ReplicaAction) -> Result<(), Failure> {
         }
     }
     let status = session.status()?;
-    let left: Vec<&Address> = find(&status, group)?.replicas.iter().map(|replica| &replica.address).collect();
+    let left: Vec<&Address> =
+        find_group(&status, group)?.replicas.iter().map(|replica| &replica.address).collect();
     let result = serde_json::json!({ "group": group, "forgotten": address, "replicas": left });
     print_result(*json, &result, format!("{group}: {address} is forgotten; {} replica(s) left\n", left.len()))
 }

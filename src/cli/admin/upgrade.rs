@@ -2,14 +2,14 @@
 //!
 //! `hold` and `status` also work while the sentinels still run an earlier release.
 
-use crate::cli::cluster::session::{Sent, Session};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::render;
-use crate::cli::{Failure, SentinelOptions, print_result};
-use crate::model::status::Status;
-use crate::model::upgrade::{FIRST_LEVEL, HOLD_TIMER, HOLD_TIMER_MS, NEWEST_LEVEL, RAISE_LEVEL};
-use crate::model::{Address, NodeId};
-use crate::resp::Reply;
+use crate::base::model::status::Status;
+use crate::base::model::upgrade::{FIRST_LEVEL, HOLD_TIMER, HOLD_TIMER_MS, NEWEST_LEVEL, RAISE_LEVEL};
+use crate::base::model::{Address, NodeId};
+use crate::base::resp::Reply;
+use crate::client::fleet::{FleetClient, Sent};
+use crate::client::interrupt::Interrupt;
+use crate::client::output::render;
+use crate::client::{Failure, SentinelOptions, print_result};
 use serde::Serialize;
 use std::time::{Duration, Instant};
 
@@ -67,7 +67,7 @@ struct ServerVersion {
 }
 
 pub(in crate::cli) fn run(options: &UpgradeOptions) -> Result<(), Failure> {
-    let mut session = Session::open(&options.to, None, Interrupt::default())?;
+    let mut session = FleetClient::open(&options.to, None, Interrupt::default())?;
     let report = match options.action {
         Action::Hold => hold(&mut session)?,
         Action::Status => Report::fetch(&mut session)?,
@@ -80,7 +80,7 @@ pub(in crate::cli) fn run(options: &UpgradeOptions) -> Result<(), Failure> {
     print_result(options.json, &report, report.summary() + &table)
 }
 
-fn hold(session: &mut Session) -> Result<Report, Failure> {
+fn hold(session: &mut FleetClient) -> Result<Report, Failure> {
     let before = session.status()?;
     // The session may move on to any sentinel.
     if before.peer_versions.values().chain([&before.version]).any(|version| version == LEGACY_VERSION) {
@@ -99,7 +99,7 @@ fn hold(session: &mut Session) -> Result<Report, Failure> {
     Ok(report)
 }
 
-fn wait_until_applied(session: &mut Session, held: bool) -> Result<Report, Failure> {
+fn wait_until_applied(session: &mut FleetClient, held: bool) -> Result<Report, Failure> {
     let since = Instant::now();
     loop {
         let report = Report::fetch(session)?;
@@ -122,7 +122,7 @@ fn level_of(status: &Status) -> u16 {
 }
 
 /// An earlier release stores a hold without reporting it in its status.
-fn has_hold_timer(session: &mut Session) -> Result<bool, Failure> {
+fn has_hold_timer(session: &mut FleetClient) -> Result<bool, Failure> {
     let timers = match session.send(&["SENTINEL", "DEBUG"].map(str::to_owned)) {
         Sent::Accepted(reply) => reply,
         Sent::Retry(failure) | Sent::Unknown(failure) | Sent::Refused(failure) => return Err(failure),
@@ -134,7 +134,7 @@ fn has_hold_timer(session: &mut Session) -> Result<bool, Failure> {
 }
 
 impl Report {
-    fn fetch(session: &mut Session) -> Result<Self, Failure> {
+    fn fetch(session: &mut FleetClient) -> Result<Self, Failure> {
         let status = session.status()?;
         let held =
             status.feature_level_held || (status.version == LEGACY_VERSION && has_hold_timer(session)?);

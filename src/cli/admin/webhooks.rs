@@ -1,13 +1,13 @@
 //! `vedette webhooks`: shows delivery status, and tests, replays or re-enables webhooks.
 
-use crate::cli::connection::client::Client;
-use crate::cli::output::render;
-use crate::cli::{Failure, SentinelOptions, print, print_json, print_result};
-use crate::model::NodeId;
-use crate::model::event::EventKind;
-use crate::model::status::{Status, WebhookStatus};
-use crate::stdx::calendar::rfc3339;
-use crate::stdx::time::Wall;
+use crate::base::model::NodeId;
+use crate::base::model::event::EventKind;
+use crate::base::model::status::{Status, WebhookStatus};
+use crate::base::stdx::calendar::rfc3339;
+use crate::base::stdx::time::Wall;
+use crate::client::output::render;
+use crate::client::sentinel::client::Client;
+use crate::client::{Failure, SentinelOptions, print, print_json, print_result};
 use serde_json::json;
 use std::time::{Duration, Instant};
 

@@ -1,15 +1,15 @@
 //! `vedette archive export`: writes a moment as an RDB file, without a fleet.
 
 use super::source::SourceOptions;
+use crate::archive::io::read::{ReadError, Source};
 use crate::archive::moment::{AT_HELP, At};
-use crate::cli::backup::files::Output;
-use crate::cli::backup::progress::{Progress, note, warn};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::summary::counted;
-use crate::cli::{Failure, print};
-use crate::daemon::archive::read::{ReadError, Source};
-use crate::stdx::calendar::rfc3339;
-use crate::stdx::time::Wall;
+use crate::base::stdx::calendar::rfc3339;
+use crate::base::stdx::time::Wall;
+use crate::client::interrupt::Interrupt;
+use crate::client::output::summary::counted;
+use crate::client::progress::{Progress, note, warn};
+use crate::client::{Failure, print};
+use crate::ops::backup::files::Output;
 use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
@@ -37,7 +37,7 @@ pub(in crate::cli) struct ExportOptions {
     json: bool,
 }
 
-pub(super) fn run(options: &ExportOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &ExportOptions) -> Result<(), Failure> {
     let (source, at) = (options.source.open()?, options.at.clone().unwrap_or_default());
     if options.snapshot {
         return export_snapshot(options, &source, &at);

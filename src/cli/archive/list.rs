@@ -2,16 +2,16 @@
 
 use super::source::SourceOptions;
 use crate::archive::format::ObjectKind;
+use crate::archive::io::read::Archive;
 use crate::archive::timeline::{Cause, Loss, Period, Timeline};
-use crate::backup::SharedCounts;
-use crate::cli::backup::progress::warn;
-use crate::cli::backup::shared::describe;
-use crate::cli::output::summary::counted;
-use crate::cli::{Failure, print_result};
-use crate::daemon::archive::read::Archive;
-use crate::stdx::calendar::rfc3339;
-use crate::stdx::text::one_line;
-use crate::stdx::time::Wall;
+use crate::base::stdx::calendar::rfc3339;
+use crate::base::stdx::text::one_line;
+use crate::base::stdx::time::Wall;
+use crate::client::output::summary::counted;
+use crate::client::progress::warn;
+use crate::client::{Failure, print_result};
+use crate::data::backup::SharedCounts;
+use crate::ops::backup::shared::describe;
 use indicatif::BinaryBytes;
 use serde::Serialize;
 
@@ -26,14 +26,14 @@ pub(in crate::cli) struct ListOptions {
 
 /// What `list` and `verify` both report about an installation.
 #[derive(Serialize)]
-pub(super) struct Summary {
+pub(crate) struct Summary {
     name: String,
     directory: String,
     cluster: bool,
     shards: usize,
     /// Whether any object is encrypted.
     encrypted: bool,
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
     snapshots: Amount,
     segments: Amount,
     periods: Vec<PeriodReport>,
@@ -103,7 +103,7 @@ struct Report {
     warnings: Vec<String>,
 }
 
-pub(super) fn run(options: &ListOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &ListOptions) -> Result<(), Failure> {
     let mut reports = Vec::new();
     for archive in options.source.open_all()? {
         for timeline in archive.timelines() {
@@ -129,7 +129,7 @@ pub(super) fn run(options: &ListOptions) -> Result<(), Failure> {
 }
 
 impl Summary {
-    pub(super) fn new(archive: &Archive, timeline: &Timeline) -> Result<Self, Failure> {
+    pub(crate) fn new(archive: &Archive, timeline: &Timeline) -> Result<Self, Failure> {
         let (mut snapshots, mut segments) = (Amount::default(), Amount::default());
         let mut encrypted = false;
         for (name, size) in timeline.objects() {
@@ -164,11 +164,11 @@ impl Summary {
         })
     }
 
-    pub(super) fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         self.shared.iter().flat_map(|shared| shared.counts.warnings("the archive")).collect()
     }
 
-    pub(super) fn render(&self) -> String {
+    pub(crate) fn render(&self) -> String {
         let amount = |it: &Amount, noun| format!("{} ({})", counted(it.count, noun), BinaryBytes(it.bytes));
         let shards =
             if self.cluster { format!(" of {}", counted(self.shards, "shard")) } else { String::new() };

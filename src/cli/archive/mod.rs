@@ -2,12 +2,13 @@
 
 mod export;
 mod list;
-pub(crate) mod options;
 mod run;
 mod source;
 mod verify;
 
-use super::{Failure, ProcessOptions, drill};
+use crate::client::Failure;
+use crate::deploy::config_files::flags::ProcessOptions;
+use crate::deploy::drill;
 
 #[derive(clap::Args)]
 pub(super) struct ArchiveOptions {

@@ -1,19 +1,21 @@
 //! `vedette archive run` and `vedette archive forget`.
 
-use super::options::{EncryptionOptions, LocationParser};
-use crate::cli::backup::dataset::Dataset;
-use crate::cli::connection::client::Client;
-use crate::cli::connection::options::Target;
-use crate::cli::connection::read_password;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::transfer::access::ServerAccessOptions;
-use crate::cli::{Failure, ProcessOptions, SentinelOptions, duration, print, small_heap};
-use crate::daemon::archive::run::{self as archiver, Sentinels, Settings};
-use crate::daemon::archive::store::{Location, Store};
-use crate::daemon::process::logging::{self, LogLevel};
-use crate::daemon::process::systemd::Notifier;
-use crate::model::status::{GroupStatus, Status};
-use crate::resp::{RedisError, Reply};
+use crate::archive::io::options::{EncryptionOptions, LocationParser};
+use crate::archive::io::run::{self as archiver, Sentinels, Settings};
+use crate::archive::io::store::{Location, Store};
+use crate::base::model::status::{GroupStatus, Status};
+use crate::base::resp::{RedisError, Reply};
+use crate::cli::small_heap;
+use crate::client::data::access::ServerAccessOptions;
+use crate::client::dataset::Dataset;
+use crate::client::interrupt::Interrupt;
+use crate::client::sentinel::client::Client;
+use crate::client::sentinel::options::Target;
+use crate::client::sentinel::read_password;
+use crate::client::{Failure, SentinelOptions, duration, print};
+use crate::deploy::config_files::flags::ProcessOptions;
+use crate::io::process::logging::{self, LogLevel};
+use crate::io::process::systemd::Notifier;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -74,7 +76,7 @@ fn upload_period(text: &str) -> Result<Duration, &'static str> {
         .ok_or("expected a duration with a unit, from 800ms to 20s")
 }
 
-pub(super) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), Failure> {
+pub(crate) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), Failure> {
     small_heap::ensure();
     let (access, sentinel) = (options.access.clone(), options.sentinel.clone());
     let settings = Settings {
@@ -114,7 +116,7 @@ fn check_name(target: &Target, name: &str) -> Result<(), Failure> {
     }
 }
 
-pub(super) fn forget(options: &ForgetOptions) -> Result<(), Failure> {
+pub(crate) fn forget(options: &ForgetOptions) -> Result<(), Failure> {
     let destination = options.to.as_ref().map(archiver::destination);
     let mut args = vec!["SENTINEL", "ARCHIVE", "FORGET", &options.name];
     args.extend(destination.as_deref());

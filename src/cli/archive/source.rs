@@ -1,12 +1,12 @@
 //! The arguments that select an archive to read.
 
-use super::options::{IdentityOptions, LocationParser};
-use crate::cli::Failure;
-use crate::daemon::archive::read::{Archive, ReadError, Source};
-use crate::daemon::archive::store::{Identities, Location, Store};
+use crate::archive::io::options::{IdentityOptions, LocationParser};
+use crate::archive::io::read::{Archive, ReadError, Source};
+use crate::archive::io::store::{Identities, Location, Store};
+use crate::client::Failure;
 
 #[derive(clap::Args, Debug)]
-pub(super) struct SourceOptions {
+pub(crate) struct SourceOptions {
     /// The archive: s3://bucket/prefix or file:///path
     #[arg(value_name = "URL", value_parser = LocationParser)]
     url: Location,
@@ -18,12 +18,12 @@ pub(super) struct SourceOptions {
 }
 
 impl SourceOptions {
-    pub(super) fn open(&self) -> Result<Source, Failure> {
+    pub(crate) fn open(&self) -> Result<Source, Failure> {
         let (store, identities) = self.access()?;
         Ok(Source::open(store, identities, self.name.as_deref())?)
     }
 
-    pub(super) fn open_all(&self) -> Result<Vec<Archive>, Failure> {
+    pub(crate) fn open_all(&self) -> Result<Vec<Archive>, Failure> {
         let (store, identities) = self.access()?;
         let sources = Source::open_all(store, identities, self.name.as_deref())?;
         Ok(sources.iter().map(Source::list).collect::<Result<_, _>>()?)

@@ -2,9 +2,9 @@
 
 use super::list::Summary;
 use super::source::SourceOptions;
-use crate::cli::backup::progress::{Progress, warn};
-use crate::cli::output::summary::counted;
-use crate::cli::{Failure, print_result};
+use crate::client::output::summary::counted;
+use crate::client::progress::{Progress, warn};
+use crate::client::{Failure, print_result};
 use serde::Serialize;
 
 #[derive(clap::Args, Debug)]
@@ -23,7 +23,7 @@ struct Report {
     problems: Vec<String>,
 }
 
-pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &VerifyOptions) -> Result<(), Failure> {
     let mut reports = Vec::new();
     for archive in options.source.open_all()? {
         for timeline in archive.timelines() {

@@ -1,23 +1,14 @@
 //! `vedette cluster`: the command line for creating, inspecting and changing clusters.
-//!
-//! Other commands change a cluster through [`session::Session`]: `status` and `cluster` read it, `dry_run` and
-//! `submit` take a [`change::Change`], and `wait_until_serving` and `wait_for_moves` wait for the effects.
 
-pub(super) mod change;
-mod import;
-mod progress;
 mod run;
-pub(super) mod session;
 mod status;
-mod submit;
-mod wait;
 
-use super::{Failure, SentinelOptions};
-use crate::cli::admin::config;
-use crate::cli::interrupt::Interrupt;
-use crate::model::cluster::status::RebalanceMode;
-use crate::model::cluster::{BadSlots, SlotSet};
-use change::Change;
+use crate::base::model::cluster::status::RebalanceMode;
+use crate::base::model::cluster::{BadSlots, SlotSet};
+use crate::cli::config;
+use crate::client::interrupt::Interrupt;
+use crate::client::{Failure, SentinelOptions};
+use crate::ops::cluster::change::Change;
 use std::time::Duration;
 
 #[derive(clap::Subcommand, Clone, Debug)]
@@ -40,7 +31,7 @@ pub(super) enum ClusterAction {
     /// The new servers replicate from the old masters. Then writes are paused on all old nodes, and the new
     /// cluster is created with the same slots. The old cluster stays paused. A failure or Ctrl-C before that
     /// undoes everything.
-    Import(Box<import::ImportOptions>),
+    Import(Box<crate::ops::import::ImportOptions>),
     /// Show shards, slots, moves and warnings; exit status 1 if a shard is unhealthy
     Status {
         /// Show only this cluster
@@ -181,7 +172,7 @@ pub(super) struct WaitOptions {
 pub(super) fn run(to: &SentinelOptions, action: ClusterAction) -> Result<(), Failure> {
     let (cluster, change, options) = match action {
         ClusterAction::Status { cluster, json } => return status::run(to, cluster.as_deref(), json),
-        ClusterAction::Import(options) => return import::run(to, &options),
+        ClusterAction::Import(options) => return crate::ops::import::run(to, &options),
         ClusterAction::Create { cluster, shards, rebalance, options } => {
             (cluster, Change::Create { shards, rebalance }, options)
         }
@@ -196,7 +187,10 @@ pub(super) fn run(to: &SentinelOptions, action: ClusterAction) -> Result<(), Fai
         }
         ClusterAction::AbandonShard { cluster, shard, yes, json, timeout } => {
             if !yes {
-                super::confirm::ask(&format!("give up all keys of {shard}"), "give up the shard's keys")?;
+                crate::client::confirm::ask(
+                    &format!("give up all keys of {shard}"),
+                    "give up the shard's keys",
+                )?;
             }
             (
                 cluster,
@@ -235,8 +229,11 @@ fn set_on_shards(to: &SentinelOptions, words: [String; 3], options: &WaitOptions
     if options.dry_run || options.no_wait {
         return Err(Failure::usage(format!("--dry-run and --no-wait do not apply to {}", words[1])));
     }
-    let mut session =
-        session::Session::open(to, options.timeout.map(Duration::from_secs), Interrupt::listen()?)?;
+    let mut session = crate::client::fleet::FleetClient::open(
+        to,
+        options.timeout.map(Duration::from_secs),
+        Interrupt::listen()?,
+    )?;
     config::set::run(&mut session, &words, Some(config::set::NamedScope::Cluster), None, false, options.json)
 }
 
@@ -269,6 +266,6 @@ fn rebalance_mode(text: &str) -> Result<RebalanceMode, String> {
 }
 
 fn move_rate(text: &str) -> Result<u64, String> {
-    crate::config::server::values::bytes(&[text.to_owned()])
+    crate::base::config::server::values::bytes(&[text.to_owned()])
         .map_err(|_| "expected bytes per second, as in 500000 or 64mb, or 0 for no limit".to_owned())
 }

@@ -1,16 +1,16 @@
 //! Runs one changing subcommand: submits the change, waits for its effects and prints the outcome.
 
 use super::WaitOptions;
-use super::change::{Change, find_shard, mode_name, open_moves, slots_of};
-use super::progress::note;
-use super::session::Session;
-use super::submit::Submitted;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::cluster::{self as render, move_state, move_title};
-use crate::cli::output::summary::counted;
-use crate::cli::output::wrap;
-use crate::cli::{Failure, SentinelOptions, print, print_json};
-use crate::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, Plan, RebalanceMode};
+use crate::base::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, Plan, RebalanceMode};
+use crate::client::fleet::FleetClient;
+use crate::client::interrupt::Interrupt;
+use crate::client::output::cluster::{self as render, move_state, move_title};
+use crate::client::output::summary::counted;
+use crate::client::output::wrap;
+use crate::client::{Failure, SentinelOptions, print, print_json};
+use crate::ops::cluster::change::{Change, find_shard, mode_name, open_moves, slots_of};
+use crate::ops::cluster::progress::note;
+use crate::ops::cluster::submit::Submitted;
 use serde::Serialize;
 use std::time::Duration;
 
@@ -23,13 +23,13 @@ struct Outcome {
     moves: Vec<MoveStatus>,
 }
 
-pub(super) fn run(
+pub(crate) fn run(
     to: &SentinelOptions,
     name: &str,
     change: &Change,
     options: &WaitOptions,
 ) -> Result<(), Failure> {
-    let mut session = Session::open(to, options.timeout.map(Duration::from_secs), Interrupt::listen()?)?;
+    let mut session = FleetClient::open(to, options.timeout.map(Duration::from_secs), Interrupt::listen()?)?;
     if options.dry_run {
         let plan = session.dry_run(name, change)?;
         if options.json {
@@ -65,7 +65,7 @@ pub(super) fn run(
 
 /// Commits the change. Also returns the moves that belong to it.
 fn submit(
-    session: &mut Session,
+    session: &mut FleetClient,
     name: &str,
     change: &Change,
 ) -> Result<(Submitted, Vec<MoveStatus>), Failure> {
@@ -102,7 +102,7 @@ fn submit(
 }
 
 fn wait(
-    session: &mut Session,
+    session: &mut FleetClient,
     name: &str,
     change: &Change,
     mut cluster: Option<ClusterStatus>,

@@ -1,14 +1,14 @@
 //! `vedette cluster status`: prints the shards, slots and moves of one cluster or of all.
 
-use super::session::find_cluster;
-use crate::cli::connection::client::Client;
-use crate::cli::output::render::instances;
-use crate::cli::output::{cluster as render, summary, wrap};
-use crate::cli::{Failure, SentinelOptions, print, print_json};
-use crate::model::cluster::status::ClusterStatus;
-use crate::model::problems::{Problem, is_cluster_healthy};
-use crate::model::software::Software;
-use crate::model::status::Status;
+use crate::base::model::cluster::status::ClusterStatus;
+use crate::base::model::problems::{Problem, is_cluster_healthy};
+use crate::base::model::software::Software;
+use crate::base::model::status::Status;
+use crate::client::fleet::find_cluster;
+use crate::client::output::render::instances;
+use crate::client::output::{cluster as render, summary, wrap};
+use crate::client::sentinel::client::Client;
+use crate::client::{Failure, SentinelOptions, print, print_json};
 use std::collections::BTreeMap;
 
 /// The JSON of one cluster.
@@ -28,7 +28,7 @@ fn report<'a>(cluster: &'a ClusterStatus, fleet: &'a Status) -> Report<'a> {
     Report { cluster, problems: render::problems_of(cluster, fleet), software: software.collect() }
 }
 
-pub(super) fn run(to: &SentinelOptions, name: Option<&str>, json: bool) -> Result<(), Failure> {
+pub(crate) fn run(to: &SentinelOptions, name: Option<&str>, json: bool) -> Result<(), Failure> {
     let status = Client::connect(to)?.status()?;
     let clusters = match name.map(|name| find_cluster(&status, name)) {
         None => status.clusters.iter().collect(),

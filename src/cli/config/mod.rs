@@ -1,29 +1,108 @@
-//! Commands that validate and convert configuration files.
+//! `vedette config`: shows and changes the replicated settings, and compares them with configuration files.
 
-pub(super) mod check;
-pub(super) mod check_startup;
-pub(super) mod fleet_options;
-pub(super) mod import;
-pub(super) mod load;
+mod adopt;
+mod apply;
+pub(crate) mod change;
+mod data;
+mod durability;
+mod eviction;
+pub(in crate::cli) mod set;
+mod show;
 
-use crate::config::sentinel_conf::{self, Files, Fleet};
-use crate::disk::config_files;
-use crate::model::Address;
-use std::path::Path;
+use crate::client::fleet::FleetClient;
+use crate::client::interrupt::Interrupt;
+use crate::client::{Failure, SentinelOptions};
+use std::path::PathBuf;
 
-/// Whether this is a Redis sentinel.conf, judged by its extension or else by its content.
-pub(super) fn is_conf(file: &Path, text: &str) -> bool {
-    let named = |wanted: &str| file.extension().is_some_and(|extension| extension == wanted);
-    named("conf") || (!named("yaml") && !named("yml") && sentinel_conf::is_sentinel_conf(text))
+#[derive(clap::Args)]
+pub(in crate::cli) struct ConfigOptions {
+    #[command(subcommand)]
+    action: Action,
+    /// Print the result as JSON
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(flatten, next_help_heading = "Connection options")]
+    to: SentinelOptions,
 }
 
-/// The files that a sentinel.conf names, as they are on disk.
-pub(super) fn files_on_disk() -> Files<'static> {
-    let working_dir = std::env::current_dir().unwrap_or_default();
-    Files { read: &config_files::read, locate: &config_files::locate, working_dir }
+#[derive(clap::Subcommand)]
+enum Action {
+    /// Show the replicated settings, and the values of the configuration files where they differ
+    Show {
+        /// Show only this group or cluster
+        name: Option<String>,
+        /// Compare with this file instead of the sentinels' own files
+        #[arg(long, value_name = "FILE")]
+        file: Option<PathBuf>,
+    },
+    /// List the settings that differ from the configuration files; exit status 1 if there are any
+    Diff {
+        /// Compare with this file instead of the sentinels' own files
+        #[arg(value_name = "FILE")]
+        file: Option<PathBuf>,
+    },
+    /// Change replicated settings of a group, a cluster or the fleet
+    ///
+    /// A setting of the data servers, such as maxmemory, applies to all present and future servers of the group or
+    /// cluster, and overrides their files.
+    #[command(override_usage = "vedette config set [OPTIONS] [GROUP | CLUSTER] KEY VALUE [KEY VALUE ...]")]
+    Set {
+        /// The group or cluster (omitted for settings of the fleet), then keys and values
+        #[arg(required = true, value_name = "WORD", allow_negative_numbers = true)]
+        words: Vec<String>,
+        /// Also store the password in this file as the group's password for its data servers
+        #[arg(long, value_name = "FILE")]
+        auth_pass_file: Option<PathBuf>,
+        /// What the name refers to, if a group and a cluster share it
+        #[arg(long, value_enum)]
+        scope: Option<set::NamedScope>,
+        /// Do not ask before a change of maxmemory or maxmemory-policy that evicts keys
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Stop sharing settings of the data servers, so that each server's own file applies again
+    Unset {
+        /// The group or cluster
+        name: String,
+        /// Settings such as maxmemory
+        #[arg(required = true, value_name = "KEY")]
+        keys: Vec<String>,
+        /// Do not ask if the servers' own values may evict keys
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Give all bundled servers of a group or cluster the ACL users of one of them
+    Adopt(adopt::Options),
+    /// Commit the values of a configuration file, and add its groups that are not monitored
+    ///
+    /// It never changes the address of a master and never removes a group.
+    Apply {
+        /// A sentinel.yaml or sentinel.conf [default: the sentinels' own files, which must agree]
+        #[arg(value_name = "FILE")]
+        file: Option<PathBuf>,
+        /// Print the changes, but make none
+        #[arg(long)]
+        dry_run: bool,
+        /// Also add the groups that were removed from the fleet but are still in the file
+        #[arg(long)]
+        restore_removed: bool,
+    },
 }
 
-/// A sentinel.conf does not define its fleet, so it is validated with this one.
-pub(super) fn placeholder_fleet() -> Fleet {
-    Fleet { id: Some(1), join: vec![Address::new("127.0.0.1", 26379)], ..Fleet::default() }
+pub(in crate::cli) fn run(ConfigOptions { action, json, to }: &ConfigOptions) -> Result<(), Failure> {
+    let session = &mut FleetClient::open(to, None, Interrupt::default())?;
+    match action {
+        Action::Show { name, file } => show::show(session, name.as_deref(), file.as_deref(), *json),
+        Action::Diff { file } => show::diff(session, file.as_deref(), *json),
+        Action::Set { words, auth_pass_file, scope, yes } => {
+            set::run(session, words, *scope, auth_pass_file.as_deref(), *yes, *json)
+        }
+        Action::Unset { name, keys, yes } => data::unset(session, name, keys, *yes, *json),
+        Action::Adopt(options) => adopt::run(session, options, to, *json),
+        Action::Apply { file, dry_run, restore_removed } => {
+            let options =
+                apply::Options { dry_run: *dry_run, restore_removed: *restore_removed, json: *json };
+            apply::run(session, file.as_deref(), &options)
+        }
+    }
 }

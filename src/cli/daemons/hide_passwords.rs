@@ -4,9 +4,9 @@
 //! Only the original arguments are overwritten. If they cannot be located, nothing changes and a warning is
 //! logged.
 
-use crate::config::server::ServerConfig;
-use crate::config::server::directives::is_secret;
-use crate::config::server::flags::is_first_value;
+use crate::base::config::server::ServerConfig;
+use crate::base::config::server::directives::is_secret;
+use crate::base::config::server::flags::is_first_value;
 use slog::{Logger, warn};
 use std::fs::{self, File};
 use std::ops::Range;

@@ -5,21 +5,23 @@ mod hide_passwords;
 pub(super) mod proxy;
 pub(super) mod recover;
 
-use super::config::check_startup;
-use super::config::fleet_options::FleetOptions;
-use super::config::load::{self, Loaded};
-use super::{Failure, ProcessOptions, small_heap};
-use crate::config::ConfigError;
-use crate::config::environment::{AGENT_PREFIX, Environment, SENTINEL_PREFIX};
-use crate::config::limits::{FILE_BYTES_MAX, SERVER_FILES_BYTES_MAX};
-use crate::config::sentinel::SentinelConfig;
-use crate::config::sentinel_conf::Flags;
-use crate::config::server::{ConfigFile, STANDARD_INPUT, ServerConfig};
-use crate::daemon::process::logging::{self, LogFormat, LogLevel};
+use super::small_heap;
+use crate::base::config::ConfigError;
+use crate::base::config::environment::{AGENT_PREFIX, Environment, SENTINEL_PREFIX};
+use crate::base::config::limits::{FILE_BYTES_MAX, SERVER_FILES_BYTES_MAX};
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::config::sentinel_conf::Flags;
+use crate::base::config::server::{ConfigFile, STANDARD_INPUT, ServerConfig};
+use crate::base::stdx::byte_text;
+use crate::client::Failure;
 use crate::daemon::{agent, sentinel, server};
-use crate::disk::config_files;
-use crate::disk::text_file;
-use crate::stdx::byte_text;
+use crate::deploy::config_files::check_startup;
+use crate::deploy::config_files::flags::ProcessOptions;
+use crate::deploy::config_files::flags::SentinelStart;
+use crate::deploy::config_files::load::{self, Loaded};
+use crate::io::disk::config_files;
+use crate::io::disk::text_file;
+use crate::io::process::logging::{self, LogFormat, LogLevel};
 use slog::{Level, crit, info, warn};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -82,41 +84,6 @@ pub(super) fn server(process: &ProcessOptions, args: &[OsString]) -> Result<(), 
         crit!(logger, "{error}");
         Failure::silent(1)
     })
-}
-
-/// Startup options of a sentinel: its configuration file and the flags that override it.
-#[derive(clap::Args, Clone, Debug)]
-pub(super) struct SentinelStart {
-    /// The sentinel.yaml, or an unmodified Redis sentinel.conf (which needs --id and --peers, or
-    /// --bootstrap-expect). Optional if the settings are in VEDETTE_SENTINEL_* variables
-    #[arg(value_name = "FILE", conflicts_with = "config")]
-    file: Option<PathBuf>,
-    /// Same as the FILE argument
-    #[arg(long, short, value_name = "FILE")]
-    config: Option<PathBuf>,
-    #[command(flatten)]
-    fleet: FleetOptions,
-    /// File with the shared secret that sentinels use to authenticate each other
-    #[arg(long, value_name = "FILE")]
-    cluster_secret_file: Option<PathBuf>,
-    /// Run beside Redis Sentinel: change nothing, and report what Vedette would have done and when. Needs no
-    /// --id or --peers
-    #[arg(long, conflicts_with_all = ["bootstrap_expect", "join"])]
-    observe: bool,
-}
-
-impl SentinelStart {
-    /// Reads `text`, the content of `file`, and applies the variables and these flags.
-    pub(super) fn load(
-        &self,
-        file: &Path,
-        text: &str,
-        environment: &Environment,
-    ) -> Result<Loaded<SentinelConfig>, Vec<ConfigError>> {
-        let (fleet, secret) = (self.fleet.as_fleet(), self.cluster_secret_file.as_deref());
-        let flags = Flags { fleet: &fleet, cluster_secret_file: secret, observe: self.observe };
-        load::sentinel_with_flags(file, text, flags, environment)
-    }
 }
 
 /// The YAML file or sentinel.conf of a daemon. Both fields are empty if it is configured by variables alone.
@@ -252,7 +219,7 @@ fn take_process_options(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::process::logging::LogLevel;
+    use crate::io::process::logging::LogLevel;
 
     #[test]
     fn log_options_are_understood_among_directives() {

@@ -1,14 +1,15 @@
 //! `vedette proxy`: reads its options, starts logging and runs the proxy.
 
-use crate::cli::connection::read_password;
-use crate::cli::{Failure, ProcessOptions, SentinelOptions};
-use crate::config::Secret;
-use crate::config::tls::ServerFiles;
-use crate::config::tls_rules::TlsRules;
-use crate::daemon::process::logging::{self, LogLevel};
-use crate::daemon::proxy::transparent::{self, SecretFiles, Secrets};
-use crate::daemon::proxy::{Credentials, Settings, relay};
-use crate::model::Address;
+use crate::base::config::Secret;
+use crate::base::config::tls::ServerFiles;
+use crate::base::config::tls_rules::TlsRules;
+use crate::base::model::Address;
+use crate::client::sentinel::read_password;
+use crate::client::{Failure, SentinelOptions};
+use crate::deploy::config_files::flags::ProcessOptions;
+use crate::io::process::logging::{self, LogLevel};
+use crate::proxy::io::transparent::{self, SecretFiles, Secrets};
+use crate::proxy::io::{Credentials, Settings, relay};
 use clap::builder::{BoolishValueParser, Resettable};
 use clap::{Arg, ArgGroup, Id, value_parser};
 use slog::{Level, crit};

@@ -1,14 +1,15 @@
 //! `vedette recover`: states what a recovery does and risks, asks for confirmation, and prints the next steps.
 
-use super::{SentinelStart, read_sentinel};
-use crate::cli::connection::defaults;
-use crate::cli::{Failure, confirm, print, print_result};
-use crate::config::sentinel::SentinelConfig;
+use super::read_sentinel;
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::Address;
+use crate::base::stdx::calendar;
+use crate::base::stdx::time::Wall;
+use crate::client::sentinel::defaults;
+use crate::client::{Failure, confirm, print, print_result};
 use crate::daemon::sentinel::Fatal;
 use crate::daemon::sentinel::recover::{GroupSummary, OtherVoter, Presence, Recovery};
-use crate::model::Address;
-use crate::stdx::calendar;
-use crate::stdx::time::Wall;
+use crate::deploy::config_files::flags::SentinelStart;
 use serde_json::json;
 use std::io::Write;
 

@@ -1,10 +1,10 @@
 //! `vedette explain NAME`: what would happen if the master were lost now.
 
-use crate::cli::connection::client::Client;
-use crate::cli::output::{render, wrap};
-use crate::cli::{Failure, SentinelOptions, print, print_json};
-use crate::daemon::process::clock;
-use crate::model::explain::{CandidateExplanation, Explanation};
+use crate::base::model::explain::{CandidateExplanation, Explanation};
+use crate::client::output::{render, wrap};
+use crate::client::sentinel::client::Client;
+use crate::client::{Failure, SentinelOptions, print, print_json};
+use crate::io::process::clock;
 
 pub(in crate::cli) fn fetch_explanation(client: &mut Client, name: &str) -> Result<Explanation, Failure> {
     let reply = client.call(&["SENTINEL", "EXPLAIN", name])?;
@@ -96,8 +96,8 @@ fn row(candidate: &CandidateExplanation) -> [String; 7] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Address;
-    use crate::model::explain::Blocker;
+    use crate::base::model::Address;
+    use crate::base::model::explain::Blocker;
 
     #[test]
     fn text_shows_successor_and_reasons() {
@@ -127,7 +127,7 @@ mod tests {
             ..Explanation::default()
         };
         let mut synchronous = Explanation { blockers: Vec::new(), ..explanation.clone() };
-        synchronous.durability = crate::observe::sample::synchronous().groups.remove(0).durability;
+        synchronous.durability = crate::monitoring::status::sample::synchronous().groups.remove(0).durability;
         let protected = text(&synchronous, 0);
         assert!(protected.contains("Durability: sync,"), "{protected}");
         assert!(protected.contains("expected loss   no synchronously acknowledged write"), "{protected}");

@@ -1,14 +1,14 @@
 //! `vedette incidents` and `vedette incident`: the fleet's failover records, as a list or as one timeline.
 //! Every sentinel returns the same records.
 
-use crate::cli::connection::client::Client;
-use crate::cli::output::render::{indent, table};
-use crate::cli::output::wrap;
-use crate::cli::{Failure, SentinelOptions, print, print_json};
-use crate::model::incident::{Incident, LossReport, Outcome, SLOW_CAUSE, Step};
-use crate::model::reply::{IncidentReply, IncidentsReply};
-use crate::stdx::calendar;
-use crate::stdx::time::Wall;
+use crate::base::model::incident::{Incident, LossReport, Outcome, SLOW_CAUSE, Step};
+use crate::base::model::reply::{IncidentReply, IncidentsReply};
+use crate::base::stdx::calendar;
+use crate::base::stdx::time::Wall;
+use crate::client::output::render::{indent, table};
+use crate::client::output::wrap;
+use crate::client::sentinel::client::Client;
+use crate::client::{Failure, SentinelOptions, print, print_json};
 
 pub(in crate::cli) fn list(options: &SentinelOptions, name: Option<&str>, json: bool) -> Result<(), Failure> {
     let mut args = vec!["SENTINEL", "INCIDENTS"];

@@ -1,9 +1,9 @@
 //! `vedette status`: prints the fleet's status once, as text or JSON.
 
-use crate::cli::admin::config::fetch::refresh_file_reports;
-use crate::cli::connection::client::Client;
-use crate::cli::output::{render, summary, wrap};
-use crate::cli::{Failure, SentinelOptions, print, print_json};
+use crate::client::output::{render, summary, wrap};
+use crate::client::sentinel::client::Client;
+use crate::client::{Failure, SentinelOptions, print, print_json};
+use crate::deploy::comparison::refresh_file_reports;
 
 pub(in crate::cli) fn run(options: &SentinelOptions, json: bool, verbose: bool) -> Result<(), Failure> {
     let mut target = options.resolve()?;
@@ -11,7 +11,7 @@ pub(in crate::cli) fn run(options: &SentinelOptions, json: bool, verbose: bool) 
     let mut status = client.status()?;
     target.update_members(&mut client, &status);
     refresh_file_reports(&target, &mut status);
-    crate::model::problems::refresh(&mut status);
+    crate::base::model::problems::refresh(&mut status);
     if json {
         print_json(&status)?;
     } else {

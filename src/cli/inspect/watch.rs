@@ -1,12 +1,12 @@
 //! `vedette watch`: the fleet live on a terminal; without one, a line per event until it is stopped.
 
-use crate::cli::connection::client::Client;
-use crate::cli::connection::options::Target;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::events::{self, EventCursor};
-use crate::cli::output::screen::{self, Screen, View};
-use crate::cli::{Failure, SentinelOptions, print};
-use crate::model::status::Status;
+use crate::base::model::status::Status;
+use crate::client::interrupt::Interrupt;
+use crate::client::output::events::{self, EventCursor};
+use crate::client::output::screen::{self, Screen, View};
+use crate::client::sentinel::client::Client;
+use crate::client::sentinel::options::Target;
+use crate::client::{Failure, SentinelOptions, print};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use std::io::IsTerminal;

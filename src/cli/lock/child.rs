@@ -5,11 +5,11 @@
 //! docs/reference/locks.md). With a terminal the child stays in the foreground. Without one it gets its own process
 //! group, and signals go to the whole group.
 
-use crate::cli::Failure;
-use crate::daemon::process::clock;
+use crate::base::stdx::time::Instant;
+use crate::client::Failure;
+use crate::io::process::clock;
+use crate::lock::redlock::Loss;
 use crate::lock::{Keeper, State};
-use crate::redlock::Loss;
-use crate::stdx::time::Instant;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::ffi::OsString;
 use std::io::{ErrorKind, IsTerminal};

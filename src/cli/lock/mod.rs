@@ -11,14 +11,14 @@
 
 pub(super) mod child;
 
-use super::Failure;
-use super::connection::read_password;
-use super::connection::transport::TlsOptions;
+use crate::base::model::Address;
+use crate::client::Failure;
+use crate::client::sentinel::read_password;
+use crate::client::sentinel::transport::TlsOptions;
+use crate::io::net::dial::Dialer;
+use crate::io::net::probe_link::Route;
+use crate::lock::redlock::{Plan, Wait};
 use crate::lock::{Access, Auth, Keeper, NotHeld, Place, State};
-use crate::model::Address;
-use crate::net::dial::Dialer;
-use crate::net::link::Route;
-use crate::redlock::{Plan, Wait};
 use child::{Child, Signals};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -102,7 +102,7 @@ pub(super) struct LockOptions {
 
 fn seconds(text: &str) -> Result<Duration, &'static str> {
     const YEAR: Duration = Duration::from_secs(366 * 24 * 3600);
-    let duration = super::duration::parse(text).ok_or("expected seconds, for example 30 or 0.5")?;
+    let duration = crate::client::duration::parse(text).ok_or("expected seconds, for example 30 or 0.5")?;
     if duration <= YEAR { Ok(duration) } else { Err("expected seconds from 0 to a year") }
 }
 
@@ -158,7 +158,7 @@ impl LockOptions {
     }
 
     fn plan(&self, servers: usize) -> Result<Plan, Failure> {
-        let usage = |error: crate::redlock::BadPlan| Failure::usage(error.to_string());
+        let usage = |error: crate::lock::redlock::BadPlan| Failure::usage(error.to_string());
         let mut plan = Plan::new(servers, self.ttl).map_err(usage)?;
         plan.restart_guard = self.restart_guard.unwrap_or(self.ttl);
         plan.stop_margin = self.grace.unwrap_or(plan.stop_margin);

@@ -14,17 +14,17 @@
 //! [`status`]: AlertSender::status
 
 use super::webhook_client::WebhookClient;
-use crate::alerts::delivery::{Action, Answer, Delivery, Input};
-use crate::alerts::target::BadTarget;
-use crate::alerts::{Endpoint, Files, Target};
-use crate::config::Secret;
-use crate::config::webhook::{TEMPLATE_BYTES_MAX, WebhookConfig};
-use crate::model::alert::AlertUpdate;
-use crate::model::event::Event;
-use crate::model::status::WebhookStatus;
-use crate::model::webhook::{Progress, WebhookAssignment};
-use crate::stdx::Rng;
-use crate::stdx::time::Now;
+use crate::base::config::Secret;
+use crate::base::config::webhook::{TEMPLATE_BYTES_MAX, WebhookConfig};
+use crate::base::model::alert::AlertUpdate;
+use crate::base::model::event::Event;
+use crate::base::model::status::WebhookStatus;
+use crate::base::model::webhook::{Progress, WebhookAssignment};
+use crate::base::stdx::Rng;
+use crate::base::stdx::time::Now;
+use crate::monitoring::alerts::delivery::{Action, Answer, Delivery, Input};
+use crate::monitoring::alerts::target::BadTarget;
+use crate::monitoring::alerts::{Endpoint, Files, Target};
 use slog::{Logger, info, warn};
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -100,7 +100,7 @@ impl WebhookSecrets {
 
     fn warning(&self, target: &Target) -> Option<String> {
         let text = self.signing.as_ref().filter(|_| target.format.standard)?;
-        let line = crate::alerts::Secret::bare_base64_line(text.expose())?;
+        let line = crate::monitoring::alerts::Secret::bare_base64_line(text.expose())?;
         Some(format!(
             "webhook '{}': secret-file, line {line}: the secret looks like base64 but has no whsec_ prefix, so it \
              signs as text, while Standard Webhooks libraries decode it; put whsec_ in front of it, or give the \
@@ -363,7 +363,7 @@ pub fn check(webhook: &WebhookConfig) -> Result<(), StartError> {
     match tried {
         Err(StartError::File(..)) => Ok(()),
         other => other.and_then(|()| match read_ca_certificates(webhook) {
-            Err(StartError::File(_, _, path, _)) if crate::disk::variable::open(&path).is_err() => Ok(()),
+            Err(StartError::File(_, _, path, _)) if crate::io::disk::variable::open(&path).is_err() => Ok(()),
             other => other.map(drop),
         }),
     }
@@ -403,7 +403,7 @@ fn read(
 ) -> Result<String, StartError> {
     let refuse = |why: String| StartError::File(webhook.name.clone(), key, path.to_owned(), why);
     let mut bytes = Vec::new();
-    let file = crate::disk::variable::open(path).map_err(|error| refuse(error.to_string()))?;
+    let file = crate::io::disk::variable::open(path).map_err(|error| refuse(error.to_string()))?;
     file.take(max_bytes as u64 + 1).read_to_end(&mut bytes).map_err(|error| refuse(error.to_string()))?;
     if bytes.len() > max_bytes {
         return Err(refuse(format!("larger than {max_bytes} bytes")));

@@ -1,10 +1,10 @@
 //! Tests of the alert sender against real HTTP receivers on loopback.
 
 use super::*;
-use crate::alerts::destination_guard::Host;
+use crate::base::model::event::EventKind;
+use crate::base::stdx::time::{Instant, Wall};
 use crate::daemon::delivery::guarded_http::GuardedClient;
-use crate::model::event::EventKind;
-use crate::stdx::time::{Instant, Wall};
+use crate::monitoring::alerts::destination_guard::Host;
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::State;

@@ -5,9 +5,9 @@
 //! itself, so in that case the check can only run before the request. Error messages never contain the URL,
 //! which may be a secret.
 
-use crate::alerts::Endpoint;
-use crate::alerts::destination_guard::Host;
-use crate::net::names::Names;
+use crate::io::net::names::Names;
+use crate::monitoring::alerts::Endpoint;
+use crate::monitoring::alerts::destination_guard::Host;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use std::error::Error;
 use std::net::SocketAddr;

@@ -5,16 +5,16 @@
 //! lookup. No call blocks the sentinel loop.
 
 use super::guarded_http::{self, GuardedClient};
-use crate::alerts::target::Endpoint;
-use crate::config::hooks::HookConfig;
-use crate::daemon::process::memory_meter::SMALL_HEAP_ENV;
-use crate::model::Epoch;
-use crate::model::event::{Event, EventKind};
+use crate::base::config::hooks::HookConfig;
+use crate::base::model::Epoch;
+use crate::base::model::event::{Event, EventKind};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::io::process::memory_meter::SMALL_HEAP_ENV;
+use crate::monitoring::alerts::target::Endpoint;
 use crate::sentinel::Verdict;
 use crate::sentinel::api::ScriptFacts;
 use crate::sentinel::hooks::job::HookJob;
 use crate::sentinel::hooks::queue::{Action, Done, Ending, HookQueue, Input, JobId, ScriptTimers, State};
-use crate::stdx::time::{Duration, Instant};
 use slog::{Logger, info, warn};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Tests of the hook runner with real child processes and an HTTP listener on loopback.
 
 use super::*;
-use crate::config::hooks::{Forced, OnError};
+use crate::base::config::hooks::{Forced, OnError};
 use std::os::unix::fs::PermissionsExt;
 
 fn script(dir: &Path, name: &str, text: &str) -> std::path::PathBuf {

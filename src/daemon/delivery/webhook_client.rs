@@ -1,9 +1,9 @@
 //! The HTTP client of one webhook: sends a request and turns the response into an [`Answer`].
 
 use super::guarded_http::{self, GuardedClient};
-use crate::alerts::delivery::Answer;
-use crate::alerts::{Endpoint, HttpRequest, Target, Vendor, error_body, retry};
-use crate::stdx::time::Wall;
+use crate::base::stdx::time::Wall;
+use crate::monitoring::alerts::delivery::Answer;
+use crate::monitoring::alerts::{Endpoint, HttpRequest, Target, Vendor, error_body, retry};
 use std::time::Duration;
 use tokio::sync::OnceCell;
 

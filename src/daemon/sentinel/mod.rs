@@ -15,22 +15,22 @@ mod status;
 
 use super::delivery::alert_sender::AlertSender;
 use super::delivery::hook_runner::{HookEvent, HookRunner, Report};
-use super::process::clock;
-use super::process::panics;
-use super::process::shutdown::Shutdown;
-use super::process::systemd::Notifier;
-use crate::config::sentinel::SentinelConfig;
-use crate::consensus::Role;
-use crate::model::status::WebhookStatus;
-use crate::model::webhook::Progress;
-use crate::model::{Address, NodeId};
-use crate::net::http::HttpAuth;
-use crate::net::link::Links;
-use crate::net::peer_link::{self, PeerLinks};
-use crate::net::served::Served;
-use crate::net::stream::Stream;
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::status::WebhookStatus;
+use crate::base::model::webhook::Progress;
+use crate::base::model::{Address, NodeId};
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::io::net::http::HttpAuth;
+use crate::io::net::peer_link::{self, PeerLinks};
+use crate::io::net::probe_link::Links;
+use crate::io::net::sentinel_clients::Served;
+use crate::io::net::stream::Stream;
+use crate::io::process::clock;
+use crate::io::process::panics;
+use crate::io::process::shutdown::Shutdown;
+use crate::io::process::systemd::Notifier;
+use crate::sentinel::consensus::Role;
 use crate::sentinel::{Action, Input, LinkError, Sentinel};
-use crate::stdx::time::{Duration, Instant, Now};
 use clients::Clients;
 use clients::accept::NewClient;
 use clients::http_commands::HttpCommands;
@@ -100,7 +100,7 @@ pub(crate) fn run_with_loader(
         shell.config_file = ConfigFile::new(reader);
         // Installed after start-up, where a database panic caused by a corrupt log is converted to an error.
         panics::abort_on_panic(&logger);
-        tokio::spawn(crate::daemon::process::program_pages::release_after_start());
+        tokio::spawn(crate::io::process::program_pages::release_after_start());
         // Spawned as a task because waking the `block_on` future costs the runtime a write syscall each time.
         tokio::spawn(shell.run(first)).await.unwrap_or_else(|error| Err(Fatal::from_error(error)))
     });

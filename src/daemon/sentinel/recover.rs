@@ -6,15 +6,15 @@ use super::lifecycle::start;
 use super::security::secrets::Secrets;
 use super::security::transport::TlsContext;
 use super::{Fatal, bootstrap};
-use crate::config::sentinel::SentinelConfig;
-use crate::daemon::process::clock;
-use crate::daemon::secrets::secret_file;
-use crate::disk::raft_log::{self, OpenError, RaftLog};
-use crate::model::{Address, NodeId, recovery};
-use crate::net::peer_link::handshake::ANYONE;
-use crate::net::peer_link::{
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::{Address, NodeId, recovery};
+use crate::io::disk::raft_log::{self, OpenError, RaftLog};
+use crate::io::net::peer_link::handshake::ANYONE;
+use crate::io::net::peer_link::{
     self, HandshakeError, LinkEvent, LinkSettings, PeerIdentity, PeerTransport, Refusal, Secret,
 };
+use crate::io::process::clock;
+use crate::io::secrets::secret_file;
 use crate::sentinel::Identity;
 use crate::sentinel::ledger::decision::LOG_VERSION;
 use crate::sentinel::recovery::{Plan, plan};

@@ -5,17 +5,17 @@ use super::engine::Engine;
 use super::file_writer::FileWriter;
 use super::snapshot_writer::SnapshotJob;
 use super::state_writer;
-use crate::daemon::process::clock;
-use crate::daemon::process::machine;
-use crate::daemon::process::memory_meter;
-use crate::daemon::secrets::acl_file;
-use crate::disk::divergent;
-use crate::net::replica_link::ReplicaLink;
+use crate::base::session::SessionId;
+use crate::data::store::garbage::Garbage;
+use crate::io::disk::divergent;
+use crate::io::net::replica_link::ReplicaLink;
+use crate::io::process::clock;
+use crate::io::process::machine;
+use crate::io::process::memory_meter;
+use crate::io::secrets::acl_file;
 use crate::server::migrate::{MigrateRequest, MigrateTransport, Outcome};
 use crate::server::replication::divergent::Content;
 use crate::server::{Action, Input, Level};
-use crate::session::SessionId;
-use crate::store::garbage::Garbage;
 use slog::{debug, error, info, warn};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use std::sync::mpsc::Sender;
 
 /// The worker threads and paths that actions use.
 pub(super) struct Workers {
-    pub position_file: crate::disk::position_file::PositionFile,
+    pub position_file: crate::io::disk::position_file::PositionFile,
     pub(super) dir: std::path::PathBuf,
     /// File name of the RDB snapshot in `dir`.
     pub(super) snapshot: String,

@@ -4,16 +4,16 @@
 //! enabling the AOF does not empty the server.
 
 use super::loading::{LoadError, Loader, rdb_error};
-use crate::config::server::ServerConfig;
-use crate::daemon::process::clock;
-use crate::disk::aof::manifest::Manifest;
-use crate::disk::aof::read::{Cause, Consumer, Fault, read};
-use crate::disk::aof::repair::{repair, truncate};
-use crate::disk::aof::{BaseKind, Folder, Log, ManifestError};
-use crate::model::carrier::StateRecord;
-use crate::rdb::{Position, RdbError, RdbWriteOptions, RdbWriter};
+use crate::base::config::server::ServerConfig;
+use crate::base::model::carrier::StateRecord;
+use crate::base::stdx::time::Now;
+use crate::data::rdb::{Position, RdbError, RdbWriteOptions, RdbWriter};
+use crate::io::disk::aof::manifest::Manifest;
+use crate::io::disk::aof::read::{Cause, Consumer, Fault, read};
+use crate::io::disk::aof::repair::{repair, truncate};
+use crate::io::disk::aof::{BaseKind, Folder, Log, ManifestError};
+use crate::io::process::clock;
 use crate::server::persistence::aof::replay::{Replay, ReplayFault};
-use crate::stdx::time::Now;
 use parking_lot::MutexGuard;
 use slog::{Logger, info, warn};
 use std::io::ErrorKind;

@@ -10,8 +10,8 @@
 //!   succeed without writing anything.
 //! - No reply waits for an `everysec` fsync.
 
-use crate::config::server::aof::Fsync;
-use crate::disk::aof::Log;
+use crate::base::config::server::aof::Fsync;
+use crate::io::disk::aof::Log;
 use crate::server::persistence::aof::AofWriterEvent;
 use crate::server::persistence::aof::queue::{Item, Policy, Queue};
 use crate::server::{Gate, Input};

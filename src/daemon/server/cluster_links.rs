@@ -3,8 +3,8 @@
 
 use super::engine::Engine;
 use super::tls::Credentials;
-use crate::net::cluster_link::{ClusterLinks, LinkOwner};
-use crate::net::tls::Connector;
+use crate::io::net::cluster_link::{ClusterLinks, LinkOwner};
+use crate::io::net::tls::Connector;
 use crate::server::Input;
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkLogin};
 use std::sync::{Arc, OnceLock};

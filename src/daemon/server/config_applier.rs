@@ -8,12 +8,12 @@ use super::engine::Engine;
 use super::file_locks::Claims;
 use super::ports::Ports;
 use super::tls::Credentials;
-use crate::config::server::ServerConfig;
-use crate::daemon::process::logging;
-use crate::daemon::process::machine;
-use crate::disk::{atomic_file, config_files};
+use crate::base::config::server::ServerConfig;
+use crate::base::stdx::byte_text;
+use crate::io::disk::{atomic_file, config_files};
+use crate::io::process::logging;
+use crate::io::process::machine;
 use crate::server::admin::config::{Change, ConfigApplier, Edit};
-use crate::stdx::byte_text;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 

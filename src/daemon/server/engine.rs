@@ -2,14 +2,14 @@
 //! call that leaves work for the server loop wakes the loop.
 
 use super::aof_writer::AofWriter;
-use crate::config::server::ServerConfig;
-use crate::daemon::process::clock;
-use crate::net::service::Service;
-use crate::resp::{Batch, Limits};
+use crate::base::config::server::ServerConfig;
+use crate::base::resp::{Batch, Limits};
+use crate::base::session::outbox::Hold;
+use crate::base::session::{GateDecision, Outbox, Refusal, SessionId, Turn};
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::io::net::service::Service;
+use crate::io::process::clock;
 use crate::server::{Gate, Input, Server};
-use crate::session::outbox::Hold;
-use crate::session::{GateDecision, Outbox, Refusal, SessionId, Turn};
-use crate::stdx::time::{Duration, Instant, Now};
 use parking_lot::Mutex;
 use slog::{Logger, error, warn};
 use std::net::SocketAddr;

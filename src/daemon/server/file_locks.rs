@@ -4,8 +4,8 @@
 //! As with Redis, servers may share a directory if they write different files. With a shared file, each would
 //! treat the other's data as corrupt or as its own. Locks are held until the process exits.
 
-use crate::config::server::ServerConfig;
-use crate::disk::claim::Claim;
+use crate::base::config::server::ServerConfig;
+use crate::io::disk::claim::Claim;
 use parking_lot::Mutex;
 use slog::{Logger, warn};
 use std::path::PathBuf;

@@ -1,11 +1,11 @@
 //! Checks at startup that the server's state belongs to the configured installation, or restores it.
 
 use super::ServerError;
-use crate::config::server::ServerConfig;
-use crate::disk::map_file::MapFileError;
-use crate::disk::state_file::StateFile;
-use crate::model::installation::InstallationName;
-use crate::server::supervised::{Record, restore};
+use crate::base::config::server::ServerConfig;
+use crate::base::model::installation::InstallationName;
+use crate::io::disk::map_file::MapFileError;
+use crate::io::disk::state_file::StateFile;
+use crate::server::supervision::state::{Record, restore};
 use slog::Logger;
 
 pub(super) fn verify(

@@ -1,8 +1,8 @@
 //! The lazy-free thread. It drops values that the engine has unlinked and returns free memory to the OS, so
 //! that clients wait for neither.
 
-use crate::daemon::process::memory_meter;
-use crate::store::garbage::Garbage;
+use crate::data::store::garbage::Garbage;
+use crate::io::process::memory_meter;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 

@@ -5,15 +5,15 @@ use super::ServerError;
 use super::aof_start::{self, Opened};
 use super::aof_writer::AofWriter;
 use super::engine::Engine;
-use crate::config::server::ServerConfig;
-use crate::daemon::process::clock;
-use crate::disk::aof::Log;
-use crate::disk::damaged;
-use crate::disk::position_file::PositionFile;
-use crate::rdb::{Position, RdbError, SkippedModules};
+use crate::base::config::server::ServerConfig;
+use crate::base::stdx::time::Duration;
+use crate::data::rdb::{Position, RdbError, SkippedModules};
+use crate::io::disk::aof::Log;
+use crate::io::disk::damaged;
+use crate::io::disk::position_file::PositionFile;
+use crate::io::process::clock;
 use crate::server::persistence::aof::queue::Queue;
 use crate::server::persistence::loading::Progress;
-use crate::stdx::time::Duration;
 use slog::{error, info, warn};
 use std::fs::File;
 use std::io::{BufReader, ErrorKind, Read};
@@ -122,8 +122,9 @@ impl Loader {
         let file = BufReader::with_capacity(1 << 20, ProgressReader { file, progress: &self.progress });
         let options = self.engine.server.lock().hash_seed();
         let mut skipped = SkippedModules::default();
-        let (loaded, bytes) = crate::rdb::load_noting_modules(file, options, expire_before_ms, &mut skipped)
-            .map_err(|error| error.hiding_key(self.config.stock.hides_user_data))?;
+        let (loaded, bytes) =
+            crate::data::rdb::load_noting_modules(file, options, expire_before_ms, &mut skipped)
+                .map_err(|error| error.hiding_key(self.config.stock.hides_user_data))?;
         if let Some(warning) = skipped.warning() {
             warn!(self.engine.logger, "{warning}"; "file" => %path.display());
         }

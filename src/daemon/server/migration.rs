@@ -1,10 +1,10 @@
 //! Sends keys to another server for MIGRATE: all keys pipelined, one reply line per key. Runs on its own thread
 //! because it blocks on the network. Connections are reused, so that moving keys one by one does not use up ports.
 
-use crate::model::Address;
-use crate::net::blocking::BlockingClient;
-use crate::net::tls::Connector;
-use crate::resp::Reply;
+use crate::base::model::Address;
+use crate::base::resp::Reply;
+use crate::io::net::blocking::BlockingClient;
+use crate::io::net::tls::Connector;
 use crate::server::migrate::{MigrateRequest, MigrateTransport, Outcome};
 use bytes::Bytes;
 use parking_lot::Mutex;

@@ -4,9 +4,9 @@
 //! An invalid file is fatal at start-up; on reload the old password stays in use. Errors never include the
 //! file's content.
 
-use crate::config::Secret;
-use crate::config::server::ServerConfig;
-use crate::daemon::secrets::secret_file::{check_complete, read_password, read_password_list};
+use crate::base::config::Secret;
+use crate::base::config::server::ServerConfig;
+use crate::io::secrets::secret_file::{check_complete, read_password, read_password_list};
 use crate::server::NewSecrets;
 use slog::{Logger, warn};
 use std::path::{Path, PathBuf};

@@ -4,10 +4,10 @@
 //! unchanged port is closed briefly only if its new addresses require that.
 
 use super::engine::Engine;
-use crate::config::server::ServerConfig;
-use crate::net::io_threads::IoThreads;
-use crate::net::listener::{self, BindError, TlsHandshaker};
-use crate::net::tls::Acceptor;
+use crate::base::config::server::ServerConfig;
+use crate::io::net::io_threads::IoThreads;
+use crate::io::net::listener::{self, BindError, TlsHandshaker};
+use crate::io::net::tls::Acceptor;
 use parking_lot::Mutex;
 use slog::{Logger, error, info, warn};
 use socket2::SockRef;

@@ -1,17 +1,17 @@
 //! The engine interface used by the replication link to a master. No call waits with the engine locked.
 
 use super::engine::Engine;
-use crate::daemon::process::{clock, memory_meter};
-use crate::model::{Address, Offset, ReplId};
-use crate::net::replica_link::Follower;
-use crate::rdb::{Loaded, RdbError};
+use crate::base::model::{Address, Offset, ReplId};
+use crate::base::stdx::time::{Duration, Now};
+use crate::data::rdb::{Loaded, RdbError};
+use crate::io::net::replica_link::Follower;
+use crate::io::process::{clock, memory_meter};
 use crate::server::Server;
 use crate::server::persistence::loading::Progress;
 use crate::server::replication::apply::Applied;
 use crate::server::replication::disk_load::SyncOptions;
 use crate::server::replication::handshake::{Fault, HandshakeParams, Membership};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
-use crate::stdx::time::{Duration, Now};
 use std::task::{Context, Poll};
 
 const RELOAD_POLL: Duration = Duration::from_millis(5);
@@ -93,7 +93,7 @@ impl Follower for Engine {
         if std::mem::replace(seen, durable) == durable { Poll::Pending } else { Poll::Ready(()) }
     }
 
-    fn hash_seed(&self) -> crate::rdb::LoadOptions {
+    fn hash_seed(&self) -> crate::data::rdb::LoadOptions {
         self.with(|server, _| server.link_seed())
     }
 

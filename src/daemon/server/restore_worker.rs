@@ -1,12 +1,12 @@
 //! The thread that stores, verifies and loads the data of a restore.
 
 use super::engine::Engine;
-use crate::daemon::process::{clock, machine, memory_meter};
-use crate::disk::snapshot::SnapshotFile;
-use crate::disk::staged_file::StagedFiles;
+use crate::data::store::footprint;
+use crate::io::disk::snapshot::SnapshotFile;
+use crate::io::disk::staged_file::StagedFiles;
+use crate::io::process::{clock, machine, memory_meter};
 use crate::server::Input;
 use crate::server::restore::job::{DataSet, Event, Gauges, Job, Load, Stage, Summary};
-use crate::store::footprint;
 use bytes::Bytes;
 use slog::warn;
 use std::fs::File;

@@ -1,11 +1,11 @@
 //! The thread that compresses and writes RDB snapshots, so that neither the engine nor its loop blocks on
 //! that work. Results return to the loop as engine inputs.
 
-use crate::disk::snapshot::SnapshotFile;
-use crate::net::cooperative_yield::{Yielder, lower_priority};
-use crate::rdb::{Part, PartEncoder};
+use crate::data::rdb::{Part, PartEncoder};
+use crate::io::disk::snapshot::SnapshotFile;
+use crate::io::net::cooperative_yield::{Yielder, lower_priority};
 use crate::server::Input;
-use crate::server::shared::pacer::Pacer;
+use crate::server::common::pacer::Pacer;
 use rustix::time::{ClockId, clock_gettime};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};

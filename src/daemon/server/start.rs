@@ -8,19 +8,19 @@ use super::engine::Engine;
 use super::file_writer::{FileWriter, Write};
 use super::tls::Credentials;
 use super::{aof_start, lazy_free, migration, snapshot_writer, state_writer};
-use crate::config::server::{ServerConfig, group_settings};
-use crate::daemon::process::machine::{self, machine_bytes, place_of};
-use crate::daemon::process::{clock, logging, memory_meter};
-use crate::daemon::secrets::acl_file;
-use crate::disk::map_file::{MapFile, MapFileError};
-use crate::disk::state_file::StateFile;
-use crate::model::cluster::ClusterMap;
-use crate::model::{GroupId, installation};
-use crate::net::io_threads::IoThreads;
-use crate::net::replica_link::ReplicaLink;
+use crate::base::config::server::{ServerConfig, group_settings};
+use crate::base::model::cluster::ClusterMap;
+use crate::base::model::{GroupId, installation};
+use crate::io::disk::map_file::{MapFile, MapFileError};
+use crate::io::disk::state_file::StateFile;
+use crate::io::net::io_threads::IoThreads;
+use crate::io::net::replica_link::ReplicaLink;
+use crate::io::process::machine::{self, machine_bytes, place_of};
+use crate::io::process::{clock, logging, memory_meter};
+use crate::io::secrets::acl_file;
 use crate::server::memory::evict::Meter;
 use crate::server::persistence::loading::Progress;
-use crate::server::supervised::Record;
+use crate::server::supervision::state::Record;
 use crate::server::{Input, Server};
 use slog::{Logger, warn};
 use std::sync::Arc;
@@ -66,7 +66,7 @@ fn load_users(server: &mut Server, config: &ServerConfig) -> Result<(), ServerEr
             ));
         }
         None => {
-            let users = config.users.iter().map(crate::config::Secret::expose);
+            let users = config.users.iter().map(crate::base::config::Secret::expose);
             server.define_users(users).map_err(ServerError)?;
         }
     }

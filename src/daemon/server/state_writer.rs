@@ -4,10 +4,10 @@
 //! Records are written in order and confirmed to the engine only once durable. Dropping the [`StateWriter`]
 //! releases the file lock, unless the disk is hung.
 
-use crate::disk::state_file::StateFile;
-use crate::model::{Address, GroupId};
+use crate::base::model::{Address, GroupId};
+use crate::io::disk::state_file::StateFile;
 use crate::server::Input;
-use crate::server::supervised::Record;
+use crate::server::supervision::state::Record;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::mpsc::{SendError, Sender, channel};
@@ -112,7 +112,7 @@ impl Drop for StateWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::supervised::AssignedRole;
+    use crate::server::supervision::state::AssignedRole;
 
     /// On a busy machine, a clean shutdown must not leave the lock file behind.
     #[test]

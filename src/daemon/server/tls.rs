@@ -5,11 +5,11 @@
 
 use super::engine::Engine;
 use super::passwords::SecretFiles;
-use crate::config::server::ServerConfig;
-use crate::daemon::process::reload;
-use crate::daemon::secrets::acl_file;
-use crate::daemon::secrets::tls_files::{self, TlsClientFiles, TlsServerFiles};
-use crate::net::tls::{Acceptor, Connector};
+use crate::base::config::server::ServerConfig;
+use crate::io::net::tls::{Acceptor, Connector};
+use crate::io::process::reload;
+use crate::io::secrets::acl_file;
+use crate::io::secrets::tls_files::{self, TlsClientFiles, TlsServerFiles};
 use crate::server::Input;
 use parking_lot::Mutex;
 use slog::{Logger, error, info};

@@ -1,12 +1,12 @@
 //! Shows the server which lines its files have for users at this moment. It needs them to tell whether an edit that it
 //! has not loaded came before or after a change of the group.
 
-use crate::config::Secret;
-use crate::config::server::ServerConfig;
-use crate::daemon::secrets::acl_file;
-use crate::disk::config_files;
+use crate::base::config::Secret;
+use crate::base::config::server::ServerConfig;
+use crate::base::session::acl;
+use crate::io::disk::config_files;
+use crate::io::secrets::acl_file;
 use crate::server::{Lines, OnDisk, ReadOnDisk};
-use crate::session::acl;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 

@@ -5,7 +5,7 @@
 
 use super::reader::NextRequest;
 use super::transaction::Transaction;
-use crate::model::cluster::Slot;
+use crate::base::model::cluster::Slot;
 use crate::proxy::cluster::{self, Fanout, Plan, PlanOptions};
 use crate::proxy::commands::{self, Class};
 use crate::proxy::context::Context;

@@ -5,13 +5,13 @@ use super::fanout::RunningFanout;
 use super::links::Links;
 use super::reader::RequestReader;
 use super::transaction::Transaction;
+use crate::base::resp::ProtocolError;
+use crate::base::session::ReplyMode;
 use crate::proxy::commands::{Class, ConnectionState};
 use crate::proxy::context::{Context, InspectedReply, Source};
 use crate::proxy::framing::{elements, is_error, with_argv, write_protocol_error};
 use crate::proxy::request::{Delivery, Request, Route};
 use crate::proxy::{CloseReason, Counter, Outcome, cluster};
-use crate::resp::ProtocolError;
-use crate::session::ReplyMode;
 use bytes::Bytes;
 use std::sync::Arc;
 

@@ -3,11 +3,11 @@
 use super::links::Links;
 use super::reader::RequestReader;
 use super::transaction::Transaction;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::proxy::budget::Reservation;
 use crate::proxy::context::Context;
 use crate::proxy::link::Link;
 use crate::proxy::{CloseReason, Outcome, Shared};
-use crate::stdx::time::{Duration, Instant};
 
 /// What a client may buffer even when the budget is used up, so that others cannot stop it.
 const GUARANTEED_BYTES: usize = 32 << 10;

@@ -12,7 +12,7 @@ use super::context::Context;
 use super::link::Link;
 use super::topology::HOME;
 use super::{Action, CloseReason, Counter, Input, LinkId, Outcome, Shared, Socket, Topology};
-use crate::stdx::time::{Duration, Instant};
+use crate::base::stdx::time::{Duration, Instant};
 use dispatcher::Dispatcher;
 use flow::FlowControl;
 use links::Links;

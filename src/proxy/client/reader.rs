@@ -1,8 +1,8 @@
 //! The bytes from a client that have not become requests yet. A request shares this buffer instead of copying it.
 
+use crate::base::resp::{Argv, ProtocolError};
 use crate::proxy::buffer::KEPT_BYTES;
 use crate::proxy::framing::RequestFramer;
-use crate::resp::{Argv, ProtocolError};
 use bytes::{Buf, Bytes, BytesMut};
 
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! MULTI and WATCH as the client sees them, up to its last dispatched request. In a cluster, the watched keys and the
 //! transaction's keys must share one slot, because any two slots can be moved apart.
 
-use crate::model::cluster::Slot;
+use crate::base::model::cluster::Slot;
 use crate::proxy::commands::Class;
 use crate::proxy::context::{InspectedReply, Source};
 use crate::proxy::framing::is_error;

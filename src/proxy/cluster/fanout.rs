@@ -1,10 +1,10 @@
 //! A request that runs as several parts. Each part is an ordinary request on its shard, and so runs exactly once.
 
 use super::merge::Merge;
-use crate::model::cluster::{Slot, SlotSet};
+use crate::base::model::cluster::{Slot, SlotSet};
+use crate::base::resp::{Protocol, Writer};
 use crate::proxy::commands::{ScriptCache, encode_request};
 use crate::proxy::framing::{is_error, string};
-use crate::resp::{Protocol, Writer};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Target {

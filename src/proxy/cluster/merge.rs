@@ -2,11 +2,11 @@
 //! is in the client's protocol.
 
 use super::standalone;
-use crate::model::cluster::key_slot;
+use crate::base::model::cluster::key_slot;
+use crate::base::resp::{Protocol, Writer};
+use crate::base::stdx::number::parse_f64;
 use crate::proxy::commands::ScriptCache;
 use crate::proxy::framing::{elements, integer, string};
-use crate::resp::{Protocol, Writer};
-use crate::stdx::number::parse_f64;
 use std::cmp::Reverse;
 
 #[derive(Debug)]

@@ -4,16 +4,16 @@
 use super::fanout::{Fanout, Target};
 use super::merge::Merge;
 use super::split;
-use crate::commands::parse_scan_cursor;
-use crate::model::cluster::{Slot, SlotSet, key_slot};
+use crate::base::model::cluster::{Slot, SlotSet, key_slot};
+use crate::base::resp::Argv;
+use crate::base::resp::command::Command;
+use crate::base::resp::command::keys::flags::NOT_KEY;
+use crate::base::resp::proxy::scan_slot;
+use crate::base::resp::spec::KEY_1;
+use crate::base::session::client_ids;
+use crate::base::stdx::number::parse_i64;
+use crate::data::commands::parse_scan_cursor;
 use crate::proxy::commands::{Request, has_keyword};
-use crate::resp::Argv;
-use crate::resp::command::Command;
-use crate::resp::command::keys::flags::NOT_KEY;
-use crate::resp::proxy::scan_slot;
-use crate::resp::spec::KEY_1;
-use crate::session::client_ids;
-use crate::stdx::number::parse_i64;
 
 /// An older server ends a scan after its own keys.
 pub(crate) const SCAN_UNSUPPORTED: &[u8] =

@@ -2,8 +2,8 @@
 
 use super::fanout::{Fanout, Part, Target};
 use super::merge::Merge;
-use crate::model::cluster::{Slot, key_slot};
-use crate::resp::Argv;
+use crate::base::model::cluster::{Slot, key_slot};
+use crate::base::resp::Argv;
 
 /// `None` if the command cannot be split.
 pub(super) fn args_per_key(name: &str) -> Option<usize> {

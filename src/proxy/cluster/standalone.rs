@@ -1,8 +1,8 @@
 //! Rewrites the replies that describe a server. A client that saw cluster mode in them would bypass the proxy.
 
 use super::plan::is_local_id;
+use crate::base::resp::{Protocol, Writer};
 use crate::proxy::framing::{elements, string};
-use crate::resp::{Protocol, Writer};
 use crate::server::admin::memory;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! Plans and merges that real shards rarely produce. `tests/proxy/cluster.rs` has the usual ones.
 
 use super::*;
-use crate::model::cluster::key_slot;
+use crate::base::model::cluster::key_slot;
 use crate::proxy::commands::{CommandTable, ScriptCache};
 
 fn plan_of(line: &str, in_multi: bool) -> Plan {

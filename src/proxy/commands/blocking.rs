@@ -1,12 +1,12 @@
 //! Rewrites a blocking request so that it continues on another server where it stopped.
 
 use super::{encode_request, has_keyword};
-use crate::commands::stream_read::key_positions;
+use crate::base::resp::{Argv, encode};
+use crate::base::stdx::number::parse_i64;
+use crate::base::stdx::time::Duration;
+use crate::data::commands::stream::read::key_positions;
 use crate::proxy::framing::{elements, string};
-use crate::resp::{Argv, encode};
 use crate::server::blocking::commands::parse_timeout;
-use crate::stdx::number::parse_i64;
-use crate::stdx::time::Duration;
 use std::ops::Range;
 
 #[derive(Clone, Copy)]

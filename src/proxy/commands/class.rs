@@ -2,8 +2,8 @@
 //! data command needs no change here.
 
 use super::{blocking, has_keyword};
-use crate::resp::spec::{ADMIN, BLOCKING, CommandSpec, MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
-use crate::session::ReplyMode;
+use crate::base::resp::spec::{ADMIN, BLOCKING, CommandSpec, MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
+use crate::base::session::ReplyMode;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Class {

@@ -23,6 +23,6 @@ pub(super) fn has_keyword(argv: &[&[u8]], index: usize, keyword: &str) -> bool {
 
 pub(super) fn encode_request(argv: &[&[u8]]) -> Vec<u8> {
     let mut request = Vec::new();
-    crate::resp::encode::command(&mut request, argv);
+    crate::base::resp::encode::command(&mut request, argv);
     request
 }

@@ -1,9 +1,9 @@
 //! Requests that do not run: those that the proxy refuses, and those that a server refuses on a plain link.
 
 use super::has_keyword;
-use crate::model::cluster::key_slot;
+use crate::base::model::cluster::key_slot;
+use crate::base::resp::{Protocol, Writer, proxy};
 use crate::proxy::framing::string;
-use crate::resp::{Protocol, Writer, proxy};
 use crate::server::pipeline::admit::unknown;
 
 /// Every server rejects this request for its arity, which makes an open transaction abort at EXEC.

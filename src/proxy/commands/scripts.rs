@@ -4,8 +4,8 @@
 //! A script is loaded ahead of its first EVALSHA on a link. Loading it after NOSCRIPT would reorder a pipeline.
 
 use super::{encode_request, has_keyword};
-use crate::resp::Argv;
-use crate::stdx::sha1;
+use crate::base::resp::Argv;
+use crate::base::stdx::sha1;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

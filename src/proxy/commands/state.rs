@@ -1,9 +1,9 @@
 //! The login and the settings that a server has acknowledged for a client, and the commands that restore them.
 
 use super::has_keyword;
+use crate::base::resp::{Protocol, encode};
+use crate::base::stdx::number::parse_i64;
 use crate::proxy::framing::is_error;
-use crate::resp::{Protocol, encode};
-use crate::stdx::number::parse_i64;
 use std::fmt;
 
 #[derive(Clone, PartialEq)]

@@ -1,8 +1,8 @@
 //! Looks a request up in the rows of the bundled server's commands.
 
 use super::{Class, has_keyword};
-use crate::resp::command::Command;
-use crate::resp::proxy;
+use crate::base::resp::command::Command;
+use crate::base::resp::proxy;
 use crate::server::all_commands;
 use crate::server::pipeline::transaction::bypasses_queue;
 use foldhash::fast::FixedState;

@@ -1,9 +1,9 @@
 //! Classes, rewritten requests, restored state and refusals.
 
 use super::*;
+use crate::base::stdx::sha1;
+use crate::base::stdx::time::Duration;
 use crate::proxy::framing::RequestFramer;
-use crate::stdx::sha1;
-use crate::stdx::time::Duration;
 
 fn args(line: &str) -> Vec<&[u8]> {
     line.split(' ').map(str::as_bytes).collect()

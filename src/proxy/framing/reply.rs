@@ -1,8 +1,8 @@
 //! Splits a server's output into replies, pushes and notices. It counts the missing values instead of building a
 //! tree, so it needs no memory at any depth and never reads the payload of a bulk string.
 
-use crate::resp::proxy::NOTICE_PREFIX;
-use crate::resp::reply::BadReply;
+use crate::base::resp::proxy::NOTICE_PREFIX;
+use crate::base::resp::reply::BadReply;
 
 /// A length of this many digits cannot overflow.
 const LENGTH_DIGITS_MAX: usize = 18;

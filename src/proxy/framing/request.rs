@@ -1,7 +1,7 @@
 //! Splits a client's input into requests. It uses the server's parser, because both sides number the requests and
 //! must agree on every boundary.
 
-use crate::resp::{Argv, Limits, Parser, Protocol, ProtocolError, Writer};
+use crate::base::resp::{Argv, Limits, Parser, Protocol, ProtocolError, Writer};
 
 /// The most argument offsets that an idle client keeps allocated.
 const ARGS_KEPT: usize = 32;

@@ -1,7 +1,7 @@
 //! Reads the parts of a complete frame in place. Unlike `resp::Reply`, the parts keep their exact encoding.
 
 use super::reply::{ReplyFramer, parse_header};
-use crate::stdx::number::parse_i64;
+use crate::base::stdx::number::parse_i64;
 
 /// The encoded elements of an array, set or push, or the keys and values of a map. `None` for a null or another type.
 pub(crate) fn elements(frame: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {

@@ -1,6 +1,8 @@
 //! The state that begins and ends with one server connection.
 
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::resp::proxy::SessionToken;
+use crate::base::stdx::time::Instant;
 use crate::proxy::LinkId;
 use crate::proxy::buffer::OutputBuffer;
 use crate::proxy::commands::{ConnectionState, LinkScripts};
@@ -8,8 +10,6 @@ use crate::proxy::context::Context;
 use crate::proxy::framing::ReplyFramer;
 use crate::proxy::request::Generation;
 use crate::proxy::subscriptions::LinkPushes;
-use crate::resp::proxy::SessionToken;
-use crate::stdx::time::Instant;
 use std::sync::Arc;
 
 /// The client's requests are sent only in `Ready`. Counts are of the replies that are still to come.

@@ -3,17 +3,17 @@
 use super::Link;
 use super::connection::Stage;
 use super::session::Session;
+use crate::base::resp::proxy::{
+    AddressTrust, AttachReply, Credentials, Request as Command, SessionReply, SessionToken,
+};
+use crate::base::resp::{RedisError, encode};
+use crate::base::stdx::byte_text;
+use crate::base::stdx::time::Duration;
 use crate::proxy::commands::blocking;
 use crate::proxy::context::Context;
 use crate::proxy::framing::{elements, is_error, string, with_argv};
 use crate::proxy::request::Effect;
 use crate::proxy::{CloseReason, Counter, Outcome};
-use crate::resp::proxy::{
-    AddressTrust, AttachReply, Credentials, Request as Command, SessionReply, SessionToken,
-};
-use crate::resp::{RedisError, encode};
-use crate::stdx::byte_text;
-use crate::stdx::time::Duration;
 
 const PROTECTED_MODE: &[u8] =
     b"-DENIED the proxy reaches the master over loopback and the master requires no \

@@ -1,6 +1,6 @@
 //! The time for which a link has been unable to serve its client, and the pauses between its attempts.
 
-use crate::stdx::time::{Duration, Instant};
+use crate::base::stdx::time::{Duration, Instant};
 
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);

@@ -1,12 +1,12 @@
 //! The requests of one link, from oldest to newest: the answered part of an open transaction, those that a plain
 //! server has refused, those that were sent, and those that were not.
 
+use crate::base::resp::Protocol;
 use crate::proxy::commands::Class;
 use crate::proxy::context::{Context, InspectedReply, PartReply, Source};
 use crate::proxy::framing::is_error;
 use crate::proxy::request::{Delivery, Effect, Generation, Request, Step};
 use crate::proxy::{CloseReason, Counter, Outcome};
-use crate::resp::Protocol;
 use std::collections::VecDeque;
 
 const EXEC_ABORT: &[u8] = b"-EXECABORT Transaction discarded because of previous errors.\r\n";

@@ -2,6 +2,8 @@
 
 use super::connection::Stage;
 use super::{Link, UnconfirmedWrites};
+use crate::base::resp::Protocol;
+use crate::base::resp::proxy::Notice;
 use crate::proxy::buffer::KEPT_BYTES;
 use crate::proxy::commands::{Class, is_refusal};
 use crate::proxy::context::{Context, Source};
@@ -9,8 +11,6 @@ use crate::proxy::framing::{FrameKind, elements, integer, with_argv};
 use crate::proxy::request::{Delivery, Effect, Request, Route, Step};
 use crate::proxy::subscriptions::Handled;
 use crate::proxy::{CloseReason, Counter, Outcome};
-use crate::resp::Protocol;
-use crate::resp::proxy::Notice;
 
 /// A reply is held until it is complete, so that a read can be repeated, up to this many times the client's limit.
 const HELD_REPLY_FACTOR: usize = 16;

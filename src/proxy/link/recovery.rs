@@ -2,11 +2,11 @@
 
 use super::connection::{Connection, Stage};
 use super::{Link, UnconfirmedWrites};
+use crate::base::resp::proxy::Request as Command;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::proxy::context::{Context, Source};
 use crate::proxy::request::{Delivery, Effect, Step};
 use crate::proxy::{Action, CloseReason, Counter, Outcome};
-use crate::resp::proxy::Request as Command;
-use crate::stdx::time::{Duration, Instant};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a replaced master may take for replies that its successor cannot give.

@@ -1,10 +1,10 @@
 //! A stock server's scan cursor is valid only in that process; another would skip elements without an error. After a
 //! change of master the scan therefore starts again. It then repeats elements, which every scan may do.
 
+use crate::base::resp::Argv;
 use crate::proxy::commands::encode_request;
 use crate::proxy::framing::with_argv;
 use crate::proxy::request::Request;
-use crate::resp::Argv;
 
 /// Each command, and the position of its cursor.
 const COMMANDS: [(&str, usize); 4] = [("scan", 1), ("hscan", 2), ("sscan", 2), ("zscan", 2)];

@@ -2,14 +2,14 @@
 
 use super::connection::Stage;
 use super::{DISCARD, Link, UnconfirmedWrites};
+use crate::base::resp::proxy::Request as Command;
+use crate::base::stdx::time::Duration;
 use crate::proxy::cluster::SCAN_UNSUPPORTED;
 use crate::proxy::commands::{Class, Preload, blocking};
 use crate::proxy::context::Context;
 use crate::proxy::framing::with_argv;
 use crate::proxy::request::{Effect, Request, Route, Step};
 use crate::proxy::{CloseReason, Counter, Outcome};
-use crate::resp::proxy::Request as Command;
-use crate::stdx::time::Duration;
 use bytes::Bytes;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! The proxy's side of a session: the numbers by which a server's completion records are matched to requests.
 
+use crate::base::resp::proxy::{Request as Command, SessionToken};
 use crate::proxy::{CloseReason, Outcome};
-use crate::resp::proxy::{Request as Command, SessionToken};
 
 /// After this many replies, an ACK goes out with the next request.
 const ACK_REPLIES: u64 = 32;

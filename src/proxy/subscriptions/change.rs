@@ -2,11 +2,11 @@
 
 use super::LinkInfo;
 use super::names::needs_all_shards;
-use crate::model::cluster::{Slot, key_slot};
+use crate::base::model::cluster::{Slot, key_slot};
+use crate::base::resp::encode;
+use crate::base::resp::proxy_messages::{SubscriptionCommand, SubscriptionKind};
 use crate::proxy::Topology;
 use crate::proxy::tracking::Tracking;
-use crate::resp::encode;
-use crate::resp::proxy_messages::{SubscriptionCommand, SubscriptionKind};
 use std::collections::{BTreeMap, VecDeque};
 
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 //!
 //! Each server gets its own copy of a message, so one can arrive after the subscriber has moved there.
 
-use crate::resp::proxy_messages::MessageId;
+use crate::base::resp::proxy_messages::MessageId;
 use std::collections::VecDeque;
 
 /// Every restart of a server adds an origin. The one that has been silent longest is forgotten.

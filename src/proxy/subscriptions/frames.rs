@@ -2,13 +2,13 @@
 
 use super::names::{Names, is_keyspace_channel};
 use super::{LinkInfo, LinkPushes, Pushes};
-use crate::proxy::CloseReason;
-use crate::proxy::framing::{elements, is_error, string};
-use crate::resp::Protocol;
-use crate::resp::proxy::NOTICE_PREFIX;
-use crate::resp::proxy_messages::{
+use crate::base::resp::Protocol;
+use crate::base::resp::proxy::NOTICE_PREFIX;
+use crate::base::resp::proxy_messages::{
     MessageId, MessageNotice, MessageRequest, Resubscribe, SubscriptionCommand, SubscriptionKind,
 };
+use crate::proxy::CloseReason;
+use crate::proxy::framing::{elements, is_error, string};
 use smallvec::SmallVec;
 use std::fmt;
 

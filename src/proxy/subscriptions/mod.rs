@@ -15,12 +15,12 @@ mod requests;
 
 use super::tracking::{Tracking, write_flush};
 use super::{CloseReason, Topology};
-use crate::model::cluster::Slot;
-use crate::resp::proxy::SessionToken;
-use crate::resp::proxy_messages::{MessageRequest, SubscriptionKind};
-use crate::resp::{Protocol, Writer};
-use crate::session::subscribe::{is_allowed_while_subscribed, subscribe_mode_error};
-use crate::session::tracking::CHANNEL;
+use crate::base::model::cluster::Slot;
+use crate::base::resp::proxy::SessionToken;
+use crate::base::resp::proxy_messages::{MessageRequest, SubscriptionKind};
+use crate::base::resp::{Protocol, Writer};
+use crate::base::session::subscribe::{is_allowed_while_subscribed, subscribe_mode_error};
+use crate::base::session::tracking::CHANNEL;
 use change::Change;
 use duplicates::{DuplicateFilter, LinkNumber};
 pub(crate) use frames::Handled;

@@ -1,10 +1,10 @@
 //! A set of subscriptions, and the shards on which each must exist.
 
 use super::LinkInfo;
-use crate::model::cluster::key_slot;
-use crate::resp::Writer;
-use crate::resp::proxy_messages::{SubscriptionCommand, SubscriptionKind};
-use crate::session::tracking::CHANNEL;
+use crate::base::model::cluster::key_slot;
+use crate::base::resp::Writer;
+use crate::base::resp::proxy_messages::{SubscriptionCommand, SubscriptionKind};
+use crate::base::session::tracking::CHANNEL;
 use std::collections::{BTreeMap, BTreeSet};
 
 const KEYSPACE_PREFIXES: [&[u8]; 2] = [b"__keyspace@", b"__keyevent@"];

@@ -3,12 +3,12 @@
 use super::change::{requests_by_slot, subscription_request};
 use super::names::belongs_on;
 use super::{Handled, LinkInfo, LinkPushes, Pushes};
+use crate::base::resp::Writer;
+use crate::base::resp::proxy_messages::{MessageRequest, SubscriptionCommand, SubscriptionKind};
 use crate::proxy::CloseReason;
 use crate::proxy::commands::is_refusal;
 use crate::proxy::framing::with_argv;
 use crate::proxy::tracking::{TRACKING_OFF, Tracking};
-use crate::resp::Writer;
-use crate::resp::proxy_messages::{MessageRequest, SubscriptionCommand, SubscriptionKind};
 
 #[derive(Debug)]
 pub(super) enum SyncStep {

@@ -3,13 +3,13 @@
 
 use super::family::Call;
 use super::{Outcome, quoted};
-use crate::config::limits::NAME_BYTES_MAX;
-use crate::config::validate::is_group_name;
-use crate::model::Address;
-use crate::model::verify::VerifyReport;
+use crate::base::config::limits::NAME_BYTES_MAX;
+use crate::base::config::validate::is_group_name;
+use crate::base::model::Address;
+use crate::base::model::verify::VerifyReport;
+use crate::base::stdx::glob;
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::ledger::settings::group::{SettingError, Settings};
-use crate::stdx::glob;
 
 pub(super) fn monitor(call: &mut Call<'_, '_>) -> Outcome {
     let [_, _, name, host, port, quorum] = *call.argv else { return Outcome::Replied };
@@ -95,7 +95,7 @@ pub(super) fn set(call: &mut Call<'_, '_>) -> Outcome {
             return call.error("ERR Reconfiguration of scripts path is denied for security reasons. Check the deny-scripts-reconfig configuration directive in your Sentinel configuration");
         }
         let value = match rest.first() {
-            Some(password) if option == "auth-pass" => Some(crate::stdx::byte_text::encode(password)),
+            Some(password) if option == "auth-pass" => Some(crate::base::stdx::byte_text::encode(password)),
             _ => rest.get(..taken).and_then(value_of),
         };
         args = rest.get(taken..).unwrap_or_default();
@@ -110,7 +110,7 @@ pub(super) fn set(call: &mut Call<'_, '_>) -> Outcome {
             // The password is encrypted before it is proposed, so any value is accepted here.
             Some(_) if option == "auth-pass" => Ok(()),
             // The path is made absolute before it is proposed.
-            Some(ref value) if script && crate::config::hooks::is_explicitly_relative(value) => {
+            Some(ref value) if script && crate::base::config::hooks::is_explicitly_relative(value) => {
                 trial.set(&option, &format!("/{value}"))
             }
             Some(ref value) => trial.set(&option, value),

@@ -3,11 +3,11 @@
 
 use super::facts::ApiSnapshot;
 use super::{Outcome, family, general, quoted};
-use crate::resp::Writer;
-use crate::resp::command::{Command, help};
-use crate::resp::spec::{ADMIN, Arity, CommandSpec, FAST, FLAG_NAMES, Flags};
-use crate::session;
-use crate::session::acl::catalogue;
+use crate::base::resp::Writer;
+use crate::base::resp::command::{Command, help};
+use crate::base::resp::spec::{ADMIN, Arity, CommandSpec, FAST, FLAG_NAMES, Flags};
+use crate::base::session;
+use crate::base::session::acl::catalogue;
 
 /// One command or subcommand as COMMAND shows it.
 struct CommandInfo {

@@ -4,10 +4,11 @@
 //! `docs/troubleshooting.md`.
 
 use super::state_view::distinct_replicas;
-use crate::model::condition::{
+use crate::base::model::condition::{
     CHOSEN_DATA, IDENTICAL_DATA, MissingCondition, SUPERVISED_CLUSTER, UNMODIFIED_MASTER,
 };
-use crate::model::{Address, Durability};
+use crate::base::model::{Address, Durability};
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, Ledger, quorum_for};
 use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::info::InstanceInfo;
@@ -15,7 +16,6 @@ use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::acknowledgers;
 use crate::sentinel::replicas::refusals::servers_refusing;
-use crate::stdx::time::Instant;
 
 /// A stock master pings its replicas at most once a second, and they report the silence in whole seconds.
 const STOCK_DOWN_AFTER_MIN_MS: u64 = 2000;

@@ -1,19 +1,19 @@
 //! Compares the users and settings of each replica with its master, of each shard's master with the first one, and of
 //! every server with the shared state.
 
-use crate::config::server::group_settings;
-use crate::model::Address;
-use crate::model::differences::{
+use crate::base::config::server::group_settings;
+use crate::base::model::Address;
+use crate::base::model::differences::{
     Differences, OverriddenFile, SettingDifference, Unapplied, UserDifference, UserMismatch,
 };
-use crate::model::shared_state::{BYTES_MAX, ServerReport, SharedState, UserSharing};
-use crate::model::software::Software;
+use crate::base::model::shared_state::{BYTES_MAX, ServerReport, SharedState, UserSharing};
+use crate::base::model::software::Software;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
 use crate::sentinel::monitor::configuration::settings::config_set_obstacle;
 use crate::sentinel::monitor::configuration::{ServerConfiguration, printable, shared_report};
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
-use crate::stdx::time::Instant;
 
 const USERS_MAX: usize = 16;
 /// Shards of different weights are meant to have different sizes.

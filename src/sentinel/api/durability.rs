@@ -1,10 +1,10 @@
 //! Builds a group's durability status from the ledger and from its master's latest INFO.
 
-use crate::model::durability_status::DurabilityStatus;
+use crate::base::model::durability_status::DurabilityStatus;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
-use crate::stdx::time::Instant;
 
 pub(super) fn status(group: &Group, registry: &Registry, now: Instant) -> DurabilityStatus {
     let mode = group.durability_in_force();

@@ -3,10 +3,11 @@
 //! two cannot disagree.
 
 use super::state_view::StateView;
-use crate::consensus::Role;
-use crate::model::explain::{Blocker, CandidateExplanation, Explanation};
-use crate::model::recovery::REMEDY;
-use crate::model::{Address, Durability, NodeId, lease};
+use crate::base::model::explain::{Blocker, CandidateExplanation, Explanation};
+use crate::base::model::recovery::REMEDY;
+use crate::base::model::{Address, Durability, NodeId, lease};
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::sentinel::consensus::Role;
 use crate::sentinel::failover::loss::Loss;
 use crate::sentinel::failover::preview::{FailoverPreview, preview_failover};
 use crate::sentinel::failover::successor::{self, Choice};
@@ -17,7 +18,6 @@ use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::replicas::lease::{RENEWALS_PER_LEASE, with_margin};
 use crate::sentinel::rule::hold::active_hold;
-use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeSet;
 
 /// Time to commit, promote and publish on a healthy network.

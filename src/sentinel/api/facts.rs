@@ -1,8 +1,8 @@
 //! A point-in-time snapshot of one sentinel, from which all API replies are built. Ages are in milliseconds.
 
-use crate::config::sentinel::Mode;
-use crate::model::durability_status::DurabilityStatus;
-use crate::model::{Address, Epoch, NodeId, Offset};
+use crate::base::config::sentinel::Mode;
+use crate::base::model::durability_status::DurabilityStatus;
+use crate::base::model::{Address, Epoch, NodeId, Offset};
 use crate::sentinel::ledger::Scheduled;
 use std::sync::Arc;
 
@@ -125,7 +125,7 @@ impl ScriptFacts {
 #[derive(Clone, Debug)]
 pub struct GroupFacts {
     pub name: String,
-    pub restore: Option<crate::model::restore::RestoreStatus>,
+    pub restore: Option<crate::base::model::restore::RestoreStatus>,
     pub epoch: Epoch,
     pub mode: Mode,
     pub quorum: usize,

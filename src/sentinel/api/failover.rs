@@ -4,10 +4,10 @@
 use super::Outcome;
 use super::change::{known_name, submit};
 use super::family::Call;
+use crate::base::stdx::calendar::rfc3339;
+use crate::base::stdx::time::Wall;
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::fleet::command::failover_args::FailoverRequest;
-use crate::stdx::calendar::rfc3339;
-use crate::stdx::time::Wall;
 
 pub(super) const HELP: &[&str] = &[
     "FAILOVER <master-name> [COORDINATED] [TO <host>:<port>] [TIMEOUT <ms>] [AT <time>] [FORCE]",

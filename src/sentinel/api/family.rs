@@ -6,9 +6,9 @@ use super::{
     Outcome, archive, change, cluster, debug, drill, failover, groups, incidents, peers, policy, quoted,
     restore, scripts, settings, shared_state, vouch, webhooks,
 };
-use crate::resp::Writer;
-use crate::resp::command::acl;
-use crate::resp::spec::Arity::{self, AtLeast, Exactly};
+use crate::base::resp::Writer;
+use crate::base::resp::command::acl;
+use crate::base::resp::spec::Arity::{self, AtLeast, Exactly};
 use Access::{Admin, AdminExcept, Open};
 
 /// The context of one call: state snapshot, arguments and reply writer.
@@ -87,7 +87,7 @@ fn status(_: &mut Call<'_, '_>) -> Outcome {
 fn help(call: &mut Call<'_, '_>) -> Outcome {
     let lines: Vec<&str> = TABLE.iter().flat_map(|row| row.help).copied().collect();
     call.reply.array(lines.len() + 1);
-    call.reply.simple(&crate::resp::command::help::heading("sentinel"));
+    call.reply.simple(&crate::base::resp::command::help::heading("sentinel"));
     for line in lines {
         call.reply.simple(line);
     }

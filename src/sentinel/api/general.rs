@@ -2,8 +2,10 @@
 
 use super::facts::ApiSnapshot;
 use super::{Outcome, commands, info, quoted};
-use crate::resp::Writer;
-use crate::resp::spec::{ADMIN, Arity, CommandSpec, FAST, Flags, LOADING, NO_AUTH, NO_KEYS, PUBSUB, STALE};
+use crate::base::resp::Writer;
+use crate::base::resp::spec::{
+    ADMIN, Arity, CommandSpec, FAST, Flags, LOADING, NO_AUTH, NO_KEYS, PUBSUB, STALE,
+};
 
 pub const HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
 

@@ -7,9 +7,9 @@
 use super::facts::{ApiSnapshot, GroupFacts, InstanceFacts};
 use super::family::Call;
 use super::{Outcome, instance};
-use crate::config::sentinel::Mode;
-use crate::model::Address;
-use crate::resp::Writer;
+use crate::base::config::sentinel::Mode;
+use crate::base::model::Address;
+use crate::base::resp::Writer;
 use std::borrow::Cow;
 
 /// redis-py tries the next sentinel after a LOADING error, but passes other errors on to the application.

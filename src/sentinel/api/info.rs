@@ -2,8 +2,8 @@
 
 use super::facts::{ApiSnapshot, GroupFacts};
 use super::process;
-use crate::model::durability_status::DurabilityStatus;
-use crate::model::info::InfoWriter;
+use crate::base::model::durability_status::DurabilityStatus;
+use crate::base::model::info::InfoWriter;
 use crate::sentinel::ledger::settings::group::mode_name;
 
 /// Clients check this for feature support. It is the compatible Redis version, not the Vedette release.

@@ -2,8 +2,8 @@
 //! order, followed by the `vedette-*` fields.
 
 use super::facts::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ReplicaFacts};
-use crate::model::durability_status::DurabilityStatus;
-use crate::resp::Writer;
+use crate::base::model::durability_status::DurabilityStatus;
+use crate::base::resp::Writer;
 use crate::sentinel::ledger::settings::group::mode_name;
 use std::fmt::Display;
 

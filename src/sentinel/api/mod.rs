@@ -48,7 +48,7 @@ pub use groups::write_address;
 pub use crate::sentinel::compat::in_api::*;
 
 use super::fleet::command::Command;
-use crate::resp::Writer;
+use crate::base::resp::Writer;
 
 const NO_MAJORITY: &str = "NOQUORUM This sentinel has lost contact with the majority, ask another one; \
     if that majority is lost for good, use `vedette recover`";

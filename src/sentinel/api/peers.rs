@@ -2,7 +2,7 @@
 
 use super::family::Call;
 use super::{Outcome, quoted};
-use crate::model::{Address, NodeId};
+use crate::base::model::{Address, NodeId};
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::fleet::membership::PeerCommand;
 use crate::sentinel::fleet::view::NodeView;

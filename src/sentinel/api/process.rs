@@ -3,7 +3,7 @@
 
 use super::facts::ApiSnapshot;
 use super::info::REDIS_VERSION;
-use crate::model::info::InfoWriter;
+use crate::base::model::info::InfoWriter;
 
 pub(super) fn server(facts: &ApiSnapshot, info: &mut InfoWriter) {
     let process = &facts.process;

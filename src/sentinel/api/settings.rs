@@ -4,10 +4,10 @@
 use super::facts::ApiSnapshot;
 use super::family::Call;
 use super::{Outcome, SettingsQuery, quoted};
+use crate::base::stdx::glob;
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::ledger::settings::fleet::{BLAST_RADIUS, percent, yes_no};
 use crate::sentinel::ledger::settings::node;
-use crate::stdx::glob;
 
 struct Setting {
     name: &'static str,
@@ -168,7 +168,7 @@ fn changes(facts: &ApiSnapshot, pairs: &[&[u8]]) -> Result<Changes, String> {
         };
         let secret = setting.name == "sentinel-pass";
         let shown = if secret { HIDDEN.to_owned() } else { quoted(value) };
-        let encoded = crate::stdx::byte_text::encode(value);
+        let encoded = crate::base::stdx::byte_text::encode(value);
         let text = if secret { Some(encoded.as_str()) } else { std::str::from_utf8(value).ok() };
         let fits = text.is_some_and(|value| match setting.change {
             Change::Fleet(fits) | Change::Process(fits) => fits(value),

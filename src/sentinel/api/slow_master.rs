@@ -1,6 +1,6 @@
 //! Describes a slow master for operators. It reads only the ledger, so all sentinels say the same.
 
-use crate::model::condition::MissingCondition;
+use crate::base::model::condition::MissingCondition;
 use crate::sentinel::ledger::Group;
 
 pub(super) fn condition(group: &Group) -> Option<MissingCondition> {

@@ -4,9 +4,10 @@
 use super::peers::member_facts;
 use super::state_view::{StateView, distinct_replicas, ms};
 use super::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ProcessFacts, ReplicaFacts};
-use crate::config::sentinel::SentinelConfig;
-use crate::model::event::EventKind;
-use crate::model::{Address, RunId};
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::event::EventKind;
+use crate::base::model::{Address, RunId};
+use crate::base::stdx::time::Instant;
 use crate::sentinel::fleet::secrets::sentinel_login;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::hooks::job::{Script, script_of};
@@ -18,7 +19,6 @@ use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::servers::naming;
 use crate::sentinel::monitor::{probe, sdown};
 use crate::sentinel::rule;
-use crate::stdx::time::Instant;
 
 /// The master address to return to clients. `None` if the group does not exist, this sentinel may be out of
 /// date (P7), or the server at that address has lost the group's data or is a foreign server.

@@ -1,6 +1,7 @@
 //! [`StateView`]: read-only access to the state from which snapshots, status reports and explanations are built.
 
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::Duration;
 use crate::sentinel::archives::Archives;
 use crate::sentinel::failover::limits::FleetGuard;
 use crate::sentinel::fleet::proposals::latency::CommitLatency;
@@ -9,7 +10,6 @@ use crate::sentinel::group::GroupRuntime;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::settings::file_durability::FileDurability;
 use crate::sentinel::monitor::instances::Registry;
-use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy)]

@@ -3,10 +3,13 @@
 
 use super::conditions;
 use super::state_view::{StateView, distinct_replicas, ms};
-use crate::model::condition::MissingCondition;
-use crate::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
-use crate::model::status::{FailoverStatus, GroupStatus, InstanceStatus, PeerStatus, ProbeStatus, Status};
-use crate::model::{Address, RunId};
+use crate::base::model::condition::MissingCondition;
+use crate::base::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
+use crate::base::model::status::{
+    FailoverStatus, GroupStatus, InstanceStatus, PeerStatus, ProbeStatus, Status,
+};
+use crate::base::model::{Address, RunId};
+use crate::base::stdx::time::{Instant, Now};
 use crate::sentinel::drill;
 use crate::sentinel::failover::modified_master;
 use crate::sentinel::fleet::feature_level;
@@ -21,7 +24,6 @@ use crate::sentinel::monitor::servers::{misplaced, naming};
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::monitor::wanted_durability;
 use crate::sentinel::replicas::refusals;
-use crate::stdx::time::{Instant, Now};
 use std::ops::Bound;
 
 /// Number of recent events in the status.

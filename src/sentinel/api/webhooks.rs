@@ -3,7 +3,7 @@
 
 use super::family::Call;
 use super::{Outcome, quoted};
-use crate::model::message::Message;
+use crate::base::model::message::Message;
 use crate::sentinel::fleet::command::{self, Command};
 
 const USAGE: &str = "ERR expected SENTINEL WEBHOOKS TEST name, ENABLE name, or REPLAY name [FROM event-id]";

@@ -1,8 +1,8 @@
 //! The recent reports about one archive: which archiver should work, and the state that they show.
 
-use crate::model::archive_status::{ArchiveGap, ArchiveState};
+use crate::base::model::archive_status::{ArchiveGap, ArchiveState};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::fleet::command::archive::{ArchiveReport, ArchiverRole};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// An archiver reports every second. A standby takes over after this long a silence.

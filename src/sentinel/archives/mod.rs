@@ -11,9 +11,9 @@ use super::ledger::LAST_COPY_LEVEL;
 use super::ledger::archives::{ARCHIVES_MAX, ArchiveDecision, ArchiveId, ArchiveRecord};
 use super::ledger::decision::Decision;
 use super::{Action, SessionId};
-use crate::model::archive_status::{ArchiveState, ArchiveStatus};
-use crate::resp::{Protocol, Writer};
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::base::model::archive_status::{ArchiveState, ArchiveStatus};
+use crate::base::resp::{Protocol, Writer};
+use crate::base::stdx::time::{Duration, Instant, Now};
 use archivers::{Archivers, STOPPED_AFTER};
 use std::collections::BTreeMap;
 

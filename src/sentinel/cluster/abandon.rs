@@ -2,8 +2,9 @@
 
 use super::planner::{self, PlanShard};
 use super::view::{ClusterView, has_map, projected};
-use crate::model::cluster::{MoveAttempt, SlotSet};
-use crate::model::{Address, NodeId};
+use crate::base::model::cluster::{MoveAttempt, SlotSet};
+use crate::base::model::{Address, NodeId};
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::cluster::{
     Cluster, ClusterDecision, NewOwners, ShardDecision, no_such_cluster, no_such_shard,
@@ -12,7 +13,6 @@ use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::odown;
 use crate::sentinel::monitor::peer_reports::Peer;
 use crate::sentinel::rule::GroupView;
-use crate::stdx::time::Instant;
 use std::collections::BTreeMap;
 
 pub(crate) enum Step {

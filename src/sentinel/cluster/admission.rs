@@ -1,8 +1,8 @@
 //! Checks, from the servers' reports, that a group can become a shard without hiding or losing a key.
 
 use super::view::ClusterView;
-use crate::model::GroupId;
-use crate::model::cluster::{MapVersion, ServerReport, SlotSet};
+use crate::base::model::GroupId;
+use crate::base::model::cluster::{MapVersion, ServerReport, SlotSet};
 use crate::sentinel::ledger::Group;
 
 /// Checks that the group's master is known, and that all its reachable servers are fit for a cluster.
@@ -97,8 +97,8 @@ pub(super) fn newest_reported<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Address;
-    use crate::model::cluster::Announcement;
+    use crate::base::model::Address;
+    use crate::base::model::cluster::Announcement;
 
     #[test]
     fn a_removed_shard_with_keys_cannot_join_again() {

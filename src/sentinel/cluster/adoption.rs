@@ -4,15 +4,15 @@
 use super::Context;
 use super::pending_maps::PendingMaps;
 use super::view::ClusterView;
-use crate::config::limits::CLUSTERS_MAX;
-use crate::model::cluster::{ClusterMap, MapVersion, SlotSet};
-use crate::model::{Address, GroupId};
-use crate::resp::Reply;
+use crate::base::config::limits::CLUSTERS_MAX;
+use crate::base::model::cluster::{ClusterMap, MapVersion, SlotSet};
+use crate::base::model::{Address, GroupId};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::cluster::{Assignment, Cluster, ClusterDecision};
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// Every server of a cluster reports the same map, and one copy is enough.

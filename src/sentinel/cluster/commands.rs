@@ -7,12 +7,12 @@ use super::durability;
 use super::planner::{self, PlanShard};
 use super::protection;
 use super::view::{ClusterView, abandon_advice, apply_moves, projected};
-use crate::config::clusters::{ClusterConfig, DEFAULT_MOVE_RATE};
-use crate::model::cluster::status::{Plan, PlannedMove, PlannedShard, RebalanceMode};
-use crate::model::cluster::{ClusterMap, MapVersion, MoveAttempt, SlotSet};
-use crate::model::message::Message;
-use crate::model::upgrade::RAISE_LEVEL;
-use crate::model::{Durability, GroupId, WhenDegraded};
+use crate::base::config::clusters::{ClusterConfig, DEFAULT_MOVE_RATE};
+use crate::base::model::cluster::status::{Plan, PlannedMove, PlannedShard, RebalanceMode};
+use crate::base::model::cluster::{ClusterMap, MapVersion, MoveAttempt, SlotSet};
+use crate::base::model::message::Message;
+use crate::base::model::upgrade::RAISE_LEVEL;
+use crate::base::model::{Durability, GroupId, WhenDegraded};
 use crate::sentinel::fleet::command::{ClusterCommand, ClusterOperation};
 use crate::sentinel::ledger::cluster::{
     Assignment, Change, Cluster, ClusterDecision, DEFAULT_WEIGHT, MoveOrigin, NewMove, no_such_cluster,

@@ -7,8 +7,8 @@
 use super::discovery;
 use super::pending_maps::PendingMaps;
 use super::view::ClusterView;
-use crate::model::Address;
-use crate::model::cluster::{ClusterMap, ExportPhase, MapVersion, MoveAttempt, Shard, SlotSet};
+use crate::base::model::Address;
+use crate::base::model::cluster::{ClusterMap, ExportPhase, MapVersion, MoveAttempt, Shard, SlotSet};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::cluster::{Cluster, Comparison, NewOwners, ShardDecision};
 use crate::sentinel::ledger::decision::Decision;

@@ -1,8 +1,8 @@
 //! Monitors the shards that a server's slot map names and the ledger lacks, so that the map can be adopted.
 
 use super::view::ClusterView;
-use crate::model::Address;
-use crate::model::cluster::{ClusterMap, Shard};
+use crate::base::model::Address;
+use crate::base::model::cluster::{ClusterMap, Shard};
 use crate::sentinel::ledger::cluster::ShardDecision;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::group::Settings;

@@ -7,14 +7,14 @@
 
 use super::Context;
 use super::view::{ClusterView, is_foreign};
-use crate::model::cluster::{MapVersion, ServerReport};
-use crate::model::{Address, GroupId};
-use crate::resp::Reply;
+use crate::base::model::cluster::{MapVersion, ServerReport};
+use crate::base::model::{Address, GroupId};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::cluster::Cluster;
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::timers::Schedule;
-use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 

@@ -3,9 +3,9 @@
 
 use super::view::ClusterView;
 use super::{Context, PROPOSAL_LIMIT, printable};
-use crate::model::cluster::{ExportPhase, ExportReport, MoveAttempt};
+use crate::base::model::cluster::{ExportPhase, ExportReport, MoveAttempt};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::cluster::{Cluster, ClusterDecision, Move};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// INFO interval for the source of an attempt.

@@ -1,7 +1,7 @@
 //! Checks that a cluster command keeps the durability of the shards and of the keys that it moves.
 
 use super::view::ClusterView;
-use crate::model::{Durability, WhenDegraded};
+use crate::base::model::{Durability, WhenDegraded};
 use crate::sentinel::ledger::cluster::{Change, Cluster};
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::replicas::durability::{change_refusal, unsupported_reason};

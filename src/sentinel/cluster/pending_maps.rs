@@ -5,12 +5,12 @@
 
 use super::Context;
 use super::adoption::FETCH_INTERVAL;
-use crate::model::Address;
-use crate::model::cluster::{ClusterMap, MapVersion, SlotSet};
+use crate::base::model::Address;
+use crate::base::model::cluster::{ClusterMap, MapVersion, SlotSet};
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::cluster::{Cluster, Comparison, NewOwners};
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::request::Request;
-use crate::stdx::time::Instant;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]

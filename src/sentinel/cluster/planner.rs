@@ -4,7 +4,7 @@
 //! shares moves fewer slots. Among such plans, the planner prefers slots that extend a range of the target, then
 //! whole ranges of the source.
 
-use crate::model::cluster::{SLOT_COUNT, Slot, SlotSet};
+use crate::base::model::cluster::{SLOT_COUNT, Slot, SlotSet};
 use crate::sentinel::ledger::cluster::{MOVE_RANGES_MAX, NewMove};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};

@@ -3,10 +3,10 @@
 
 use super::view::ClusterView;
 use super::warnings::sentence;
-use crate::model::Address;
-use crate::model::cluster::SlotSet;
-use crate::model::cluster::status::PlannedMove;
-use crate::model::persistence::Persistence;
+use crate::base::model::Address;
+use crate::base::model::cluster::SlotSet;
+use crate::base::model::cluster::status::PlannedMove;
+use crate::base::model::persistence::Persistence;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::cluster::{Cluster, MOVE_RANGES_MAX, NewMove};
 use std::collections::BTreeSet;

@@ -3,9 +3,9 @@
 use super::view::{ClusterView, abandon_advice, has_map, is_foreign, projected};
 use super::warnings::{self, sentence, servers_where};
 use super::{Clusters, planner};
-use crate::config::clusters::ClusterConfig;
-use crate::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, ShardStatus};
-use crate::model::cluster::{ClusterMap, ExportPhase, ServerReport};
+use crate::base::config::clusters::ClusterConfig;
+use crate::base::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, ShardStatus};
+use crate::base::model::cluster::{ClusterMap, ExportPhase, ServerReport};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::cluster::{Cluster, Move};
 

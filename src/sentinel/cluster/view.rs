@@ -1,14 +1,14 @@
 //! [`ClusterView`]: the ledger together with what this sentinel has observed of the servers in cluster mode.
 
 use super::planner::PlanShard;
-use crate::model::Address;
-use crate::model::cluster::{ExportReport, MoveAttempt, ServerReport, SlotSet};
+use crate::base::model::Address;
+use crate::base::model::cluster::{ExportReport, MoveAttempt, ServerReport, SlotSet};
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::cluster::{Cluster, Move, MoveOrigin};
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
-use crate::stdx::time::Instant;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy)]

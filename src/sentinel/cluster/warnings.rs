@@ -1,8 +1,8 @@
 //! Warnings for the status and for plans. Each kind appears once, however many shards it concerns.
 
 use super::view::ClusterView;
-use crate::model::Address;
-use crate::model::cluster::status::PlannedMove;
+use crate::base::model::Address;
+use crate::base::model::cluster::status::PlannedMove;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::InstanceInfo;
 use std::collections::BTreeMap;

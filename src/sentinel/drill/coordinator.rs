@@ -5,14 +5,14 @@ use super::interlocks::DrillRequest;
 use super::preflight::{PREFLIGHT_TTL, Preflight};
 use super::schedule::due;
 use super::{Drill, DrillCommand, DrillCoordinator, DrillDecision, DrillView, LIMIT_MS, Plan};
-use crate::config::drills::DrillConfig;
-use crate::model::drill::Scorecard;
-use crate::model::message::Message;
+use crate::base::config::drills::DrillConfig;
+use crate::base::model::drill::Scorecard;
+use crate::base::model::message::Message;
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::Action;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::Decision;
-use crate::stdx::time::{Duration, Instant, Now};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -2,13 +2,13 @@
 //! remedy.
 
 use super::{DrillCoordinator, DrillView};
-use crate::config::drills::DrillConfig;
-use crate::model::drill::Scenario;
-use crate::model::message::Message;
+use crate::base::config::drills::DrillConfig;
+use crate::base::model::drill::Scenario;
+use crate::base::model::message::Message;
+use crate::base::stdx::time::{Duration, Now};
 use crate::sentinel::ledger::Rule;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::situation::Situation;
-use crate::stdx::time::{Duration, Now};
 
 /// A request to start a drill.
 #[derive(Clone, Copy, Debug)]

@@ -18,8 +18,8 @@ pub(super) use status::status;
 use super::fleet::view::NodeView;
 use super::group::GroupRuntime;
 use super::monitor::instances::Registry;
-use crate::model::drill::Scorecard;
-use crate::stdx::time::Instant;
+use crate::base::model::drill::Scorecard;
+use crate::base::stdx::time::Instant;
 use preflight::Preflight;
 use std::collections::BTreeMap;
 

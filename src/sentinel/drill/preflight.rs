@@ -4,9 +4,9 @@
 
 use super::interlocks::DrillRequest;
 use super::{DrillCommand, DrillCoordinator, DrillView};
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::Action;
 use crate::sentinel::fleet::proposals::ReplyTo;
-use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
 /// How long a result stays valid, and the longest wait for one.

@@ -2,7 +2,7 @@
 //! was no leader is skipped, because a drill at an unplanned time is an outage.
 
 use super::Drills;
-use crate::config::drills::DrillConfig;
+use crate::base::config::drills::DrillConfig;
 
 /// How late a due drill may still begin.
 const LATE_MS_MAX: u64 = 60_000;

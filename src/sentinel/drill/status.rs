@@ -1,8 +1,8 @@
 //! The status of running, scheduled and finished drills.
 
-use crate::model::drill::{DrillRun, DrillSchedule, DrillsStatus};
+use crate::base::model::drill::{DrillRun, DrillSchedule, DrillsStatus};
+use crate::base::stdx::time::Now;
 use crate::sentinel::fleet::view::NodeView;
-use crate::stdx::time::Now;
 
 pub(crate) fn status(node: &NodeView<'_>, now: Now) -> DrillsStatus {
     let drills = &node.ledger.drills;

@@ -8,7 +8,7 @@
 
 use super::attempt::FailoverAttempt;
 use super::successor;
-use crate::model::Address;
+use crate::base::model::Address;
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL};
 use crate::sentinel::monitor::frozen::FrozenReplica;

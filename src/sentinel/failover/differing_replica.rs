@@ -5,12 +5,12 @@
 
 use super::attempt::FailoverAttempt;
 use super::successor;
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::{Failover, Group};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::rule::{Corrections, GroupView, Output};
-use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
 
 /// Shorter than the failover timeout, because the differing replica can still be promoted.

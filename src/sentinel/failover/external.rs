@@ -2,8 +2,8 @@
 //! master now replicates from another master. The fleet adopts that change. A new selection could promote a
 //! replica that missed the writes since, and overwrite the live master with it.
 
-use crate::model::incident::format_byte_count;
-use crate::model::{Address, Offset, ReplId, RunId};
+use crate::base::model::incident::format_byte_count;
+use crate::base::model::{Address, Offset, ReplId, RunId};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;

@@ -2,8 +2,8 @@
 
 use super::attempt::FailoverAttempt;
 use super::successor::{self, Choice};
-use crate::model::incident::format_byte_count;
-use crate::model::{Address, Offset};
+use crate::base::model::incident::format_byte_count;
+use crate::base::model::{Address, Offset};
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::{Failover, Group};
 use crate::sentinel::monitor::frozen::FrozenReplica;

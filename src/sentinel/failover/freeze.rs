@@ -3,14 +3,14 @@
 
 use super::attempt::FailoverAttempt;
 use super::switchover::can_hand_over;
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::Failover;
 use crate::sentinel::ledger::decision::{AbortKind, Cause};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::Duration;
 
 /// How long a planned handover waits for a replica to catch up.
 const HANDOVER_LIMIT: Duration = Duration::from_secs(2);

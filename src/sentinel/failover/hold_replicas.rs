@@ -8,7 +8,7 @@
 
 use super::loss::OffsetHistory;
 use super::restarted_master::may_lack_writes;
-use crate::model::{Address, RunId};
+use crate::base::model::{Address, RunId};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::odown::Verdict;

@@ -9,7 +9,8 @@
 use super::loss::OffsetHistory;
 use super::preview::preview_failover;
 use super::successor;
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
 use crate::sentinel::ledger::{Group, Ledger};
@@ -17,7 +18,6 @@ use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::rule::GroupView;
 use crate::sentinel::rule::hold::{FleetView, active_hold, limited_until};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Masters lost within this window count as one incident. It exceeds the longest default time from first

@@ -2,10 +2,10 @@
 //! successor's offset. Writes after the last sample are not included, because no surviving node knows of
 //! them.
 
-use crate::model::{Offset, ReplId};
+use crate::base::model::{Offset, ReplId};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::rule::GroupView;
-use crate::stdx::time::{Duration, Instant};
 
 const SAMPLES_MAX: usize = 128;
 const STEP_MIN: Duration = Duration::from_millis(250);
@@ -120,7 +120,7 @@ pub(crate) fn exceeded_limit(group: &Group, loss: Option<Loss>) -> Option<String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Address;
+    use crate::base::model::Address;
     use crate::sentinel::ledger::Ledger;
     use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::ledger::settings::group::Settings;

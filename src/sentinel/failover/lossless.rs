@@ -1,7 +1,7 @@
 //! Decides whether the servers that were read certainly hold every write that a synchronous group acknowledged.
 //! The best of them can then take over without a data loss risk, even if all of them have restarted.
 
-use crate::model::{Address, Durability, RunId};
+use crate::base::model::{Address, Durability, RunId};
 use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::servers::copies::{UnreadReplicas, node_of};

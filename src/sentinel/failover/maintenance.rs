@@ -2,12 +2,12 @@
 //! end. A wall-clock jump therefore neither shortens nor extends maintenance. Only a sentinel that started
 //! later derives the end from the wall clock.
 
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::PolicyDecision;
 use crate::sentinel::ledger::{Group, Pause};
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// A group's maintenance deadlines on this process's clock, by instance. The key `None` is the group itself.

@@ -4,14 +4,14 @@
 use super::attempt::FailoverAttempt;
 use super::loss::OffsetHistory;
 use super::preview::preview_failover;
-use crate::config::hooks::{Forced, HookConfig, OnError};
-use crate::model::Address;
+use crate::base::config::hooks::{Forced, HookConfig, OnError};
+use crate::base::model::Address;
 use crate::sentinel::Action;
 use crate::sentinel::ledger::Failover;
 use crate::sentinel::ledger::decision::{AbortKind, Cause};
 use crate::sentinel::rule::{GroupView, Output};
 
-use crate::stdx::time::{Duration, Instant};
+use crate::base::stdx::time::{Duration, Instant};
 use serde_json::json;
 
 /// A hook's verdict on a failover.

@@ -4,13 +4,13 @@
 use super::differing_replica;
 use super::loss::{self, Loss, OffsetHistory};
 use super::successor::{self, Choice};
-use crate::model::{Address, RunId};
+use crate::base::model::{Address, RunId};
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::acknowledgers;
-use crate::stdx::time::Instant;
 use std::collections::BTreeMap;
 
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 
 use super::loss::OffsetHistory;
 use super::preview::preview_failover;
-use crate::model::Address;
+use crate::base::model::Address;
 use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::servers::copies::UnreadReplicas;

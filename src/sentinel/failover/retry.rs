@@ -3,14 +3,14 @@
 //! the outcome, so a retry would only freeze the replicas again.
 
 use super::preview::FailoverPreview;
-use crate::model::{Address, Offset, ReplId, RunId};
+use crate::base::model::{Address, Offset, ReplId, RunId};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Cause;
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::{Instance, Registry};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 const RETRY_MIN: Duration = Duration::from_secs(1);

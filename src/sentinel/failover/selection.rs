@@ -12,8 +12,9 @@ use super::lossless;
 use super::restarted_master::incomparable_copy;
 use super::successor::{self, Choice};
 use super::trigger::refusal_reason;
-use crate::model::incident::format_byte_count;
-use crate::model::{Address, Offset, RunId, lease};
+use crate::base::model::incident::format_byte_count;
+use crate::base::model::{Address, Offset, RunId, lease};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL, LAST_COPY_LEVEL, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
@@ -25,7 +26,6 @@ use crate::sentinel::monitor::servers::{acknowledgers, misplaced};
 use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::replicas::lease::{LeaseTracker, with_margin};
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// How long to wait for the remaining reachable replicas once the promotion rule is met.

@@ -1,8 +1,8 @@
 //! Chooses the successor: the frozen replica with the largest offset in the committed replication history.
 //! These are pure functions, with no I/O or clock.
 
-use crate::model::incident::format_byte_count;
-use crate::model::{Address, Offset};
+use crate::base::model::incident::format_byte_count;
+use crate::base::model::{Address, Offset};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::servers::copies::UnreadReplicas;

@@ -1,7 +1,7 @@
 //! Table tests of the choice and of the promotion rule.
 
 use super::*;
-use crate::model::{ReplId, RunId};
+use crate::base::model::{ReplId, RunId};
 use crate::sentinel::ledger::cluster::ClusterMembership;
 use crate::sentinel::ledger::decision::{Decision, Entry};
 use crate::sentinel::ledger::settings::group::Settings;
@@ -49,7 +49,7 @@ fn frozen(port: u16, history: &str, offset: Offset) -> (Address, FrozenReplica) 
         priority: 100,
         keys: 1,
         cannot_persist: false,
-        at: crate::stdx::time::Instant::ZERO,
+        at: crate::base::stdx::time::Instant::ZERO,
         heard_at: None,
     };
     (address(port), frozen)

@@ -9,8 +9,9 @@ use super::retry::{self, RetryState};
 use super::selection::master_may_stay;
 use super::successor;
 use super::unknown_master::unknown_master_reason;
-use crate::model::event::EventKind;
-use crate::model::{Address, RunId};
+use crate::base::model::event::EventKind;
+use crate::base::model::{Address, RunId};
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::{Rule, refusal_summary};
 use crate::sentinel::monitor::frozen::FrozenReplica;
@@ -22,7 +23,6 @@ use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
 use crate::sentinel::monitor::{disks, sdown};
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::Instant;
 use std::collections::BTreeMap;
 
 const REPAIR_REMEDY: &str = "stop the damaged servers, repair their files as their logs describe, and restart them \

@@ -1,8 +1,8 @@
 //! Recognizes a group whose master the ledger does not know, and explains why no failover can help it.
 //! `group::adopt` and `group::recover_master` find the master of such a group.
 
-use crate::model::message::Message;
-use crate::model::{Address, Epoch};
+use crate::base::model::message::Message;
+use crate::base::model::{Address, Epoch};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::{Bundled, BundledRole, InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, Registry};

@@ -3,8 +3,8 @@
 //! removed. A hold blocks it until an operator confirms the upgrade.
 
 use super::view::NodeView;
-use crate::model::NodeId;
-use crate::model::upgrade::HOLD_TIMER;
+use crate::base::model::NodeId;
+use crate::base::model::upgrade::HOLD_TIMER;
 use crate::sentinel::ledger::decision::{Decision, LOG_VERSION};
 use crate::sentinel::ledger::settings::fleet::FleetSettings;
 

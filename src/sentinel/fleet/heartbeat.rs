@@ -4,9 +4,9 @@
 //! Invariant: a time counts as confirmed only if a majority acknowledged a heartbeat *sent* at that time in
 //! the current term, so no other leader can have been elected before it.
 
-use crate::model::NodeId;
+use crate::base::model::NodeId;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::monitor::latency::Latency;
-use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Limit on heartbeats awaiting acknowledgement. Older ones add no information.
@@ -175,7 +175,7 @@ mod tests {
 
     /// The leader counts among `voters` but sends no acknowledgement.
     fn of(voters: usize) -> impl Fn(&BTreeSet<NodeId>) -> bool {
-        move |from| from.len() + 1 >= crate::stdx::tally::majority(voters)
+        move |from| from.len() + 1 >= crate::base::stdx::tally::majority(voters)
     }
 
     #[test]

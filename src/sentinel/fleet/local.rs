@@ -1,9 +1,9 @@
 //! This sentinel as a member of the fleet: its identity, its address, and whether it was removed.
 
-use crate::config::sentinel::SentinelConfig;
-use crate::model::Address;
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::Address;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::Ledger;
-use crate::stdx::time::Instant;
 
 /// Identifies this sentinel. Both values belong to its data directory, so they survive a restart.
 #[derive(Clone, Debug, PartialEq, Eq)]

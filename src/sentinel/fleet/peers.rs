@@ -3,13 +3,13 @@
 //! Invariants: reports from a peer whose id is bound to another data directory are ignored, and a view is
 //! never dated later than the heartbeat it answers.
 
-use crate::config::sentinel::SentinelConfig;
-use crate::consensus::Members;
-use crate::model::software::is_version;
-use crate::model::{Address, NodeId, RunId};
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::software::is_version;
+use crate::base::model::{Address, NodeId, RunId};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::consensus::Members;
 use crate::sentinel::ledger::{LAST_COPY_LEVEL, Ledger};
 use crate::sentinel::monitor::peer_reports::{Peer, View};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 use std::ops::Deref;
 

@@ -3,7 +3,7 @@
 
 use super::command::Command;
 use super::view::NodeView;
-use crate::config::hooks;
+use crate::base::config::hooks;
 use crate::sentinel::Auth;
 use crate::sentinel::ledger::seal;
 use crate::sentinel::monitor::credentials::Credentials;

@@ -3,12 +3,12 @@
 use super::leadership::Leadership;
 use super::local::LocalNode;
 use super::peers::Peers;
-use crate::config::sentinel::SentinelConfig;
-use crate::consensus::{Consensus, Role};
-use crate::model::NodeId;
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::NodeId;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::consensus::{Consensus, Role};
 use crate::sentinel::injected_bugs::InjectedBugs;
 use crate::sentinel::ledger::Ledger;
-use crate::stdx::time::{Duration, Instant};
 
 #[derive(Clone, Copy)]
 pub(crate) struct NodeView<'a> {

@@ -7,7 +7,7 @@
 //! or one that sentinels of this group assigned as the configured master's upstream. A group counts as new
 //! again when its servers show that later decisions were lost. This module sends no commands to servers.
 
-use crate::model::{Address, Epoch, ReplId};
+use crate::base::model::{Address, Epoch, ReplId};
 use crate::sentinel::failover::unknown_master::ReportedEpochs;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};

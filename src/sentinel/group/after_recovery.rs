@@ -4,14 +4,14 @@
 //! Bundled servers show a missed failover by their epoch. Stock servers have none: there a promoted replica
 //! is recognized by its replication IDs, and is adopted or left alone, never overwritten.
 
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::{Failover, Phase};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
 
 /// Poll interval while waiting for INFO replies. An unchanged reply does not trigger a group check.

@@ -1,9 +1,9 @@
 //! Derives a group's `Situation` from observations and the ledger. The first match wins, most severe first.
 //! For display only: no decision depends on it.
 
-use crate::model::Address;
-use crate::model::message::Message;
-use crate::model::server_fault::ServerFault;
+use crate::base::model::Address;
+use crate::base::model::message::Message;
+use crate::base::model::server_fault::ServerFault;
 use crate::sentinel::Rejection;
 use crate::sentinel::failover::loss::OffsetHistory;
 use crate::sentinel::failover::trigger::current_refusal_reason;

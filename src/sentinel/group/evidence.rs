@@ -2,15 +2,15 @@
 //! failover, the frozen replicas at its end, and the old master's return. No decision depends on them.
 
 use super::GroupRuntime;
-use crate::model::incident::{Copy, Evidence, Outcome, Witness};
-use crate::model::{Address, Epoch, NodeId, Offset};
+use crate::base::model::incident::{Copy, Evidence, Outcome, Witness};
+use crate::base::model::{Address, Epoch, NodeId, Offset};
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::peer_reports::Peer;
 use crate::sentinel::monitor::{odown, probe, sdown};
-use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
 /// Older INFO of a returned master may be from its previous process.

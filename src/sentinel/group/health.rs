@@ -2,7 +2,8 @@
 //! checked, and whether it is reported to the leader.
 
 use super::diagnosis::diagnose;
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::failover::loss::OffsetHistory;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::odown::{self, Verdict};
@@ -10,7 +11,6 @@ use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 
 /// Check interval for a healthy group. Events and silence deadlines trigger earlier checks.
 pub(super) const CHECK_INTERVAL_HEALTHY: Duration = Duration::from_secs(1);

@@ -2,7 +2,8 @@
 //! earlier or rival fleet.
 
 use super::adopt::awaits_first_replies;
-use crate::model::{Address, EPOCH_MAX, Epoch};
+use crate::base::model::{Address, EPOCH_MAX, Epoch};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::ledger::{Ancestor, IDENTITY_LEVEL};
@@ -11,7 +12,6 @@ use crate::sentinel::monitor::servers::{group_id, records};
 use crate::sentinel::replicas::discovery::{commit_records, undiscovered};
 use crate::sentinel::rule::hold::Hold;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 
 /// If the servers' epoch overtakes ours again within this time, another fleet is raising it.
 const RIVAL_WITHIN: Duration = Duration::from_secs(20);

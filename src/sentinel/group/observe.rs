@@ -5,8 +5,8 @@
 use super::GroupRuntime;
 use super::events::changes;
 use super::identity;
-use crate::model::Address;
-use crate::model::event::EventKind;
+use crate::base::model::Address;
+use crate::base::model::event::EventKind;
 use crate::sentinel::failover::preview::preview_failover;
 use crate::sentinel::failover::retry::RetryState;
 use crate::sentinel::failover::successor::Choice;

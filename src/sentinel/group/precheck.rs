@@ -1,7 +1,8 @@
 //! Checks an operator's `SENTINEL FAILOVER` against this leader's observations before it is proposed.
 
 use super::GroupRuntime;
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::failover::preview::preview_failover;
 use crate::sentinel::fleet::command::failover_args::Switchover;
 use crate::sentinel::ledger::{Group, Rule};
@@ -9,7 +10,6 @@ use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::situation::Situation;
-use crate::stdx::time::Instant;
 
 /// The error, in Redis Sentinel's format, if the observations rule out a switchover. An open failover is reported
 /// elsewhere and takes precedence.

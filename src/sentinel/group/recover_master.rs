@@ -8,7 +8,8 @@
 //! that was never supervised is not affected: its servers keep their roles.
 
 use super::adopt::MasterFinder;
-use crate::model::{Address, ReplId};
+use crate::base::model::{Address, ReplId};
+use crate::base::stdx::time::Duration;
 use crate::sentinel::failover::unknown_master::ReportedEpochs;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Absence, Ancestor, Group, IDENTITY_LEVEL, ServerRecord};
@@ -17,7 +18,6 @@ use crate::sentinel::monitor::instances::{PingError, Registry};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::replicas::discovery::commit_records;
 use crate::sentinel::rule::{Corrections, GroupView, Output};
-use crate::stdx::time::Duration;
 
 /// A server awaiting a role contacts a reachable peer within 1 s of that peer's start.
 const PEER_CONTACT_WAIT: Duration = Duration::from_millis(2500);
@@ -176,8 +176,8 @@ fn newest_history(master: &InstanceInfo, all: &[&InstanceInfo]) -> Option<(ReplI
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Epoch;
-    use crate::stdx::time::Instant;
+    use crate::base::model::Epoch;
+    use crate::base::stdx::time::Instant;
 
     fn holds(history: &str, before: &str, epoch: Epoch, offset: u64) -> InstanceInfo {
         let text = format!(

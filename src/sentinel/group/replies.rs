@@ -2,15 +2,15 @@
 //! arrived, and act on it at the group's next check.
 
 use super::GroupRuntime;
-use crate::model::{Address, Epoch};
-use crate::resp::Reply;
+use crate::base::model::{Address, Epoch};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::failover::pre_hook::Verdict;
 use crate::sentinel::injected_bugs::InjectedBugs;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::replicas::lease::LeaseReply;
-use crate::stdx::time::Instant;
 
 /// First element of the push message with which a master requests a lease.
 const LEASE_WANTED: &str = "vedette-lease-wanted";

@@ -1,8 +1,9 @@
 //! Drives one group through a restore (P19); see `docs/internals/restore.md`. The phase is in the ledger and the
 //! progress is in the servers' INFO, so a new leader continues at the same step.
 
-use crate::model::Address;
-use crate::model::restore::{RestoreId, RestorePhase, ServerPhase, ServerReport};
+use crate::base::model::Address;
+use crate::base::model::restore::{RestoreId, RestorePhase, ServerPhase, ServerReport};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::fleet::command::restore::bounded;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::{Cause, Decision};
@@ -11,7 +12,6 @@ use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -7,7 +7,8 @@ use super::evidence::ReturnedMasters;
 use super::health::GroupHealth;
 use super::identity::EpochRaiser;
 use super::restore::RestoreDriver;
-use crate::model::{Address, Epoch};
+use crate::base::model::{Address, Epoch};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::failover::attempt::FailoverRunner;
 use crate::sentinel::failover::hold_replicas::ReplicaFreezer;
 use crate::sentinel::failover::loss::OffsetHistory;
@@ -32,7 +33,6 @@ use crate::sentinel::replicas::script_kill::ScriptKiller;
 use crate::sentinel::replicas::stock_settings::StockSettings;
 use crate::sentinel::replicas::sync_set::SyncSetTracker;
 use crate::sentinel::rule::Corrections;
-use crate::stdx::time::{Duration, Instant};
 
 /// Time for connected sentinels to learn of a new master.
 const SWITCH_PROPAGATION_LIMIT: Duration = Duration::from_millis(20);

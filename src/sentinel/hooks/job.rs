@@ -1,9 +1,9 @@
 //! Selects the scripts and hooks that an event triggers, and builds their arguments. The leader's daemon runs
 //! them.
 
-use crate::config::hooks::{HookConfig, HookKind};
-use crate::config::sentinel::{MasterConfig, SentinelConfig};
-use crate::model::event::{Event, EventKind, Severity};
+use crate::base::config::hooks::{HookConfig, HookKind};
+use crate::base::config::sentinel::{MasterConfig, SentinelConfig};
+use crate::base::model::event::{Event, EventKind, Severity};
 pub use crate::sentinel::ledger::Purpose;
 use crate::sentinel::ledger::{Group, Ledger};
 use std::path::PathBuf;

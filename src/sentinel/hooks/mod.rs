@@ -10,8 +10,8 @@ use super::Action;
 use super::fleet::view::NodeView;
 use super::ledger::decision::Decision;
 use super::ledger::{Done, Ledger};
-use crate::model::event::EventKind;
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::event::EventKind;
+use crate::base::stdx::time::{Duration, Instant};
 use webhooks::WebhookCursors;
 
 /// Delay before reported progress is proposed, so that one entry covers many jobs.

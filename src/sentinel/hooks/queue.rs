@@ -6,9 +6,9 @@
 //! leader died. A script that keeps failing does not block the progress record of other jobs.
 
 use super::job::HookJob;
-use crate::model::event::{Event, EventKind};
+use crate::base::model::event::{Event, EventKind};
+use crate::base::stdx::time::{Duration, Instant};
 pub use crate::sentinel::ledger::Done;
-use crate::stdx::time::{Duration, Instant};
 use std::collections::VecDeque;
 
 /// Maximum number of queued and running jobs. Beyond it, the oldest queued job is dropped.

@@ -1,7 +1,7 @@
 //! Tests of job ownership, retries and emitted events.
 
 use super::*;
-use crate::model::event::EventKind;
+use crate::base::model::event::EventKind;
 use crate::sentinel::hooks::job::{Purpose, Script};
 
 const TIMERS: ScriptTimers =

@@ -2,13 +2,13 @@
 //! second. `daemon::delivery` sends the requests.
 
 use super::Hooks;
-use crate::config::sentinel::SentinelConfig;
-use crate::model::status::{DeadLetterStatus, WebhookStatus};
-use crate::model::webhook::{DeadLetter, Progress, WebhookAssignment};
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::status::{DeadLetterStatus, WebhookStatus};
+use crate::base::model::webhook::{DeadLetter, Progress, WebhookAssignment};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::Decision;
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
@@ -164,7 +164,7 @@ pub(crate) fn update(
 
 /// The committed delivery status. The daemon adds what only the sender knows.
 pub(crate) fn statuses(config: &SentinelConfig, ledger: &Ledger) -> Vec<WebhookStatus> {
-    let status = |webhook: &crate::config::webhook::WebhookConfig| {
+    let status = |webhook: &crate::base::config::webhook::WebhookConfig| {
         let delivered_up_to = ledger.webhooks.get(&webhook.name).copied().unwrap_or(0);
         let state = ledger.webhook_cares.get(&webhook.name);
         let filter = webhook.filter();

@@ -3,7 +3,7 @@
 use super::decision::{AbortKind, Cause};
 use super::events::{EventWriter, detail};
 use super::{ForcedRetry, Group, LAST_COPY_LEVEL, Phase};
-use crate::model::Epoch;
+use crate::base::model::Epoch;
 
 impl Group {
     /// Aborts the failover of `failover_epoch`. `master_epoch` is the master's next epoch. It is set if a

@@ -6,8 +6,8 @@
 use super::decision::Cause;
 use super::events::{EventWriter, detail};
 use super::{Group, Ledger};
-use crate::model::event::EventKind;
-use crate::model::{Address, Epoch};
+use crate::base::model::event::EventKind;
+use crate::base::model::{Address, Epoch};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Ledger {

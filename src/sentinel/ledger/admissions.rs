@@ -4,8 +4,8 @@
 use super::events::EventWriter;
 use super::membership::emit_member_event;
 use super::{IDENTITY_LEVEL, Ledger, Member};
-use crate::model::event::EventKind;
-use crate::model::{Address, NodeId};
+use crate::base::model::event::EventKind;
+use crate::base::model::{Address, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
 

@@ -2,8 +2,8 @@
 
 use super::Ledger;
 use super::events::EventWriter;
-use crate::model::alert::{Alert, NO_MAJORITY};
-use crate::model::event::{Event, EventKind};
+use crate::base::model::alert::{Alert, NO_MAJORITY};
+use crate::base::model::event::{Event, EventKind};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! The archives that the fleet expects. A record changes with an archive's state, and not with each report.
 
 use super::Ledger;
-use crate::model::archive_status::{ArchiveGap, ArchiveState};
+use crate::base::model::archive_status::{ArchiveGap, ArchiveState};
 use serde::{Deserialize, Serialize};
 
 /// Bounds the snapshot.

@@ -2,9 +2,9 @@
 
 use super::Ledger;
 use super::events::{EventWriter, detail};
-use crate::model::drill::{Scenario, Scorecard, Verdict};
-use crate::model::event::{Event, EventKind};
-use crate::model::{Address, NodeId};
+use crate::base::model::drill::{Scenario, Scorecard, Verdict};
+use crate::base::model::event::{Event, EventKind};
+use crate::base::model::{Address, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 

@@ -6,11 +6,11 @@
 use super::events::{EventWriter, detail};
 use super::settings::group::{DURABILITY, WHEN_DEGRADED};
 use super::{Group, SyncSet};
-use crate::config::sentinel::defaults;
-use crate::model::event::EventKind;
-use crate::model::safeguard::Safeguard;
-use crate::model::{Durability, WhenDegraded};
-use crate::stdx::time::Duration;
+use crate::base::config::sentinel::defaults;
+use crate::base::model::event::EventKind;
+use crate::base::model::safeguard::Safeguard;
+use crate::base::model::{Durability, WhenDegraded};
+use crate::base::stdx::time::Duration;
 
 /// Long enough for a redial, which tells a reset connection from a crash.
 const SYNC_CRASH_GRACE: Duration = Duration::from_millis(50);

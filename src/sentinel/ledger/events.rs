@@ -1,8 +1,8 @@
 //! Builds the events of an applied entry, with consecutive IDs and payloads in Redis Sentinel's format.
 
 use super::Group;
-use crate::model::Address;
-use crate::model::event::{Event, EventKind, Subject};
+use crate::base::model::Address;
+use crate::base::model::event::{Event, EventKind, Subject};
 
 /// Collects the events of one entry.
 pub(crate) struct EventWriter<'a> {

@@ -3,10 +3,10 @@
 
 use super::events::{EventWriter, detail};
 use super::{Group, ServerRecord};
-use crate::model::Address;
-use crate::model::event::EventKind;
-use crate::stdx::calendar::rfc3339;
-use crate::stdx::time::Wall;
+use crate::base::model::Address;
+use crate::base::model::event::EventKind;
+use crate::base::stdx::calendar::rfc3339;
+use crate::base::stdx::time::Wall;
 
 impl Group {
     /// Whether the replica has been gone since `since_ms` for the configured time and is no longer needed.
@@ -51,7 +51,7 @@ impl Group {
         &mut self,
         replica: &Address,
         writer: &'a mut EventWriter<'_>,
-    ) -> &'a mut crate::model::event::Event {
+    ) -> &'a mut crate::base::model::event::Event {
         self.retire_if_former_master(replica, writer);
         self.forget_difference(replica, writer);
         self.set_record(replica, ServerRecord::default(), writer);

@@ -5,7 +5,7 @@
 //! gated on this level. Only a log entry raises it, and it never decreases.
 
 use super::Ledger;
-use crate::model::upgrade::{FIRST_LEVEL, NEWEST_LEVEL};
+use crate::base::model::upgrade::{FIRST_LEVEL, NEWEST_LEVEL};
 
 /// The level of a ledger that never committed one: the log version of the first release.
 pub const BASE_LEVEL: u16 = FIRST_LEVEL;

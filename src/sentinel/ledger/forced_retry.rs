@@ -3,7 +3,7 @@
 
 use super::decision::{AbortKind, Cause};
 use super::{Failover, Group};
-use crate::model::Address;
+use crate::base::model::Address;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

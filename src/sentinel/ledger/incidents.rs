@@ -3,9 +3,9 @@
 
 use super::Group;
 use super::decision::{Decision, Entry};
-use crate::model::Address;
-use crate::model::event::{Event, EventKind};
-use crate::model::incident::{
+use crate::base::model::Address;
+use crate::base::model::event::{Event, EventKind};
+use crate::base::model::incident::{
     Copy, Evidence, Incident, LossReport, Outcome, SLOW_CAUSE, Step, StepKind, format_byte_count,
 };
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,8 @@
 //! Tests that incident records stay bounded and that one group cannot evict those of others.
 
 use super::*;
-use crate::consensus::MAX_STATE;
-use crate::model::{Offset, ReplId, RunId};
+use crate::base::model::{Offset, ReplId, RunId};
+use crate::sentinel::consensus::MAX_STATE;
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Stage};
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::ledger::{Ledger, REPLICAS_MAX};

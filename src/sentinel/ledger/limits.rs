@@ -6,9 +6,9 @@
 
 use super::webhooks::WEBHOOKS_MAX;
 use super::{GROUPS_MAX, IDENTITY_LEVEL, Ledger, REPLICAS_MAX};
-use crate::config::limits;
-use crate::config::sentinel::MasterConfig;
-use crate::model::upgrade::RAISE_LEVEL;
+use crate::base::config::limits;
+use crate::base::config::sentinel::MasterConfig;
+use crate::base::model::upgrade::RAISE_LEVEL;
 use std::collections::BTreeMap;
 
 /// The group limit of log version 5.
@@ -18,7 +18,7 @@ const GROUPS_MAX_BASE: usize = 1024;
 const _: () = assert!(
     limits::REPLICAS_MAX <= REPLICAS_MAX
         && limits::WEBHOOKS_MAX <= WEBHOOKS_MAX
-        && limits::SENTINELS_MAX <= crate::consensus::MEMBERS_MAX
+        && limits::SENTINELS_MAX <= crate::sentinel::consensus::MEMBERS_MAX
 );
 
 /// The whole ledger must fit one snapshot of 8 MiB. A group with two replicas takes 1.5 to 2.5 KiB, and up to

@@ -7,8 +7,8 @@
 use super::events::EventWriter;
 use super::settings::group::Settings;
 use super::{Group, Ledger};
-use crate::model::event::{EventKind, Subject};
-use crate::model::{Address, NodeId};
+use crate::base::model::event::{EventKind, Subject};
+use crate::base::model::{Address, NodeId};
 use crate::sentinel::ledger::seal::required_level;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

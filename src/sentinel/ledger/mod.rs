@@ -41,8 +41,8 @@ mod switch;
 mod verification;
 pub mod webhooks;
 
-use crate::model::event::{Event, EventKind};
-use crate::model::{Address, Epoch, NodeId};
+use crate::base::model::event::{Event, EventKind};
+use crate::base::model::{Address, Epoch, NodeId};
 use serde::{Deserialize, Serialize};
 use settings::fleet::FleetSettings;
 use settings::node::OwnSettings;
@@ -76,7 +76,7 @@ pub use verification::Verification;
 
 /// Number of recent events kept for late subscribers and lagging webhooks.
 pub const EVENTS_MAX: usize = 512;
-pub const GROUPS_MAX: usize = crate::config::limits::GROUPS_MAX;
+pub const GROUPS_MAX: usize = crate::base::config::limits::GROUPS_MAX;
 pub const REPLICAS_MAX: usize = 128;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,8 +3,8 @@
 
 use super::Group;
 use super::events::{EventWriter, detail};
-use crate::model::event::EventKind;
-use crate::model::{Address, Epoch};
+use crate::base::model::event::EventKind;
+use crate::base::model::{Address, Epoch};
 use serde::{Deserialize, Serialize};
 
 /// An action that the fleet would take if it were not observing.

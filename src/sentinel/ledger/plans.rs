@@ -3,9 +3,9 @@
 use super::decision::Decision;
 use super::events::{EventWriter, detail};
 use super::{Group, Scheduled};
-use crate::model::event::EventKind;
-use crate::stdx::calendar::rfc3339;
-use crate::stdx::time::Wall;
+use crate::base::model::event::EventKind;
+use crate::base::stdx::calendar::rfc3339;
+use crate::base::stdx::time::Wall;
 use serde::{Deserialize, Serialize};
 
 /// `min-replicas-to-write` and `min-replicas-max-lag`.

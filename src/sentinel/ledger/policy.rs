@@ -4,8 +4,8 @@
 use super::Ledger;
 use super::decision::Decision;
 use super::settings::group::printable;
-use crate::model::message::Message;
-use crate::model::{Address, Epoch, Offset};
+use crate::base::model::message::Message;
+use crate::base::model::{Address, Epoch, Offset};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

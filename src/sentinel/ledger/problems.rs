@@ -3,8 +3,8 @@
 
 use super::events::{EventWriter, detail};
 use super::{Group, IDENTITY_LEVEL, LAST_COPY_LEVEL, Ledger};
-use crate::model::event::{EventKind, Subject};
-use crate::model::problem_id::OpenProblems;
+use crate::base::model::event::{EventKind, Subject};
+use crate::base::model::event_pairs::id::OpenProblems;
 
 impl Ledger {
     /// The ledger does not keep when each problem began, so the events are dated `now_ms`.
@@ -100,10 +100,10 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Address;
-    use crate::model::event::CATALOGUE;
-    use crate::model::problem::ProblemTransition;
-    use crate::model::problem_id::ProblemId;
+    use crate::base::model::Address;
+    use crate::base::model::event::CATALOGUE;
+    use crate::base::model::event_pairs::ProblemTransition;
+    use crate::base::model::event_pairs::id::ProblemId;
     use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::ledger::settings::group::Settings;
     use std::collections::BTreeSet;
@@ -141,7 +141,7 @@ mod tests {
         ];
         let mut ledger = Ledger::default();
         let events = ledger.apply(1, &Entry { at_ms: 1, by: 1, decisions });
-        let ids = |events: &[crate::model::event::Event]| -> BTreeSet<ProblemId> {
+        let ids = |events: &[crate::base::model::event::Event]| -> BTreeSet<ProblemId> {
             let opening = events.iter().filter(|event| event.kind.turn() == ProblemTransition::Begins);
             opening.map(|event| ProblemId::new(event.kind, event)).collect()
         };

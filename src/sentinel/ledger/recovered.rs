@@ -8,8 +8,8 @@
 use super::decision::{AbortKind, Decision, Entry};
 use super::events::{EventWriter, detail};
 use super::{EVENTS_MAX, Group, IDENTITY_LEVEL, Ledger, Member, MemberDecision, Voter};
-use crate::model::event::EventKind;
-use crate::model::{Address, Epoch, NodeId, ReplId, recovery};
+use crate::base::model::event::EventKind;
+use crate::base::model::{Address, Epoch, NodeId, ReplId, recovery};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

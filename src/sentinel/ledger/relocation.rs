@@ -3,8 +3,8 @@
 use super::Group;
 use super::decision::Cause;
 use super::events::{EventWriter, detail};
-use crate::model::event::EventKind;
-use crate::model::{Address, Epoch, Offset};
+use crate::base::model::event::EventKind;
+use crate::base::model::{Address, Epoch, Offset};
 
 impl Group {
     /// Makes `to` the master, at a new epoch. Allowed only while no master has been seen.
@@ -54,7 +54,7 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{ReplId, RunId};
+    use crate::base::model::{ReplId, RunId};
     use crate::sentinel::ledger::Ledger;
     use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::ledger::settings::group::Settings;

@@ -2,9 +2,9 @@
 
 use super::events::{EventWriter, detail};
 use super::{Group, Ledger};
-use crate::model::Epoch;
-use crate::model::event::EventKind;
-use crate::model::restore::{RestoreId, RestorePhase, RestoreStatus, Served};
+use crate::base::model::Epoch;
+use crate::base::model::event::EventKind;
+use crate::base::model::restore::{RestoreId, RestorePhase, RestoreStatus, Served};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,9 +3,9 @@
 
 use super::events::{EventWriter, detail};
 use super::{Group, LAST_COPY_LEVEL, Ledger};
-use crate::model::event::EventKind;
-use crate::model::safeguard::Safeguard;
-use crate::model::{Address, ReplId, RunId};
+use crate::base::model::event::EventKind;
+use crate::base::model::safeguard::Safeguard;
+use crate::base::model::{Address, ReplId, RunId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

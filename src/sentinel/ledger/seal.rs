@@ -10,7 +10,7 @@
 //! | 1 | `sealed:` | SIV construction from HMAC-SHA256 | below feature level 6, for release 0395119 |
 //! | 2 | `sealed-v2:` | AES-256-SIV (RFC 5297) | from feature level 6 |
 
-use crate::config::Secret;
+use crate::base::config::Secret;
 use aes_siv::siv::Aes256Siv;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Sha256, Sha512};

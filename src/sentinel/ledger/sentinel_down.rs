@@ -3,8 +3,8 @@
 
 use super::Ledger;
 use super::events::{EventWriter, detail};
-use crate::model::NodeId;
-use crate::model::event::{EventKind, Subject};
+use crate::base::model::NodeId;
+use crate::base::model::event::{EventKind, Subject};
 
 impl Ledger {
     /// Records how long a sentinel has been silent. 0 means that it is reachable again or was removed.
@@ -38,14 +38,14 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Address;
+    use crate::base::model::Address;
     use crate::sentinel::ledger::MemberDecision;
     use crate::sentinel::ledger::decision::{Decision, Entry};
     use crate::sentinel::ledger::settings::group::Settings;
 
     fn commit(ledger: &mut Ledger, decisions: Vec<Decision>) -> Vec<String> {
         let events = ledger.apply(ledger.applied + 1, &Entry { at_ms: 1, by: 1, decisions });
-        let line = |event: &crate::model::event::Event| {
+        let line = |event: &crate::base::model::event::Event| {
             let same = event.detail("same_as").map_or(String::new(), |id| format!(" as {id}"));
             format!("{} {} {}{same}", event.id, event.kind.name(), event.payload)
         };

@@ -3,8 +3,8 @@
 
 use super::Group;
 use super::events::{EventWriter, detail};
-use crate::model::event::EventKind;
-use crate::model::{Address, Offset, RunId};
+use crate::base::model::event::EventKind;
+use crate::base::model::{Address, Offset, RunId};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

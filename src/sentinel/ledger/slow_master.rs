@@ -2,8 +2,8 @@
 
 use super::Group;
 use super::decision::Cause;
-use crate::model::incident::SLOW_CAUSE;
-use crate::model::{Address, Epoch};
+use crate::base::model::incident::SLOW_CAUSE;
+use crate::base::model::{Address, Epoch};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

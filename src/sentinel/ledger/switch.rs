@@ -4,8 +4,8 @@ use super::decision::Cause;
 use super::events::EventWriter;
 use super::group::ANCESTORS_MAX;
 use super::{Ancestor, Group, IDENTITY_LEVEL, Phase};
-use crate::model::event::EventKind;
-use crate::model::{Epoch, ReplId, RunId};
+use crate::base::model::event::EventKind;
+use crate::base::model::{Epoch, ReplId, RunId};
 
 impl Group {
     pub(super) fn switch(

@@ -3,9 +3,9 @@
 
 use super::Group;
 use super::events::{EventWriter, detail};
-use crate::model::event::EventKind;
-use crate::model::verify::VerifyReport;
-use crate::model::{Address, Epoch};
+use crate::base::model::event::EventKind;
+use crate::base::model::verify::VerifyReport;
+use crate::base::model::{Address, Epoch};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

@@ -2,8 +2,8 @@
 //! is bounded.
 
 use super::Ledger;
-use crate::model::event::Event;
-use crate::model::webhook::{DEAD_LETTERS_MAX, DeadLetter, WebhookAssignment};
+use crate::base::model::event::Event;
+use crate::base::model::webhook::{DEAD_LETTERS_MAX, DeadLetter, WebhookAssignment};
 #[doc(hidden)]
 pub use crate::sentinel::compat::in_ledger_webhooks::*;
 use serde::{Deserialize, Serialize};

@@ -3,8 +3,8 @@
 
 use super::Monitor;
 use super::instances::Instance;
-use crate::config::Secret;
-use crate::model::{Address, NodeId};
+use crate::base::config::Secret;
+use crate::base::model::{Address, NodeId};
 use crate::sentinel::ledger::seal::{self, Vault};
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::{Action, Auth};

@@ -2,9 +2,9 @@
 
 use super::instances::{Instance, PingError, Registry};
 use super::sdown;
-use crate::model::{Address, Durability};
+use crate::base::model::{Address, Durability};
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::Group;
-use crate::stdx::time::Instant;
 
 impl Instance {
     /// Whether this server would answer writes with MISCONF as master. A failed snapshot counts only if PING shows

@@ -3,9 +3,9 @@
 use super::info::InstanceInfo;
 use super::instances::Registry;
 use super::sdown;
-use crate::model::{Address, Durability};
+use crate::base::model::{Address, Durability};
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::Group;
-use crate::stdx::time::Instant;
 
 /// Why a server does not support every mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

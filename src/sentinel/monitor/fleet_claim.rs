@@ -2,9 +2,9 @@
 
 use super::instances::{Instance, Registry};
 use super::request::Request;
-use crate::model::lease::FLEET_CLAIM;
+use crate::base::model::lease::FLEET_CLAIM;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::{Group, Ledger};
-use crate::stdx::time::{Duration, Instant};
 
 /// A claim outlasts two lost renewals.
 const RENEWALS_PER_CLAIM: u32 = 3;

@@ -2,10 +2,10 @@
 
 use super::durability::DurabilityLimit;
 use super::info::InstanceInfo;
-use crate::model::{Offset, ReplId, RunId};
-use crate::resp::Reply;
+use crate::base::model::{Offset, ReplId, RunId};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
-use crate::stdx::time::{Duration, Instant};
 
 /// A replica's replication state after it was frozen.
 #[derive(Clone, Debug, PartialEq, Eq)]

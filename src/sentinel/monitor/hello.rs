@@ -1,7 +1,7 @@
 //! Counts the subscribers of `__sentinel__:hello` on an instance. They reveal other sentinels that monitor it.
 
 use super::instances::Instance;
-use crate::resp::Reply;
+use crate::base::resp::Reply;
 
 /// Subscribers to the hello channel on an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -12,12 +12,12 @@ use super::request::{Request, RequestId};
 use super::servers::{Forks, Ownership};
 use super::shared_state::SharedProgress;
 use super::write_errors::WriteErrors;
-use crate::model::server_fault::ServerFault;
-use crate::model::server_stats::ServerStats;
-use crate::model::status::ProbeStatus;
-use crate::model::{Address, TlsFault};
+use crate::base::model::server_fault::ServerFault;
+use crate::base::model::server_stats::ServerStats;
+use crate::base::model::status::ProbeStatus;
+use crate::base::model::{Address, TlsFault};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Rejection;
-use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 

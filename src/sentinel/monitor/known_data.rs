@@ -3,9 +3,9 @@
 
 use super::Monitor;
 use super::info::InstanceInfo;
-use crate::model::{ReplId, RunId};
+use crate::base::model::{ReplId, RunId};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
-use crate::stdx::time::{Duration, Instant};
 
 /// How long a server that started empty counts as new. This covers a restart, the resulting failover and the
 /// REPLICAOF. Writes accepted over a longer time are discarded only by an operator.

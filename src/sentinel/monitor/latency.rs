@@ -4,7 +4,7 @@
 //! not slow down the failover that follows. So the estimate falls at once and rises only when every sample of a whole window
 //! is high.
 
-use crate::stdx::time::{Duration, Instant};
+use crate::base::stdx::time::{Duration, Instant};
 
 const WINDOW: Duration = Duration::from_millis(900);
 /// Bounds every timeout that is derived from an estimate.

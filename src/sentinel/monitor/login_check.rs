@@ -3,10 +3,10 @@
 use super::Monitor;
 use super::instances::{Instance, Registry};
 use super::rejection::Rejection;
-use crate::model::Address;
-use crate::model::server_fault::LoginFault;
+use crate::base::model::Address;
+use crate::base::model::server_fault::LoginFault;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::Group;
-use crate::stdx::time::Instant;
 
 /// The server's answer to a login on a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -32,9 +32,9 @@ mod write_errors;
 
 use super::ledger::{Group, Ledger};
 use super::{Action, Auth};
-use crate::model::Address;
-use crate::model::event::{Event, EventKind};
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::Address;
+use crate::base::model::event::{Event, EventKind};
+use crate::base::stdx::time::{Duration, Instant};
 use credentials::Credentials;
 use instances::{Instance, Registry};
 use request::{Request, RequestId};

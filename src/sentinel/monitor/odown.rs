@@ -5,9 +5,9 @@
 use super::instances::{Instance, Registry};
 use super::peer_reports::{Peer, View};
 use super::sdown;
-use crate::model::{Address, NodeId};
+use crate::base::model::{Address, NodeId};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// Older reports are ignored.

@@ -3,7 +3,7 @@
 //! Late replies make servers suspect, and suspect servers are probed and checked more often, which delays the
 //! replies further. A backoff that grows with the sentinel's own lateness breaks that loop.
 
-use crate::stdx::time::{Duration, Instant};
+use crate::base::stdx::time::{Duration, Instant};
 
 /// Fewer servers cause too little work for a backoff to help, and it would only delay their failovers.
 const SERVERS_MIN: usize = 256;

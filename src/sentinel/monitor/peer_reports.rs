@@ -1,8 +1,8 @@
 //! What this sentinel knows of the other sentinels, including their reports on instances. ODOWN is computed
 //! from these reports.
 
-use crate::model::Address;
-use crate::stdx::time::Instant;
+use crate::base::model::Address;
+use crate::base::stdx::time::Instant;
 
 /// Limit on views per message. Far more than the instances of 1,000 groups.
 pub(crate) const MAX_VIEWS: usize = 65_536;

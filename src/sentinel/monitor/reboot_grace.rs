@@ -2,8 +2,8 @@
 //! before failing over. With 0, the default, loading counts as silence and down-after applies.
 
 use super::instances::{Instance, PingError};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
-use crate::stdx::time::{Duration, Instant};
 
 impl Instance {
     /// Tracks when loading began, from the error in the last PING reply.

@@ -1,6 +1,6 @@
 //! Errors with which a running data server closes every new connection.
 
-use crate::resp::RedisError;
+use crate::base::resp::RedisError;
 use std::fmt;
 
 /// Why a server rejects new connections. It still serves existing clients, so no failover is justified.

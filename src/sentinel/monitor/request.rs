@@ -4,9 +4,9 @@
 //! the name that the documented Redis Sentinel ACL allows, and the result is verified through INFO.
 
 use super::shared_state::SharedRequest;
-use crate::model::cluster::MapVersion;
-use crate::model::restore::RestoreId;
-use crate::model::{Address, Durability, Epoch, GroupId, NodeId, Offset, ReplId};
+use crate::base::model::cluster::MapVersion;
+use crate::base::model::restore::RestoreId;
+use crate::base::model::{Address, Durability, Epoch, GroupId, NodeId, Offset, ReplId};
 use std::sync::Arc;
 
 /// A request number, unique within one sentinel process.

@@ -1,8 +1,8 @@
 //! Subjective failure detection: one sentinel's own assessment of one instance.
 
 use super::instances::{Instance, PingError};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
-use crate::stdx::time::{Duration, Instant};
 
 /// Subjectively down: no valid reply for longer than down-after.
 pub fn down(instance: &Instance, group: &Group, now: Instant) -> bool {

@@ -2,11 +2,11 @@
 
 use super::Monitor;
 use super::instances::Instance;
-use crate::model::Address;
-use crate::model::shared_state::{
+use crate::base::model::Address;
+use crate::base::model::shared_state::{
     RequestOutcome, Revision, ServerReport, SharedState, TombstoneQuery, Update, UserRequest,
 };
-use crate::stdx::time::Instant;
+use crate::base::stdx::time::Instant;
 use std::sync::Arc;
 
 /// Limits a server's error text, because it is copied into the status.

@@ -2,9 +2,9 @@
 //! No decision depends on them.
 
 use super::instances::PingError;
-use crate::model::message::Message;
-use crate::model::status::REPLICA_AWAY;
-use crate::model::{Address, TlsFault};
+use crate::base::model::message::Message;
+use crate::base::model::status::REPLICA_AWAY;
+use crate::base::model::{Address, TlsFault};
 use crate::sentinel::Rejection;
 use crate::sentinel::ledger::decision::Cause;
 

@@ -1,7 +1,7 @@
 //! A queue of deadlines by key, so that the next wakeup is exact and cheap for any number of groups.
 
-use crate::model::Address;
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::Address;
+use crate::base::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Inexact deadlines are aligned to multiples of this, so that they fire together.

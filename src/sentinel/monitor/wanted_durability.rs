@@ -3,8 +3,8 @@
 
 use super::info::BundledRole;
 use super::instances::Registry;
-use crate::model::commit_stats::CommitState;
-use crate::model::{Address, WhenDegraded};
+use crate::base::model::commit_stats::CommitState;
+use crate::base::model::{Address, WhenDegraded};
 use crate::sentinel::ledger::settings::file_durability::{FileDurability, WantedDurability};
 use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, LAST_COPY_LEVEL};
 

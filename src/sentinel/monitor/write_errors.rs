@@ -5,9 +5,9 @@
 //! stock server shows neither, but it holds the hello message, because PUBLISH is replicated.
 
 use super::request::Request;
-use crate::model::info::Info;
-use crate::model::server_fault::{INFO_FIELD, ServerFault};
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::info::Info;
+use crate::base::model::server_fault::{INFO_FIELD, ServerFault};
+use crate::base::stdx::time::{Duration, Instant};
 
 /// A shorter burst is normal, for example when the only replica of a stock master dies.
 const ERRORS_LAST_MIN: Duration = Duration::from_millis(1500);

@@ -1,11 +1,11 @@
 //! Proposes address swaps. A swap changes two groups, so it cannot be a rule of either.
 
 use super::Sentinel;
+use crate::base::stdx::time::{Duration, Now};
 use crate::sentinel::Action;
 use crate::sentinel::ledger::LAST_COPY_LEVEL;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::servers::misplaced::{Move, find_move};
-use crate::stdx::time::{Duration, Now};
 
 impl Sentinel {
     /// As leader, returns a server that answers at an address of the group `name` to its own group.

@@ -1,9 +1,9 @@
 //! Connects the list of problems with the Raft log and with webhook delivery.
 
 use super::Sentinel;
-use crate::model::alert::AlertUpdate;
+use crate::base::model::alert::AlertUpdate;
+use crate::base::stdx::time::Now;
 use crate::sentinel::Action;
-use crate::stdx::time::Now;
 
 impl Sentinel {
     /// The input for `Delivery::update`, if anything has changed. Call it after executing the actions of an input.

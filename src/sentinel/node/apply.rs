@@ -2,14 +2,14 @@
 //! monitoring instances, and replies to the requesting client.
 
 use super::Sentinel;
-use crate::consensus;
+use crate::base::stdx::time::Now;
+use crate::sentinel::consensus;
 use crate::sentinel::fleet::proposals::OUTCOME_UNKNOWN;
 use crate::sentinel::group::GroupRuntime;
 use crate::sentinel::hooks::webhooks;
 use crate::sentinel::ledger::decision::{Decision, Entry};
 use crate::sentinel::ledger::{Ledger, MemberDecision};
 use crate::sentinel::{Action, PeerMessage, drill};
-use crate::stdx::time::Now;
 use std::collections::BTreeSet;
 
 /// The local results of applying the log.

@@ -1,9 +1,10 @@
 //! Routes replies, push messages and commands to the cluster rules, and proposes their decisions.
 
 use super::Sentinel;
-use crate::model::Address;
-use crate::model::cluster::status::{ClusterStatus, Plan};
-use crate::resp::Reply;
+use crate::base::model::Address;
+use crate::base::model::cluster::status::{ClusterStatus, Plan};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Instant, Now};
 use crate::sentinel::cluster::abandon::{self, Step};
 use crate::sentinel::cluster::{ClusterView, Clusters, Context, Proposal};
 use crate::sentinel::fleet::command::ClusterCommand;
@@ -11,7 +12,6 @@ use crate::sentinel::fleet::leadership::takeover::split_into_entries;
 use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::{Action, Request};
-use crate::stdx::time::{Instant, Now};
 
 /// The [`Context`] of a sentinel. It is a macro for the same reason as `view!`.
 macro_rules! context {

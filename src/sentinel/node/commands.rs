@@ -1,7 +1,8 @@
 //! Routes operator commands: the leader decides them, and other sentinels forward or queue them.
 
 use super::Sentinel;
-use crate::model::NodeId;
+use crate::base::model::NodeId;
+use crate::base::stdx::time::Now;
 use crate::sentinel::fleet::command::archive::ArchiveCommand;
 use crate::sentinel::fleet::leadership::takeover;
 use crate::sentinel::fleet::membership::{PeerCommand, majority_loss_error};
@@ -10,7 +11,6 @@ use crate::sentinel::fleet::secrets::seal_command;
 use crate::sentinel::group::restore::commit_obstacle;
 use crate::sentinel::ledger::decision::{Decision, WebhookRequest};
 use crate::sentinel::{Action, Command, SessionId};
-use crate::stdx::time::Now;
 
 const OBSERVING: &str =
     "ERR this fleet only observes and changes no server; use the fleet that supervises the group";

@@ -1,11 +1,11 @@
 //! Routes drill commands, preflight results and scorecards.
 
 use super::Sentinel;
+use crate::base::stdx::time::Now;
 use crate::sentinel::drill::{DrillCommand, DrillDecision, DrillView};
 use crate::sentinel::fleet::proposals::{ReplyTo, notify};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::{Action, Command};
-use crate::stdx::time::Now;
 
 /// The [`DrillView`] of a sentinel. It is a macro for the same reason as `view!`.
 macro_rules! drill_view {

@@ -1,7 +1,8 @@
 //! Passes the durability modes of this sentinel's file to the leader, and answers commands that set a mode.
 
 use super::Sentinel;
-use crate::config::sentinel::SentinelConfig;
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::fleet::proposals::{ReplyTo, notify};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::file_durability::FileDurability;
@@ -9,7 +10,6 @@ use crate::sentinel::ledger::{DURABILITY_LEVEL, LAST_COPY_LEVEL};
 use crate::sentinel::monitor::wanted_durability;
 use crate::sentinel::replicas::durability_replies::{DurabilityReplies, ModeChange};
 use crate::sentinel::{Action, Command};
-use crate::stdx::time::{Duration, Instant};
 
 const REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// Keeps the queue of the link to the leader short. The other groups follow after the next interval.

@@ -1,12 +1,12 @@
 //! Role changes, and the order of the fleet-wide duties that run after each input.
 
 use super::Sentinel;
-use crate::consensus::Role;
-use crate::model::NodeId;
+use crate::base::model::NodeId;
+use crate::base::stdx::time::{Duration, Now};
 use crate::sentinel::Action;
+use crate::sentinel::consensus::Role;
 use crate::sentinel::fleet::leadership::{Takeover, liveness, takeover};
 use crate::sentinel::ledger::decision::Decision;
-use crate::stdx::time::{Duration, Now};
 
 impl Sentinel {
     /// Transfers leadership before a planned shutdown.

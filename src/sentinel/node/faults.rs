@@ -3,10 +3,10 @@
 //! further.
 
 use super::Sentinel;
-use crate::consensus::Role;
-use crate::model::event::EventKind;
+use crate::base::model::event::EventKind;
 use crate::sentinel::Action;
 use crate::sentinel::api::debug::{CRASH_AFTER_ELECTION, CRASH_AFTER_PROMOTION};
+use crate::sentinel::consensus::Role;
 
 /// The exit status of Redis Sentinel in this case.
 const STATUS: i32 = 99;

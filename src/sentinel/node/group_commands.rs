@@ -2,7 +2,8 @@
 //! when its reply is due.
 
 use super::Sentinel;
-use crate::model::{Address, NodeId};
+use crate::base::model::{Address, NodeId};
+use crate::base::stdx::time::{Instant, Now};
 use crate::sentinel::failover::switchover::scheduled;
 use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::group::evidence::Observations;
@@ -12,7 +13,6 @@ use crate::sentinel::monitor::request::RequestId;
 use crate::sentinel::replicas::durability_replies::ModeChange;
 use crate::sentinel::replicas::{durability, min_replicas, release, reset};
 use crate::sentinel::{Action, Command, FailoverRequest};
-use crate::stdx::time::{Instant, Now};
 
 impl Sentinel {
     /// The error if this leader's observations rule out the requested switchover.

@@ -1,13 +1,13 @@
 //! Routes replies, push messages, hook verdicts and relayed leases to their group.
 
 use super::Sentinel;
-use crate::model::{Address, Epoch, NodeId};
-use crate::resp::Reply;
+use crate::base::model::{Address, Epoch, NodeId};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::group::Sender;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::replicas::lease::relay::{self, RelayRequest};
 use crate::sentinel::{Action, Verdict};
-use crate::stdx::time::Instant;
 
 impl Sentinel {
     /// Handles the reply to a command that reconfigures an instance. Returns whether the group must be

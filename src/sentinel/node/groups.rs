@@ -2,14 +2,14 @@
 
 use super::Sentinel;
 use super::shared_state::shared_context;
-use crate::config::hooks::HookKind;
+use crate::base::config::hooks::HookKind;
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::Action;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::replicas::lease::length;
 use crate::sentinel::rule::{CheckResult, Effect, GroupView, LeaderAuthority};
 use crate::sentinel::shared_state::prepare_order;
-use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeSet;
 
 /// A proposal that is not applied within this time is repeated. Applying one twice is harmless.

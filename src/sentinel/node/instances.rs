@@ -1,12 +1,12 @@
 //! Routes probes, replies and credentials of the monitored instances.
 
 use super::Sentinel;
-use crate::config::Secret;
-use crate::model::Address;
-use crate::resp::Reply;
+use crate::base::config::Secret;
+use crate::base::model::Address;
+use crate::base::resp::Reply;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::monitor::probe::{HelloSender, Urgency};
 use crate::sentinel::{Action, Auth, Request, RequestId};
-use crate::stdx::time::Instant;
 use std::collections::BTreeMap;
 
 impl Sentinel {

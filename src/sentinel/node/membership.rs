@@ -1,8 +1,9 @@
 //! Routes join requests and membership changes.
 
 use super::Sentinel;
-use crate::consensus::{self, Role};
-use crate::model::{Address, NodeId};
+use crate::base::model::{Address, NodeId};
+use crate::base::stdx::time::{Instant, Now};
+use crate::sentinel::consensus::{self, Role};
 use crate::sentinel::fleet::membership::{
     Admission, Bindings, JobStep, JoinReply, JoinRequest, JoinVerdict, PeerCommand, next_admission_step,
 };
@@ -10,7 +11,6 @@ use crate::sentinel::fleet::proposals::{REMOVED, notify};
 use crate::sentinel::ledger::MemberDecision;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::{Action, Command, PeerMessage};
-use crate::stdx::time::{Instant, Now};
 use std::collections::BTreeMap;
 
 impl Sentinel {

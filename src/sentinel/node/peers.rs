@@ -1,8 +1,9 @@
 //! Routes peer links and peer messages.
 
 use super::Sentinel;
-use crate::consensus::{self, Role};
-use crate::model::NodeId;
+use crate::base::model::NodeId;
+use crate::base::stdx::time::{Instant, Now};
+use crate::sentinel::consensus::{self, Role};
 use crate::sentinel::fleet::leadership::state_check;
 use crate::sentinel::fleet::membership::peer_record;
 use crate::sentinel::fleet::peer::View;
@@ -10,7 +11,6 @@ use crate::sentinel::fleet::peers::Handshake;
 use crate::sentinel::replicas::lease::LeaseReply;
 use crate::sentinel::replicas::lease::relay::RelayRequest;
 use crate::sentinel::{Action, PeerMessage};
-use crate::stdx::time::{Instant, Now};
 
 impl Sentinel {
     /// Records that a peer is alive. Needed because followers send messages only to the leader.

@@ -1,17 +1,17 @@
 //! Keeps the open problems of this sentinel up to date. The rules are in `model::problems`.
 
 use super::Sentinel;
-use crate::model::Address;
-use crate::model::alert::Alert;
-use crate::model::certificate::{CertificateFile, ServerCertificate};
-use crate::model::commit_stats::CommitState;
-use crate::model::problems::{self, GroupContext, Problem};
-use crate::model::status::{Status, WebhookStatus};
+use crate::base::model::Address;
+use crate::base::model::alert::Alert;
+use crate::base::model::certificate::{CertificateFile, ServerCertificate};
+use crate::base::model::commit_stats::CommitState;
+use crate::base::model::problems::{self, GroupContext, Problem};
+use crate::base::model::status::{Status, WebhookStatus};
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::api::status;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::situation::Situation;
-use crate::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 
 const FLEET_INTERVAL: Duration = Duration::from_secs(1);

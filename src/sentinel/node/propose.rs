@@ -1,11 +1,11 @@
 //! Passes decisions and membership changes to Raft.
 
 use super::Sentinel;
-use crate::consensus::Change;
+use crate::base::stdx::time::Now;
 use crate::sentinel::Action;
+use crate::sentinel::consensus::Change;
 use crate::sentinel::fleet::proposals::{check_feature_level, refusal};
 use crate::sentinel::ledger::decision::{Decision, Entry};
-use crate::stdx::time::Now;
 
 impl Sentinel {
     /// Proposes one entry. Returns the index it will have if it commits in this term.

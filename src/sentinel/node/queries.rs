@@ -1,16 +1,17 @@
 //! The read-only interface of [`Sentinel`]: accessors, status reports and snapshots.
 
 use super::Sentinel;
-use crate::config::hooks::{HookConfig, HookKind};
-use crate::config::sentinel::SentinelConfig;
-use crate::consensus::Role;
-use crate::model::drill::{DrillsStatus, Scorecard};
-use crate::model::event::Event;
-use crate::model::explain::Explanation;
-use crate::model::status::{GroupStatus, Status};
-use crate::model::{Address, NodeId};
+use crate::base::config::hooks::{HookConfig, HookKind};
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::drill::{DrillsStatus, Scorecard};
+use crate::base::model::event::Event;
+use crate::base::model::explain::Explanation;
+use crate::base::model::status::{GroupStatus, Status};
+use crate::base::model::{Address, NodeId};
+use crate::base::stdx::time::{Instant, Now};
 use crate::sentinel::api::state_view::StateView;
 use crate::sentinel::api::{ApiSnapshot, ProcessFacts, explain, snapshot, status};
+use crate::sentinel::consensus::Role;
 use crate::sentinel::fleet::leadership::takeover;
 use crate::sentinel::fleet::secrets;
 use crate::sentinel::hooks::job::{self, HookJob, Script};
@@ -18,7 +19,6 @@ use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::peer_reports::Peer;
 use crate::sentinel::{Auth, Identity, drill};
-use crate::stdx::time::{Instant, Now};
 use std::collections::BTreeMap;
 
 impl Sentinel {

@@ -4,13 +4,13 @@
 //! were most likely committed, and a Raft leader with this log would commit them too.
 
 use super::{Sentinel, StartError};
-use crate::config::sentinel::SentinelConfig;
-use crate::consensus::{HardState, MAX_STATE, Persist, SnapshotRecord, Stored};
-use crate::model::{Address, NodeId};
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::{Address, NodeId};
+use crate::base::stdx::tally;
+use crate::base::stdx::time::Now;
 use crate::sentinel::Identity;
+use crate::sentinel::consensus::{HardState, MAX_STATE, Persist, SnapshotRecord, Stored};
 use crate::sentinel::ledger::{Ledger, Survivor, Voter};
-use crate::stdx::tally;
-use crate::stdx::time::Now;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, thiserror::Error)]

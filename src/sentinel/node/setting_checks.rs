@@ -1,10 +1,10 @@
 //! Lets the servers validate a change of shared settings before the leader decides it.
 
 use super::Sentinel;
+use crate::base::stdx::time::Now;
 use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::replicas::setting_checks::Check;
 use crate::sentinel::{Action, Command};
-use crate::stdx::time::Now;
 use std::collections::BTreeMap;
 
 impl Sentinel {

@@ -1,10 +1,10 @@
 //! Compares this sentinel's configuration file with the replicated settings.
 
 use super::Sentinel;
-use crate::model::settings::{FileReport, SettingsReport};
+use crate::base::model::settings::{FileReport, SettingsReport};
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::file::{FileSettings, replicated_values};
-use crate::stdx::time::Instant;
 
 impl Sentinel {
     /// Records the edited file, or `None` if it no longer loads. The running configuration does not change.

@@ -1,12 +1,12 @@
 //! Routes replies and push messages to the rules for shared users and settings, and proposes their changes.
 
 use super::Sentinel;
-use crate::model::Address;
-use crate::model::shared_state::SharedStatus;
-use crate::resp::Reply;
+use crate::base::model::Address;
+use crate::base::model::shared_state::SharedStatus;
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Instant, Now};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::{Action, Request, shared_state};
-use crate::stdx::time::{Instant, Now};
 
 /// The `Context` of a sentinel. It is a macro for the same reason as `view!`.
 macro_rules! shared_context {

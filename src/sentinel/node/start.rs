@@ -5,10 +5,11 @@
 use super::Sentinel;
 use super::apply::ApplyState;
 use super::durability::DurabilityChanges;
-use crate::config::sentinel::SentinelConfig;
-use crate::consensus::{self, Consensus};
-use crate::model::{Address, NodeId};
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::{Address, NodeId};
+use crate::base::stdx::time::Now;
 use crate::sentinel::cluster::Clusters;
+use crate::sentinel::consensus::{self, Consensus};
 use crate::sentinel::drill::DrillCoordinator;
 use crate::sentinel::failover::limits::FleetGuard;
 use crate::sentinel::failover::switchover::replies::FailoverReplies;
@@ -24,7 +25,6 @@ use crate::sentinel::ledger::{BadSnapshot, Ledger};
 use crate::sentinel::monitor::Monitor;
 use crate::sentinel::replicas::release::Releases;
 use crate::sentinel::{Action, Auth};
-use crate::stdx::time::Now;
 use std::collections::BTreeMap;
 
 #[derive(Debug, thiserror::Error)]

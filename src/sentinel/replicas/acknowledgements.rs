@@ -1,10 +1,10 @@
 //! Finds replicas that are connected to their master but do not acknowledge its writes in the group's mode.
 
-use crate::model::restore::ServerPhase;
-use crate::model::{Address, Offset};
+use crate::base::model::restore::ServerPhase;
+use crate::base::model::{Address, Offset};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// A working replica acknowledges at least once a second.

@@ -1,13 +1,13 @@
 //! Disconnects the clients of a stock master after a planned switchover. `CLIENT KILL` discards unsent replies, so a
 //! client that is still reading is spared for a while. The others are disconnected at once, by ID.
 
-use crate::model::Address;
-use crate::model::safeguard::Safeguard;
-use crate::resp::Reply;
+use crate::base::model::Address;
+use crate::base::model::safeguard::Safeguard;
+use crate::base::resp::Reply;
+use crate::base::session::outbox::GRACEFUL_CLOSE_MAX;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::session::outbox::GRACEFUL_CLOSE_MAX;
-use crate::stdx::time::{Duration, Instant};
 
 const LIST_INTERVAL: Duration = Duration::from_millis(100);
 /// Leaves room for probes among the outstanding requests of the link.

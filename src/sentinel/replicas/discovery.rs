@@ -2,14 +2,14 @@
 //! awaiting a role that have contacted it.
 
 use super::lease::LeaseTracker;
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::ServerRecord;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::info::{InstanceInfo, ListedReplica};
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::records;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a returned replica is proposed for re-adding. After this time, discovery finds it in the master's

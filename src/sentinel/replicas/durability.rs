@@ -5,9 +5,10 @@
 //! or when the master itself lacks it. A replica that lacks it later is left out of the sync set instead.
 
 use super::foreign_data::is_foreign_replica;
-use crate::model::event::EventKind;
-use crate::model::message::Message;
-use crate::model::{Address, Durability, Epoch};
+use crate::base::model::event::EventKind;
+use crate::base::model::message::Message;
+use crate::base::model::{Address, Durability, Epoch};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, quorum_for};
@@ -15,7 +16,6 @@ use crate::sentinel::monitor::durability::{DurabilityLimit, limits};
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 const AVAILABLE_MODE: &str =

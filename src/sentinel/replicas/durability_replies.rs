@@ -1,14 +1,14 @@
 //! Defers the reply to a command that sets a synchronous mode until the mode is in force, because a client takes
 //! OK to mean that its next write is protected.
 
-use crate::model::Durability;
-use crate::model::safeguard::Safeguard;
+use crate::base::model::Durability;
+use crate::base::model::safeguard::Safeguard;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
 use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::group::DURABILITY;
 use crate::sentinel::ledger::{ClusterDecision, Group, Ledger};
-use crate::stdx::time::{Duration, Instant};
 
 /// A follower waits 5 s for the leader's reply, and a cluster command can take 1 s before it is proposed.
 const WAIT_LIMIT: Duration = Duration::from_millis(3500);

@@ -5,8 +5,9 @@
 //! is in maintenance, or before this process has observed its absence itself. The start of the absence is
 //! committed (`ledger::Group::gone_since`), so it survives a leader change.
 
-use crate::model::Address;
-use crate::model::event::EventKind;
+use crate::base::model::Address;
+use crate::base::model::event::EventKind;
+use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::RetiredChange;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::info::InstanceInfo;
@@ -14,7 +15,6 @@ use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::records::displaced_node;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
 
 /// Redis lists a silent replica for another minute, a bundled master for less. A replica that is still listed

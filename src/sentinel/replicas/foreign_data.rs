@@ -12,14 +12,14 @@
 //! Invariants: this module proposes only events, and a server that cannot be classified counts as foreign if
 //! it has keys.
 
-use crate::model::Address;
-use crate::model::event::EventKind;
+use crate::base::model::Address;
+use crate::base::model::event::EventKind;
+use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::known_data::has_group_repl_id;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::Duration;
 
 /// Tolerated change in the key count between the last probe and the restart, however small the data set.
 const KEYS_SLACK: u64 = 10;

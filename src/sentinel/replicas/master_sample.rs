@@ -1,9 +1,9 @@
 //! An earlier sample of the master's offset. Under continuous writes a replica never shows the master's latest
 //! offset, so it counts as caught up when it has reached a recent earlier one.
 
-use crate::model::{Offset, ReplId};
+use crate::base::model::{Offset, ReplId};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::rule::GroupView;
-use crate::stdx::time::{Duration, Instant};
 
 #[derive(Debug)]
 struct Sample {

@@ -6,8 +6,9 @@
 //! reports it. Every value is committed before it is set, so a later leader can tell the fleet's values from
 //! an operator's.
 
-use crate::model::Address;
-use crate::resp::Reply;
+use crate::base::model::Address;
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Group, Managed, MinReplicas};
 use crate::sentinel::monitor::info::Role;
@@ -15,7 +16,6 @@ use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// How often to verify that the server still has the managed values.

@@ -7,7 +7,7 @@
 //! without a file has nothing to persist.
 
 use super::min_replicas::set_min_replicas;
-use crate::model::Address;
+use crate::base::model::Address;
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::request::Request;

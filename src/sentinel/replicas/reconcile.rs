@@ -8,9 +8,10 @@ use super::client_drain::ClientDrain;
 use super::foreign_data::is_foreign_replica;
 use super::persist_role::{may_be_master_again, persist_role};
 use super::rogue_master::protect_rogue_masters;
-use crate::model::Address;
-use crate::model::event::EventKind;
-use crate::resp::Reply;
+use crate::base::model::Address;
+use crate::base::model::event::EventKind;
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::{Decision, Stage};
 use crate::sentinel::ledger::{Failover, Phase};
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
@@ -18,7 +19,6 @@ use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::rule::{Corrections, GroupView, Output, PROPAGATION_POLL};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a failover waits for a repointed replica to connect, as in Redis Sentinel.

@@ -4,13 +4,13 @@
 //! needs no lease, which is safe only once no failover can follow. The links stay open until the servers
 //! answer or `ANSWER_LIMIT` expires.
 
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
 use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::request::{Request, RequestId};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// Timeout for the reply to `VEDETTE RELEASE`. After it, the operator must release the server.

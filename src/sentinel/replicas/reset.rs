@@ -2,15 +2,15 @@
 //! unreachable replica may hold the last copy of writes that WAIT acknowledged. A replica that answers as a
 //! member of the group is not stale either.
 
-use crate::model::Address;
-use crate::model::event::EventKind;
-use crate::model::upgrade::RAISE_LEVEL;
+use crate::base::model::Address;
+use crate::base::model::event::EventKind;
+use crate::base::model::upgrade::RAISE_LEVEL;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
 use crate::sentinel::monitor::info::Bundled;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
-use crate::stdx::time::Instant;
 
 /// Removes protected replicas from RESET decisions. If the master has restarted, is silent or was never
 /// seen, no replica is forgotten and its down state is not cleared.

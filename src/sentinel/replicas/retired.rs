@@ -4,8 +4,9 @@
 //! recognized as the old server gets only probes (guarantee P10).
 
 use super::foreign_data::similar_key_count;
-use crate::model::{Address, RunId};
-use crate::resp::Reply;
+use crate::base::model::{Address, RunId};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{RetiredChange, RetiredProcess, RetiredServer, RetiredState};
 use crate::sentinel::monitor::info::InstanceInfo;
@@ -15,7 +16,6 @@ use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::CLIENTS_LISTED_MAX;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
 
 const DAY_MS: u64 = 86_400_000;

@@ -4,13 +4,13 @@
 //! Invariant: a protected server stays protected while it is unreachable, in maintenance, or overtaken by the
 //! elected master, until it is seen to be empty or no longer master.
 
-use crate::model::{Address, ReplId};
+use crate::base::model::{Address, ReplId};
+use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::rule::hold::Hold;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::Duration;
 use std::collections::BTreeSet;
 
 /// An unchanged INFO does not wake the group, so it is checked again after this time.

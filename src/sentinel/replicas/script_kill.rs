@@ -3,12 +3,12 @@
 //! written cannot be killed, so after down-after the master counts as failed
 //! (`sdown::is_refusing_service`).
 
-use crate::model::Address;
-use crate::model::event::EventKind;
+use crate::base::model::Address;
+use crate::base::model::event::EventKind;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::monitor::instances::PingError;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::Instant;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]

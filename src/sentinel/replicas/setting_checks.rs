@@ -4,9 +4,10 @@
 //! A stock CONFIG SET is atomic and names the first argument that it rejects. With an invalid last pair, it therefore
 //! validates the others and changes nothing. Redis 6 takes only one pair, so there it shows only the permission.
 
-use crate::model::Address;
-use crate::model::shared_state::SharedState;
-use crate::resp::{RedisError, Reply};
+use crate::base::model::Address;
+use crate::base::model::shared_state::SharedState;
+use crate::base::resp::{RedisError, Reply};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::configuration::{config_refusal, settings, shared_report};
@@ -15,7 +16,6 @@ use crate::sentinel::monitor::request::{Request, RequestId};
 use crate::sentinel::monitor::shared_state::SharedRequest;
 use crate::sentinel::monitor::{Monitor, sdown};
 use crate::sentinel::{Action, Command};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// Shorter than the time that the command line waits for a reply.

@@ -1,12 +1,12 @@
 //! Applies the shared settings with CONFIG SET to servers that do not store them: stock servers and earlier releases.
 //! A new leader cannot tell a restart from a local CONFIG SET, so both are corrected.
 
-use crate::model::Address;
-use crate::model::shared_state::Revision;
+use crate::base::model::Address;
+use crate::base::model::shared_state::Revision;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::monitor::configuration::{settings, shared_report};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 const RETRY: Duration = Duration::from_secs(2);

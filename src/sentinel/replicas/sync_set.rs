@@ -12,14 +12,14 @@ use super::expiry::has_moved;
 use super::foreign_data::is_foreign_replica;
 use super::lease::LeaseTracker;
 use super::master_sample::MasterSample;
-use crate::model::safeguard::Safeguard;
-use crate::model::{Address, Epoch, Offset, RunId};
+use crate::base::model::safeguard::Safeguard;
+use crate::base::model::{Address, Epoch, Offset, RunId};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::quorum_for;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// Number of sync set versions in force at which no new one is proposed, unless `is_stuck` is true.

@@ -2,9 +2,9 @@
 //! a server gets one such command at a time and its effect is read before the next.
 
 use super::{GroupView, Output};
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::monitor::request::Request;
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 pub(crate) const REPEAT_AFTER: Duration = Duration::from_millis(300);

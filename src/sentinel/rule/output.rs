@@ -6,14 +6,14 @@
 
 use super::GroupView;
 use super::hold::HoldStatus;
-use crate::model::Address;
-use crate::model::event::EventKind;
+use crate::base::model::Address;
+use crate::base::model::event::EventKind;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::Action;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::probe;
 use crate::sentinel::monitor::request::Request;
-use crate::stdx::time::Instant;
 
 /// Something to do at once, without a commit. Effects are carried out in order.
 #[derive(Debug)]

@@ -1,10 +1,11 @@
 //! The read-only input of one check of one group.
 
 use super::hold::FleetView;
-use crate::config::hooks::HookConfig;
-use crate::model::safeguard::Safeguard;
-use crate::model::shared_state::SharedState;
-use crate::model::{Address, Durability, Epoch, NodeId};
+use crate::base::config::hooks::HookConfig;
+use crate::base::model::safeguard::Safeguard;
+use crate::base::model::shared_state::SharedState;
+use crate::base::model::{Address, Durability, Epoch, NodeId};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::injected_bugs::InjectedBugs;
 use crate::sentinel::ledger::DURABILITY_LEVEL;
 use crate::sentinel::ledger::Group;
@@ -17,7 +18,6 @@ use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::slow_master::SlowMasters;
 use crate::sentinel::monitor::wanted_durability;
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// Poll interval while waiting for all sentinels to learn of the new master.

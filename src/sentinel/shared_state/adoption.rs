@@ -2,10 +2,10 @@
 //! or recovery of the sentinels, and when a group is added again.
 
 use super::context::{Context, Member, members};
-use crate::model::shared_state::SharedState;
+use crate::base::model::shared_state::SharedState;
+use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::shared_state::{Scope, SharedChange, SharedRecord};
 use crate::sentinel::monitor::shared_state::SharedRequest;
-use crate::stdx::time::Duration;
 use std::collections::BTreeSet;
 
 /// A state that cannot be adopted must not block failovers.

@@ -1,7 +1,8 @@
 //! What the rules for shared state read, and the links on which they send.
 
-use crate::model::Address;
-use crate::model::shared_state::Revision;
+use crate::base::model::Address;
+use crate::base::model::shared_state::Revision;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
 use crate::sentinel::ledger::shared_state::Scope;
 use crate::sentinel::ledger::{Group, LARGE_STATE_LEVEL, LAST_COPY_LEVEL, Ledger};
@@ -10,7 +11,6 @@ use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::shared_state::SharedRequest;
-use crate::stdx::time::{Duration, Instant};
 
 const RETRY_AFTER_ERROR: Duration = Duration::from_millis(500);
 

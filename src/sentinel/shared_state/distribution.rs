@@ -1,7 +1,7 @@
 //! Sends the state to the servers that are behind. A server ignores an older revision, so any sentinel may send it.
 
 use super::context::{Context, Member, members};
-use crate::model::shared_state::BYTES_MAX;
+use crate::base::model::shared_state::BYTES_MAX;
 use crate::sentinel::ledger::shared_state::{Scope, SharedRecord};
 use crate::sentinel::monitor::shared_state::SharedRequest;
 

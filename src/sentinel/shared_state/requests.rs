@@ -3,13 +3,13 @@
 
 use super::adoption;
 use super::context::{Context, Member, members};
-use crate::model::Address;
-use crate::model::shared_state::{
+use crate::base::model::Address;
+use crate::base::model::shared_state::{
     BYTES_MAX, Entry, PART_BYTES_MAX, RequestOutcome, Revision, RoomNeeded, UserRequest, UserSharing,
 };
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::shared_state::{Scope, SharedChange, SharedRecord};
 use crate::sentinel::monitor::shared_state::SharedRequest;
-use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! The shared state as operators see it, without ACL rules.
 
 use super::context::{Member, members};
-use crate::model::shared_state::{SharedServerStatus, SharedStatus, SharedUser};
+use crate::base::model::shared_state::{SharedServerStatus, SharedStatus, SharedUser};
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 

@@ -2,12 +2,12 @@
 //! leader asks them.
 
 use super::context::{Context, Member, members};
-use crate::model::Address;
-use crate::model::shared_state::{PartSize, Revision, SharedState, SharedUser, TombstoneQuery};
-use crate::resp::Reply;
+use crate::base::model::Address;
+use crate::base::model::shared_state::{PartSize, Revision, SharedState, SharedUser, TombstoneQuery};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::shared_state::{Scope, SharedChange};
 use crate::sentinel::monitor::shared_state::SharedRequest;
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

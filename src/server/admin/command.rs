@@ -1,14 +1,14 @@
 //! COMMAND: describes the entries of the command table, in Redis's format for commands that Redis also has.
 
 use super::command_reply::{self, write_names};
-use crate::commands::CommandError;
-use crate::resp::Writer;
-use crate::resp::command::keys;
-use crate::resp::command::prelude::*;
+use crate::base::resp::Writer;
+use crate::base::resp::command::keys;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::client::unknown_subcommand;
+use crate::base::stdx::glob;
+use crate::data::commands::CommandError;
+use crate::server::common::table::Table;
 use crate::server::pipeline::renames::Renames;
-use crate::server::shared::table::Table;
-use crate::session::client::unknown_subcommand;
-use crate::stdx::glob;
 
 type Done = Result<(), CommandError>;
 

@@ -1,11 +1,11 @@
 //! Writes a command's row in the formats of COMMAND INFO and COMMAND DOCS. Client libraries use them for routing
 //! and completion, so they match Redis 7.0 for every command that it has.
 
-use crate::resp::Writer;
-use crate::resp::command::arguments::{self, Argument};
-use crate::resp::command::keys::{self, Begin, Find, KeySpec};
-use crate::resp::command::{Command, acl};
-use crate::resp::spec::*;
+use crate::base::resp::Writer;
+use crate::base::resp::command::arguments::{self, Argument};
+use crate::base::resp::command::keys::{self, Begin, Find, KeySpec};
+use crate::base::resp::command::{Command, acl};
+use crate::base::resp::spec::*;
 
 /// Derived from the key specs, so no row has this flag.
 const MOVABLE_KEYS: Flags = 1 << 31;

@@ -1,15 +1,15 @@
 //! CONFIG: reads and changes the entries of `config::server::DIRECTIVES`. A change to several directives is
 //! atomic.
 
-use crate::commands::CommandError;
-use crate::config::server::{DIRECTIVES, Reader, ServerConfig, directives};
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
+use crate::base::config::server::{DIRECTIVES, Reader, ServerConfig, directives};
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::base::stdx::{byte_text, glob};
+use crate::data::commands::CommandError;
 use crate::server::Level;
 #[doc(hidden)]
 pub use crate::server::compat::in_admin_config::*;
 use crate::server::context::Context;
-use crate::stdx::{byte_text, glob};
 
 /// The current configuration and its proposed replacement.
 #[derive(Clone, Copy, Debug)]

@@ -2,16 +2,16 @@
 
 use super::super::{Action, Level};
 use super::digest;
-use crate::commands::CommandError;
-use crate::rdb;
-use crate::resp::command::prelude::*;
-use crate::resp::{Protocol, Writer};
+use crate::base::resp::command::prelude::*;
+use crate::base::resp::{Protocol, Writer};
+use crate::base::session::Session;
+use crate::base::stdx::number::{parse_f64, parse_i64};
+use crate::base::stdx::time::{Duration, Now};
+use crate::data::commands::CommandError;
+use crate::data::rdb;
+use crate::data::store::access::KeyUsage;
+use crate::data::store::{Keyspace, Str, Value};
 use crate::server::context::Context;
-use crate::session::Session;
-use crate::stdx::number::{parse_f64, parse_i64};
-use crate::stdx::time::{Duration, Now};
-use crate::store::access::KeyUsage;
-use crate::store::{Keyspace, Str, Value};
 
 type Done = Result<(), CommandError>;
 

@@ -1,9 +1,9 @@
 //! DEBUG DIGEST: a read-only digest of the data set, equal to the one Redis computes. It does not depend on
 //! how the data is encoded.
 
-use crate::stdx::number::format_f64;
-use crate::stdx::sha1;
-use crate::store::{Entry, Keyspace, StreamId, Value};
+use crate::base::stdx::number::format_f64;
+use crate::base::stdx::sha1;
+use crate::data::store::{Entry, Keyspace, StreamId, Value};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Digest([u8; 20]);

@@ -1,14 +1,14 @@
 //! The sections of INFO about the process, the counters and the keyspace.
 
 use super::Process;
-use crate::model::info::InfoWriter;
-use crate::model::rotation::RotationInfo;
-use crate::resp::command::prelude::*;
+use crate::base::model::info::InfoWriter;
+use crate::base::model::rotation::RotationInfo;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::Session;
+use crate::base::stdx::text::one_line;
+use crate::base::stdx::time::Now;
 use crate::server::context::Context;
 use crate::server::memory::Memory;
-use crate::session::Session;
-use crate::stdx::text::one_line;
-use crate::stdx::time::Now;
 
 /// Number of keys per database that INFO samples for the average TTL.
 const TTL_SAMPLES: usize = 200;

@@ -1,16 +1,16 @@
 //! MEMORY and the Memory section of INFO: memory usage, broken down into data set and overhead.
 
-use crate::commands::CommandError;
-use crate::model::info::InfoWriter;
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
+use crate::base::model::info::InfoWriter;
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::client::unknown_subcommand;
+use crate::base::session::{Class, Session};
+use crate::base::stdx::number::parse_i64;
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
+use crate::data::store::footprint;
 use crate::server::context::Context;
 use crate::server::memory::Memory;
-use crate::session::client::unknown_subcommand;
-use crate::session::{Class, Session};
-use crate::stdx::number::parse_i64;
-use crate::stdx::time::Now;
-use crate::store::footprint;
 
 type Done = Result<(), CommandError>;
 

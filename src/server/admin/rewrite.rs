@@ -2,13 +2,13 @@
 //! text, and the `ConfigApplier` replaces the file.
 
 use super::config::ConfigApplier;
-use crate::commands::CommandError;
-use crate::config::server::rewrite::quote_argument;
-use crate::config::server::{Reader, ServerConfig};
+use crate::base::config::server::rewrite::quote_argument;
+use crate::base::config::server::{Reader, ServerConfig};
+use crate::base::session::acl::Acl;
+use crate::data::commands::CommandError;
 use crate::server::Level;
 use crate::server::context::Context;
 use crate::server::replication::Role;
-use crate::session::acl::Acl;
 use std::borrow::Cow;
 
 /// Returns the ACL text that `config` produces, with and without its `user` lines.
@@ -20,7 +20,7 @@ fn acl_texts(config: &ServerConfig) -> Result<(String, String), String> {
         acl.set_default_password(password.as_deref());
     }
     let plain = acl.text();
-    acl.define(config.users.iter().map(crate::config::Secret::expose))?;
+    acl.define(config.users.iter().map(crate::base::config::Secret::expose))?;
     Ok((acl.text(), plain))
 }
 

@@ -3,17 +3,17 @@
 //!
 //! Invariant: every client that requested a shutdown gets an error if the process does not exit.
 
-use crate::commands::CommandError;
-use crate::config::server::shutdown::{ShutdownConfig, ShutdownOptions};
-use crate::resp::command::prelude::*;
+use crate::base::config::server::shutdown::{ShutdownConfig, ShutdownOptions};
+use crate::base::resp::command::prelude::*;
+use crate::base::session::pause::PauseReason;
+use crate::base::session::{Session, SessionId};
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::data::commands::CommandError;
 use crate::server::Level;
 #[doc(hidden)]
 pub use crate::server::compat::in_admin_shutdown::*;
 use crate::server::context::Context;
-use crate::server::supervisor::SwitchoverWait;
-use crate::session::pause::PauseReason;
-use crate::session::{Session, SessionId};
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::server::supervision::orders::SwitchoverWait;
 use bytes::Bytes;
 
 pub(crate) const FAILED: &str = "ERR Errors trying to SHUTDOWN. Check logs.";

@@ -1,8 +1,8 @@
 //! TIME.
 
-use crate::commands::CommandError;
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::data::commands::CommandError;
 
 type Done = Result<(), CommandError>;
 

@@ -1,9 +1,9 @@
 //! MODULE, which replies as Redis does with no modules loaded, and LOLWUT. The subcommands of MODULE have rows so
 //! that existing ACL rules parse.
 
-use crate::commands::CommandError;
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::data::commands::CommandError;
 
 type Done = Result<(), CommandError>;
 

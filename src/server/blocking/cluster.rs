@@ -2,10 +2,10 @@
 //! stay blocked, without being served, until the new owner is known.
 
 use super::{Blocking, Kind};
-use crate::model::cluster::{Slot, key_slot};
+use crate::base::model::cluster::{Slot, key_slot};
+use crate::base::session::{Close, Hub, Session, SessionId};
 use crate::server::cluster::routing::{Access, CLUSTER_DOWN};
 use crate::server::context::Context;
-use crate::session::{Close, Hub, Session, SessionId};
 
 impl Kind {
     pub(crate) fn writes(self) -> bool {

@@ -1,13 +1,13 @@
 //! The arguments of blocking commands and of CLIENT UNBLOCK.
 
 use super::Kind;
-use crate::commands::CommandError;
-use crate::commands::stream_read::ReadRequest;
-use crate::resp::command::prelude::*;
-use crate::session::SessionId;
-use crate::session::client::wrong_subcommand;
-use crate::stdx::number::{parse_f64, parse_i64, read_f64};
-use crate::stdx::time::Duration;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::SessionId;
+use crate::base::session::client::wrong_subcommand;
+use crate::base::stdx::number::{parse_f64, parse_i64, read_f64};
+use crate::base::stdx::time::Duration;
+use crate::data::commands::CommandError;
+use crate::data::commands::stream::read::ReadRequest;
 
 /// A blocking command as received.
 pub(crate) struct Request<'a> {

@@ -1,9 +1,10 @@
 //! The kinds of blocking commands, and how each maps to its non-blocking counterpart.
 
-use crate::commands::{CommandError, Handler, stream_read};
-use crate::resp::{Argv, Protocol, Writer};
-use crate::server::shared::table::{Run, Table};
-use crate::stdx::number::parse_i64;
+use crate::base::resp::{Argv, Protocol, Writer};
+use crate::base::stdx::number::parse_i64;
+use crate::data::commands::stream::read;
+use crate::data::commands::{CommandError, Handler};
+use crate::server::common::table::{Run, Table};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -27,8 +28,8 @@ impl Kind {
     /// The handler of the non-blocking command.
     pub(crate) fn handler(self, table: &Table) -> Option<Handler> {
         let name = match self {
-            Kind::Read { group: true } => return Some(stream_read::xreadgroup),
-            Kind::Read { group: false } => return Some(stream_read::xread),
+            Kind::Read { group: true } => return Some(read::xreadgroup),
+            Kind::Read { group: false } => return Some(read::xread),
             Kind::Pop(name) | Kind::ZPop(name) | Kind::Many(name) => name,
             Kind::Move => "LMOVE",
         };
@@ -105,7 +106,7 @@ impl Kind {
             Kind::Move => from(0).collect(),
             Kind::Read { .. } => {
                 let args: Argv<'a> = from(0).collect();
-                let keys = stream_read::key_positions(&args);
+                let keys = read::key_positions(&args);
                 let at = args[keys.clone()].iter().position(|&word| word == key).unwrap_or(0);
                 let head = args[..keys.start].iter().copied();
                 head.chain([key, args[keys.end + at]]).collect()

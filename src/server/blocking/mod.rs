@@ -12,19 +12,19 @@ mod reads;
 mod tests;
 mod waits;
 
-use crate::commands::CommandError;
-use crate::model::Address;
-use crate::model::info::InfoWriter;
-use crate::resp::{Protocol, Writer};
+use crate::base::model::Address;
+use crate::base::model::info::InfoWriter;
+use crate::base::resp::{Protocol, Writer};
+use crate::base::session::acl::catalogue;
+use crate::base::session::memory::watch_bytes;
+use crate::base::session::{Close, Session, SessionId};
+use crate::base::stdx::time::{Instant, Now};
+use crate::data::commands::CommandError;
 #[doc(hidden)]
 pub use crate::server::compat::in_blocking::*;
 use crate::server::context::Context;
 use crate::server::pipeline::admit::redirect_error;
-use crate::server::proxied;
-use crate::session::acl::catalogue;
-use crate::session::memory::watch_bytes;
-use crate::session::{Close, Session, SessionId};
-use crate::stdx::time::{Instant, Now};
+use crate::server::proxied::link;
 use bytes::Bytes;
 pub(crate) use commands::Request;
 pub(crate) use kind::Kind;
@@ -52,7 +52,7 @@ impl Blocking {
             _ => self.store_argv(session.db, keys.first().copied().unwrap_or_default(), kind, argv),
         };
         if session.is_attached && kind == (Kind::Read { group: false }) {
-            proxied::report_stream_ids(session, &argv[argv.len() - keys.len()..]);
+            link::report_stream_ids(session, &argv[argv.len() - keys.len()..]);
         }
         let argv_bytes: usize = argv.iter().map(|arg| size_of_val(arg) + arg.len()).sum();
         let key_bytes: usize = keys.iter().map(|key| watch_bytes(key)).sum();
@@ -88,7 +88,7 @@ impl Blocking {
     /// Ends any wait of a client that this server can no longer serve.
     fn refuse_wait(&mut self, cx: &mut Context, id: SessionId, error: &str) {
         self.forget(id);
-        if !proxied::refuse_blocked(cx, id, error) {
+        if !link::refuse_blocked(cx, id, error) {
             let mut reply = Vec::new();
             Writer::new(&mut reply, Protocol::Resp2).error(error);
             cx.unblock(id, Bytes::from(reply), None);

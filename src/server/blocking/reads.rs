@@ -2,12 +2,12 @@
 //! for their keys, with each `$` resolved to the stream's current last ID.
 
 use super::Blocking;
-use crate::commands::CommandError;
-use crate::commands::stream_read::{self, ReadRequest};
-use crate::resp::Argv;
+use crate::base::resp::Argv;
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
+use crate::data::commands::stream::read::{self, ReadRequest};
+use crate::data::store::{Entry, Keyspace, StreamId, Value};
 use crate::server::context::Context;
-use crate::stdx::time::Now;
-use crate::store::{Entry, Keyspace, StreamId, Value};
 
 impl Blocking {
     /// Marks the keys as ready on which a pending entry has become idle enough for a blocked CLAIM.
@@ -30,7 +30,7 @@ impl Blocking {
 }
 
 pub(super) fn resolve_last_ids(keyspace: &Keyspace, now: Now, db: usize, argv: &[&[u8]]) -> Vec<Box<[u8]>> {
-    stream_read::resolve_last_ids(argv, |key| {
+    read::resolve_last_ids(argv, |key| {
         match keyspace
             .entry(db, key)
             .filter(|entry| !entry.is_expired(now.wall.as_millis()))

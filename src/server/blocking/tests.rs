@@ -1,7 +1,7 @@
 //! Tests of the component alone.
 
 use super::*;
-use crate::stdx::time::Duration;
+use crate::base::stdx::time::Duration;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 

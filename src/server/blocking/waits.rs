@@ -1,10 +1,10 @@
 //! Registry of blocked clients: their keys, arrival order and deadlines. Does not depend on command handlers.
 
 use super::Kind;
-use crate::resp::Protocol;
-use crate::session::SessionId;
-use crate::stdx::time::{Duration, Instant};
-use crate::store::{Entry, Keyspace, Value};
+use crate::base::resp::Protocol;
+use crate::base::session::SessionId;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::data::store::{Entry, Keyspace, Value};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -3,16 +3,16 @@
 
 use super::Cluster;
 use super::replies::{ClusterView, LocalNode};
-use crate::commands::CommandError;
-use crate::config::server::ServerConfig;
-use crate::model::cluster::{SLOT_COUNT, Slot, key_slot};
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
+use crate::base::config::server::ServerConfig;
+use crate::base::model::cluster::{SLOT_COUNT, Slot, key_slot};
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::Session;
+use crate::base::stdx::number::parse_i64;
+use crate::base::stdx::text::one_line;
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
 use crate::server::context::Context;
-use crate::session::Session;
-use crate::stdx::number::parse_i64;
-use crate::stdx::text::one_line;
-use crate::stdx::time::Now;
 
 type Done = Result<(), CommandError>;
 

@@ -4,10 +4,10 @@
 //! A held request stays in its connection's input buffer and is admitted again when its session is resumed.
 
 use super::Cluster;
+use crate::base::session::SessionId;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
-use crate::session::SessionId;
-use crate::stdx::time::{Duration, Instant};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
 //! Outgoing connections to other servers of the cluster, as the core sees them. The shell dials and logs in as
 //! it does for replication, and then only carries bytes. It never reconnects by itself.
 
-use crate::config::Secret;
-use crate::config::server::ServerConfig;
-use crate::model::Address;
+use crate::base::config::Secret;
+use crate::base::config::server::ServerConfig;
+use crate::base::model::Address;
 use bytes::Bytes;
 use std::net::IpAddr;
 

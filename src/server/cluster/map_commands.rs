@@ -2,13 +2,13 @@
 
 use super::Cluster;
 use super::topology::Topology;
-use crate::commands::CommandError;
-use crate::model::GroupId;
-use crate::model::cluster::{ClusterMap, MapVersion};
+use crate::base::model::GroupId;
+use crate::base::model::cluster::{ClusterMap, MapVersion};
+use crate::base::stdx::text::one_line;
+use crate::data::commands::CommandError;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
 use crate::server::{Action, Level};
-use crate::stdx::text::one_line;
 
 /// Room for more than 10,000 shards with two replicas each.
 pub(crate) const MAP_BYTES_MAX: usize = 8 << 20;

@@ -14,13 +14,13 @@ mod slot_stats;
 mod topology;
 pub(crate) mod trim;
 
-use crate::model::cluster::{Slot, SlotSet};
-use crate::model::info::InfoWriter;
-use crate::model::{Epoch, GroupId};
+use crate::base::model::cluster::{Slot, SlotSet};
+use crate::base::model::info::InfoWriter;
+use crate::base::model::{Epoch, GroupId};
+use crate::base::session::SessionId;
+use crate::base::stdx::time::{Instant, Now};
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
-use crate::session::SessionId;
-use crate::stdx::time::{Instant, Now};
 use holds::Holds;
 use link::{LinkEvent, LinkIds};
 pub(crate) use map_commands::{MAP_BYTES_MAX, MapRequest};

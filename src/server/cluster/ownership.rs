@@ -4,11 +4,11 @@
 use super::Cluster;
 use super::moves::count_keys;
 use super::topology::Topology;
-use crate::model::cluster::{Slot, SlotSet, key_slot};
+use crate::base::model::cluster::{Slot, SlotSet, key_slot};
+use crate::base::stdx::time::Now;
 use crate::server::Level;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
-use crate::stdx::time::Now;
 
 const SLOTS_OPTION: &[u8] = b"vedette-slots";
 

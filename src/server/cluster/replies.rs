@@ -4,15 +4,15 @@
 use super::Cluster;
 use super::report::announcement;
 use super::routing::{endpoint, is_listener, uses_tls};
-use crate::config::server::ServerConfig;
-use crate::config::server::cluster::EndpointType;
-use crate::model::Address;
-use crate::model::cluster::{Node, Shard, SlotSet};
-use crate::resp::Writer;
+use crate::base::config::server::ServerConfig;
+use crate::base::config::server::cluster::EndpointType;
+use crate::base::model::Address;
+use crate::base::model::cluster::{Node, Shard, SlotSet};
+use crate::base::resp::Writer;
+use crate::base::session::Session;
+use crate::base::stdx::sha1;
+use crate::base::stdx::time::Now;
 use crate::server::replication::Replicator;
-use crate::session::Session;
-use crate::stdx::sha1;
-use crate::stdx::time::Now;
 use std::fmt::Write;
 
 /// Redis derives the default port of the cluster bus in this way.

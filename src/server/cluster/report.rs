@@ -2,8 +2,8 @@
 
 use super::Cluster;
 use super::routing::node_id;
-use crate::config::server::ServerConfig;
-use crate::model::cluster::{Announcement, ServerReport, SlotSet};
+use crate::base::config::server::ServerConfig;
+use crate::base::model::cluster::{Announcement, ServerReport, SlotSet};
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
 

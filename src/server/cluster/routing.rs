@@ -2,12 +2,12 @@
 //! finds the slot of a request.
 
 use super::Cluster;
-use crate::config::server::ServerConfig;
-use crate::config::server::cluster::EndpointType;
-use crate::model::cluster::{Announcement, Node, Slot};
+use crate::base::config::server::ServerConfig;
+use crate::base::config::server::cluster::EndpointType;
+use crate::base::model::cluster::{Announcement, Node, Slot};
+use crate::base::session::Session;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
-use crate::session::Session;
 
 pub(crate) const CLUSTER_DOWN: &str = "CLUSTERDOWN The cluster is down";
 const SLOT_NOT_SERVED: &str = "CLUSTERDOWN Hash slot not served";

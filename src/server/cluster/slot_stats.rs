@@ -1,11 +1,11 @@
 //! CLUSTER SLOT-STATS: the key count and the request counters of the slots of this server's shard.
 
-use crate::commands::CommandError;
-use crate::model::cluster::{SLOT_COUNT, Shard, Slot};
-use crate::resp::Writer;
+use crate::base::model::cluster::{SLOT_COUNT, Shard, Slot};
+use crate::base::resp::Writer;
+use crate::base::session::client::wrong_subcommand;
+use crate::base::stdx::number::parse_i64;
+use crate::data::commands::CommandError;
 use crate::server::context::Context;
-use crate::session::client::wrong_subcommand;
-use crate::stdx::number::parse_i64;
 
 const DEFAULT_LIMIT: usize = 16;
 

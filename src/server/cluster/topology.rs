@@ -1,7 +1,7 @@
 //! A server's copy of the slot map, indexed for routing.
 
 use super::Cluster;
-use crate::model::cluster::{ClusterMap, MoveAttempt, SLOT_COUNT, Shard, Slot};
+use crate::base::model::cluster::{ClusterMap, MoveAttempt, SLOT_COUNT, Shard, Slot};
 use crate::server::replication::Replicator;
 
 pub(crate) struct Topology {

@@ -1,8 +1,8 @@
 //! `TRIMSLOTS`, the record that deletes all keys of some slots on replicas and in the AOF.
 
-use crate::model::cluster::{SLOT_COUNT, Slot, SlotSet};
-use crate::resp::command::prelude::*;
-use crate::stdx::number::parse_i64;
+use crate::base::model::cluster::{SLOT_COUNT, Slot, SlotSet};
+use crate::base::resp::command::prelude::*;
+use crate::base::stdx::number::parse_i64;
 
 pub(crate) fn record(slots: &SlotSet) -> Vec<String> {
     let mut args = vec!["TRIMSLOTS".to_owned(), "RANGES".to_owned(), slots.ranges().len().to_string()];

@@ -2,19 +2,19 @@
 //! reply is sent.
 
 use super::Commits;
-use crate::commands::CommandError;
-use crate::config::server::read_consistency::ReadConsistency;
-use crate::resp::spec::{KEY_PATTERNS, READONLY, RUNS_SCRIPT, WRITE};
+use crate::base::config::server::read_consistency::ReadConsistency;
+use crate::base::resp::spec::{KEY_PATTERNS, READONLY, RUNS_SCRIPT, WRITE};
+use crate::base::session::Session;
+use crate::base::session::open_batch::BatchNumber;
+use crate::base::session::outbox::Hold;
+use crate::base::stdx::time::{Instant, Now};
+use crate::data::commands::CommandError;
+use crate::data::store::Value;
+use crate::server::common::SENTINEL_HELLO_CHANNEL;
+use crate::server::common::table::{CommandId, Entry};
 use crate::server::context::Context;
 use crate::server::persistence::Persistence;
 use crate::server::replication::Replicator;
-use crate::server::shared::SENTINEL_HELLO_CHANNEL;
-use crate::server::shared::table::{CommandId, Entry};
-use crate::session::Session;
-use crate::session::open_batch::BatchNumber;
-use crate::session::outbox::Hold;
-use crate::stdx::time::{Instant, Now};
-use crate::store::Value;
 
 const NOT_MASTER: &str = "READONLY This server is not the master and its data may be out of date; ask the sentinels who is master.";
 const NO_ROLE: &str = "CLUSTERDOWN This server waits for a role, and its data may be out of date";

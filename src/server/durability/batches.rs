@@ -2,9 +2,9 @@
 
 use super::latency::CommitLatency;
 use super::written_keys::WrittenKeys;
-use crate::model::Offset;
-use crate::session::open_batch::BatchNumber;
-use crate::stdx::time::Instant;
+use crate::base::model::Offset;
+use crate::base::session::open_batch::BatchNumber;
+use crate::base::stdx::time::Instant;
 use std::collections::VecDeque;
 
 /// Capacity, in batches, that an empty queue retains.

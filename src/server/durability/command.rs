@@ -1,11 +1,11 @@
 //! DURABILITY: lets a connection opt out of its group's synchronous mode.
 
 use super::Commits;
-use crate::commands::CommandError;
-use crate::model::Durability;
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
-use crate::session::Session;
+use crate::base::model::Durability;
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::Session;
+use crate::data::commands::CommandError;
 
 pub(crate) fn durability(
     commits: &Commits,

@@ -1,8 +1,8 @@
 //! Commit latency: the time from the end of a batch's turn to its commit.
 
-use crate::model::durability::COMMIT_LATENCY_BOUNDS_US;
-use crate::model::info::InfoWriter;
-use crate::stdx::time::Duration;
+use crate::base::model::durability::COMMIT_LATENCY_BOUNDS_US;
+use crate::base::model::info::InfoWriter;
+use crate::base::stdx::time::Duration;
 use std::collections::VecDeque;
 
 /// Number of commits from which the percentiles are computed.

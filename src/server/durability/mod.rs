@@ -16,12 +16,12 @@ mod report;
 mod written_keys;
 
 use super::{InjectedBugs, Level};
-use crate::model::{Durability, Offset, lease};
+use crate::base::model::{Durability, Offset, lease};
+use crate::base::session::open_batch::BatchNumber;
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::server::context::Context;
 use crate::server::persistence::aof::Aof;
 use crate::server::replication::Replicator;
-use crate::session::open_batch::BatchNumber;
-use crate::stdx::time::{Duration, Instant, Now};
 pub(crate) use access::{Access, ReadRefusal};
 use batches::{Batches, Position};
 

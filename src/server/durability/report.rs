@@ -1,8 +1,8 @@
 //! The durability fields in the Vedette section of INFO.
 
 use super::{Commits, State};
-use crate::config::server::ServerConfig;
-use crate::model::info::InfoWriter;
+use crate::base::config::server::ServerConfig;
+use crate::base::model::info::InfoWriter;
 use crate::server::persistence::configured_kind;
 use crate::server::replication::Replicator;
 

@@ -3,7 +3,7 @@
 //! Keys are known only by a hash, and without their database. Two keys that collide make a read wait needlessly,
 //! which is safe.
 
-use crate::session::open_batch::BatchNumber;
+use crate::base::session::open_batch::BatchNumber;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use std::hash::BuildHasher;

@@ -1,21 +1,21 @@
 //! The administrative commands, including INFO, and the configuration changes that reach several components.
 
-use crate::commands::CommandError;
-use crate::config::server::{ServerConfig, group_settings};
-use crate::model::info::InfoWriter;
-use crate::model::rotation;
-use crate::model::shared_state::SharedState;
-use crate::resp::Writer;
-use crate::resp::command::prelude::help;
+use crate::base::config::server::{ServerConfig, group_settings};
+use crate::base::model::info::InfoWriter;
+use crate::base::model::rotation;
+use crate::base::model::shared_state::SharedState;
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::help;
+use crate::base::session::client::unknown_subcommand;
+use crate::base::session::{Class, Session};
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
 use crate::server::Level;
 use crate::server::admin::config::{self, ConfigApplier};
 use crate::server::admin::memory::Overhead;
 use crate::server::admin::{command, debug, info, memory, rewrite, time, unsupported};
 use crate::server::metrics::latency;
 use crate::server::{NewSecrets, Server, ServerRow};
-use crate::session::client::unknown_subcommand;
-use crate::session::{Class, Session};
-use crate::stdx::time::Now;
 use std::sync::Arc;
 
 type Done = Result<(), CommandError>;

@@ -1,16 +1,16 @@
 //! The order of the admission checks. The first failing check determines the error.
 
 use super::Server;
-use crate::commands::CommandError;
-use crate::resp::spec::{LOADING, NO_AUTH, PUBSUB, WRITE};
-use crate::server::group_state::command::is_shared_command;
+use crate::base::resp::spec::{LOADING, NO_AUTH, PUBSUB, WRITE};
+use crate::base::session::Session;
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
+use crate::server::common::table::CommandId;
 use crate::server::pipeline::admit::{self, Candidate, Origin, Rejection, Verdict, refuse_if, refuse_with};
-use crate::server::proxied::NOT_MASTER;
+use crate::server::proxied::link::NOT_MASTER;
 use crate::server::replication::READ_ONLY;
-use crate::server::shared::table::CommandId;
-use crate::server::supervised::commands::is_map_command;
-use crate::session::Session;
-use crate::stdx::time::Now;
+use crate::server::shared_state::command::is_shared_command;
+use crate::server::supervision::state::commands::is_map_command;
 
 impl Server {
     /// Returns the ID of a client's command, or the error that rejects it. Queueing in MULTI happens afterwards.

@@ -1,12 +1,16 @@
 //! The calls of the link to the master: applies its stream and installs its snapshots.
 
 use super::Server;
-use crate::model::carrier::StateRecord;
-use crate::model::cluster::SlotSet;
-use crate::model::restore::RestoreId;
-use crate::model::{Address, Offset, ReplId};
-use crate::rdb::{Loaded, RdbError};
-use crate::resp::{Argv, Batch, Writer};
+use crate::base::model::carrier::StateRecord;
+use crate::base::model::cluster::SlotSet;
+use crate::base::model::restore::RestoreId;
+use crate::base::model::{Address, Offset, ReplId};
+use crate::base::resp::{Argv, Batch, Writer};
+use crate::base::session::Session;
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::data::rdb::{Loaded, RdbError};
+use crate::data::store::Keyspace;
+use crate::server::common::table::CommandId;
 use crate::server::function::Functions;
 use crate::server::persistence::loading;
 use crate::server::replication::apply::{Applied, Progress, check_outcome, resolve_replicated_command};
@@ -15,11 +19,7 @@ use crate::server::replication::foreign::ClusterRecord;
 use crate::server::replication::handshake::{Fault, HandshakeParams, Membership};
 use crate::server::replication::restore_marker::{needs_no_data, parse_marker};
 use crate::server::replication::upstream::{LinkFault, LinkPhase};
-use crate::server::shared::table::CommandId;
 use crate::server::{Action, Level};
-use crate::session::Session;
-use crate::stdx::time::{Duration, Instant, Now};
-use crate::store::Keyspace;
 use std::sync::Arc;
 
 impl Server {
@@ -232,7 +232,7 @@ impl Server {
     }
 
     /// Load options, including the hash seed, for a snapshot that is decoded outside the engine.
-    pub fn link_seed(&mut self) -> crate::rdb::LoadOptions {
+    pub fn link_seed(&mut self) -> crate::data::rdb::LoadOptions {
         self.hash_seed()
     }
 
@@ -431,9 +431,9 @@ LinkFault::Stale })?;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::server::ServerConfig;
-    use crate::resp::encode;
-    use crate::store::NoDatabase;
+    use crate::base::config::server::ServerConfig;
+    use crate::base::resp::encode;
+    use crate::data::store::NoDatabase;
 
     /// Otherwise the first half of the transaction would be applied again on every reconnect.
     #[test]

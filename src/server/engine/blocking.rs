@@ -1,14 +1,15 @@
 //! Runs blocking commands, and runs them again when their keys change.
 
 use super::Server;
-use crate::commands::CommandError;
-use crate::model::cluster::key_slot;
-use crate::resp::Writer;
+use crate::base::model::cluster::key_slot;
+use crate::base::resp::Writer;
+use crate::base::session::{Session, SessionId};
+use crate::base::stdx::time::{Instant, Now};
+use crate::data::commands::CommandError;
 use crate::server::blocking::{BlockedCommand, Kind, ReadyKey, Request, commands};
 use crate::server::cluster::routing::Access;
-use crate::server::{Handler, ServerRow, proxied};
-use crate::session::{Session, SessionId};
-use crate::stdx::time::{Instant, Now};
+use crate::server::proxied::link;
+use crate::server::{Handler, ServerRow};
 use bytes::Bytes;
 
 type Done = Result<(), CommandError>;
@@ -152,7 +153,7 @@ impl Server {
             .map(|(session, slot, _)| {
                 // A proxy finds the successor by itself.
                 let refusal = (session.is_attached && self.replication.is_replica())
-                    .then(|| proxied::NOT_MASTER.to_owned());
+                    .then(|| link::NOT_MASTER.to_owned());
                 (
                     session.id,
                     refusal.or_else(|| self.cluster.redirection(&self.cx, &self.replication, session, slot)),
@@ -185,7 +186,7 @@ impl Server {
 
     /// A proxy repeats the wait on the successor.
     fn end_acknowledgement_wait(&mut self, id: SessionId, reply: &'static [u8]) {
-        if !proxied::refuse_blocked(&mut self.cx, id, proxied::NOT_MASTER) {
+        if !link::refuse_blocked(&mut self.cx, id, link::NOT_MASTER) {
             self.cx.unblock(id, Bytes::from_static(reply), None);
         }
     }

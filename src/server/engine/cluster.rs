@@ -1,23 +1,23 @@
 //! Cluster mode in the engine: the order in which a new slot map or role takes effect, and the command adapters.
 
-use crate::commands::scan::scan_slots;
-use crate::commands::{CommandError, Handler, flush};
-use crate::model::cluster::{ClusterMap, ServerReport, Slot, SlotSet, key_slot};
-use crate::resp::Writer;
-use crate::resp::spec::WRITE;
+use crate::base::model::cluster::{ClusterMap, ServerReport, Slot, SlotSet, key_slot};
+use crate::base::resp::Writer;
+use crate::base::resp::spec::WRITE;
+use crate::base::session::Session;
+use crate::base::stdx::time::{Instant, Now};
+use crate::data::commands::scan::scan_slots;
+use crate::data::commands::{CommandError, Handler, flush};
 use crate::server::cluster::commands::{self, require_cluster_mode};
 use crate::server::cluster::link::LinkLogin;
 use crate::server::cluster::moves::is_save_record;
 use crate::server::cluster::replies::LocalNode;
 use crate::server::cluster::routing::{CLUSTER_DOWN, Lease, node_id};
 use crate::server::cluster::{MapRequest, trim};
+use crate::server::common::table::CommandId;
 use crate::server::pipeline::admit::Rejection;
 use crate::server::pipeline::route::{self, Router};
-use crate::server::proxied::slots;
-use crate::server::shared::table::CommandId;
+use crate::server::proxied::link::slots;
 use crate::server::{Server, ServerRow};
-use crate::session::Session;
-use crate::stdx::time::{Instant, Now};
 
 type Done = Result<(), CommandError>;
 

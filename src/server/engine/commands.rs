@@ -1,11 +1,12 @@
 //! Assembles the command table from the rows in the handlers' files.
 
-use crate::commands::{self, notify::Notify};
-use crate::resp::command::Command;
+use crate::base::resp::command::Command;
+use crate::base::session;
+use crate::data::commands;
+use crate::data::commands::notify::Notify;
 use crate::server::ServerRow;
+use crate::server::common::table::{Run, Table};
 use crate::server::metrics::{commandlog, latency_command, monitor, slowlog};
-use crate::server::shared::table::{Run, Table};
-use crate::session;
 
 /// The rows of all server-level commands, in the order of the COMMAND reply.
 static SERVER_ROWS: &[&[ServerRow]] = &[
@@ -75,7 +76,7 @@ impl Default for Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resp::command::arguments::{self, Argument};
+    use crate::base::resp::command::arguments::{self, Argument};
 
     fn keys(line: &str) -> Vec<usize> {
         let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();

@@ -1,13 +1,14 @@
 //! Opens and closes sessions, and defines the users that they log in as.
 
-use crate::commands::CommandError;
-use crate::resp::Writer;
-use crate::resp::proxy::{Request, RequestError};
-use crate::server::group_state::{Change, Files, Lines, Peers, ReadOnDisk};
-use crate::server::{Level, Server, proxied};
-use crate::session::acl::{Order, definitions_in};
-use crate::session::{Outbox, Refusal, Session, SessionId};
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::base::resp::Writer;
+use crate::base::resp::proxy::{Request, RequestError};
+use crate::base::session::acl::{Order, definitions_in};
+use crate::base::session::{Outbox, Refusal, Session, SessionId};
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::data::commands::CommandError;
+use crate::server::proxied::link;
+use crate::server::shared_state::{Change, Files, Lines, Peers, ReadOnDisk};
+use crate::server::{Level, Server};
 use bytes::Bytes;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -86,7 +87,7 @@ impl Server {
     ) {
         let invalid = |error: RequestError| CommandError::Text(error.to_string());
         let result = request.map_err(invalid).and_then(|request| match request {
-            Request::Attach { client, credentials } => proxied::attach(
+            Request::Attach { client, credentials } => link::attach(
                 &mut self.cx,
                 self.replication.supervision(),
                 now,

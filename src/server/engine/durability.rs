@@ -1,18 +1,19 @@
 //! Connects synchronous commits and the message history to the other components.
 
 use super::Server;
-use crate::commands::CommandError;
-use crate::model::carrier::StateRecord;
-use crate::resp::Writer;
-use crate::resp::proxy_messages::{MessageNotice, MessageRequest, SubscriptionCommand};
+use crate::base::model::carrier::StateRecord;
+use crate::base::resp::Writer;
+use crate::base::resp::proxy_messages::{MessageNotice, MessageRequest, SubscriptionCommand};
+use crate::base::session::Session;
+use crate::base::stdx::time::{Instant, Now};
+use crate::data::commands::CommandError;
+use crate::server::common::table::CommandId;
 use crate::server::durability::command::{DURABILITY, durability};
 use crate::server::durability::{Access, ReadRefusal};
-use crate::server::messages::published_message;
 use crate::server::pipeline::capture::TO_REPLICAS;
-use crate::server::shared::table::CommandId;
-use crate::server::{InjectedBugs, Level, ServerRow, proxied};
-use crate::session::Session;
-use crate::stdx::time::{Instant, Now};
+use crate::server::proxied::link;
+use crate::server::proxied::messages::published_message;
+use crate::server::{InjectedBugs, Level, ServerRow};
 
 pub(crate) const ROWS: &[ServerRow] =
     &[DURABILITY.run(|s, session, _, argv, out| durability(&s.commits, session, argv, out))];
@@ -237,7 +238,7 @@ impl Server {
                     || self.replication.lacks_lease(now.mono)
                     || self.access().awaits_supervision() =>
             {
-                proxied::refuse(session, &proxied::NOT_MASTER.into(), out);
+                link::refuse(session, &link::NOT_MASTER.into(), out);
             }
             Ok(MessageRequest::Resubscribe(request)) => {
                 match self.messages.resubscribe(&mut self.cx, now, session, request) {

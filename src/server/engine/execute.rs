@@ -1,23 +1,24 @@
 //! The hot path: a batch of requests of one session, run in one call under the engine's lock.
 
 use super::proxy::ProxyOutcome;
-use crate::commands::{CommandContext, CommandError};
-use crate::config::server::compatibility::Compatibility;
-use crate::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, SUPERVISOR, WRITE};
-use crate::resp::{Batch, Writer, proxy};
-use crate::server::group_state::Change;
+use crate::base::config::server::compatibility::Compatibility;
+use crate::base::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, SUPERVISOR, WRITE};
+use crate::base::resp::{Batch, Writer, proxy};
+use crate::base::session::open_batch::BatchNumber;
+use crate::base::session::outbox::{Drained, Hold};
+use crate::base::session::pause::PauseReason;
+use crate::base::session::{Class, Close, ReplyMode, Session, SessionId, Stop, Turn};
+use crate::base::stdx::time::{Instant, Now};
+use crate::data::commands::{CommandContext, CommandError};
+use crate::server::common::table::{CommandId, Run};
 use crate::server::metrics::calls::Call;
 use crate::server::pipeline::admit::{Rejection, unknown};
 use crate::server::pipeline::prefetch;
 use crate::server::pipeline::route::is_routing_error;
 use crate::server::pipeline::transaction::bypasses_queue;
-use crate::server::shared::table::{CommandId, Run};
-use crate::server::{Action, Level, Server, proxied};
-use crate::session::open_batch::BatchNumber;
-use crate::session::outbox::{Drained, Hold};
-use crate::session::pause::PauseReason;
-use crate::session::{Class, Close, ReplyMode, Session, SessionId, Stop, Turn};
-use crate::stdx::time::{Instant, Now};
+use crate::server::proxied::link;
+use crate::server::shared_state::Change;
+use crate::server::{Action, Level, Server};
 use smallvec::SmallVec;
 
 /// Replies beyond this size are flushed before more requests run, so that a pipeline of large reads slows its
@@ -142,7 +143,7 @@ impl Server {
                     break;
                 }
                 Some(Err(Rejection::Unavailable(refusal))) => {
-                    proxied::refuse(session, &refusal, &mut writer);
+                    link::refuse(session, &refusal, &mut writer);
                     RequestOutcome::Refused
                 }
                 Some(Err(Rejection::Error(refusal))) => {
@@ -383,7 +384,7 @@ impl Server {
         &mut self,
         now: Now,
         db: usize,
-        handler: crate::commands::Handler,
+        handler: crate::data::commands::Handler,
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> Result<(), CommandError> {
@@ -465,7 +466,7 @@ impl Server {
                 return self.replication.pause_stream(&self.cx);
             }
             // A sentinel pauses writes only for a planned switchover.
-            let ms = crate::stdx::number::parse_i64(ms).and_then(|ms| u64::try_from(ms).ok());
+            let ms = crate::base::stdx::number::parse_i64(ms).and_then(|ms| u64::try_from(ms).ok());
             self.cx.hub.announce_failover(ms.unwrap_or(0).div_ceil(1000));
         } else if argv[0].eq_ignore_ascii_case(b"client") {
             self.keep_final_pause(now);
@@ -559,8 +560,8 @@ fn apply_reply_mode(session: &mut Session, out: &mut Vec<u8>, mark: usize) {
     };
 }
 
-impl From<crate::session::SessionError> for CommandError {
-    fn from(error: crate::session::SessionError) -> Self {
+impl From<crate::base::session::SessionError> for CommandError {
+    fn from(error: crate::base::session::SessionError) -> Self {
         CommandError::Text(error.to_string())
     }
 }

@@ -1,13 +1,13 @@
 //! Decides when keys may be evicted or expired, and propagates each removal.
 
 use super::Server;
-use crate::config::server::notify;
+use crate::base::config::server::notify;
+use crate::base::session::Session;
+use crate::base::stdx::time::Now;
 use crate::server::memory::clients;
 use crate::server::memory::evict::{Meter, SliceEnd, slice_keys};
 use crate::server::memory::expiry::ROUND_ENTRIES;
 use crate::server::pipeline::notify::publish_event;
-use crate::session::Session;
-use crate::stdx::time::Now;
 
 impl Server {
     /// Sets the allocation meter and the machine's total memory. Called once at startup.
@@ -146,10 +146,10 @@ impl Server {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::server::ServerConfig;
+    use crate::base::config::server::ServerConfig;
+    use crate::base::stdx::time::Duration;
+    use crate::data::store::{Str, Value};
     use crate::server::Input;
-    use crate::stdx::time::Duration;
-    use crate::store::{Str, Value};
 
     #[test]
     fn mass_expiry_completes_within_one_second() {

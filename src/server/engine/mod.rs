@@ -25,11 +25,11 @@ mod startup;
 pub(super) mod supervision;
 pub(super) mod transaction;
 
-use crate::commands::Effects;
-use crate::config::server::oom::OomConfig;
+use crate::base::config::server::oom::OomConfig;
+use crate::base::stdx::time::{Instant, Now};
+use crate::data::commands::Effects;
 use crate::server::context::Context;
 use crate::server::{self, Action, Gate, Input};
-use crate::stdx::time::{Instant, Now};
 use std::sync::Arc;
 
 pub struct Server {
@@ -37,8 +37,8 @@ pub struct Server {
     memory: server::memory::Memory,
 
     replication: server::replication::Replicator,
-    supervisor: server::supervisor::Supervisor,
-    group_state: server::group_state::GroupState,
+    supervisor: server::supervision::orders::Supervisor,
+    group_state: server::shared_state::GroupState,
 
     persistence: server::persistence::Persistence,
     commits: server::durability::Commits,
@@ -46,7 +46,7 @@ pub struct Server {
     shutdown: server::admin::shutdown::ShutdownState,
 
     cluster: server::cluster::Cluster,
-    messages: server::messages::Messages,
+    messages: server::proxied::messages::Messages,
     migrations: server::migrate::Migrations,
 
     blocking: server::blocking::Blocking,

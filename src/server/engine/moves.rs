@@ -1,20 +1,20 @@
 //! Runs the commands by which keys move between servers: those of a slot import, and those of MIGRATE.
 
-use crate::commands::{CommandContext, CommandError};
-use crate::model::carrier::StateRecord;
-use crate::model::cluster::{SlotSet, key_slot};
-use crate::resp::{Protocol, Writer};
+use crate::base::model::carrier::StateRecord;
+use crate::base::model::cluster::{SlotSet, key_slot};
+use crate::base::resp::{Protocol, Writer};
+use crate::base::session::pause::PauseReason;
+use crate::base::session::{Session, SessionId};
+use crate::base::stdx::time::Now;
+use crate::data::commands::{CommandContext, CommandError};
 use crate::server::cluster::moves::apply::{self, ImportMemory, ImportedCommand};
 use crate::server::cluster::moves::{
     ExportInput, Failure, Handshake, Import, MOVE_CHANGED, MoveRequest, Record, Response, SaveProgress,
     count_keys,
 };
+use crate::server::common::table::Run;
 use crate::server::migrate::{self, MigrateTransport, Migration, Outcome};
-use crate::server::shared::table::Run;
 use crate::server::{Level, Server, ServerRow};
-use crate::session::pause::PauseReason;
-use crate::session::{Session, SessionId};
-use crate::stdx::time::Now;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
@@ -343,10 +343,10 @@ pub(crate) const MIGRATE_ROWS: &[ServerRow] = &[migrate::MIGRATE.run(migrate)];
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::rebuild::CommandSink;
-    use crate::config::server::ServerConfig;
-    use crate::stdx::time::{Instant, Wall};
-    use crate::store::{Str, Value};
+    use crate::base::config::server::ServerConfig;
+    use crate::base::stdx::time::{Instant, Wall};
+    use crate::data::commands::rebuild::CommandSink;
+    use crate::data::store::{Str, Value};
 
     #[test]
     fn keys_that_a_snapshot_still_needs_count_as_deleted_keys() {

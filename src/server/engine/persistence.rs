@@ -2,11 +2,13 @@
 //! so this file also decides which of them goes first.
 
 use super::Server;
-use crate::commands::CommandError;
-use crate::model::Offset;
-use crate::model::carrier::StateRecord;
-use crate::model::verify::Marker;
-use crate::resp::Writer;
+use crate::base::model::Offset;
+use crate::base::model::carrier::StateRecord;
+use crate::base::model::verify::Marker;
+use crate::base::resp::Writer;
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
+use crate::data::store::{Keyspace, SliceSize};
 use crate::server::admin::verify::{self, Request};
 use crate::server::persistence::aof::AofWriterEvent;
 use crate::server::persistence::aof::queue::Queue;
@@ -15,8 +17,6 @@ use crate::server::persistence::aof::waits::{WAITAOF, WaitRequest};
 use crate::server::persistence::snapshot::{BGSAVE, LASTSAVE, Requester, SAVE};
 use crate::server::script::Scripting;
 use crate::server::{Level, ServerRow};
-use crate::stdx::time::Now;
-use crate::store::{Keyspace, SliceSize};
 use std::sync::Arc;
 
 type Done = Result<(), CommandError>;
@@ -314,12 +314,12 @@ impl Server {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::server::ServerConfig;
-    use crate::config::server::aof::Fsync;
+    use crate::base::config::server::ServerConfig;
+    use crate::base::config::server::aof::Fsync;
+    use crate::base::session::GateDecision;
+    use crate::base::stdx::time::{Instant, Wall};
     use crate::server::persistence::aof::queue::Item;
     use crate::server::{Action, Input};
-    use crate::session::GateDecision;
-    use crate::stdx::time::{Instant, Wall};
     use std::task::Waker;
 
     fn at(ms: u64) -> Now {
@@ -477,9 +477,9 @@ mod tests {
 
     mod flushall {
         use super::*;
-        use crate::resp::{Batch, Limits, Parser, encode};
-        use crate::session::SessionId;
-        use crate::session::{Outbox, Stop};
+        use crate::base::resp::{Batch, Limits, Parser, encode};
+        use crate::base::session::SessionId;
+        use crate::base::session::{Outbox, Stop};
         use std::net::{Ipv4Addr, SocketAddr};
 
         struct Fixture {

@@ -2,16 +2,16 @@
 //! watchers and blocked sessions. Runs once per command, after its handler.
 
 use super::Server;
-use crate::commands::effects::Note;
-use crate::commands::notify::{Event, Events, ExecutedWrite};
-use crate::commands::{Effects, Propagate};
-use crate::config::server::notify::{self, GENERIC, MISSED, NEW};
-use crate::model::carrier::StateRecord;
-use crate::resp::Argv;
+use crate::base::config::server::notify::{self, GENERIC, MISSED, NEW};
+use crate::base::model::carrier::StateRecord;
+use crate::base::resp::Argv;
+use crate::base::stdx::time::Now;
+use crate::data::commands::effects::Note;
+use crate::data::commands::notify::{Event, Events, ExecutedWrite};
+use crate::data::commands::{Effects, Propagate};
+use crate::data::store::keyspace::ExpiredFields;
 use crate::server::pipeline::capture::{Captured, TO_AOF, TO_REPLICAS};
 use crate::server::pipeline::notify::publish_event;
-use crate::stdx::time::Now;
-use crate::store::keyspace::ExpiredFields;
 
 impl Server {
     /// Applies the effects of the command `argv` that just ran in `db`.

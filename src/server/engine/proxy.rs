@@ -2,17 +2,18 @@
 //! with the effects that it covers.
 
 use super::Server;
-use crate::commands::CommandError;
-use crate::model::carrier::StateRecord;
-use crate::resp::Writer;
-use crate::resp::proxy::{Notice, Request, RequestError};
-use crate::resp::spec::{MAY_REPLICATE, RUNS_SCRIPT, WRITE};
-use crate::server::completion::{Completions, Established, Resume};
-use crate::server::shared::table::{CommandId, Run};
-use crate::server::{CompletionBugs, proxied};
-use crate::session::outbox::Hold;
-use crate::session::{Close, Session, SessionId};
-use crate::stdx::time::Now;
+use crate::base::model::carrier::StateRecord;
+use crate::base::resp::Writer;
+use crate::base::resp::proxy::{Notice, Request, RequestError};
+use crate::base::resp::spec::{MAY_REPLICATE, RUNS_SCRIPT, WRITE};
+use crate::base::session::outbox::Hold;
+use crate::base::session::{Close, Session, SessionId};
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
+use crate::server::CompletionBugs;
+use crate::server::common::table::{CommandId, Run};
+use crate::server::proxied::link;
+use crate::server::proxied::records::{Completions, Established, Resume};
 
 pub(super) enum ProxyOutcome {
     Done(Option<Hold>),
@@ -79,7 +80,7 @@ impl Server {
             return ProxyOutcome::Done(None);
         }
         if let Some(error) = self.session_refusal(now) {
-            proxied::refuse(session, &error, &mut writer);
+            link::refuse(session, &error, &mut writer);
             return ProxyOutcome::Done(None);
         }
         if self.cx.hub.is_paused(now.mono, true) {

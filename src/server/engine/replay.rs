@@ -1,14 +1,14 @@
 //! The loading phase at startup, and running the commands of the AOF.
 
 use super::Server;
-use crate::model::carrier::StateRecord;
-use crate::rdb::{Loaded, Position};
-use crate::resp::Writer;
+use crate::base::model::carrier::StateRecord;
+use crate::base::resp::Writer;
+use crate::base::stdx::time::{Duration, Now};
+use crate::data::rdb::{Loaded, Position};
+use crate::data::store::Keyspace;
 use crate::server::persistence::aof::replay::{Replay, ReplayFault, Resolved, resolve};
 use crate::server::persistence::integrity::ShutdownPosition;
 use crate::server::persistence::loading::Progress;
-use crate::stdx::time::{Duration, Now};
-use crate::store::Keyspace;
 use std::sync::Arc;
 
 /// Tick interval while loading, when no other timers are due.
@@ -129,13 +129,13 @@ impl Server {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::server::ServerConfig;
-    use crate::model::info::InfoWriter;
-    use crate::resp::encode;
+    use crate::base::config::server::ServerConfig;
+    use crate::base::model::info::InfoWriter;
+    use crate::base::resp::encode;
+    use crate::base::stdx::time::Instant;
+    use crate::base::stdx::time::Wall;
     use crate::server::persistence::aof::replay::End;
     use crate::server::{Action, Input};
-    use crate::stdx::time::Instant;
-    use crate::stdx::time::Wall;
 
     fn now() -> Now {
         Now { mono: Instant::from_millis(1), wall: Wall(1_700_000_000_000) }

@@ -3,19 +3,19 @@
 use super::Server;
 use super::persistence::state_records;
 use super::roles::stays_connected;
-use crate::commands::{CommandError, CommandResult};
-use crate::model::shared_state;
-use crate::resp::Writer;
-use crate::resp::spec::{CommandSpec, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
+use crate::base::model::shared_state;
+use crate::base::resp::Writer;
+use crate::base::resp::spec::{CommandSpec, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
+use crate::base::session::Session;
+use crate::base::stdx::number::parse_i64;
+use crate::base::stdx::time::{Instant, Now};
+use crate::data::commands::{CommandError, CommandResult};
 use crate::server::ServerRow;
 use crate::server::replication::commands::{
     PSYNC, REPLCONF, REPLICAOF, ROLE, ReplicaOf, Resync, SLAVEOF, SYNC, WAIT,
 };
 use crate::server::replication::failover::{FAILOVER, FailoverStep};
 use crate::server::script::eval::changes_cache;
-use crate::session::Session;
-use crate::stdx::number::parse_i64;
-use crate::stdx::time::{Instant, Now};
 
 impl Server {
     pub(crate) fn tick_replication(&mut self, now: Now) {

@@ -14,17 +14,17 @@
 //! 3. Under supervision, the new epoch starts with the gate closed, and commits take the group's mode.
 
 use super::Server;
-use crate::commands::CommandResult;
-use crate::model::{Address, Epoch};
-use crate::resp::spec::{MAY_REPLICATE, READONLY, WRITE};
+use crate::base::model::{Address, Epoch};
+use crate::base::resp::spec::{MAY_REPLICATE, READONLY, WRITE};
+use crate::base::session::pause::PauseReason;
+use crate::base::session::{Session, SessionId};
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandResult;
 use crate::server::Level;
 use crate::server::admin::shutdown::ShutdownState;
 use crate::server::cluster::Cluster;
-use crate::server::supervised::Record;
-use crate::server::supervised::orders::{Order, Pending};
-use crate::session::pause::PauseReason;
-use crate::session::{Session, SessionId};
-use crate::stdx::time::Now;
+use crate::server::supervision::state::Record;
+use crate::server::supervision::state::orders::{Order, Pending};
 
 impl Server {
     /// Becomes master on a sentinel's order or on release. A failed transaction may be only partly applied at

@@ -1,7 +1,7 @@
 //! Timers: computes the next wakeup, and runs deadlines and periodic work.
 
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::server::{Level, Server};
-use crate::stdx::time::{Duration, Instant, Now};
 
 impl Server {
     /// Time of the next scheduled work.
@@ -112,13 +112,13 @@ impl Server {
             self.cx.hub.kill_where(|session| {
                 let is_exempt = session.blocked
                     || session.monitors
-                    || crate::server::proxied::is_exempt_from_timeout(&self.cx, session)
+                    || crate::server::proxied::link::is_exempt_from_timeout(&self.cx, session)
                     || self.cx.hub.waits_for_end_of_pause(session.id)
                     || self.replication.write_hold().contains(session.id)
                     || self.restore.is_holding(session.id)
                     || self.cluster.holds().contains(session.id)
                     || self.cluster.bus().is_link(session.id);
-                session.class == crate::session::Class::Normal
+                session.class == crate::base::session::Class::Normal
                     && !is_exempt
                     && now.mono.since(session.last_interaction) > timeout
             });
@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn only_slow_cycles_are_recorded() {
         let cycles = |clock: fn() -> Instant, threshold_ms: u64| {
-            let mut config = crate::config::server::ServerConfig::default();
+            let mut config = crate::base::config::server::ServerConfig::default();
             config.latency.threshold_ms = threshold_ms;
             let now = Now::at_millis(1_700_000_000_000);
             let mut server = Server::new(config, 1, now);

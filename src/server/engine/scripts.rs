@@ -1,11 +1,13 @@
 //! Runs scripts and the commands that they call.
 
 use super::Server;
-use crate::commands::CommandError;
-use crate::model::carrier::StateRecord;
-use crate::rdb::VersionCheck;
-use crate::resp::spec::{CommandSpec, Flags, MAY_REPLICATE, READONLY, STALE, WRITE};
-use crate::resp::{Argv, Protocol, Writer};
+use crate::base::model::carrier::StateRecord;
+use crate::base::resp::spec::{CommandSpec, Flags, MAY_REPLICATE, READONLY, STALE, WRITE};
+use crate::base::resp::{Argv, Protocol, Writer};
+use crate::base::session::{Close, Session, SessionId};
+use crate::base::stdx::time::{Instant, Now};
+use crate::data::commands::CommandError;
+use crate::data::rdb::VersionCheck;
 use crate::server::ServerRow;
 use crate::server::function::commands::{Caller, FCALL, FCALL_RO, FUNCTION};
 use crate::server::pipeline::capture::{Capture, Captured, TO_AOF, TO_REPLICAS};
@@ -15,8 +17,6 @@ use crate::server::script::channel::{ScriptRequest, ScriptResponse};
 use crate::server::script::eval::{EVAL, EVAL_RO, EVALSHA, EVALSHA_RO, SCRIPT, changes_cache};
 use crate::server::script::machine::{Outcome, Step};
 use crate::server::script::{self, CacheChange, Kind, Machine, Run, ScriptCall, shebang};
-use crate::session::{Close, Session, SessionId};
-use crate::stdx::time::{Instant, Now};
 use bytes::Bytes;
 use std::borrow::Cow;
 

@@ -1,12 +1,12 @@
 //! Scripting tests on a server without sockets: sandbox restrictions, side effects and long-running scripts.
 
 use super::Server;
-use crate::config::server::ServerConfig;
-use crate::config::server::compatibility::Compatibility;
-use crate::resp::{Batch, Limits, Parser, encode};
+use crate::base::config::server::ServerConfig;
+use crate::base::config::server::compatibility::Compatibility;
+use crate::base::resp::{Batch, Limits, Parser, encode};
+use crate::base::session::{Outbox, SessionId, Stop};
+use crate::base::stdx::time::{Duration, Now};
 use crate::server::{Action, Input};
-use crate::session::{Outbox, SessionId, Stop};
-use crate::stdx::time::{Duration, Now};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -220,7 +220,7 @@ fn script_that_wrote_is_unkillable_and_completes() {
 fn errors_name_script_and_line() {
     let mut fixture = Fixture::new();
     let id = fixture.connect();
-    let digest = crate::stdx::sha1::hex(b"\n\nreturn redis.call('nope')");
+    let digest = crate::base::stdx::sha1::hex(b"\n\nreturn redis.call('nope')");
     assert_eq!(
         fixture.eval(id, "\n\nreturn redis.call('nope')"),
         format!("-ERR Unknown Redis command called from script script: {digest}, on @user_script:3.\r\n")

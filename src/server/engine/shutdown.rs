@@ -1,13 +1,13 @@
 //! Carries out the steps of a shutdown.
 
 use super::Server;
-use crate::config::server::shutdown::ShutdownOptions;
+use crate::base::config::server::shutdown::ShutdownOptions;
+use crate::base::session::pause::PauseReason;
+use crate::base::stdx::time::{Duration, Now};
 use crate::server::admin::shutdown::{FAILED, SHUTDOWN, Status, Step, parse_options};
 use crate::server::persistence::integrity::ShutdownPosition;
 use crate::server::persistence::snapshot::{FinalSnapshot, Requester};
 use crate::server::{Action, Level, ServerRow};
-use crate::session::pause::PauseReason;
-use crate::stdx::time::{Duration, Now};
 
 /// Length of the write pause before exit, long enough for any final snapshot.
 const SHUTDOWN_PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -238,10 +238,10 @@ impl Server {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::server::ServerConfig;
-    use crate::resp::{Batch, Limits, Parser, encode};
+    use crate::base::config::server::ServerConfig;
+    use crate::base::resp::{Batch, Limits, Parser, encode};
+    use crate::base::session::{Outbox, Stop};
     use crate::server::Input;
-    use crate::session::{Outbox, Stop};
     use std::net::{Ipv4Addr, SocketAddr};
     use std::sync::Arc;
 

@@ -1,16 +1,16 @@
 //! Startup: creates an empty server, installs the loaded data, and determines the initial role.
 
-use crate::config::server::ServerConfig;
-use crate::model::ReplId;
-use crate::rdb::Position;
+use crate::base::config::server::ServerConfig;
+use crate::base::model::ReplId;
+use crate::base::stdx::Rng;
+use crate::base::stdx::time::Now;
+use crate::data::rdb::Position;
+use crate::data::store::Keyspace;
 use crate::server::context::Context;
 use crate::server::pipeline::permissions;
 use crate::server::replication;
-use crate::server::supervised::Record;
+use crate::server::supervision::state::Record;
 use crate::server::{Gate, Level, Server, admin, durability};
-use crate::stdx::Rng;
-use crate::stdx::time::Now;
-use crate::store::Keyspace;
 use std::sync::Arc;
 
 impl Server {
@@ -32,7 +32,7 @@ impl Server {
 
             replication,
             supervisor: Default::default(),
-            group_state: crate::server::group_state::GroupState::new(&cx),
+            group_state: crate::server::shared_state::GroupState::new(&cx),
 
             persistence: crate::server::persistence::Persistence::new(now),
             commits: durability::Commits::new(seed),
@@ -64,7 +64,7 @@ impl Server {
     }
 
     /// Installs the data set that was loaded at startup.
-    pub fn load(&mut self, now: Now, loaded: crate::rdb::Loaded) {
+    pub fn load(&mut self, now: Now, loaded: crate::data::rdb::Loaded) {
         let old = std::mem::replace(&mut self.cx.keyspace, loaded.keyspace);
         self.cx.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
         self.take_functions(&loaded.functions);
@@ -75,8 +75,8 @@ impl Server {
     }
 
     /// Options for building a keyspace outside the server: hash seed, limits and layout.
-    pub fn hash_seed(&mut self) -> crate::rdb::LoadOptions {
-        crate::rdb::LoadOptions {
+    pub fn hash_seed(&mut self) -> crate::data::rdb::LoadOptions {
+        crate::data::rdb::LoadOptions {
             seed: self.cx.keyspace.seed().secret(),
             limits: self.cx.keyspace.limits(),
             ages: self.cx.keyspace.ages_now(),

@@ -2,21 +2,21 @@
 
 use super::Server;
 use super::roles::stays_connected;
-use crate::commands::{CommandError, CommandResult};
-use crate::model::carrier::StateRecord;
-use crate::model::restore::RestoreId;
-use crate::model::{Epoch, GroupId};
-use crate::resp::Writer;
+use crate::base::model::carrier::StateRecord;
+use crate::base::model::restore::RestoreId;
+use crate::base::model::{Epoch, GroupId};
+use crate::base::resp::Writer;
+use crate::base::session::Session;
+use crate::base::stdx::time::{Instant, Now};
+use crate::data::commands::{CommandError, CommandResult};
 use crate::server::admin::memory::empty_bytes;
-use crate::server::group_state::command::{SharedCommand, Verb, is_shared_command};
-use crate::server::group_state::{Peers, check_request};
 use crate::server::restore::{job, upload};
-use crate::server::supervised::commands::{VEDETTE, is_map_command, number_at};
-use crate::server::supervised::orders::{Order, Pending};
-use crate::server::supervisor::{Request, SwitchoverWait, can_ask_for_switchover};
+use crate::server::shared_state::command::{SharedCommand, Verb, is_shared_command};
+use crate::server::shared_state::{Peers, check_request};
+use crate::server::supervision::orders::{Request, SwitchoverWait, can_ask_for_switchover};
+use crate::server::supervision::state::commands::{VEDETTE, is_map_command, number_at};
+use crate::server::supervision::state::orders::{Order, Pending};
 use crate::server::{Action, Level, ServerRow};
-use crate::session::Session;
-use crate::stdx::time::{Instant, Now};
 
 impl Server {
     fn take_order(

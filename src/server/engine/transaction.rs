@@ -1,14 +1,14 @@
 //! Runs the commands that a transaction has queued.
 
-use crate::commands::CommandError;
-use crate::resp::spec::{MAY_REPLICATE, RUNS_SCRIPT, WRITE};
-use crate::resp::{Argv, Writer};
+use crate::base::resp::spec::{MAY_REPLICATE, RUNS_SCRIPT, WRITE};
+use crate::base::resp::{Argv, Writer};
+use crate::base::session::Session;
+use crate::base::stdx::time::{Instant, Now};
+use crate::data::commands::CommandError;
 use crate::server::metrics::calls::Call;
 use crate::server::pipeline::admit::Origin;
 use crate::server::pipeline::transaction::{self, PendingExec};
 use crate::server::{Server, ServerRow};
-use crate::session::Session;
-use crate::stdx::time::{Instant, Now};
 
 pub(crate) const ROWS: &[ServerRow] = &[
     transaction::MULTI.run(|s, session, _, _, out| s.transactions.multi(session, out)),

@@ -3,15 +3,15 @@
 use super::Functions;
 use super::load::LoadBudget;
 use super::persist::with_log;
-use crate::commands::CommandError;
-use crate::rdb;
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::client::unknown_subcommand;
+use crate::base::stdx::number::parse_i64;
+use crate::data::commands::CommandError;
+use crate::data::rdb;
 use crate::server::context::Context;
 use crate::server::script::eval::{Args, split_keys};
 use crate::server::script::{Callee, Invocation, Kind, ScriptCall, Scripting};
-use crate::session::client::unknown_subcommand;
-use crate::stdx::number::parse_i64;
 use std::borrow::Cow;
 
 /// What the caller of FUNCTION may do.

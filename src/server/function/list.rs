@@ -2,10 +2,10 @@
 
 use super::Functions;
 use super::library::{Library, flag_names};
-use crate::commands::CommandError;
-use crate::resp::Writer;
+use crate::base::resp::Writer;
+use crate::base::stdx::glob;
+use crate::data::commands::CommandError;
 use crate::server::script::{Kind, Scripting};
-use crate::stdx::glob;
 
 type Done = Result<(), CommandError>;
 

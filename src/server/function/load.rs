@@ -4,10 +4,10 @@
 use super::library::Library;
 use super::register::{self, Collector, LibraryEnv};
 use super::{Functions, metadata};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::server::script::channel::{ScriptRequest, ScriptResponse};
 use crate::server::script::machine::{Outcome, Step};
 use crate::server::script::{Machine, build_for};
-use crate::stdx::time::{Duration, Instant};
 use mlua::MultiValue;
 
 /// Loading is aborted if a library takes longer than this to register its functions.

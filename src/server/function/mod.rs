@@ -15,7 +15,7 @@ mod persist;
 mod register;
 
 use super::script::{Flags, Machine};
-use crate::config::server::compatibility::Compatibility;
+use crate::base::config::server::compatibility::Compatibility;
 #[doc(hidden)]
 pub use crate::server::compat::in_function::*;
 use library::Library;

@@ -3,7 +3,7 @@
 //! environment.
 
 use super::library::{BAD_NAME, Function, is_name};
-use crate::config::server::compatibility::Compatibility;
+use crate::base::config::server::compatibility::Compatibility;
 use crate::server::script::lua::libraries::native::{Arguments, Failure, function, message};
 use crate::server::script::{CALLBACKS, Flags, set_constants};
 use mlua::{Lua, LuaString, Table, Value};

@@ -1,9 +1,9 @@
 //! Enforces `maxmemory-clients`. It runs before each request and before keys are evicted, so that a client that
 //! uses too much memory loses its connection instead of costing other clients their keys.
 
+use crate::base::session::{Session, SessionId};
 use crate::server::Level;
 use crate::server::context::Context;
-use crate::session::{Session, SessionId};
 
 /// As in Redis. A lower limit would close even the connection that tries to raise it.
 const LIMIT_BYTES_MIN: u64 = 128 << 10;

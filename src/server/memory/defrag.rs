@@ -2,12 +2,12 @@
 //!
 //! A cycle changes no data, so it also runs on replicas, during snapshots and while clients are paused.
 
-use crate::config::server::defrag::DefragConfig;
-use crate::model::info::InfoWriter;
+use crate::base::config::server::defrag::DefragConfig;
+use crate::base::model::info::InfoWriter;
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::data::store::defrag::{Cycle, DefragCounts};
 use crate::server::Action;
 use crate::server::context::Context;
-use crate::stdx::time::{Duration, Instant, Now};
-use crate::store::defrag::{Cycle, DefragCounts};
 
 /// The resolution of the server's timer. One step per period gives the shortest steps that reach the effort.
 const PERIOD: Duration = Duration::from_millis(1);
@@ -181,7 +181,7 @@ impl Defragmenter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{Str, Value};
+    use crate::data::store::{Str, Value};
 
     #[test]
     fn effort_follows_the_thresholds_and_maxmemory() {

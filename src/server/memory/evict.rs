@@ -6,17 +6,17 @@
 //! replica that ignores `maxmemory`. Slices are measured in keys, so no clock is read.
 
 use super::Memory;
-use crate::commands::CommandError;
-use crate::config::server::ServerConfig;
-use crate::config::server::memory::MemoryConfig;
+use crate::base::config::server::ServerConfig;
+use crate::base::config::server::memory::MemoryConfig;
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::data::commands::CommandError;
+use crate::data::store::access::{Lfu, Tracking};
+use crate::data::store::eviction::{Policy, Pool};
+use crate::data::store::stream::idempotence::IdempotenceSettings;
+use crate::data::store::stream::node::NodeLimits;
+use crate::data::store::{Lazy, Limits, SmallBytes};
 use crate::server::context::Context;
 use crate::server::{Action, Level};
-use crate::stdx::time::{Duration, Instant, Now};
-use crate::store::access::{Lfu, Tracking};
-use crate::store::eviction::{Policy, Pool};
-use crate::store::stream_idempotence::IdempotenceSettings;
-use crate::store::stream_node::NodeLimits;
-use crate::store::{Lazy, Limits, SmallBytes};
 
 /// Evictions per slice for each step of tenacity. At Redis's default of 10, a slice takes about 0.5 ms.
 const KEYS_PER_STEP: usize = 20;
@@ -274,7 +274,12 @@ mod tests {
         let (mut memory, mut cx) = (Memory::default(), Context::for_test());
         let now = cx.started;
         cx.config.memory.policy = "allkeys-random";
-        cx.keyspace.insert(0, b"key", crate::store::Value::Str(crate::store::Str::new(b"v")), None);
+        cx.keyspace.insert(
+            0,
+            b"key",
+            crate::data::store::Value::Str(crate::data::store::Str::new(b"v")),
+            None,
+        );
         let (db, key) = memory.choose_victim(&mut cx, now).unwrap();
         assert_eq!(memory.evict(&mut cx, db, &key), Some(b"UNLINK".as_slice()));
         memory.end_slice(&mut cx, now.mono, SliceEnd::Unfinished);

@@ -4,8 +4,8 @@
 //! only measures its duration.
 
 use super::Memory;
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::server::context::Context;
-use crate::stdx::time::{Duration, Instant, Now};
 
 /// Maximum entries examined per cycle, for keys and again for fields: each about 1 ms of work.
 pub(crate) const ROUND_ENTRIES: usize = 2000;

@@ -6,15 +6,15 @@ pub mod evict;
 pub(crate) mod expiry;
 pub(crate) mod in_flight;
 
+use crate::base::stdx::time::Now;
 use crate::server::context::Context;
-use crate::stdx::time::Now;
 use defrag::Defragmenter;
 
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     eviction: evict::Eviction,
     defrag: Defragmenter,
-    next_expiry: Option<crate::stdx::time::Instant>,
+    next_expiry: Option<crate::base::stdx::time::Instant>,
     /// Set by `DEBUG SET-ACTIVE-EXPIRE 0`.
     active_expire_off: bool,
 }

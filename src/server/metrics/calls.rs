@@ -3,12 +3,12 @@
 
 use super::Recorder;
 use super::slowlog::{Entry, shortened};
-use crate::config::server::commandlog::EntryLimits;
-use crate::model::cluster::{Slot, key_slot};
-use crate::resp::spec::{FAST, RUNS_SCRIPT, SKIP_SLOWLOG};
-use crate::server::shared::table::CommandId;
-use crate::session::{Session, SessionId};
-use crate::stdx::time::{Duration, Now, Wall};
+use crate::base::config::server::commandlog::EntryLimits;
+use crate::base::model::cluster::{Slot, key_slot};
+use crate::base::resp::spec::{FAST, RUNS_SCRIPT, SKIP_SLOWLOG};
+use crate::base::session::{Session, SessionId};
+use crate::base::stdx::time::{Duration, Now, Wall};
+use crate::server::common::table::CommandId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

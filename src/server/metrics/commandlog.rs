@@ -2,10 +2,10 @@
 
 use super::Metrics;
 use super::slowlog::{Slowlog, parse_count};
-use crate::commands::CommandError;
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
-use crate::session::client::unknown_subcommand;
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::client::unknown_subcommand;
+use crate::data::commands::CommandError;
 
 type Done = Result<(), CommandError>;
 

@@ -2,9 +2,9 @@
 //! `latency-monitor-threshold`. They are used only for reporting.
 
 use super::{Metrics, Recorder};
-use crate::model::info::InfoWriter;
-use crate::server::shared::table::{CommandId, Table};
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::base::model::info::InfoWriter;
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::server::common::table::{CommandId, Table};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Samples kept per event, as in Redis.

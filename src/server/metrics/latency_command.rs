@@ -2,11 +2,11 @@
 
 use super::Recorder;
 use super::latency::Series;
-use crate::commands::CommandError;
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
-use crate::session::client::unknown_subcommand;
-use crate::stdx::time::Now;
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::client::unknown_subcommand;
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
 use std::fmt::Write;
 
 type Done = Result<(), CommandError>;

@@ -9,10 +9,10 @@ pub(crate) mod slots;
 pub mod slowlog;
 pub mod stats;
 
-use crate::config::server::ServerConfig;
-use crate::server::shared::table::Table;
-use crate::session::{Hub, SessionId};
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::base::config::server::ServerConfig;
+use crate::base::session::{Hub, SessionId};
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::server::common::table::Table;
 
 /// What the server measures about itself.
 pub(crate) struct Metrics {

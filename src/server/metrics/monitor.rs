@@ -3,13 +3,13 @@
 //! is one branch.
 
 use super::{Metrics, Recorder};
-use crate::commands::CommandError;
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
-use crate::server::shared::table::CommandId;
-use crate::session::acl::catalogue;
-use crate::session::{Class, Outbox, Session, SessionId};
-use crate::stdx::time::Now;
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::acl::catalogue;
+use crate::base::session::{Class, Outbox, Session, SessionId};
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
+use crate::server::common::table::CommandId;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::fmt::Write;

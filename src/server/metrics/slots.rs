@@ -1,7 +1,7 @@
 //! Per-slot counters for CLUSTER SLOT-STATS.
 
 use super::calls::Call;
-use crate::model::cluster::{SLOT_COUNT, Slot};
+use crate::base::model::cluster::{SLOT_COUNT, Slot};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SlotCounters {

@@ -1,14 +1,14 @@
 //! SLOWLOG, and the log type that COMMANDLOG shares. Arguments are truncated and passwords are never stored.
 
 use super::Metrics;
-use crate::commands::CommandError;
-use crate::config::server::commandlog::EntryLimits;
-use crate::config::server::directives;
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
-use crate::session::Session;
-use crate::stdx::number::parse_i64;
-use crate::stdx::time::{Duration, Wall};
+use crate::base::config::server::commandlog::EntryLimits;
+use crate::base::config::server::directives;
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::Session;
+use crate::base::stdx::number::parse_i64;
+use crate::base::stdx::time::{Duration, Wall};
+use crate::data::commands::CommandError;
 use std::collections::VecDeque;
 
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! Counters and rates for INFO, including commandstats.
 
-use crate::server::shared::table::CommandId;
-use crate::stdx::time::{Duration, Instant};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::server::common::table::CommandId;
 use std::collections::BTreeMap;
 
 /// Maximum number of distinct error codes that are counted.

@@ -5,11 +5,11 @@
 //! in themselves, and only the [`ShutdownPosition`] reveals them.
 
 use super::Persistence;
-use crate::model::{Epoch, Offset, ReplId};
-use crate::rdb::Position;
+use crate::base::model::{Epoch, Offset, ReplId};
+use crate::data::rdb::Position;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
-use crate::server::supervised::AssignedRole;
+use crate::server::supervision::state::AssignedRole;
 
 const HEAD: &str = "vedette-position 1\n";
 

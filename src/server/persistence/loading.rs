@@ -2,12 +2,12 @@
 //! work runs. The I/O layer reads the files and reports its progress.
 
 use super::Persistence;
-use crate::config::server::ServerConfig;
-use crate::model::info::InfoWriter;
-use crate::rdb::Position;
+use crate::base::config::server::ServerConfig;
+use crate::base::model::info::InfoWriter;
+use crate::base::stdx::time::Now;
+use crate::data::rdb::Position;
+use crate::data::store::Keyspace;
 use crate::server::context::Context;
-use crate::stdx::time::Now;
-use crate::store::Keyspace;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -7,11 +7,11 @@ pub mod loading;
 mod report;
 pub mod snapshot;
 
-use crate::commands::CommandError;
-use crate::config::server::ServerConfig;
-use crate::model::persistence::Persistence as Kind;
-use crate::rdb::RdbWriteOptions;
-use crate::stdx::time::Now;
+use crate::base::config::server::ServerConfig;
+use crate::base::model::persistence::Persistence as Kind;
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
+use crate::data::rdb::RdbWriteOptions;
 use aof::Aof;
 use snapshot::Snapshot;
 

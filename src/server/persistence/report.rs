@@ -1,9 +1,9 @@
 //! The Persistence section of INFO.
 
 use super::Persistence;
-use crate::model::info::InfoWriter;
+use crate::base::model::info::InfoWriter;
+use crate::base::stdx::time::Now;
 use crate::server::context::Context;
-use crate::stdx::time::Now;
 
 impl Persistence {
     pub(crate) fn info(&self, cx: &Context, now: Now, out: &mut InfoWriter) {

@@ -2,21 +2,21 @@
 //! client requests, commands queued in MULTI and commands called by scripts. The first failing check
 //! determines the error.
 
-use crate::commands::CommandError;
-use crate::model::Address;
-use crate::resp::command::Command;
-use crate::resp::spec::{
+use crate::base::model::Address;
+use crate::base::resp::command::Command;
+use crate::base::resp::spec::{
     ALLOW_BUSY, DENYOOM, Flags, KEY_PATTERNS, MAY_REPLICATE, NO_SCRIPT, READONLY, STALE, WRITE,
 };
+use crate::base::session::acl::Denied;
+use crate::base::session::client::unknown_subcommand;
+use crate::base::session::{Hub, Session, subscribe, unsupported};
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
 use crate::server::cluster::routing::CLUSTER_DOWN;
+use crate::server::common::table::{CommandId, LookupError};
 use crate::server::context::Context;
 use crate::server::memory::Memory;
 use crate::server::replication::Replicator;
-use crate::server::shared::table::{CommandId, LookupError};
-use crate::session::acl::Denied;
-use crate::session::client::unknown_subcommand;
-use crate::session::{Hub, Session, subscribe, unsupported};
-use crate::stdx::time::Now;
 
 /// Maximum argument bytes quoted in an unknown-command error.
 const ECHO_BYTES_MAX: usize = 128;

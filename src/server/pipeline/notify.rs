@@ -1,8 +1,8 @@
 //! Keyspace notifications.
 
-use crate::config::server::notify::{Classes, KEYEVENT, KEYSPACE};
+use crate::base::config::server::notify::{Classes, KEYEVENT, KEYSPACE};
+use crate::base::session::Class;
 use crate::server::context::Context;
-use crate::session::Class;
 
 /// Publishes a keyspace event if its class is enabled.
 pub(crate) fn publish_event(cx: &Context, class: Classes, event: &str, db: usize, key: &[u8]) {

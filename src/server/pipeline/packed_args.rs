@@ -1,6 +1,6 @@
 //! A command's arguments packed into one buffer, because a script may call hundreds of thousands of commands.
 
-use crate::resp::Argv;
+use crate::base::resp::Argv;
 use smallvec::SmallVec;
 
 #[derive(Debug, Default)]

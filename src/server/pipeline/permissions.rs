@@ -1,9 +1,9 @@
 //! Gives the ACL the names and key positions of the data server's commands.
 
-use crate::commands::CommandError;
-use crate::resp::command::Command;
-use crate::session::PortCallbacks;
-use crate::session::acl::catalogue;
+use crate::base::resp::command::Command;
+use crate::base::session::PortCallbacks;
+use crate::base::session::acl::catalogue;
+use crate::data::commands::CommandError;
 
 /// Looks up a command for callbacks that have no command table.
 fn find(name: &[u8]) -> Option<&'static Command> {

@@ -1,11 +1,11 @@
 //! Prefetches keyspace memory for requests that arrive together: from several clients, in a pipeline, or from
 //! a master. It has no effect on state or results.
 
-use crate::resp::Batch;
-use crate::resp::peek::first_args;
+use crate::base::resp::Batch;
+use crate::base::resp::peek::first_args;
+use crate::base::session::SessionId;
+use crate::data::store::AHEAD_MAX;
 use crate::server::context::Context;
-use crate::session::SessionId;
-use crate::store::AHEAD_MAX;
 
 /// Arguments inspected: the command name, the key, and a member that may follow its score.
 const PREFETCH_ARGS: usize = 4;

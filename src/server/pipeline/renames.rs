@@ -1,7 +1,7 @@
 //! `rename-command`: aliases that clients and scripts use instead of a command's original name. The original
 //! name is restored before admission, so ACL rules, replicas and the AOF never see an alias.
 
-use crate::server::shared::table::Table;
+use crate::server::common::table::Table;
 use std::collections::BTreeMap;
 
 /// Maps a lowercase name to the original command name, or to `None` if the name is disabled.

@@ -3,20 +3,20 @@
 
 use super::admit::Rejection;
 use super::transaction::{Transactions, bypasses_queue};
-use crate::commands::CommandError;
-use crate::model::cluster::{Slot, key_slot};
-use crate::resp::Argv;
-use crate::resp::command::keys::flags::NOT_KEY;
-use crate::resp::spec::{Flags, KEY_1, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
+use crate::base::model::cluster::{Slot, key_slot};
+use crate::base::resp::Argv;
+use crate::base::resp::command::keys::flags::NOT_KEY;
+use crate::base::resp::spec::{Flags, KEY_1, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
+use crate::base::session::Session;
+use crate::base::stdx::number::parse_i64;
+use crate::data::commands::CommandError;
 use crate::server::cluster::Cluster;
 use crate::server::cluster::commands::reads_map;
 use crate::server::cluster::routing::{Access, Lease};
+use crate::server::common::table::{CommandId, Entry};
 use crate::server::context::Context;
-use crate::server::proxied::slots::routing_slot;
+use crate::server::proxied::link::slots::routing_slot;
 use crate::server::replication::Replicator;
-use crate::server::shared::table::{CommandId, Entry};
-use crate::session::Session;
-use crate::stdx::number::parse_i64;
 
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 const NON_LOCAL_KEY: &str = "ERR Script attempted to access a non local key in a cluster node";

@@ -1,15 +1,15 @@
 //! MULTI, EXEC, DISCARD, WATCH, UNWATCH. Queued commands were admitted when they were queued; EXEC is
 //! admitted with the flags of all of them.
 
-use crate::commands::CommandError;
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::memory::watch_bytes;
+use crate::base::session::{Session, SessionId};
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
+use crate::data::store::Keyspace;
+use crate::server::common::table::CommandId;
 use crate::server::context::Context;
-use crate::server::shared::table::CommandId;
-use crate::session::memory::watch_bytes;
-use crate::session::{Session, SessionId};
-use crate::stdx::time::Now;
-use crate::store::Keyspace;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 type Done = Result<(), CommandError>;

@@ -5,13 +5,13 @@ use super::stream::Stream;
 use super::waits::Waits;
 use super::write_hold::WriteHold;
 use super::{Replicator, Role, Settings, Upstream};
-use crate::commands::CommandError;
-use crate::config::server::ServerConfig;
-use crate::model::{Durability, Offset};
-use crate::resp::Writer;
-use crate::server::supervised::Supervision;
-use crate::session::SessionId;
-use crate::stdx::time::{Instant, Now};
+use crate::base::config::server::ServerConfig;
+use crate::base::model::{Durability, Offset};
+use crate::base::resp::Writer;
+use crate::base::session::SessionId;
+use crate::base::stdx::time::{Instant, Now};
+use crate::data::commands::CommandError;
+use crate::server::supervision::state::Supervision;
 
 impl Replicator {
     pub(crate) fn role(&self) -> &Role {
@@ -93,7 +93,7 @@ impl Replicator {
         self.state.cancel_wait(id)
     }
 
-    pub(crate) fn position(&self) -> Option<crate::rdb::Position> {
+    pub(crate) fn position(&self) -> Option<crate::data::rdb::Position> {
         self.state.position()
     }
 

@@ -8,13 +8,13 @@ use super::apply_error::{command_name, describe_reply, is_conditional_write, is_
 use super::foreign::{ClusterRecord, UnsupportedWrite, describe_unsupported_payload};
 use super::upstream::LinkFault;
 use super::{Replicator, Role, Upstream};
-use crate::model::{Durability, Offset};
-use crate::resp::{Argv, Batch, Parser};
+use crate::base::model::{Durability, Offset};
+use crate::base::resp::{Argv, Batch, Parser};
+use crate::base::stdx::number::parse_i64;
+use crate::base::stdx::time::Now;
+use crate::data::store::{Keyspace, NoDatabase};
+use crate::server::common::table::{CommandId, Run};
 use crate::server::context::Context;
-use crate::server::shared::table::{CommandId, Run};
-use crate::stdx::number::parse_i64;
-use crate::stdx::time::Now;
-use crate::store::{Keyspace, NoDatabase};
 
 /// Result of passing stream bytes to the engine, for the link task to act on.
 #[derive(Debug, Default, PartialEq, Eq)]

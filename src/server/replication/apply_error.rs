@@ -2,7 +2,7 @@
 //!
 //! The description goes to INFO, and from there to events and webhooks. It never contains a key or a value.
 
-use crate::rdb::RdbError;
+use crate::data::rdb::RdbError;
 
 const NAME_BYTES_MAX: usize = 32;
 

@@ -1,15 +1,15 @@
 //! What a sentinel's order changes in replication: the epoch, the assigned role and the write lease.
 
 use super::Replicator;
-use crate::commands::CommandError;
-use crate::model::{Address, Epoch, GroupId};
-use crate::resp::Writer;
+use crate::base::model::{Address, Epoch, GroupId};
+use crate::base::resp::Writer;
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
 use crate::server::Level;
 use crate::server::context::Context;
-use crate::server::supervised::commands::MEMBERS_MAX;
-use crate::server::supervised::orders::{Order, Pending};
-use crate::server::supervised::{AssignedRole, Grant, GroupIdentity, Record};
-use crate::stdx::time::Now;
+use crate::server::supervision::state::commands::MEMBERS_MAX;
+use crate::server::supervision::state::orders::{Order, Pending};
+use crate::server::supervision::state::{AssignedRole, Grant, GroupIdentity, Record};
 
 impl Replicator {
     /// Takes what every order carries. Returns false if the rest of the order is already in effect.
@@ -96,7 +96,7 @@ impl Replicator {
 
     /// Starts this server's epoch as master, with no write lease yet.
     fn enter_master(&mut self, cx: &mut Context, group: &str, epoch: Epoch) {
-        let fresh_id = crate::model::ReplId::random(&mut cx.rng);
+        let fresh_id = crate::base::model::ReplId::random(&mut cx.rng);
         self.state.supervision.enter(group, epoch, AssignedRole::Master);
         self.state.stream.activate(|| fresh_id);
         self.state.synced = true;

@@ -1,7 +1,7 @@
 //! The replication backlog: the most recent bytes of the stream, kept for partial resynchronization. Blocks
 //! are allocated on demand, so growth neither copies data nor leaves outgrown buffers behind.
 
-use crate::model::Offset;
+use crate::base::model::Offset;
 use std::collections::VecDeque;
 
 const BLOCK_BYTES: usize = 64 << 10;

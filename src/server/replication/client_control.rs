@@ -1,10 +1,10 @@
 //! How the CLIENT command applies to a replica's link to its master, which is not a client connection.
 
 use super::{Replicator, Role};
+use crate::base::session::Session;
+use crate::base::stdx::time::Now;
 use crate::server::Action;
 use crate::server::context::Context;
-use crate::session::Session;
-use crate::stdx::time::Now;
 
 impl Replicator {
     /// Whether this session's pause was meant for the master that this server no longer is. On a lossy network it

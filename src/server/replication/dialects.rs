@@ -5,10 +5,10 @@
 //! and each attempt costs a snapshot.
 
 use super::replica::Replica;
-use crate::model::Address;
-use crate::rdb::Dialect;
-use crate::stdx::time::{Duration, Instant};
-use crate::store::FormatNeeds;
+use crate::base::model::Address;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::data::rdb::Dialect;
+use crate::data::store::FormatNeeds;
 use std::collections::VecDeque;
 
 const BACKOFF_FIRST: Duration = Duration::from_secs(2);

@@ -5,11 +5,11 @@
 //! even if the link does not. Until then the server answers LOADING, keeps its role, and leaves its files unchanged.
 
 use super::Replicator;
-use crate::config::server::sync::ChannelConfig;
-use crate::model::{Offset, ReplId};
+use crate::base::config::server::sync::ChannelConfig;
+use crate::base::model::{Offset, ReplId};
+use crate::data::store::Keyspace;
 use crate::server::Level;
 use crate::server::context::Context;
-use crate::store::Keyspace;
 use std::path::PathBuf;
 
 /// A second copy of less than this costs too little to stop serving reads for it.

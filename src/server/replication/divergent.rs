@@ -6,10 +6,10 @@
 //! an up-to-date snapshot is kept instead; otherwise they are reported as lost. This module does no file I/O.
 
 use super::Replicator;
-use crate::model::{Offset, ReplId};
-use crate::resp::{Batch, Limits, Parser, encode};
+use crate::base::model::{Offset, ReplId};
+use crate::base::resp::{Batch, Limits, Parser, encode};
+pub use crate::server::common::master::Fork;
 use crate::server::context::Context;
-pub use crate::server::shared::master::Fork;
 use crate::server::{Action, Level};
 
 /// The source of the divergent writes to save.

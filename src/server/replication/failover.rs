@@ -7,16 +7,16 @@
 
 use super::handshake::Fault;
 use super::{Replicator, Role, replicas::Replicas};
-use crate::commands::CommandError;
-use crate::model::{Address, Offset};
-use crate::resp::command::prelude::*;
+use crate::base::model::{Address, Offset};
+use crate::base::resp::command::prelude::*;
+use crate::base::session::pause::PauseReason;
+use crate::base::stdx::number::parse_i64;
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::data::commands::CommandError;
 use crate::server::Level;
 #[doc(hidden)]
 pub use crate::server::compat::in_replication_failover::*;
 use crate::server::context::Context;
-use crate::session::pause::PauseReason;
-use crate::stdx::number::parse_i64;
-use crate::stdx::time::{Duration, Instant, Now};
 
 type Done = Result<(), CommandError>;
 

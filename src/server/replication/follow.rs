@@ -8,15 +8,15 @@ use super::Replicator;
 use super::apply_error::{describe_snapshot, describe_snapshot_with_key};
 use super::handshake::{HandshakeParams, Membership};
 use super::upstream::{LinkFault, LinkPhase};
-use crate::config::server::ServerConfig;
-use crate::model::{Address, Offset, ReplId};
-use crate::rdb::RdbError;
-use crate::resp::Parser;
+use crate::base::config::server::ServerConfig;
+use crate::base::model::{Address, Offset, ReplId};
+use crate::base::resp::Parser;
+use crate::base::stdx::text::one_line;
+use crate::base::stdx::time::{Duration, Now};
+use crate::data::rdb::RdbError;
+use crate::data::store::Keyspace;
 use crate::server::Level;
 use crate::server::context::Context;
-use crate::stdx::text::one_line;
-use crate::stdx::time::{Duration, Now};
-use crate::store::Keyspace;
 
 /// A new link waits for the load that an earlier one began.
 const LOAD_POLL: Duration = Duration::from_millis(50);

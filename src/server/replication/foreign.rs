@@ -2,9 +2,9 @@
 //! to clients: the records of their slot migration, and writes to data types that are not supported.
 
 use super::apply_error::command_name;
-use crate::model::cluster::{SLOT_COUNT, Slot};
-use crate::rdb::{PayloadRefusal, display_key};
-use crate::stdx::number::parse_i64;
+use crate::base::model::cluster::{SLOT_COUNT, Slot};
+use crate::base::stdx::number::parse_i64;
+use crate::data::rdb::{PayloadRefusal, display_key};
 
 const VECTOR_SET_WRITES: &[&str] = &["vadd", "vrem", "vsetattr"];
 const ARRAY_WRITES: &[&str] = &["ardel", "ardelrange", "arinsert", "armset", "arring", "arseek", "arset"];

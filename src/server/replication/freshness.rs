@@ -1,8 +1,8 @@
 //! Maps replication offsets to the times they were produced. An acknowledged offset then proves that the
 //! replica was still following at that time.
 
-use crate::model::Offset;
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::Offset;
+use crate::base::stdx::time::{Duration, Instant};
 use std::collections::VecDeque;
 
 /// Older timestamps are too old to support a lease.

@@ -10,16 +10,16 @@
 use super::rdb_transfer::{CHUNK_BYTES_MAX, MARK_BYTES, SyncSnapshot};
 use super::replica::{Phase, Replica, WithoutKeys};
 use super::{Replicator, Role};
-use crate::commands::CommandError;
-use crate::model::Address;
-use crate::model::carrier::StateRecord;
-use crate::rdb::{RdbWriteOptions, RdbWriter};
+use crate::base::model::Address;
+use crate::base::model::carrier::StateRecord;
+use crate::base::session::SessionId;
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
+use crate::data::rdb::{RdbWriteOptions, RdbWriter};
+use crate::data::store::{SliceSize, SnapshotSink};
 use crate::server::Level;
+use crate::server::common::pacer::{Pacer, SyncProgress};
 use crate::server::context::Context;
-use crate::server::shared::pacer::{Pacer, SyncProgress};
-use crate::session::SessionId;
-use crate::stdx::time::Now;
-use crate::store::{SliceSize, SnapshotSink};
 use bytes::Bytes;
 use std::any::Any;
 

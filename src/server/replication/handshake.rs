@@ -3,14 +3,14 @@
 
 use super::disk_load::SyncOptions;
 use super::snapshot_channel::ChannelProtocol;
-use crate::config::Secret;
-use crate::model::shared_state::{self, Revision};
-use crate::model::{Address, Epoch, Offset, ReplId, RunId};
-use crate::resp::RedisError;
-use crate::resp::encode::auth_command;
+use crate::base::config::Secret;
+use crate::base::model::shared_state::{self, Revision};
+use crate::base::model::{Address, Epoch, Offset, ReplId, RunId};
+use crate::base::resp::RedisError;
+use crate::base::resp::encode::auth_command;
 #[doc(hidden)]
 pub use crate::server::compat::in_replication_handshake::*;
-use crate::server::supervised::GroupIdentity;
+use crate::server::supervision::state::GroupIdentity;
 use std::net::IpAddr;
 
 /// Followed by the node ID. A master that does not know a capability ignores it.
@@ -369,7 +369,7 @@ impl Handshake {
     fn capabilities(&mut self) -> Outcome {
         self.step = Step::Capabilities;
         let node = self.cluster_node_id.as_ref().map(|id| format!("{CLUSTER_NODE_CAPABILITY}{id}"));
-        let rdb = format!("{RDB_VERSION_CAPABILITY}{}", crate::rdb::VERSION_READ_MAX);
+        let rdb = format!("{RDB_VERSION_CAPABILITY}{}", crate::data::rdb::VERSION_READ_MAX);
         let mut command = vec!["REPLCONF", "capa", "eof", "capa", "psync2", "capa", &rdb];
         command.extend(["capa", super::restore_marker::CAPABILITY, "capa", super::records::CAPABILITY]);
         command.extend(node.iter().flat_map(|node| ["capa", node]));

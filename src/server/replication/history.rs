@@ -1,9 +1,9 @@
 //! The replication position that a server may claim for the data in its files.
 
 use super::{ModifiedFiles, Replicator, Role};
-use crate::model::ReplId;
-use crate::model::safeguard::Safeguard;
-use crate::rdb::Position;
+use crate::base::model::ReplId;
+use crate::base::model::safeguard::Safeguard;
+use crate::data::rdb::Position;
 use crate::server::Level;
 use crate::server::context::Context;
 

@@ -5,13 +5,13 @@
 //! the sentinels are missing and its data is current.
 
 use super::Replicator;
-use crate::commands::CommandError;
-use crate::config::server::ServerConfig;
-use crate::model::Address;
+use crate::base::config::server::ServerConfig;
+use crate::base::model::Address;
+use crate::base::session::{Class, Session, SessionId};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::data::commands::CommandError;
 use crate::server::Level;
 use crate::server::context::Context;
-use crate::session::{Class, Session, SessionId};
-use crate::stdx::time::{Duration, Instant};
 
 /// A working replica acknowledges at least once a second.
 const REPLICA_SILENCE_MIN: Duration = Duration::from_secs(2);

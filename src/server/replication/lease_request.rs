@@ -5,11 +5,11 @@
 //! current LEASE reply, so that the grant has a fresh timestamp to echo. It is repeated until the lease is extended.
 
 use super::Replicator;
-use crate::model::lease;
-use crate::resp::{Protocol, Writer};
+use crate::base::model::lease;
+use crate::base::resp::{Protocol, Writer};
+use crate::base::session::Class;
+use crate::base::stdx::time::Instant;
 use crate::server::context::Context;
-use crate::session::Class;
-use crate::stdx::time::Instant;
 use bytes::Bytes;
 
 /// The first element of the push message.

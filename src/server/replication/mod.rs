@@ -48,15 +48,15 @@ pub mod waits;
 mod write_hold;
 
 use super::Gate;
-use crate::commands::CommandError;
-use crate::config::server::ServerConfig;
-use crate::model::{Address, Durability, Offset, ReplId, lease};
+use crate::base::config::server::ServerConfig;
+use crate::base::model::{Address, Durability, Offset, ReplId, lease};
+use crate::base::session::SessionId;
+use crate::base::stdx::Rng;
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::data::commands::CommandError;
 #[doc(hidden)]
 pub use crate::server::compat::in_replication::*;
 use crate::server::context::Context;
-use crate::session::SessionId;
-use crate::stdx::Rng;
-use crate::stdx::time::{Duration, Instant, Now};
 use smallvec::SmallVec;
 pub use state::{Replication, Settings};
 use std::sync::Arc;
@@ -99,7 +99,7 @@ pub(crate) struct Replicator {
     /// This server is shutting down, so sentinels must not choose it in a planned switchover.
     is_stopping: bool,
     /// The offset just before the last restore marker in the stream.
-    restore_marker_at: Option<crate::model::Offset>,
+    restore_marker_at: Option<crate::base::model::Offset>,
 }
 
 /// State for serving replicas and clients as a master.

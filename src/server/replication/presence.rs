@@ -8,7 +8,7 @@
 //! announcement ends with the first role assignment.
 
 use super::{Replication, Replicator, Role};
-use crate::model::Address;
+use crate::base::model::Address;
 use crate::server::context::Context;
 use crate::server::{Action, Level};
 use std::collections::BTreeMap;

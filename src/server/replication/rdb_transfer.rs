@@ -4,7 +4,7 @@
 //! replica that stops reading is disconnected after `repl-timeout`, so it cannot stall the snapshot.
 
 use super::replica::{OutputLimit, Phase, Replica};
-use crate::model::Offset;
+use crate::base::model::Offset;
 use crate::server::memory::in_flight::Transit;
 use bytes::Bytes;
 use std::collections::VecDeque;

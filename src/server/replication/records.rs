@@ -1,8 +1,8 @@
 //! State records in the replication stream.
 
 use super::Replicator;
-use crate::model::carrier::StateRecord;
-use crate::session::SessionId;
+use crate::base::model::carrier::StateRecord;
+use crate::base::session::SessionId;
 
 /// Announced by replicas that apply state records.
 pub(super) const CAPABILITY: &str = "vedette-records";

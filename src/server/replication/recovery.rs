@@ -4,8 +4,8 @@
 //! A full sync costs the master a snapshot, and the same failure is likely to recur. The delay therefore
 //! doubles with each failure, and is reset only by a long healthy period or a different master.
 
-use crate::model::{Address, Epoch};
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::{Address, Epoch};
+use crate::base::stdx::time::{Duration, Instant};
 
 const BACKOFF_FIRST: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);

@@ -1,12 +1,12 @@
 //! State of one replica connected to this server.
 
 use super::snapshot_channel::{ChannelOptions, SnapshotChannel};
-use crate::commands::CommandError;
-use crate::model::{Address, Epoch, Offset};
-use crate::rdb::Dialect;
-use crate::server::supervised::GroupIdentity;
-use crate::session::{Close, Outbox, SessionId};
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::{Address, Epoch, Offset};
+use crate::base::session::{Close, Outbox, SessionId};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::data::commands::CommandError;
+use crate::data::rdb::Dialect;
+use crate::server::supervision::state::GroupIdentity;
 use bytes::Bytes;
 use std::sync::Arc;
 

@@ -4,13 +4,13 @@ use super::dialects::{Reads, Refusal, Refusals};
 use super::freshness::Freshness;
 use super::rdb_transfer::SyncSnapshot;
 use super::replica::{OutputLimit, Phase, Progress, Replica};
-use crate::model::{Address, Epoch, Offset};
-use crate::rdb::Dialect;
+use crate::base::model::{Address, Epoch, Offset};
+use crate::base::session::{Outbox, SessionId};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::data::rdb::Dialect;
+use crate::data::store::FormatNeeds;
 #[doc(hidden)]
 pub use crate::server::compat::in_replication_replicas::*;
-use crate::session::{Outbox, SessionId};
-use crate::stdx::time::{Duration, Instant};
-use crate::store::FormatNeeds;
 use bytes::Bytes;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;

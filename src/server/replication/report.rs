@@ -2,12 +2,12 @@
 
 use super::upstream::LinkPhase;
 use super::{ModifiedFiles, Replication, Replicator, Role, Settings};
-use crate::config::server::ServerConfig;
-use crate::model::info::InfoWriter;
-use crate::resp::Writer;
-use crate::server::supervised::LeaseSource;
-use crate::server::supervised::record::list;
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::base::config::server::ServerConfig;
+use crate::base::model::info::InfoWriter;
+use crate::base::resp::Writer;
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::server::supervision::state::LeaseSource;
+use crate::server::supervision::state::record::list;
 
 /// Protocol extensions that a sentinel may use with this server.
 const CAPABILITIES: &str = "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify,restore,shared-state,proxy";
@@ -43,7 +43,7 @@ impl Replicator {
             out.field("vedette_announced_host", host);
         }
         if let Some(reason) = write_refusal {
-            out.field(crate::model::server_fault::INFO_FIELD, reason);
+            out.field(crate::base::model::server_fault::INFO_FIELD, reason);
         }
         let refused =
             Vec::from_iter(self.state.replicas.with_other_group_id(now.mono).map(ToString::to_string));

@@ -2,8 +2,8 @@
 //! data set changes. A replica that does not know it could skip it and keep the old data, so it never gets one.
 
 use super::Replicator;
-use crate::model::carrier::StateRecord;
-use crate::model::restore::RestoreId;
+use crate::base::model::carrier::StateRecord;
+use crate::base::model::restore::RestoreId;
 use crate::server::context::Context;
 
 pub(super) const CAPABILITY: &str = "vedette-restore";

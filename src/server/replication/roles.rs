@@ -3,13 +3,13 @@
 use super::recovery::Recovery;
 use super::replica::Replica;
 use super::{Replicator, Role, Upstream};
-use crate::config::server::ServerConfig;
-use crate::model::{Address, Durability, ReplId};
+use crate::base::config::server::ServerConfig;
+use crate::base::model::{Address, Durability, ReplId};
+use crate::base::session::{Class, Session, SessionId};
+use crate::base::stdx::Rng;
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::server::context::Context;
 use crate::server::{Action, Level};
-use crate::session::{Class, Session, SessionId};
-use crate::stdx::Rng;
-use crate::stdx::time::{Duration, Instant, Now};
 
 /// Maximum time for which clients of a fenced master stay connected while waiting for the new master.
 const DISCONNECT_DELAY_MAX: Duration = Duration::from_secs(1);
@@ -21,7 +21,7 @@ const READER_DISCONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// A random uuid, version 4.
 pub fn new_uuid(rng: &mut Rng) -> String {
-    crate::model::ids::node_uuid(rng)
+    crate::base::model::ids::node_uuid(rng)
 }
 
 impl Replicator {
@@ -168,7 +168,7 @@ impl Replicator {
 mod tests {
     #[test]
     fn uuid_has_version_4_format() {
-        let uuid = super::new_uuid(&mut crate::stdx::Rng::with_seed(1));
+        let uuid = super::new_uuid(&mut crate::base::stdx::Rng::with_seed(1));
         let parts: Vec<usize> = uuid.split('-').map(str::len).collect();
         assert_eq!(parts, [8, 4, 4, 4, 12]);
         assert_eq!(&uuid[14..15], "4");

@@ -6,9 +6,9 @@
 use super::Replicator;
 use super::commands::Resync;
 use super::replica::{OutputLimit, Phase, Replica};
-use crate::commands::CommandError;
-use crate::config::server::sync::ChannelConfig;
-use crate::session::{Class, Outbox, Session, SessionId};
+use crate::base::config::server::sync::ChannelConfig;
+use crate::base::session::{Class, Outbox, Session, SessionId};
+use crate::data::commands::CommandError;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -128,9 +128,9 @@ impl Replicator {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resp::{Protocol, Writer};
+    use crate::base::resp::{Protocol, Writer};
+    use crate::base::stdx::time::{Duration, Now};
     use crate::server::context::Context;
-    use crate::stdx::time::{Duration, Now};
 
     fn psync(
         cx: &mut Context,

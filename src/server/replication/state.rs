@@ -5,16 +5,16 @@ use super::stream::Stream;
 use super::{
     READ_ONLY, Role, Upstream, divergent, failover, freshness, presence, rdb_transfer, replicas, roles, waits,
 };
-use crate::commands::CommandError;
-use crate::config::server::ServerConfig;
-use crate::model::{Offset, ReplId};
+use crate::base::config::server::ServerConfig;
+use crate::base::model::{Offset, ReplId};
+use crate::base::session::SessionId;
+use crate::base::stdx::Rng;
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::data::commands::CommandError;
 use crate::server::Gate;
+use crate::server::common::pacer::Pacer;
 use crate::server::memory::in_flight::Transit;
-use crate::server::shared::pacer::Pacer;
-use crate::server::supervised::{self, AssignedRole, Supervision};
-use crate::session::SessionId;
-use crate::stdx::Rng;
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::server::supervision::state::{self, AssignedRole, Supervision};
 use std::sync::Arc;
 
 /// The replication settings from the server configuration.
@@ -91,7 +91,7 @@ pub struct Replication {
     /// Incremented whenever the link is reconfigured. Calls from older link tasks are rejected.
     pub generation: u64,
     /// Always empty. The server keeps its pending orders in the `Supervisor`.
-    pub orders: supervised::commands::Orders,
+    pub orders: state::commands::Orders,
     /// Held requests may be able to run, for example because the lease was extended since the last tick.
     pub(super) is_retry_due: bool,
     pub(super) gate: Arc<Gate>,
@@ -124,7 +124,7 @@ impl Replication {
             restored_db: 0,
             outlives_reign: false,
             generation: 0,
-            orders: supervised::commands::Orders::default(),
+            orders: state::commands::Orders::default(),
             is_retry_due: false,
             gate,
             vouched_until: Instant::ZERO,
@@ -238,8 +238,8 @@ impl Replication {
     }
 
     /// The replication position to record in a snapshot. `None` if the stream is inactive.
-    pub fn position(&self) -> Option<crate::rdb::Position> {
-        self.stream.is_active().then(|| crate::rdb::Position {
+    pub fn position(&self) -> Option<crate::data::rdb::Position> {
+        self.stream.is_active().then(|| crate::data::rdb::Position {
             replid: self.stream.replid().to_string(),
             offset: self.stream.offset(),
             stream_db: self.stream_db(),

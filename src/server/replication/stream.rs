@@ -2,8 +2,8 @@
 //! forwards them unchanged, so offsets are comparable along a replication chain.
 
 use super::backlog::Backlog;
-use crate::model::{Offset, ReplId};
-use crate::resp::encode;
+use crate::base::model::{Offset, ReplId};
+use crate::base::resp::encode;
 use crate::server::memory::in_flight::Transit;
 use bytes::{Bytes, BytesMut};
 

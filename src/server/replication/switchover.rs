@@ -4,10 +4,10 @@
 //! then keeps the replies that clients have not received yet, and their connections close only after them.
 
 use super::Replicator;
-use crate::model::safeguard::Safeguard;
+use crate::base::model::safeguard::Safeguard;
+use crate::base::session::outbox::GRACEFUL_CLOSE_MAX;
+use crate::base::stdx::time::Instant;
 use crate::server::context::Context;
-use crate::session::outbox::GRACEFUL_CLOSE_MAX;
-use crate::stdx::time::Instant;
 
 impl Replicator {
     /// Whether clients may still be receiving replies from before a planned switchover.

@@ -2,11 +2,11 @@
 //! lagging replica still learns when each write happened.
 
 use super::Replicator;
-use crate::model::Offset;
-use crate::model::cluster::SlotSet;
-use crate::model::timestamp::Timestamp;
+use crate::base::model::Offset;
+use crate::base::model::cluster::SlotSet;
+use crate::base::model::timestamp::Timestamp;
+use crate::base::stdx::time::{Duration, Instant, Now, Wall};
 use crate::server::context::Context;
-use crate::stdx::time::{Duration, Instant, Now, Wall};
 
 /// Just below the period of GETACK, whose wakeups also serve an idle master's timestamps.
 const PERIOD: Duration = Duration::from_millis(90);

@@ -4,11 +4,11 @@
 
 use super::foreign::UnsupportedWrite;
 use super::{Replication, Role};
-use crate::model::Address;
-use crate::resp::{Batch, Limits, Parser};
-use crate::session::{Outbox, Session};
-use crate::stdx::time::Instant;
-use crate::store::NoDatabase;
+use crate::base::model::Address;
+use crate::base::resp::{Batch, Limits, Parser};
+use crate::base::session::{Outbox, Session};
+use crate::base::stdx::time::Instant;
+use crate::data::store::NoDatabase;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! WAIT: clients blocked until enough replicas have acknowledged their writes.
 
-use crate::model::Offset;
-use crate::session::SessionId;
-use crate::stdx::time::Instant;
+use crate::base::model::Offset;
+use crate::base::session::SessionId;
+use crate::base::stdx::time::Instant;
 
 #[derive(Debug)]
 struct Wait {

@@ -8,11 +8,11 @@
 
 use super::Replicator;
 use super::isolation::Isolation;
-use crate::resp::spec::{CommandSpec, RUNS_SCRIPT};
+use crate::base::resp::spec::{CommandSpec, RUNS_SCRIPT};
+use crate::base::session::{Session, SessionId};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::server::Level;
 use crate::server::context::Context;
-use crate::session::{Session, SessionId};
-use crate::stdx::time::{Duration, Instant};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 

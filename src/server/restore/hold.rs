@@ -1,12 +1,12 @@
 //! Keeps clients from the data while the shards switch. Requests wait in their connections at first, and get
 //! LOADING if the switch takes long.
 
-use crate::model::safeguard::Safeguard;
-use crate::resp::spec::{READONLY, RUNS_SCRIPT, WRITE};
+use crate::base::model::safeguard::Safeguard;
+use crate::base::resp::spec::{READONLY, RUNS_SCRIPT, WRITE};
+use crate::base::session::SessionId;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::server::context::Context;
 use crate::server::pipeline::admit::{Candidate, Rejection};
-use crate::session::SessionId;
-use crate::stdx::time::{Duration, Instant};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 

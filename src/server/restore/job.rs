@@ -1,9 +1,9 @@
 //! The work of a restore that runs outside the engine: verifying an upload, and loading the staged file.
 
-use crate::model::restore::RestoreId;
-use crate::rdb::{self, LoadOptions, Loaded};
-use crate::store::Keyspace;
-use crate::store::garbage::Garbage;
+use crate::base::model::restore::RestoreId;
+use crate::data::rdb::{self, LoadOptions, Loaded};
+use crate::data::store::Keyspace;
+use crate::data::store::garbage::Garbage;
 use bytes::Bytes;
 use std::fmt;
 use std::io::Read;

@@ -7,17 +7,17 @@ mod hold;
 pub mod job;
 pub(crate) mod upload;
 
-use crate::commands::{CommandError, CommandResult};
-use crate::model::Epoch;
-use crate::model::restore::{RestoreId, ServerPhase, ServerReport};
-use crate::rdb::{Dialect, LoadOptions};
+use crate::base::model::Epoch;
+use crate::base::model::restore::{RestoreId, ServerPhase, ServerReport};
+use crate::base::session::SessionId;
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::data::commands::{CommandError, CommandResult};
+use crate::data::rdb::{Dialect, LoadOptions};
 use crate::server::context::Context;
 use crate::server::function::Functions;
 use crate::server::persistence::Persistence;
 use crate::server::pipeline::admit::{Candidate, Rejection};
 use crate::server::{Action, Level};
-use crate::session::SessionId;
-use crate::stdx::time::{Duration, Instant, Now};
 use hold::Hold;
 use job::{DataSet, Job, LinkedBase, Load, Moved, Summary};
 

@@ -2,21 +2,21 @@
 
 use super::job::{Job, Stage, Summary};
 use super::{Current, File, Restore};
-use crate::commands::{CommandError, CommandResult};
-use crate::model::persistence::Persistence;
-use crate::model::restore::RestoreId;
-use crate::rdb::LoadOptions;
-use crate::resp::Writer;
+use crate::base::model::persistence::Persistence;
+use crate::base::model::restore::RestoreId;
+use crate::base::resp::Writer;
+use crate::base::session::Session;
+use crate::base::stdx::text::one_line;
+use crate::base::stdx::time::Now;
+use crate::data::commands::{CommandError, CommandResult};
+use crate::data::rdb::LoadOptions;
+use crate::data::store::eviction::Policy;
 use crate::server::context::Context;
 use crate::server::function::Functions;
 use crate::server::memory::evict::policy_of;
 use crate::server::persistence::configured_kind;
-use crate::server::supervised::commands::number_at;
+use crate::server::supervision::state::commands::number_at;
 use crate::server::{Action, Level};
-use crate::session::Session;
-use crate::stdx::text::one_line;
-use crate::stdx::time::Now;
-use crate::store::eviction::Policy;
 use bytes::Bytes;
 
 /// Above this, the reply to DATA waits until half of it is consumed.

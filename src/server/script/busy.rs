@@ -6,12 +6,12 @@ use super::Scripting;
 use super::channel::ScriptResponse;
 use super::machine::Step;
 use super::run::{Kind, Run};
-use crate::commands::CommandError;
-use crate::resp::Writer;
+use crate::base::resp::Writer;
+use crate::base::session::Session;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::data::commands::CommandError;
 use crate::server::Level;
 use crate::server::context::Context;
-use crate::session::Session;
-use crate::stdx::time::{Duration, Instant};
 
 /// Maximum time a resumed script holds the engine.
 const SLICE: Duration = Duration::from_millis(2);

@@ -4,7 +4,7 @@
 use super::machine::Machine;
 use super::sandbox::MEMORY_BYTES_MAX;
 use super::{lua, shebang};
-use crate::commands::CommandError;
+use crate::data::commands::CommandError;
 use mlua::RegistryKey;
 use std::collections::BTreeMap;
 

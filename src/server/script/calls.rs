@@ -3,12 +3,12 @@
 use super::channel::ScriptResponse;
 use super::sandbox::MEMORY_BYTES_MAX;
 use super::{Exchange, Run};
-use crate::model::cluster::Slot;
-use crate::resp::{Argv, Writer};
+use crate::base::model::cluster::Slot;
+use crate::base::resp::{Argv, Writer};
+use crate::server::common::table::{CommandId, LookupError, Table};
 use crate::server::context::Context;
 use crate::server::pipeline::admit::{Origin, ScriptState};
 use crate::server::pipeline::renames::Renames;
-use crate::server::shared::table::{CommandId, LookupError, Table};
 
 /// Reply buffer capacity retained between calls.
 const REPLY_BYTES_KEPT: usize = 16 << 10;
@@ -67,7 +67,7 @@ impl Run {
             return refused("ERR Wrong number of args for redis.acl_check_cmd()");
         }
         let keys = cx.table.entry(id).command.key_positions(&argv);
-        let index = crate::session::acl::catalogue::of_request(&argv);
+        let index = crate::base::session::acl::catalogue::of_request(&argv);
         let allowed = cx.hub.auth.acl.user(&self.speaker.user).is_some_and(|user| {
             user.is_unlimited() || user.check(index, &argv, keys, cx.hub.db_context(&self.speaker)).is_none()
         });

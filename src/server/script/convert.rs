@@ -9,8 +9,8 @@
 use super::lua::closure;
 use super::lua::libraries::native::text_at;
 use super::lua::stack::string_at;
-use crate::resp::{Protocol, Writer};
-use crate::stdx::number::format_f64;
+use crate::base::resp::{Protocol, Writer};
+use crate::base::stdx::number::format_f64;
 use mlua::ffi::*;
 use mlua::{Function, Lua, MultiValue, Table, Value};
 use std::borrow::Cow;

@@ -9,9 +9,9 @@
 use super::channel::{Link, ScriptRequest, ScriptResponse};
 use super::lua::closure;
 use super::lua::stack::{push_bytes, string_at};
+use crate::base::stdx::number::{format_f64, parse_f64, parse_i64};
+use crate::base::stdx::short_double;
 use crate::server::pipeline::packed_args::PackedArgs;
-use crate::stdx::number::{format_f64, parse_f64, parse_i64};
-use crate::stdx::short_double;
 use mlua::ffi::*;
 use mlua::{Function, LightUserData, Lua};
 use std::ffi::c_int;

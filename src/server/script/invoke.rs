@@ -12,7 +12,7 @@ use super::lua::block_cache::{self, BlockCache};
 use super::lua::stack::main_state;
 use super::lua::{closure, push_list, restore_hook};
 use super::sandbox::Sandbox;
-use crate::resp::{Protocol, Writer};
+use crate::base::resp::{Protocol, Writer};
 use mlua::ffi::*;
 use mlua::{Lua, RegistryKey, Value};
 use std::ffi::c_int;

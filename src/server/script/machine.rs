@@ -11,7 +11,7 @@ use super::channel::{ScriptRequest, ScriptResponse, ScriptYielder};
 use super::invoke::{Invocation, Invoker};
 use super::lua::libraries::Buffers;
 use super::sandbox::{MEMORY_BYTES_MAX, Sandbox};
-use crate::resp::{Protocol, Writer};
+use crate::base::resp::{Protocol, Writer};
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult};
 use mlua::{Function, MultiValue, Table, Value, ffi};

@@ -40,12 +40,12 @@ pub use shebang::Flags;
 
 use super::pipeline::capture;
 use super::pipeline::transaction::PendingExec;
-use crate::commands::CommandError;
-use crate::config::server::compatibility::Compatibility;
+use crate::base::config::server::compatibility::Compatibility;
+use crate::base::session::{Outbox, Session};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::data::commands::CommandError;
 #[doc(hidden)]
 pub use crate::server::compat::in_script::*;
-use crate::session::{Outbox, Session};
-use crate::stdx::time::{Duration, Instant};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 

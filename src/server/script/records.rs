@@ -1,8 +1,8 @@
 //! The script cache as state records, for replicas and data files.
 
 use super::Scripting;
-use crate::commands::CommandError;
-use crate::model::carrier::StateRecord;
+use crate::base::model::carrier::StateRecord;
+use crate::data::commands::CommandError;
 use crate::server::context::Context;
 
 /// A large cache must not push the writes that another replica still needs out of the backlog.

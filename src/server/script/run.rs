@@ -4,15 +4,15 @@ use super::channel::ScriptResponse;
 use super::invoke::Invocation;
 use super::machine::{Failure, Machine, Outcome, Step};
 use super::{Flags, Scripting};
-use crate::config::server::ServerConfig;
-use crate::model::cluster::Slot;
-use crate::resp::{Protocol, Writer};
+use crate::base::config::server::ServerConfig;
+use crate::base::model::cluster::Slot;
+use crate::base::resp::{Protocol, Writer};
+use crate::base::session::{Session, SessionId};
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::server::Level;
 use crate::server::context::Context;
 use crate::server::pipeline::capture::{Captured, TO_AOF, TO_REPLICAS};
 use crate::server::pipeline::transaction::PendingExec;
-use crate::session::{Session, SessionId};
-use crate::stdx::time::{Duration, Instant, Now};
 
 /// Capacity of the list of effects that is retained between scripts.
 const EFFECTS_KEPT: usize = 64;

@@ -5,7 +5,7 @@ use super::channel::Link;
 use super::lua::libraries;
 use super::lua::{self, ReadonlyProxies};
 use super::{api, random};
-use crate::config::server::compatibility::Compatibility;
+use crate::base::config::server::compatibility::Compatibility;
 use mlua::{Lua, LuaOptions, StdLib, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;

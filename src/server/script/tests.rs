@@ -3,7 +3,7 @@
 use super::channel::ScriptRequest;
 use super::machine::Step;
 use super::*;
-use crate::resp::{Protocol, Writer};
+use crate::base::resp::{Protocol, Writer};
 use crate::server::context::Context;
 
 #[test]

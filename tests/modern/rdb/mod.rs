@@ -10,7 +10,7 @@ use crate::replication::{follows, offset};
 use crate::support::{Peer, Process, Wire, eventually};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
-use vedette::resp::{Reply, encode};
+use vedette::base::resp::{Reply, encode};
 
 const NO_SYNC_DELAY: &[&str] = &["--repl-diskless-sync-delay", "0"];
 

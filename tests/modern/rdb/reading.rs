@@ -3,7 +3,7 @@
 use super::*;
 use crate::replication::mock_master::{MockLink, MockMaster, encoded};
 use crate::replication::{follow, info};
-use vedette::rdb::{self, RdbError};
+use vedette::data::rdb::{self, RdbError};
 
 const MANIFEST: &str =
     "file appendonly.aof.1.base.rdb seq 1 type b\nfile appendonly.aof.1.incr.aof seq 1 type i\n";
@@ -160,7 +160,7 @@ fn type_22_depends_on_the_dialect_and_expired_fields_follow_the_rules_for_keys()
     let replid = [&b"\xfa\x07repl-id\x28"[..], &[b'a'; 40]].concat();
     let fields = |file: Vec<u8>, now_ms| {
         let loaded = rdb::load(&file[..], 1, now_ms).unwrap();
-        let vedette::store::Value::Hash(hash) = loaded.keyspace.entry(0, b"h").unwrap().value() else {
+        let vedette::data::store::Value::Hash(hash) = loaded.keyspace.entry(0, b"h").unwrap().value() else {
             panic!()
         };
         (hash.len(), hash.expiry(b"a"))

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::replication::follow;
-use vedette::rdb;
+use vedette::data::rdb;
 
 const EXPIRING_FIELD: &str = "HSETEX h PXAT 4102444800000 FIELDS 1 f v";
 const IDEMPOTENT_ENTRY: &str = "XADD s IDMP producer id * f v";

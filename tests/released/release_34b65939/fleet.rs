@@ -8,11 +8,12 @@ use crate::support::{Ended, Wire, eventually, free_port, spawn_vedette};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::fs;
-use vedette::model::cluster::status::ClusterStatus;
-use vedette::model::installation::InstallationName;
-use vedette::model::{
-    explain::Explanation, settings::SettingsReport, shared_state::SharedStatus, status::Status,
-};
+use vedette::base::model::cluster::status::ClusterStatus;
+use vedette::base::model::explain::Explanation;
+use vedette::base::model::installation::InstallationName;
+use vedette::base::model::settings::SettingsReport;
+use vedette::base::model::shared_state::SharedStatus;
+use vedette::base::model::status::Status;
 
 fn run(arguments: &[&str]) -> Ended {
     let ended = Ended::of(spawn_vedette(arguments.to_vec()));

@@ -7,12 +7,12 @@ use crate::released::{assert_same_bytes, expected_variants, released_path};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use vedette::alerts::{self, Files, Target};
-use vedette::model::event::{Event, EventKind};
+use vedette::base::model::event::{Event, EventKind};
+use vedette::base::stdx::time::Wall;
+use vedette::monitoring::alerts::{self, Files, Target};
 use vedette::sentinel::fleet::peer::{PeerMessage, codec};
 use vedette::sentinel::ledger::Ledger;
 use vedette::sentinel::ledger::decision::Entry;
-use vedette::stdx::time::Wall;
 
 /// Each of these logs is replayed by a test.
 const LOGS: &[&str] = &[
@@ -82,7 +82,7 @@ fn the_raft_log_restores_the_same_ledger() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("raft.redb"), zstd::decode_all(&fixture("raft.redb.zst")[..]).unwrap())
         .unwrap();
-    let (_log, stored, identity) = vedette::disk::raft_log::open(dir.path(), 1).unwrap();
+    let (_log, stored, identity) = vedette::io::disk::raft_log::open(dir.path(), 1).unwrap();
     let (sentinel, snapshot) = (start_sentinel(stored, &identity, "").unwrap(), fixture("raft-redb.ledger"));
     assert_same_bytes("the ledger", &sentinel.ledger().encode(), &snapshot);
     assert_eq!(&Ledger::decode(&snapshot).unwrap(), sentinel.ledger());
@@ -115,7 +115,7 @@ fn an_alert_gives_the_same_webhook_body() {
     let event = replay().1.into_iter().find(|event| event.kind == EventKind::Problem).unwrap();
     let yaml = "id: 1\ndir: unused\npeers: [{ id: 1, address: '127.0.0.1:26379' }]\n\
                 webhooks: [{ name: hook, url: 'https://hook.example' }]\n";
-    let config = vedette::config::sentinel::parse(yaml).unwrap();
+    let config = vedette::base::config::sentinel::parse(yaml).unwrap();
     let target = Target::new(&config.webhooks[0], &Files::default()).unwrap();
     let body = alerts::request(&event, &target, "fleet", Wall(0)).unwrap().body;
     assert_keeps_values(&serde_json::from_slice(&body).unwrap(), &fixture_json("webhook-problem.json"));

@@ -12,8 +12,8 @@ use crate::support::{Process, Wire, eventually};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::io::{BufRead, Write};
-use vedette::model::cluster::ClusterMap;
-use vedette::resp::Reply;
+use vedette::base::model::cluster::ClusterMap;
+use vedette::base::resp::Reply;
 
 /// The script `return 7`.
 const SCRIPT: &str = "59b6ab2fbe0ee4b25733de0f62e6cda4899ef8e9";

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use std::fs;
 use std::io::Write;
 use std::net::TcpStream;
-use vedette::model::cluster::{ClusterMap, ServerReport};
-use vedette::resp::Reply;
+use vedette::base::model::cluster::{ClusterMap, ServerReport};
+use vedette::base::resp::Reply;
 
 const CLUSTER_MODE: &[&str] = &["--cluster-enabled", "yes"];
 

@@ -6,8 +6,8 @@ use crate::released::raft_log::CLUSTER_SECRET;
 use hmac::{Hmac, KeyInit, Mac};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use vedette::model::Address;
-use vedette::net::peer_link::{self, PeerIdentity, Secret};
+use vedette::base::model::Address;
+use vedette::io::net::peer_link::{self, PeerIdentity, Secret};
 
 const PREFACE: &[u8] = b"\0VEDETTE-PEER/1\n";
 /// After the preface, the length and the kind. Both recorded hellos have the same length.

@@ -1,7 +1,7 @@
 //! The messages with which a sentinel joins a fleet.
 
 use super::{fixture, fixture_text};
-use vedette::model::Address;
+use vedette::base::model::Address;
 use vedette::sentinel::fleet::membership::{JoinReply, JoinRequest, JoinVerdict};
 use vedette::sentinel::fleet::peer::{PeerMessage, codec};
 

@@ -6,10 +6,12 @@ use hmac::{Hmac, KeyInit, Mac};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use vedette::alerts::{self, Files, Target};
-use vedette::model::{drill::Scorecard, incident::Incident, status::Status};
+use vedette::base::model::drill::Scorecard;
+use vedette::base::model::incident::Incident;
+use vedette::base::model::status::Status;
+use vedette::base::stdx::time::Wall;
+use vedette::monitoring::alerts::{self, Files, Target};
 use vedette::sentinel::ledger::Ledger;
-use vedette::stdx::time::Wall;
 
 const WEBHOOK_SECRET: &str = "fixture-webhook-secret-0123456789";
 
@@ -96,7 +98,7 @@ fn a_stored_event_gives_the_same_webhook_requests() {
              webhooks: [{{ name: hook, format: {}, url: 'https://hook.example', secret-file: unused }}]\n",
             released.format
         );
-        let config = vedette::config::sentinel::parse(&yaml).unwrap();
+        let config = vedette::base::config::sentinel::parse(&yaml).unwrap();
         let files = Files { secret: Some(WEBHOOK_SECRET.to_owned()), ..Files::default() };
         let target = Target::new(&config.webhooks[0], &files).unwrap();
         let request = alerts::request(event, &target, &ledger.cluster_id, Wall(1_798_400_971_000)).unwrap();

@@ -3,8 +3,8 @@
 use super::{GROUP_ID, fixture, fixture_text};
 use crate::released::assert_same_bytes;
 use serde_json::json;
-use vedette::model::Address;
-use vedette::model::cluster::status::{MoveState, RebalanceMode};
+use vedette::base::model::Address;
+use vedette::base::model::cluster::status::{MoveState, RebalanceMode};
 use vedette::sentinel::ledger::Ledger;
 use vedette::sentinel::ledger::decision::Entry;
 

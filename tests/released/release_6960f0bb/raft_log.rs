@@ -5,8 +5,8 @@ use super::{fixture, fixture_path};
 use crate::released::raft_log::{CLUSTER_SECRET, start_sentinel};
 use crate::released::{assert_same_bytes, copy_path};
 use std::collections::BTreeMap;
-use vedette::config::Secret;
-use vedette::disk::raft_log;
+use vedette::base::config::Secret;
+use vedette::io::disk::raft_log;
 use vedette::sentinel::Sentinel;
 
 const CLUSTER_ID: &str = "2d342365b94009dfab7b04e79526c3372aab386a";

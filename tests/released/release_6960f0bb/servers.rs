@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::io::Read;
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
-use vedette::resp::{Reply, encode, reply};
+use vedette::base::resp::{Reply, encode, reply};
 
 /// A stopped server with an empty directory.
 pub(crate) fn stopped_server() -> Process {

@@ -9,7 +9,7 @@ use crate::support::{Process, eventually};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{BufRead, Write};
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 fn follow(master_port: u16) -> Process {
     let replica = Process::vedette(&["--appendonly", "yes"]);

@@ -1,7 +1,7 @@
 //! The probes of an idle fleet.
 
 use super::World;
-use vedette::model::Address;
+use vedette::base::model::Address;
 
 #[test]
 fn followers_probe_healthy_replicas_rarely_and_still_notice_a_hang() {

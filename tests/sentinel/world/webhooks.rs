@@ -3,10 +3,10 @@
 use super::{Message, World};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use vedette::alerts::delivery::{Action, Answer, Delivery, Input};
-use vedette::alerts::{Files, Target};
-use vedette::config::webhook::WebhookConfig;
-use vedette::stdx::Rng;
+use vedette::base::config::webhook::WebhookConfig;
+use vedette::base::stdx::Rng;
+use vedette::monitoring::alerts::delivery::{Action, Answer, Delivery, Input};
+use vedette::monitoring::alerts::{Files, Target};
 
 #[derive(Default)]
 pub struct Webhooks {

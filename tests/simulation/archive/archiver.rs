@@ -4,9 +4,9 @@ use super::shard::{Shard, Values};
 use std::collections::{BTreeMap, VecDeque};
 use vedette::archive::format::{ObjectKind, ObjectName, Segment, ShardPath, SnapshotName};
 use vedette::archive::record::{Action, Inventory, LinkRequest, Recorder, Settings};
-use vedette::model::Offset;
-use vedette::stdx::Rng;
-use vedette::stdx::time::{Duration, Instant, Now};
+use vedette::base::model::Offset;
+use vedette::base::stdx::Rng;
+use vedette::base::stdx::time::{Duration, Instant, Now};
 
 const QUEUED_OBJECTS_MAX: usize = 12;
 

@@ -1,10 +1,10 @@
 //! A model of one shard: its replication stream, a master and two replicas that lag, and failovers.
 
 use vedette::archive::record::ServerState;
-use vedette::model::cluster::SlotSet;
-use vedette::model::{Address, Offset, ReplId};
-use vedette::resp::{encode, reply};
-use vedette::stdx::Rng;
+use vedette::base::model::cluster::SlotSet;
+use vedette::base::model::{Address, Offset, ReplId};
+use vedette::base::resp::{encode, reply};
+use vedette::base::stdx::Rng;
 
 pub(super) const KEYS: usize = 4;
 pub(super) const SERVERS: usize = 3;

@@ -5,9 +5,9 @@ use super::shard::{KEYS, SERVERS, Shard, slots_of};
 use super::{Faults, Shape};
 use std::ops::RangeInclusive;
 use vedette::archive::format::{ObjectKind, ShardPath};
-use vedette::model::cluster::SlotSet;
-use vedette::stdx::Rng;
-use vedette::stdx::time::{Instant, Now, Wall};
+use vedette::base::model::cluster::SlotSet;
+use vedette::base::stdx::Rng;
+use vedette::base::stdx::time::{Instant, Now, Wall};
 
 pub(super) const START_MS: u64 = 1_800_000_000_000;
 const STEP_MS: u64 = 20;

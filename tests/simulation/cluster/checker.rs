@@ -14,9 +14,9 @@
 
 use super::{ClusterPlan, Counts, Key, Keys, group_name, group_named};
 use std::collections::{BTreeMap, BTreeSet};
-use vedette::model::Address;
-use vedette::model::cluster::{ClusterMap, Shard};
-use vedette::model::event::{Event, EventKind};
+use vedette::base::model::Address;
+use vedette::base::model::cluster::{ClusterMap, Shard};
+use vedette::base::model::event::{Event, EventKind};
 
 type Verdict = Result<(), String>;
 

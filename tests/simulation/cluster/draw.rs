@@ -2,7 +2,7 @@
 
 use super::{ClusterPlan, STEPS};
 use crate::simulation::schedule::{Fault, Kind, Plan, When, Who, draw_timed};
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 /// The size of `move-slots` is the first key times this, plus the number of keys.
 pub const FIRST_KEY_FACTOR: usize = 100;

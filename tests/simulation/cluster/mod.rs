@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::LazyLock;
-use vedette::model::Address;
-use vedette::model::cluster::{ExportPhase, SLOT_COUNT, Slot, SlotSet, key_slot};
+use vedette::base::model::Address;
+use vedette::base::model::cluster::{ExportPhase, SLOT_COUNT, Slot, SlotSet, key_slot};
 
 pub const CLUSTER: &str = "mycluster";
 

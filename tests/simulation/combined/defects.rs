@@ -4,7 +4,7 @@ use super::CombinedPlan;
 use crate::simulation::schedule::{Plan, read};
 use crate::simulation::world::node_address;
 use crate::simulation::{report, run};
-use vedette::model::problems::{Problem, Severity};
+use vedette::base::model::problems::{Problem, Severity};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {

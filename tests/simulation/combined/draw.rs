@@ -8,8 +8,8 @@ use crate::simulation::cluster::draw::{FIRST_KEY_FACTOR, fault};
 use crate::simulation::cluster::{ClusterPlan, STEPS};
 use crate::simulation::process::Persistence;
 use crate::simulation::schedule::{Fault, Kind, Plan, When, Who, draw_timed};
-use vedette::model::{Durability, WhenDegraded};
-use vedette::stdx::Rng;
+use vedette::base::model::{Durability, WhenDegraded};
+use vedette::base::stdx::Rng;
 
 const KEYS: usize = 6;
 

@@ -5,7 +5,7 @@ use super::{Count, Counts};
 use crate::simulation::SECOND;
 use crate::simulation::cluster::{Key, group_name};
 use std::collections::{BTreeMap, BTreeSet};
-use vedette::model::problems::{Problem, Severity};
+use vedette::base::model::problems::{Problem, Severity};
 
 type Verdict = Result<(), String>;
 

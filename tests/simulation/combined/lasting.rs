@@ -5,7 +5,7 @@ use super::{CombinedPlan, Preference};
 use crate::simulation::cluster::ClusterPlan;
 use crate::simulation::cluster::draw::fault;
 use crate::simulation::schedule::{Fault, Kind, Plan, When, Who};
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 const FOR_SERVERS: &[Kind] = &[
     Kind::Destroy,

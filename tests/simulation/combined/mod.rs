@@ -14,8 +14,8 @@ use super::process::Persistence;
 pub use defects::Defect;
 use std::collections::BTreeMap;
 use std::fmt;
-use vedette::model::safeguard::Safeguard;
-use vedette::model::{Durability, WhenDegraded};
+use vedette::base::model::safeguard::Safeguard;
+use vedette::base::model::{Durability, WhenDegraded};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CombinedPlan {

@@ -4,7 +4,7 @@
 use super::CombinedPlan;
 use crate::simulation::schedule::{Plan, read};
 use crate::simulation::{report, run};
-use vedette::model::safeguard::Safeguard;
+use vedette::base::model::safeguard::Safeguard;
 
 /// A schedule also runs with the seeds after its own, so that a small change of timing does not make it harmless.
 const SEEDS_MAX: u64 = 60;

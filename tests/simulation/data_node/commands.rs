@@ -2,9 +2,9 @@
 //! commands. These commands change the node's role; replication is modelled separately.
 
 use super::{DataNode, Following, GroupName, Output, Role};
-use vedette::model::Address;
-use vedette::model::info::InfoWriter;
-use vedette::resp::Reply;
+use vedette::base::model::Address;
+use vedette::base::model::info::InfoWriter;
+use vedette::base::resp::Reply;
 
 impl DataNode {
     pub fn command(&mut self, now_us: u64, argv: &[Vec<u8>], out: &mut Vec<Output>) -> Reply {

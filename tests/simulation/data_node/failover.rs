@@ -2,8 +2,8 @@
 //! replica, and promotes it with `PSYNC ... FAILOVER`.
 
 use super::{DataNode, Output, REPL_TIMEOUT_US, Role};
-use vedette::model::Address;
-use vedette::resp::Reply;
+use vedette::base::model::Address;
+use vedette::base::resp::Reply;
 
 /// The TIMEOUT option that the modelled operator gives.
 const CATCH_UP_US: u64 = 1_000_000;

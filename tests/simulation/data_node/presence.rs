@@ -5,7 +5,7 @@
 
 use super::{DataNode, GroupName, Output, ReplMessage, Role};
 use std::collections::BTreeMap;
-use vedette::model::Address;
+use vedette::base::model::Address;
 
 const REPEAT_US: u64 = 250_000;
 const LISTED_US: u64 = 3 * REPEAT_US;

@@ -2,8 +2,8 @@
 //! WAIT.
 
 use super::{Attached, DataNode, Entry, Output, Role};
-use vedette::model::{Address, lease};
-use vedette::resp::Reply;
+use vedette::base::model::{Address, lease};
+use vedette::base::resp::Reply;
 
 /// Models the server's hold on writes while it has no lease.
 pub(super) struct WriteHold {

@@ -4,7 +4,7 @@
 //! so that the sentinels cannot excuse a loss by reporting it.
 
 use std::collections::BTreeSet;
-use vedette::model::Durability;
+use vedette::base::model::Durability;
 use vedette::sentinel::ledger::{Group, SyncSet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,8 +3,8 @@
 use super::DurabilityPlan;
 use crate::simulation::cluster::{self, ClusterPlan, draw::fault};
 use crate::simulation::schedule::{Fault, Kind, Plan, When, Who, draw_timed};
-use vedette::model::{Durability, WhenDegraded};
-use vedette::stdx::Rng;
+use vedette::base::model::{Durability, WhenDegraded};
+use vedette::base::stdx::Rng;
 
 /// The option and value that `set-durability` sends, by the size of the fault.
 pub const SETTINGS: [(&str, &str); 5] = [

@@ -3,7 +3,7 @@
 use super::history::{Exemption, Invariant, Operation, Outcome, check};
 use super::model::Command::{self, Acquire, Increment, Pop, Push, Read, Release, Set, Swap};
 use super::model::{KeyType, State};
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 /// An operation on a connection of its own. Times are in milliseconds.
 fn operation(start_ms: u64, end_ms: u64, command: Command, outcome: Outcome) -> Operation {

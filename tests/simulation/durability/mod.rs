@@ -15,7 +15,7 @@ use coverage::Reason;
 use history::Invariant;
 use std::collections::BTreeMap;
 use std::fmt;
-use vedette::model::{Durability, WhenDegraded};
+use vedette::base::model::{Durability, WhenDegraded};
 use vedette::server::InjectedBugs;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use crate::simulation::schedule::{Fault, Plan};
 use crate::simulation::shrink::shrink;
 use crate::simulation::{report, run};
 use std::collections::BTreeSet;
-use vedette::model::Durability;
+use vedette::base::model::Durability;
 use vedette::server::InjectedBugs;
 
 /// Timing decides whether a request meets the bug, so several seeds are tried.

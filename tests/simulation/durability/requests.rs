@@ -2,7 +2,7 @@
 
 use super::history::Outcome;
 use super::model::{Command, KeyType, Output};
-use vedette::resp::{Reply, encode};
+use vedette::base::resp::{Reply, encode};
 
 const CHANNEL: &str = "writes";
 /// A notification names only a key, so each notified transaction sets a key whose name ends with its ID.

@@ -3,15 +3,15 @@
 
 use std::collections::VecDeque;
 use std::task::Waker;
-use vedette::config::server::aof::Fsync;
-use vedette::rdb::{self, Position};
-use vedette::resp::reply;
+use vedette::base::config::server::aof::Fsync;
+use vedette::base::resp::reply;
+use vedette::base::stdx::Rng;
+use vedette::base::stdx::time::{Duration, Instant, Now};
+use vedette::data::rdb::{self, Position};
 use vedette::server::Server;
 use vedette::server::persistence::aof::AofWriterEvent;
 use vedette::server::persistence::aof::queue::Item;
 use vedette::server::persistence::aof::replay::Replay;
-use vedette::stdx::Rng;
-use vedette::stdx::time::{Duration, Instant, Now};
 
 const SYNC_PERIOD: Duration = Duration::from_secs(1);
 const FSYNC_MIN_US: u64 = 100;

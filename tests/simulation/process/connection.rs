@@ -5,11 +5,11 @@ use super::{ConnectionId, Effect};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use vedette::resp::{Batch, Limits, Parser};
+use vedette::base::resp::{Batch, Limits, Parser};
+use vedette::base::session::outbox::Hold;
+use vedette::base::session::{Close, GateDecision, Outbox, SessionId, Stop};
+use vedette::base::stdx::time::Now;
 use vedette::server::Server;
-use vedette::session::outbox::Hold;
-use vedette::session::{Close, GateDecision, Outbox, SessionId, Stop};
-use vedette::stdx::time::Now;
 
 pub(super) struct Connection {
     pub(super) session: SessionId,

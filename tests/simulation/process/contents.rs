@@ -2,9 +2,9 @@
 
 use super::{Directory, Options, Persistence, Process};
 use crate::simulation::values::Values;
+use vedette::base::stdx::time::Now;
+use vedette::data::store::Keyspace;
 use vedette::server::Server;
-use vedette::stdx::time::Now;
-use vedette::store::Keyspace;
 
 /// Precedes the ID of the write in the name of its key.
 pub const ID_SEPARATOR: char = '@';
@@ -53,12 +53,12 @@ impl Directory {
     }
 
     /// Drops what was not fsynced. A snapshot is fsynced before it replaces the previous one.
-    pub fn drop_unsynced(&mut self, rng: &mut vedette::stdx::Rng) {
+    pub fn drop_unsynced(&mut self, rng: &mut vedette::base::stdx::Rng) {
         self.aof.cut_power(rng);
     }
 
     /// Cuts one command from the append-only file, and returns the ID of its write.
-    pub fn cut_command(&mut self, rng: &mut vedette::stdx::Rng) -> Option<u64> {
+    pub fn cut_command(&mut self, rng: &mut vedette::base::stdx::Rng) -> Option<u64> {
         self.aof.cut_command(rng)
     }
 }

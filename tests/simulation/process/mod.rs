@@ -19,16 +19,16 @@ pub use options::{Options, Persistence};
 use replica_link::{DiskLoad, ReplicaLink};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use vedette::model::cluster::ClusterMap;
-use vedette::model::{Address, GroupId};
-use vedette::rdb::{self, PartEncoder, Position};
-use vedette::resp::{Reply, encode, reply};
+use vedette::base::model::cluster::ClusterMap;
+use vedette::base::model::{Address, GroupId};
+use vedette::base::resp::{Reply, encode, reply};
+use vedette::base::stdx::Rng;
+use vedette::base::stdx::time::{Duration, Instant, Now};
+use vedette::data::rdb::{self, PartEncoder, Position};
 use vedette::server::cluster::link::{LinkAction, LinkEvent, LinkId};
 use vedette::server::persistence::integrity::ShutdownPosition;
-use vedette::server::supervised::Record;
+use vedette::server::supervision::state::Record;
 use vedette::server::{Action, Input, Level, Server};
-use vedette::stdx::Rng;
-use vedette::stdx::time::{Duration, Instant, Now};
 
 const DISK_FULL: &str = "No space left on device";
 /// Bounds the wait for a snapshot, which the core writes in paced slices.

@@ -2,8 +2,8 @@
 
 use std::fmt;
 use std::str::FromStr;
-use vedette::config::server::ServerConfig;
-use vedette::model::Address;
+use vedette::base::config::server::ServerConfig;
+use vedette::base::model::Address;
 use vedette::server::{CompletionBugs, InjectedBugs};
 
 /// In a cache, each key with a TTL counts as this much memory.

@@ -2,14 +2,14 @@
 //! the same timeouts and backoff.
 
 use super::{ConnectionId, Effect, Outgoing};
-use vedette::model::{Address, Offset, ReplId};
-use vedette::rdb;
-use vedette::resp::encode;
+use vedette::base::model::{Address, Offset, ReplId};
+use vedette::base::resp::encode;
+use vedette::base::stdx::time::{Duration, Instant, Now};
+use vedette::data::rdb;
 use vedette::server::Server;
 use vedette::server::replication::handshake::{Handshake, Outcome};
 use vedette::server::replication::snapshot_receiver::{SnapshotFraming, SnapshotReceiver};
 use vedette::server::replication::upstream::{LinkFault, LinkPhase};
-use vedette::stdx::time::{Duration, Instant, Now};
 
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);

@@ -1,9 +1,9 @@
 //! The simulator's counterpart of `daemon/server/restore_worker`. Loads take virtual time.
 
 use super::{DISK_FULL, Process};
+use vedette::base::stdx::time::{Duration, Instant, Now};
 use vedette::server::Input;
 use vedette::server::restore::job::{Event, Gauges, Job, LinkedBase, Load, Stage};
-use vedette::stdx::time::{Duration, Instant, Now};
 
 #[derive(Clone)]
 pub(super) struct StagedFile {

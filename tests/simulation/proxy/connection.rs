@@ -8,10 +8,10 @@ use crate::simulation::process::ConnectionId;
 use crate::simulation::world::{MS, World};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use vedette::model::Address;
+use vedette::base::model::Address;
+use vedette::base::stdx::Rng;
+use vedette::base::stdx::time::Instant;
 use vedette::proxy::{Action, Client, CloseReason, Input, LinkId, Shared, Socket, Topology};
-use vedette::stdx::Rng;
-use vedette::stdx::time::Instant;
 
 pub const READ_BYTES_MAX: usize = 16 << 10;
 /// More rounds at one instant mean that the core is in a loop.

@@ -6,8 +6,8 @@ use crate::simulation::cluster::draw::{fault, move_slots};
 use crate::simulation::cluster::{ClusterPlan, STEPS};
 use crate::simulation::durability::DurabilityPlan;
 use crate::simulation::schedule::{Fault, Kind, Plan, When, Who};
-use vedette::model::Durability;
-use vedette::stdx::Rng;
+use vedette::base::model::Durability;
+use vedette::base::stdx::Rng;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Variant {

@@ -9,7 +9,7 @@ use crate::simulation::schedule::{Kind, Plan, Who};
 use crate::simulation::sweep::number;
 use crate::simulation::world::{MS, World};
 use crate::simulation::{SECOND, outcome, report};
-use vedette::model::Durability;
+use vedette::base::model::Durability;
 use vedette::proxy::Counter;
 
 /// The clients that run at the same time.

@@ -2,7 +2,7 @@
 
 use crate::simulation::process::ConnectionId;
 use crate::simulation::world::{MS, World};
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {

@@ -7,7 +7,7 @@ use super::run::Run;
 use crate::simulation::schedule::{Fault, Plan};
 use crate::simulation::world::World;
 use crate::simulation::{report, run};
-use vedette::model::Durability;
+use vedette::base::model::Durability;
 use vedette::proxy::InjectedBugs;
 use vedette::server::CompletionBugs;
 

@@ -13,9 +13,9 @@ use crate::simulation::{CONVERGE_US, SECOND, heal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use vedette::model::info::Info;
+use vedette::base::model::info::Info;
+use vedette::base::resp::Reply;
 use vedette::proxy::{CloseReason, Counter, Settings, Shared, Topology};
-use vedette::resp::Reply;
 
 /// How long a master keeps a session without a link, and a margin.
 const SESSION_EXPIRY_US: u64 = 65 * SECOND;

@@ -5,7 +5,7 @@ use super::application::Role;
 use super::run::Run;
 use crate::simulation::schedule::Plan;
 use crate::simulation::world::{MS, World};
-use vedette::model::Durability;
+use vedette::base::model::Durability;
 use vedette::proxy::CloseReason;
 
 /// The first master acknowledges writes that its successor lacks. Then all its keys move.

@@ -5,7 +5,7 @@ use super::{Event, GROUP, MS, PROBE_US, World};
 use crate::simulation::data_node::Role;
 use crate::simulation::schedule::Who;
 use std::collections::BTreeMap;
-use vedette::model::{Address, RunId};
+use vedette::base::model::{Address, RunId};
 use vedette::sentinel::LinkError;
 use vedette::sentinel::ledger::{Group, Rule};
 

@@ -3,7 +3,7 @@
 use super::{GROUP, World};
 use crate::simulation::data_node::{DataNode, Entry};
 use crate::simulation::schedule::Who;
-use vedette::model::event::{Event, EventKind};
+use vedette::base::model::event::{Event, EventKind};
 
 impl World {
     pub(super) fn note_readable(&mut self) {

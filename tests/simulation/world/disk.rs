@@ -3,8 +3,8 @@
 
 use super::{Event, MS, World};
 use crate::simulation::network::Host;
-use vedette::consensus::{Persist, Stored};
 use vedette::sentinel::Input;
+use vedette::sentinel::consensus::{Persist, Stored};
 
 #[derive(Default)]
 pub struct Disk {

@@ -5,7 +5,7 @@ use super::{Event, MS, PEERS, World, sentinel_address};
 use crate::simulation::adapter;
 use crate::simulation::schedule::{Fault, Kind, When};
 use std::collections::{BTreeMap, BTreeSet};
-use vedette::model::Address;
+use vedette::base::model::Address;
 use vedette::sentinel::Command;
 use vedette::sentinel::fleet::membership::{JoinReply, JoinRequest, LinkRefusal, PeerCommand};
 use vedette::sentinel::ledger::decision::LOG_VERSION;

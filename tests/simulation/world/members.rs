@@ -6,10 +6,10 @@ use crate::simulation::adapter;
 use crate::simulation::cluster::group_name;
 use crate::simulation::network::Host;
 use crate::simulation::schedule::{Fault, Kind};
+use vedette::base::session::SessionId;
 use vedette::sentinel::fleet::membership::PeerCommand;
 use vedette::sentinel::ledger::policy::PolicyCommand;
 use vedette::sentinel::{Command, FailoverRequest, Input, Sentinel, Switchover};
-use vedette::session::SessionId;
 
 /// Interval at which all missing links are redialled.
 const REDIAL_US: u64 = 500 * MS;

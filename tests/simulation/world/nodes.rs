@@ -4,8 +4,8 @@ use super::{CLIENT, Event, MS, NodeHost, REPLICATION, World};
 use crate::simulation::data_node::{DataNode, Output, ReplMessage, Role};
 use crate::simulation::network::Host;
 use crate::simulation::values::Values;
-use vedette::model::Address;
-use vedette::resp::Reply;
+use vedette::base::model::Address;
+use vedette::base::resp::Reply;
 use vedette::sentinel::LinkError;
 
 impl World {

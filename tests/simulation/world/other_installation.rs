@@ -9,8 +9,8 @@ use crate::simulation::clock::Clock;
 use crate::simulation::data_node::{DataNode, Entry, Role};
 use crate::simulation::schedule::Who;
 use std::collections::BTreeSet;
-use vedette::model::Address;
-use vedette::resp::Reply;
+use vedette::base::model::Address;
+use vedette::base::resp::Reply;
 
 const GROUP_ID: &str = "0123456789abcdef0123456789abcdef";
 /// Every write of the other installation has this value, which the group's client never reaches.

@@ -3,7 +3,7 @@
 
 use super::{CLIENT, Event, GROUP, MS, World};
 use crate::simulation::data_node::Role;
-use vedette::model::Address;
+use vedette::base::model::Address;
 
 /// Interval between full state comparisons. It can be long because divergence persists and states can be
 /// large.

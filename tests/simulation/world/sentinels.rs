@@ -3,10 +3,10 @@
 
 use super::{Event, FIRST_LINK, GROUP, MS, PEERS, World, node_address, sentinel_address};
 use crate::simulation::adapter;
-use vedette::config::sentinel::{MasterConfig, Mode, PeerConfig, SentinelConfig};
-use vedette::model::Address;
-use vedette::model::event::{Event as ModelEvent, EventKind};
-use vedette::resp::Reply;
+use vedette::base::config::sentinel::{MasterConfig, Mode, PeerConfig, SentinelConfig};
+use vedette::base::model::Address;
+use vedette::base::model::event::{Event as ModelEvent, EventKind};
+use vedette::base::resp::Reply;
 use vedette::sentinel::ledger::decision::LOG_VERSION;
 use vedette::sentinel::{Action, Identity, Input, LinkError, Sentinel};
 
@@ -19,7 +19,7 @@ impl World {
         };
         let text =
             format!("{{ id: 1, dir: /nowhere, peers: [{{ id: 1, address: 127.0.0.1:1 }}], {groups} }}");
-        let defaults = vedette::config::sentinel::parse(&text).unwrap();
+        let defaults = vedette::base::config::sentinel::parse(&text).unwrap();
         let master = |master: &MasterConfig| MasterConfig {
             quorum: self.plan.sentinels / 2 + 1,
             down_after_milliseconds: self.plan.down_after_ms,

@@ -9,9 +9,9 @@ use serde_json::Value;
 use std::path::PathBuf;
 use std::process::Child;
 use std::time::Duration;
-use vedette::model::cluster::SlotSet;
-use vedette::model::cluster::status::{ClusterStatus, ShardStatus};
-use vedette::model::status::Status;
+use vedette::base::model::cluster::SlotSet;
+use vedette::base::model::cluster::status::{ClusterStatus, ShardStatus};
+use vedette::base::model::status::Status;
 
 pub(crate) const CLUSTER: &str = "mycluster";
 

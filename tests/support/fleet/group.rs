@@ -4,8 +4,8 @@ use super::{Builder, Daemon, field};
 use crate::support::{DEADLINE, Wire, pause_between_polls, redis_cli};
 use std::fs;
 use std::time::{Duration, Instant};
-use vedette::model::status::{GroupStatus, Status};
-use vedette::resp::Reply;
+use vedette::base::model::status::{GroupStatus, Status};
+use vedette::base::resp::Reply;
 
 pub(crate) const GROUP: &str = "mymaster";
 

@@ -1,9 +1,9 @@
 //! Fields of the replies of a single server or sentinel.
 
 use crate::support::Wire;
-use vedette::model::cluster::ServerReport;
-use vedette::model::info::Info;
-use vedette::resp::Reply;
+use vedette::base::model::cluster::ServerReport;
+use vedette::base::model::info::Info;
+use vedette::base::resp::Reply;
 
 /// A field of an instance map, RESP2 shape.
 pub(crate) fn field(map: &Reply, name: &str) -> Option<String> {

@@ -1,14 +1,14 @@
 //! The blocking connection of a health probe. It has no timeouts, because the whole probe has a deadline.
 
-use crate::cli::connection::read_password;
-use crate::config::Secret;
-use crate::config::tls::ServerFiles;
-use crate::daemon::secrets::tls_files;
-use crate::model::Address;
-use crate::net::blocking::{BlockingClient, CallError};
-use crate::net::dial::DialError;
-use crate::net::tls::{ClientPems, pinned_client};
-use crate::resp::{RedisError, Reply};
+use crate::base::config::Secret;
+use crate::base::config::tls::ServerFiles;
+use crate::base::model::Address;
+use crate::base::resp::{RedisError, Reply};
+use crate::client::sentinel::read_password;
+use crate::io::net::blocking::{BlockingClient, CallError};
+use crate::io::net::dial::DialError;
+use crate::io::net::tls::{ClientPems, pinned_client};
+use crate::io::secrets::tls_files;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::fmt;

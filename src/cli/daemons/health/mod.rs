@@ -8,12 +8,14 @@ mod connection;
 mod sentinel;
 mod server;
 
-use super::{SentinelStart, load_sentinel, read_server};
-use crate::cli::{Failure, ProcessOptions, print};
-use crate::daemon::proxy::HEALTH_REQUEST;
-use crate::model::Address;
-use crate::net::blocking::CallError;
-use crate::resp::Reply;
+use super::{load_sentinel, read_server};
+use crate::base::model::Address;
+use crate::base::resp::Reply;
+use crate::client::{Failure, print};
+use crate::deploy::config_files::flags::ProcessOptions;
+use crate::deploy::config_files::flags::SentinelStart;
+use crate::io::net::blocking::CallError;
+use crate::proxy::io::HEALTH_REQUEST;
 use connection::{Connection, Endpoint};
 use std::ffi::OsString;
 use std::sync::mpsc;
@@ -113,7 +115,7 @@ fn alive(endpoint: &Endpoint) -> Verdict {
     match Connection::open(endpoint)?.client.call(&["PING"]) {
         Ok(_) => Ok(format!("alive: {endpoint} answers")),
         // A restart does not renew a certificate.
-        Err(CallError::Io(error)) if crate::net::tls::fault_of(&error).is_some() => {
+        Err(CallError::Io(error)) if crate::io::net::tls::fault_of(&error).is_some() => {
             Ok(format!("alive: {endpoint} answers, but the TLS handshake fails ({error})"))
         }
         Err(error) => Err(format!("{endpoint} does not answer ({error})")),

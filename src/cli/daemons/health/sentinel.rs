@@ -2,8 +2,8 @@
 
 use super::Verdict;
 use super::connection::{Connection, Endpoint, Login, local_address};
-use crate::config::sentinel::SentinelConfig;
-use crate::model::status::Status;
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::status::Status;
 
 pub(super) fn endpoint(config: &SentinelConfig) -> Result<Endpoint, String> {
     match config.tls_server().filter(|_| config.port == 0) {

@@ -3,9 +3,9 @@
 
 use super::Verdict;
 use super::connection::{Connection, Endpoint, Login, local_address};
-use crate::config::server::ServerConfig;
-use crate::daemon::secrets::tls_files::TlsClientFiles;
-use crate::model::Address;
+use crate::base::config::server::ServerConfig;
+use crate::base::model::Address;
+use crate::io::secrets::tls_files::TlsClientFiles;
 use std::time::Duration;
 
 /// A replica is caught up if it reaches the master's offset within this many polls.

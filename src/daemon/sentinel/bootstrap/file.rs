@@ -2,9 +2,9 @@
 //! bootstrap.
 
 use super::Fatal;
-use crate::disk::{atomic_file, raft_log};
+use crate::base::stdx::version;
+use crate::io::disk::{atomic_file, raft_log};
 use crate::sentinel::fleet::bootstrap::{BootstrapState, FILE};
-use crate::stdx::version;
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt;
@@ -52,7 +52,7 @@ impl Directory {
 }
 
 /// Returns `None` if this sentinel has never started a bootstrap.
-pub(in super::super) fn read(dir: &Path) -> Result<Option<BootstrapState>, Fatal> {
+pub(in crate::daemon::sentinel) fn read(dir: &Path) -> Result<Option<BootstrapState>, Fatal> {
     let path = dir.join(FILE);
     let bytes = atomic_file::read(&path, BYTES_MAX)
         .map_err(|error| Fatal::Failed(format!("{} cannot be read: {error}", path.display())))?;
@@ -76,7 +76,7 @@ pub(in super::super) fn read(dir: &Path) -> Result<Option<BootstrapState>, Fatal
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Address;
+    use crate::base::model::Address;
     use crate::sentinel::fleet::bootstrap::BootstrapPeer;
 
     #[test]

@@ -1,11 +1,11 @@
 //! Peer discovery on one master's hello channel. Publishes this sentinel's hello every second and receives
 //! those of the others. The channel is not used once the peers are known.
 
-use crate::model::Address;
-use crate::net::client::{Client, ClientError};
-use crate::net::dial::DialError;
-use crate::net::link::Route;
-use crate::resp::Reply;
+use crate::base::model::Address;
+use crate::base::resp::Reply;
+use crate::io::net::client::{Client, ClientError};
+use crate::io::net::dial::DialError;
+use crate::io::net::probe_link::Route;
 use crate::sentinel::Auth;
 use crate::sentinel::fleet::bootstrap::{BootstrapPeer, hello};
 use std::net::IpAddr;

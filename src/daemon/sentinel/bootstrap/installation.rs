@@ -5,9 +5,9 @@
 
 use super::Fatal;
 use super::file::Directory;
-use crate::config::sentinel::SentinelConfig;
-use crate::disk::installation_file::InstallationFile;
-use crate::disk::raft_log;
+use crate::base::config::sentinel::SentinelConfig;
+use crate::io::disk::installation_file::InstallationFile;
+use crate::io::disk::raft_log;
 use crate::sentinel::fleet::bootstrap;
 use slog::Logger;
 use std::path::Path;

@@ -2,10 +2,10 @@
 //! from the leader and then joins like any other sentinel. Later starts read the ID from the Raft log.
 
 use super::{Fatal, file, port};
-use crate::config::sentinel::{PeerConfig, SentinelConfig};
-use crate::disk::raft_log::{self, OpenError};
-use crate::model::{Address, NodeId};
-use crate::net::peer_link::{self, PeerIdentity, PeerTransport, Secret};
+use crate::base::config::sentinel::{PeerConfig, SentinelConfig};
+use crate::base::model::{Address, NodeId};
+use crate::io::disk::raft_log::{self, OpenError};
+use crate::io::net::peer_link::{self, PeerIdentity, PeerTransport, Secret};
 use crate::sentinel::fleet::membership::{JoinRequest, JoinVerdict};
 use std::path::Path;
 

@@ -1,8 +1,8 @@
 //! Serves clients during bootstrap: answers PING and reports that no master is known.
 
-use crate::net::pending::PendingConnections;
-use crate::net::stream::Stream;
-use crate::resp::decode::{Limits, Parser};
+use crate::base::resp::decode::{Limits, Parser};
+use crate::io::net::pending::PendingConnections;
+use crate::io::net::stream::Stream;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -19,14 +19,14 @@ use super::clients::accept::NewClient;
 use super::lifecycle::start;
 use super::security::secrets::Secrets;
 use super::security::transport::TlsContext;
-use crate::config::sentinel::{PeerConfig, SentinelConfig};
-use crate::daemon::process::clock;
-use crate::daemon::process::shutdown::Shutdown;
-use crate::daemon::process::systemd::Notifier;
-use crate::model::{Address, NodeId};
-use crate::net::peer_link::{self, PeerIdentity, PeerTransport, Refusal};
-use crate::net::pending::PendingConnections;
-use crate::net::stream::Stream;
+use crate::base::config::sentinel::{PeerConfig, SentinelConfig};
+use crate::base::model::{Address, NodeId};
+use crate::io::net::peer_link::{self, PeerIdentity, PeerTransport, Refusal};
+use crate::io::net::pending::PendingConnections;
+use crate::io::net::stream::Stream;
+use crate::io::process::clock;
+use crate::io::process::shutdown::Shutdown;
+use crate::io::process::systemd::Notifier;
 use crate::sentinel::Sentinel;
 use crate::sentinel::fleet::bootstrap::statement::VERSION;
 use crate::sentinel::fleet::bootstrap::{
@@ -161,8 +161,8 @@ pub(super) fn statement(core: &Sentinel) -> Vec<u8> {
 }
 
 fn new_run_id() -> Result<String, Fatal> {
-    let mut rng = crate::stdx::Rng::with_seed(random_u64()?);
-    Ok(crate::model::RunId::random(&mut rng).to_string())
+    let mut rng = crate::base::stdx::Rng::with_seed(random_u64()?);
+    Ok(crate::base::model::RunId::random(&mut rng).to_string())
 }
 
 fn random_u64() -> Result<u64, Fatal> {

@@ -3,10 +3,10 @@
 
 use super::configured_host;
 use super::hello::{self, HelloEvent, Master};
-use crate::config::sentinel::SentinelConfig;
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::Address;
 use crate::daemon::sentinel::security::secrets::Secrets;
 use crate::daemon::sentinel::security::transport::TlsContext;
-use crate::model::Address;
 use crate::sentinel::Sentinel;
 use crate::sentinel::fleet::bootstrap::BootstrapPeer;
 use std::collections::BTreeSet;
@@ -25,14 +25,14 @@ const SERVERS_MAX: usize = 16;
 const QUEUE: usize = 64;
 
 /// Searches until it is dropped.
-pub(in super::super) struct PeerSearch {
+pub(in crate::daemon::sentinel) struct PeerSearch {
     own: Address,
     hello_events: mpsc::Receiver<HelloEvent>,
     _tasks: JoinSet<()>,
 }
 
 impl PeerSearch {
-    pub(in super::super) fn start_if_moved(
+    pub(in crate::daemon::sentinel) fn start_if_moved(
         core: &Sentinel,
         tls: &TlsContext,
         secrets: &Secrets,
@@ -65,7 +65,7 @@ impl PeerSearch {
     }
 
     /// Addresses of other sentinels that were published since the last call.
-    pub(in super::super) fn hints(&mut self) -> impl Iterator<Item = Address> {
+    pub(in crate::daemon::sentinel) fn hints(&mut self) -> impl Iterator<Item = Address> {
         let mut hints = BTreeSet::new();
         while let Ok(received) = self.hello_events.try_recv() {
             if let HelloEvent::PeerAddress(address) = received {

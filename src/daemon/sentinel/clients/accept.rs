@@ -1,10 +1,10 @@
 //! Accepts connections and distinguishes clients from peers by the first byte. The loop reads all further
 //! client input (`net::served`).
 
-use crate::net::listener::keep_alive;
-use crate::net::pending::PendingConnections;
-use crate::net::stream::Stream;
-use crate::net::tls::{Acceptor, TlsError};
+use crate::io::net::listener::keep_alive;
+use crate::io::net::pending::PendingConnections;
+use crate::io::net::stream::Stream;
+use crate::io::net::tls::{Acceptor, TlsError};
 use slog::{Logger, debug, warn};
 use std::net::SocketAddr;
 use std::sync::Arc;

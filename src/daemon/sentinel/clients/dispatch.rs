@@ -4,15 +4,15 @@
 use super::accept::{self, NewClient};
 use super::reply_cache::{self, QUORUM_WAIT_MAX, ReplySource};
 use super::{ClientRequest, Clients};
-use crate::config::Secret;
-use crate::daemon::process::clock;
-use crate::daemon::process::logging;
-use crate::daemon::secrets::acl_file;
+use crate::base::config::Secret;
+use crate::base::session::{Outbox, acl};
+use crate::base::stdx::time::Now;
 use crate::daemon::sentinel::{Fatal, Shell};
-use crate::net::served::Arrived;
+use crate::io::net::sentinel_clients::Arrived;
+use crate::io::process::clock;
+use crate::io::process::logging;
+use crate::io::secrets::acl_file;
 use crate::sentinel::SessionId;
-use crate::session::{Outbox, acl};
-use crate::stdx::time::Now;
 use std::collections::VecDeque;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Implements `announce-hostnames: no`: clients get the resolved IP address of a host name, if it is known.
 
-use crate::model::Address;
-use crate::net::names::Names;
+use crate::base::model::Address;
+use crate::io::net::names::Names;
 use crate::sentinel::api::ApiSnapshot;
 
 /// The last resolved address of a host name, or the name itself if there is none.
@@ -44,7 +44,7 @@ pub(crate) fn payload(text: &str, names: &Names) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::names::Found;
+    use crate::io::net::names::Found;
     use std::time::Duration;
 
     #[tokio::test]

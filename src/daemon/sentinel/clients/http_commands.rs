@@ -1,12 +1,12 @@
 //! Commands submitted over HTTP. They run like client commands, under session IDs that no connection uses,
 //! and get the same reply from the leader.
 
-use crate::daemon::process::clock;
+use crate::base::resp::{Protocol, Writer};
+use crate::base::session::SessionId;
 use crate::daemon::sentinel::{Fatal, Shell};
-use crate::net::http::ActionRequest;
-use crate::resp::{Protocol, Writer};
+use crate::io::net::http::ActionRequest;
+use crate::io::process::clock;
 use crate::sentinel::api::{self, Outcome};
-use crate::session::SessionId;
 use slog::{info, warn};
 use std::collections::BTreeMap;
 use std::task::{Context, Poll};

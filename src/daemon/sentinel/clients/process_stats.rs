@@ -1,9 +1,9 @@
 //! Process statistics for INFO.
 
-use crate::config::sentinel::SentinelConfig;
-use crate::daemon::process::{logging, machine};
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::stdx::time::{Instant, Now};
+use crate::io::process::{logging, machine};
 use crate::sentinel::api::ProcessFacts;
-use crate::stdx::time::{Instant, Now};
 
 pub(crate) struct Process {
     pub started: Instant,

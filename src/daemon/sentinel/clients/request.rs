@@ -4,17 +4,17 @@
 //! snapshot. Does not depend on sockets or on other requests.
 
 use super::{ClientRequest, PUBSUB_BYTES_MAX, Source};
-use crate::model::info::InfoWriter;
-use crate::model::message::Message;
-use crate::model::rotation;
-use crate::resp::Writer;
-use crate::resp::spec::NO_AUTH;
+use crate::base::model::info::InfoWriter;
+use crate::base::model::message::Message;
+use crate::base::model::rotation;
+use crate::base::resp::Writer;
+use crate::base::resp::spec::NO_AUTH;
+use crate::base::session::{self, Hub, Session, subscribe};
+use crate::base::stdx::time::Now;
 use crate::sentinel::REMOVED;
 use crate::sentinel::api::{self, ApiSnapshot, Outcome};
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::ledger::shared_state::no_such_scope;
-use crate::session::{self, Hub, Session, subscribe};
-use crate::stdx::time::Now;
 
 /// What a client waits for.
 pub(super) enum Waiting {

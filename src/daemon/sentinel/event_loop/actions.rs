@@ -1,12 +1,12 @@
 //! Executes the actions of the sentinel core.
 
 use super::log_writer::Progress;
-use crate::daemon::process::clock;
+use crate::base::model::event::{Event, Severity};
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::daemon::sentinel::{Fatal, Shell};
-use crate::disk::raft_log::AppendError;
-use crate::model::event::{Event, Severity};
+use crate::io::disk::raft_log::AppendError;
+use crate::io::process::clock;
 use crate::sentinel::{Action, Input};
-use crate::stdx::time::{Duration, Instant, Now};
 use slog::{debug, info, warn};
 
 impl Shell {

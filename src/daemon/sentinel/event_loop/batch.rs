@@ -6,13 +6,13 @@
 //! and data servers are therefore collected first and passed to the core with a single clock reading.
 
 use super::sources::LoopInput;
-use crate::daemon::process::clock;
+use crate::base::model::Address;
+use crate::base::stdx::time::{Duration, Now};
 use crate::daemon::sentinel::{Fatal, Shell};
-use crate::model::Address;
-use crate::net::link::LinkEvent;
-use crate::net::peer_link;
+use crate::io::net::peer_link;
+use crate::io::net::probe_link::LinkEvent;
+use crate::io::process::clock;
 use crate::sentinel::Input;
-use crate::stdx::time::{Duration, Now};
 use std::collections::VecDeque;
 
 const PEER_EVENTS_MAX: usize = 256;

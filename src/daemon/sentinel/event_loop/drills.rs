@@ -1,11 +1,11 @@
 //! The drills that this sentinel runs. Each gets a preflight check before it is proposed and starts once it
 //! is committed. The result is reported to the core.
 
-use crate::config::Secret;
-use crate::daemon::drill::{self, DrillPlan, DrillTarget};
+use crate::base::config::Secret;
+use crate::base::model::Address;
 use crate::daemon::sentinel::security::secrets::Secrets;
 use crate::daemon::sentinel::security::transport::TlsContext;
-use crate::model::Address;
+use crate::ops::drill::run::{self, DrillPlan, DrillTarget};
 use crate::sentinel::drill::Drill;
 use crate::sentinel::{Input, Sentinel};
 use slog::{Logger, info};
@@ -44,10 +44,10 @@ impl DrillRunner {
         tokio::spawn(async move {
             let of_master = async {
                 let (address, epoch) = master?;
-                drill::fault_refusal(&drill_target, &address, epoch).await
+                run::fault_refusal(&drill_target, &address, epoch).await
             };
             let (of_sentinels, of_master) =
-                tokio::join!(drill::preflight_check(drill_target.clone()), of_master);
+                tokio::join!(run::preflight_check(drill_target.clone()), of_master);
             let error = of_sentinels.or(of_master);
             // The receiver is dropped only when the process exits.
             let _ = sender.send(Input::Rehearsed { group, trouble: error });
@@ -82,7 +82,7 @@ impl DrillRunner {
         };
         let (abort, abort_reason) = watch::channel(None);
         self.abort = Some((drill.id, abort));
-        let (progress, mut lines) = mpsc::unbounded_channel::<drill::Progress>();
+        let (progress, mut lines) = mpsc::unbounded_channel::<run::Progress>();
         let (logger, id) = (self.logger.clone(), drill.id);
         tokio::spawn(async move {
             while let Some(line) = lines.recv().await {
@@ -91,7 +91,7 @@ impl DrillRunner {
         });
         let sender = self.sender.clone();
         tokio::spawn(async move {
-            let card = Box::new(drill::run_live(drill_target, plan, progress, abort_reason).await);
+            let card = Box::new(run::run_live(drill_target, plan, progress, abort_reason).await);
             // The receiver is dropped only when the process exits.
             let _ = sender.send(Input::DrillEnded { card });
         });

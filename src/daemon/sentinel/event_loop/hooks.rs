@@ -1,13 +1,13 @@
 //! Connects the core to the script and hook runner. The runner's reports reach the core in the next loop
 //! iteration, never while actions are being executed.
 
+use crate::base::model::event::Event;
+use crate::base::stdx::time::{Duration, Now};
 use crate::daemon::delivery::hook_runner::{HookEvent, Report};
-use crate::daemon::process::clock;
 use crate::daemon::sentinel::{Fatal, Shell};
-use crate::model::event::Event;
+use crate::io::process::clock;
 use crate::sentinel::Input;
 use crate::sentinel::hooks::queue::{Done, Input as Errand, ScriptTimers};
-use crate::stdx::time::{Duration, Now};
 
 impl Shell {
     fn script_timers(&self) -> ScriptTimers {

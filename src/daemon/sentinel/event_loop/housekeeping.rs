@@ -1,10 +1,10 @@
 //! Per-iteration housekeeping: reacts to changes in the core's state, and refreshes the status page, the
 //! metrics and the systemd status line when they are due.
 
+use crate::base::model::status::Status;
+use crate::base::stdx::time::{Duration, Now};
 use crate::daemon::sentinel::{Fatal, Shell, bootstrap};
-use crate::model::status::Status;
 use crate::sentinel::ProcessReport;
-use crate::stdx::time::{Duration, Now};
 use slog::{info, warn};
 
 /// Maximum age of the status page and metrics when nothing changes.

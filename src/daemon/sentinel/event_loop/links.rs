@@ -1,14 +1,14 @@
 //! Converts events on the links to peers and instances into core inputs and log lines. Does not interpret the
 //! requests that the links carry.
 
+use crate::base::model::Address;
+use crate::base::stdx::time::Now;
 use crate::daemon::sentinel::lifecycle::identity;
 use crate::daemon::sentinel::{Fatal, Shell};
-use crate::model::Address;
-use crate::net::link::LinkEvent;
-use crate::net::peer_link::{self, Refusal};
+use crate::io::net::peer_link::{self, Refusal};
+use crate::io::net::probe_link::LinkEvent;
 use crate::sentinel::ledger::LAST_COPY_LEVEL;
 use crate::sentinel::{Auth, Input, LinkError, LoginResult, PeerMessage};
-use crate::stdx::time::Now;
 use slog::{debug, error, info, warn};
 
 impl Shell {

@@ -1,8 +1,8 @@
 //! Writes the Raft log on a thread of its own, so that a slow disk delays neither heartbeats, leases, probes nor clients.
 //! The core delays every action that depends on a write until the write is reported as durable.
 
-use crate::consensus::Persist;
-use crate::disk::raft_log::{AppendError, RaftLog};
+use crate::io::disk::raft_log::{AppendError, RaftLog};
+use crate::sentinel::consensus::Persist;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::task::{Context, Poll};
 use std::thread::JoinHandle;

@@ -3,24 +3,24 @@
 //!
 //! No source is starved by a busy one, and the futures are cancel safe. Does not interpret the inputs.
 
+use crate::base::model::Address;
+use crate::base::model::webhook::Progress;
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::daemon::delivery::hook_runner::HookEvent;
-use crate::daemon::process::shutdown::Shutdown;
-use crate::daemon::process::timer::Alarm;
 use crate::daemon::sentinel::Shell;
 use crate::daemon::sentinel::clients::accept::NewClient;
 use crate::daemon::sentinel::clients::reply_cache::QUORUM_WAIT_MAX;
 use crate::daemon::sentinel::security::secrets::Secrets;
 use crate::daemon::sentinel::status::config_file::Check;
-use crate::model::Address;
-use crate::model::webhook::Progress;
-use crate::net::http::ActionRequest;
-use crate::net::link::LinkEvent;
-use crate::net::peer_link;
-use crate::net::ready::Ready;
-use crate::net::served::Arrived;
-use crate::net::stream::Stream;
+use crate::io::net::http::ActionRequest;
+use crate::io::net::peer_link;
+use crate::io::net::probe_link::LinkEvent;
+use crate::io::net::ready::Ready;
+use crate::io::net::sentinel_clients::Arrived;
+use crate::io::net::stream::Stream;
+use crate::io::process::shutdown::Shutdown;
+use crate::io::process::timer::Alarm;
 use crate::sentinel::Input;
-use crate::stdx::time::{Duration, Instant, Now};
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;

@@ -3,16 +3,16 @@
 //! A run has its own thread and reports through the sentinel port, as `vedette verify` does. It therefore
 //! cannot delay a failover, and it survives a change of leader.
 
-use crate::config::cron;
-use crate::daemon::data_client::connection::{Access, Connection};
-use crate::daemon::drill::DrillTarget;
+use crate::base::config::cron;
+use crate::base::model::status::{GroupStatus, Status};
+use crate::base::stdx::time::Now;
+use crate::client::data::connection::{Access, Connection};
 use crate::daemon::sentinel::Shell;
-use crate::daemon::verify::result::Verdict;
-use crate::daemon::verify::{self, Context, Plan, RETRY_SECONDS};
-use crate::model::status::{GroupStatus, Status};
-use crate::net::link::Route;
+use crate::io::net::probe_link::Route;
+use crate::ops::drill::run::DrillTarget;
+use crate::ops::verify::result::Verdict;
+use crate::ops::verify::{self, Context, Plan, RETRY_SECONDS};
 use crate::sentinel::Auth;
-use crate::stdx::time::Now;
 use slog::{info, warn};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -3,12 +3,12 @@
 //!
 //! The local log cannot tell which IDs are in use, so the other members are queried without a node ID.
 
-use crate::config::sentinel::SentinelConfig;
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::{Address, NodeId};
 use crate::daemon::sentinel::Fatal;
-use crate::disk::raft_log::{self, OpenError};
-use crate::model::{Address, NodeId};
-use crate::net::peer_link::{self, PeerIdentity, PeerTransport, Secret};
-use crate::net::tls::Connector;
+use crate::io::disk::raft_log::{self, OpenError};
+use crate::io::net::peer_link::{self, PeerIdentity, PeerTransport, Secret};
+use crate::io::net::tls::Connector;
 use crate::sentinel::fleet::bootstrap::Statement;
 use crate::sentinel::ledger::decision::{Entry, LOG_VERSION};
 use crate::sentinel::ledger::{BadSnapshot, Ledger};
@@ -58,7 +58,7 @@ pub(crate) async fn advise(
 pub(crate) fn next_free_id(
     members: &[Address],
     tls: Option<Connector>,
-    secret: Option<&crate::config::Secret>,
+    secret: Option<&crate::base::config::Secret>,
 ) -> Option<NodeId> {
     let secret = Secret::new(secret?.expose().as_bytes()).ok()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;

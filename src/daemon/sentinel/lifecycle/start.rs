@@ -2,14 +2,13 @@
 
 use super::identity::my_id;
 use super::rejoin;
-use crate::config::sentinel::SentinelConfig;
-use crate::consensus::Stored;
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::RunId;
+use crate::base::model::status::Status;
+use crate::base::stdx::Rng;
+use crate::base::stdx::time::Instant;
 use crate::daemon::delivery::alert_sender::AlertSender;
 use crate::daemon::delivery::hook_runner::HookRunner;
-use crate::daemon::process::clock;
-use crate::daemon::process::machine::host_name;
-use crate::daemon::process::shutdown::Shutdown;
-use crate::daemon::process::systemd::Notifier;
 use crate::daemon::sentinel::clients::Clients;
 use crate::daemon::sentinel::clients::accept;
 use crate::daemon::sentinel::clients::accept::NewClient;
@@ -23,20 +22,21 @@ use crate::daemon::sentinel::security::voters::Voters;
 use crate::daemon::sentinel::status::capacity::{Descriptors, LimitWarnings};
 use crate::daemon::sentinel::status::publisher::Publisher;
 use crate::daemon::sentinel::{Fatal, Shell, bootstrap};
-use crate::disk::raft_log::{self, NodeIdentity, OpenError, RaftLog};
-use crate::model::RunId;
-use crate::model::status::Status;
-use crate::net::http;
-use crate::net::link::Links;
-use crate::net::listener;
-use crate::net::peer_link::{self, PeerLinks, PeerTransport};
-use crate::net::pending::PendingConnections;
-use crate::net::served::Served;
-use crate::net::stream::Stream;
+use crate::io::disk::raft_log::{self, NodeIdentity, OpenError, RaftLog};
+use crate::io::net::http;
+use crate::io::net::listener;
+use crate::io::net::peer_link::{self, PeerLinks, PeerTransport};
+use crate::io::net::pending::PendingConnections;
+use crate::io::net::probe_link::Links;
+use crate::io::net::sentinel_clients::Served;
+use crate::io::net::stream::Stream;
+use crate::io::process::clock;
+use crate::io::process::machine::host_name;
+use crate::io::process::shutdown::Shutdown;
+use crate::io::process::systemd::Notifier;
+use crate::sentinel::consensus::Stored;
 use crate::sentinel::ledger::decision::LOG_VERSION;
 use crate::sentinel::{Action, Identity, Sentinel};
-use crate::stdx::Rng;
-use crate::stdx::time::Instant;
 use slog::{Logger, info, warn};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -55,7 +55,7 @@ pub(crate) async fn start(
     logger: Logger,
     mut shutdown: Shutdown,
 ) -> Result<Option<(Shell, Vec<Action>)>, Fatal> {
-    for warning in crate::config::validate::warnings(&config) {
+    for warning in crate::base::config::validate::warnings(&config) {
         warn!(logger, "{}", warning);
     }
     let secrets = Secrets::read(&config, &logger).map_err(Fatal::Failed)?;

@@ -2,9 +2,9 @@
 //!
 //! The loop keeps running meanwhile: the successor may need log entries from this sentinel, and its vote.
 
-use crate::consensus::Role;
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::daemon::sentinel::{Fatal, Shell};
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::sentinel::consensus::Role;
 use slog::{info, warn};
 
 /// The transfer is requested again at this interval, because Raft picks only a follower that has answered

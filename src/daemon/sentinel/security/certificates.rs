@@ -4,12 +4,12 @@
 //! A CA file is reported with the date of the first CA to expire among those that a known certificate depends
 //! on. During a rotation the old CA therefore counts until its last certificate is replaced.
 
-use crate::model::certificate::{CertificateFile, ServerCertificate, Validity};
-use crate::model::status::GroupStatus;
-use crate::model::{Address, TlsFault};
-use crate::net::link::{Route, check_certificate};
-use crate::net::tls::chain::{CaBundle, Chain};
-use crate::stdx::time::{Duration, Instant, Now};
+use crate::base::model::certificate::{CertificateFile, ServerCertificate, Validity};
+use crate::base::model::status::GroupStatus;
+use crate::base::model::{Address, TlsFault};
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::io::net::probe_link::{Route, check_certificate};
+use crate::io::net::tls::chain::{CaBundle, Chain};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::Path;

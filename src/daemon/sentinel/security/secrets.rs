@@ -1,18 +1,18 @@
 //! Reads the secret files named in the configuration, at start-up and whenever they change. A file that other
 //! users can read is accepted with a warning.
 
-use crate::config::Secret;
-use crate::config::http_users::HttpUser;
-use crate::config::secret_warnings;
-use crate::config::sentinel::SentinelConfig;
+use crate::base::config::Secret;
+use crate::base::config::http_users::HttpUser;
+use crate::base::config::secret_warnings;
+use crate::base::config::sentinel::SentinelConfig;
 use crate::daemon::delivery::alert_sender::WebhookSecrets;
-use crate::daemon::process::clock;
-use crate::daemon::secrets::acl_file;
-use crate::daemon::secrets::secret_file::{
-    PasswordList, check_complete, read, read_password, read_password_list,
-};
 use crate::daemon::sentinel::lifecycle::start;
 use crate::daemon::sentinel::{Fatal, Shell};
+use crate::io::process::clock;
+use crate::io::secrets::acl_file;
+use crate::io::secrets::secret_file::{
+    PasswordList, check_complete, read, read_password, read_password_list,
+};
 use crate::sentinel::{Auth, Input};
 use slog::{Logger, error, info, warn};
 use std::collections::BTreeMap;
@@ -124,8 +124,8 @@ impl Secrets {
         own.into_iter().flatten().cloned().chain(masters).chain(users).chain(webhooks).collect()
     }
 
-    pub(crate) fn http_users(&self) -> Vec<crate::net::http::access::User> {
-        let user = |(user, secret): &(HttpUser, Secret)| crate::net::http::access::User {
+    pub(crate) fn http_users(&self) -> Vec<crate::io::net::http::access::User> {
+        let user = |(user, secret): &(HttpUser, Secret)| crate::io::net::http::access::User {
             name: user.name.clone(),
             secret: secret.clone(),
             right: user.may,

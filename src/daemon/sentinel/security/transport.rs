@@ -3,16 +3,16 @@
 
 use super::certificates::{CertificateTracker, LoadedFiles};
 use super::secrets::Secrets;
-use crate::config::sentinel::SentinelConfig;
-use crate::config::tls::ClientFiles;
-use crate::daemon::process::reload::{self, ReloadReason};
-use crate::daemon::secrets::tls_files::{self, TlsClientFiles, TlsServerFiles};
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::config::tls::ClientFiles;
 use crate::daemon::sentinel::Fatal;
-use crate::net::dial::{Dialer, NatMap};
-use crate::net::link::Route;
-use crate::net::names::Names;
-use crate::net::peer_link::PeerTransport;
-use crate::net::tls::Acceptor;
+use crate::io::net::dial::{Dialer, NatMap};
+use crate::io::net::names::Names;
+use crate::io::net::peer_link::PeerTransport;
+use crate::io::net::probe_link::Route;
+use crate::io::net::tls::Acceptor;
+use crate::io::process::reload::{self, ReloadReason};
+use crate::io::secrets::tls_files::{self, TlsClientFiles, TlsServerFiles};
 use parking_lot::Mutex;
 use slog::{Logger, error, info, warn};
 use std::collections::BTreeMap;
@@ -34,16 +34,16 @@ pub fn check_tls_and_cluster_secret(config: &SentinelConfig) -> Option<String> {
         &config.cluster_secret_file,
     ];
     let mut all = own.into_iter().cloned().chain(tls).flatten();
-    if !all.all(|path| crate::disk::variable::open(&path).is_ok()) {
+    if !all.all(|path| crate::io::disk::variable::open(&path).is_ok()) {
         return None;
     }
     let quiet = Logger::root(slog::Discard, slog::o!());
     let secret =
-        config.cluster_secret_file.as_ref().and_then(|path| match crate::disk::variable::read(path) {
+        config.cluster_secret_file.as_ref().and_then(|path| match crate::io::disk::variable::read(path) {
             Some(value) => value.ok(),
-            None => crate::disk::atomic_file::read(path, 4096).ok()?,
+            None => crate::io::disk::atomic_file::read(path, 4096).ok()?,
         });
-    let secret = secret.and_then(|text| crate::net::peer_link::Secret::new(&text).err());
+    let secret = secret.and_then(|text| crate::io::net::peer_link::Secret::new(&text).err());
     let secret = secret.map(|error| format!("cluster-secret-file: {error}"));
     secret.or_else(|| TlsContext::read(config, &quiet).err().map(|error| error.to_string()))
 }
@@ -90,7 +90,7 @@ impl TlsContext {
                 let clients = match alpn {
                     None => clients,
                     // Browsers rarely have a client certificate. `http-users` controls access instead.
-                    Some(_) => crate::config::tls::AuthClients::No,
+                    Some(_) => crate::base::config::tls::AuthClients::No,
                 };
                 TlsServerFiles::start(files, clients, alpn, logger)
                     .inspect(|files| files.acceptor.allow_plaintext(config.tls_allow_plaintext))
@@ -218,7 +218,7 @@ impl TlsContext {
 fn nat_map(config: &SentinelConfig) -> NatMap {
     let rules = &config.nat_map;
     NatMap {
-        addresses: rules.iter().filter_map(crate::config::addresses::NatRule::addresses).collect(),
+        addresses: rules.iter().filter_map(crate::base::config::addresses::NatRule::addresses).collect(),
         hosts: rules
             .iter()
             .filter_map(|rule| rule.hosts())

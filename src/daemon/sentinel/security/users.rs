@@ -1,9 +1,9 @@
 //! Validates a sentinel's ACL users before it listens. Used by `vedette check` and at start-up.
 
-use crate::config::ConfigError;
-use crate::config::sentinel::SentinelConfig;
-use crate::daemon::secrets::acl_file;
-use crate::session::acl::Acl;
+use crate::base::config::ConfigError;
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::session::acl::Acl;
+use crate::io::secrets::acl_file;
 
 /// Returns the errors in `aclfile` or, without one, in `users`. An unreadable file is reported elsewhere.
 pub fn check_users(config: &SentinelConfig) -> Vec<ConfigError> {
@@ -40,7 +40,7 @@ pub(crate) fn requires_password(config: &SentinelConfig) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::sentinel::parse;
+    use crate::base::config::sentinel::parse;
 
     fn errors(extra: &str) -> Vec<String> {
         let text = format!("id: 1\ndir: /x\npeers: [{{ id: 1, address: \"127.0.0.1:1\" }}]\n{extra}\n");

@@ -3,7 +3,7 @@
 //! A sentinel that lost its log has forgotten its votes and could vote twice in one term. It gets no link until the
 //! leader has admitted its new directory.
 
-use crate::net::peer_link::{Check, Hello, Refusal};
+use crate::io::net::peer_link::{Check, Hello, Refusal};
 use crate::sentinel::Sentinel;
 use crate::sentinel::fleet::membership::{Bindings, LinkRefusal};
 use parking_lot::Mutex;

@@ -1,11 +1,11 @@
 //! How a sentinel divides its file descriptors, and the warnings it logs when it reaches a limit while running.
 
-use crate::config::limits::GROUPS_MAX;
-use crate::config::sentinel::SentinelConfig;
-use crate::daemon::process::machine;
+use crate::base::config::limits::GROUPS_MAX;
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::daemon::sentinel::clients::CLIENTS_MAX;
+use crate::io::process::machine;
 use crate::sentinel::ledger::Ledger;
-use crate::stdx::time::{Duration, Instant};
 use slog::{Logger, warn};
 use std::collections::BTreeSet;
 

@@ -4,16 +4,16 @@
 //! happens on a blocking thread, one check at a time, because the disk may hang and a large file takes long to
 //! parse.
 
-use crate::config::sentinel::SentinelConfig;
-use crate::daemon::process::clock;
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::settings::SettingValues;
+use crate::base::resp::{Protocol, Writer};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::daemon::sentinel::{Fatal, Shell};
-use crate::model::settings::SettingValues;
-use crate::resp::{Protocol, Writer};
+use crate::io::process::clock;
 use crate::sentinel::SessionId;
 use crate::sentinel::api::SettingsQuery;
 use crate::sentinel::ledger::settings::file::FileSettings;
 use crate::sentinel::ledger::settings::group::{ROWS, SettingError, Settings};
-use crate::stdx::time::{Duration, Instant};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;

@@ -1,8 +1,8 @@
 //! Logs a warning when a sentinel stays without quorum contact: once per outage, and not for an ordinary
 //! election.
 
-use crate::model::recovery::REMEDY;
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::recovery::REMEDY;
+use crate::base::stdx::time::{Duration, Instant};
 use slog::{Logger, warn};
 
 const WARN_AFTER: Duration = Duration::from_secs(3);

@@ -3,13 +3,13 @@
 //! This is the only work that the sentinel loop does for HTTP reads. It does not depend on the number of
 //! requests, and each loop iteration does a bounded part of it.
 
+use crate::base::model::status::{GroupStatus, Status, WebhookStatus};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::daemon::delivery::alert_sender::merge_status;
-use crate::daemon::process::clock;
 use crate::daemon::sentinel::security::certificates::CertificateTracker;
-use crate::model::status::{GroupStatus, Status, WebhookStatus};
-use crate::net::http::Freshness;
+use crate::io::net::http::Freshness;
+use crate::io::process::clock;
 use crate::sentinel::Sentinel;
-use crate::stdx::time::{Duration, Instant};
 use std::sync::Arc;
 use tokio::sync::watch;
 

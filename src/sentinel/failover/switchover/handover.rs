@@ -3,8 +3,9 @@
 
 use super::paused_master::unblock_master_link;
 use super::promotion_limit;
-use crate::model::safeguard::Safeguard;
-use crate::model::{Address, Offset, ReplId, RunId};
+use crate::base::model::safeguard::Safeguard;
+use crate::base::model::{Address, Offset, ReplId, RunId};
+use crate::base::stdx::time::Duration;
 use crate::sentinel::failover::attempt::FailoverAttempt;
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Failover, StandBy};
@@ -13,7 +14,6 @@ use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::replicas::lease::LeaseTracker;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::Duration;
 use std::collections::BTreeMap;
 
 /// Margin by which the pause outlasts the switchover. The pause is finite, so the master resumes by itself if

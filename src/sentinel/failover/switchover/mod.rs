@@ -17,9 +17,10 @@ pub(crate) mod slow_master;
 mod standby;
 
 use super::attempt::{Dependencies, FailoverAttempt};
-use crate::model::problem_id::COMMAND_TAG;
-use crate::model::{Address, Offset};
-use crate::resp::Reply;
+use crate::base::model::event_pairs::id::COMMAND_TAG;
+use crate::base::model::{Address, Offset};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::{AbortKind, Cause};
 use crate::sentinel::ledger::{Failover, StandBy};
 use crate::sentinel::monitor::request::Request;
@@ -27,7 +28,6 @@ use crate::sentinel::replicas::persist_role::persist_role;
 use crate::sentinel::replicas::reconcile::Reconciler;
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::rule::{GroupView, Output, PROPAGATION_POLL};
-use crate::stdx::time::{Duration, Instant};
 use paused_master::StreamWatch;
 
 /// How long writes may be paused before a rollback, unless the operator gives a timeout.

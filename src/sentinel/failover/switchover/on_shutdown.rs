@@ -3,13 +3,13 @@
 //! The master repeats its request until it exits, so nothing about it is in the ledger. One attempt is made.
 
 use super::scheduled::switchover_obstacle;
-use crate::model::{Epoch, RunId};
+use crate::base::model::{Epoch, RunId};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::rule::{Corrections, GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 
 /// The master repeats its request every 100 ms. If none arrives for this long, the shutdown was aborted or
 /// has finished.

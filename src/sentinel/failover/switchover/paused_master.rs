@@ -4,11 +4,11 @@
 //! `CLIENT PAUSE ... WRITE` blocks our PUBLISH and everything behind it on that connection. `CLIENT PAUSE ...
 //! ALL` blocks every command, so a stock master cannot take part at all.
 
-use crate::model::Offset;
+use crate::base::model::Offset;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::failover::attempt::FailoverAttempt;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 
 /// A PUBLISH that is unanswered for this long plus 2 round trips is assumed to be blocked by a pause.
 const PUBLISH_LIMIT: Duration = Duration::from_millis(100);

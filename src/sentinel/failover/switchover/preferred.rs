@@ -4,7 +4,8 @@
 //! once, within failover-timeout.
 
 use super::standby::check_eligibility;
-use crate::model::{Address, Offset};
+use crate::base::model::{Address, Offset};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::failover::attempt::FailoverAttempt;
 use crate::sentinel::failover::successor;
 use crate::sentinel::ledger::Failover;
@@ -13,7 +14,6 @@ use crate::sentinel::ledger::policy::PolicyDecision;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::rule::hold::active_hold;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 
 /// Maximum age of replica INFO that counts as current.
 const INFO_AGE_MAX: Duration = Duration::from_secs(3);

@@ -2,13 +2,13 @@
 //! take OK to mean that the master has changed. With TO, TIMEOUT or FORCE the reply is sent when the
 //! switchover begins, and the caller follows its events.
 
-use crate::model::Epoch;
-use crate::model::event::{Event, EventKind};
-use crate::model::message::Message;
+use crate::base::model::Epoch;
+use crate::base::model::event::{Event, EventKind};
+use crate::base::model::message::Message;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::stdx::time::{Duration, Instant};
 
 /// A follower waits 5 s for the leader's reply. A switchover that is still under way after this time is answered with OK.
 const WAIT_LIMIT: Duration = Duration::from_millis(4500);

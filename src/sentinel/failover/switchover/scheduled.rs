@@ -5,14 +5,14 @@
 //! across leader changes. Uses the wall clock, because operators give wall-clock times.
 
 use super::standby::check_eligibility;
-use crate::model::Address;
-use crate::model::message::Message;
+use crate::base::model::Address;
+use crate::base::model::message::Message;
+use crate::base::stdx::calendar::rfc3339;
+use crate::base::stdx::time::{Duration, Wall};
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::calendar::rfc3339;
-use crate::stdx::time::{Duration, Wall};
 
 /// A switchover that is later than this is skipped, because operators no longer expect it.
 const LATE_MAX_MS: u64 = 60_000;

@@ -2,7 +2,9 @@
 //! still takes writes, so it is replaced without loss or not at all.
 
 use super::standby::check_eligibility;
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::tally::majority;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::failover::successor;
 use crate::sentinel::ledger::SlowMasterChange;
 use crate::sentinel::ledger::decision::{Cause, Decision};
@@ -10,8 +12,6 @@ use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::slow_master::SlowReport;
 use crate::sentinel::rule::hold::active_hold;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::tally::majority;
-use crate::stdx::time::{Duration, Instant};
 use std::cmp::Reverse;
 
 /// The finding outlasts the reports by this long, so that a master near the thresholds raises one alert.

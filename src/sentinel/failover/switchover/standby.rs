@@ -1,7 +1,8 @@
 //! Selects the standby for a planned switchover: the best replica that could take over now. It is committed
 //! before any write is paused.
 
-use crate::model::{Address, Offset, RunId};
+use crate::base::model::{Address, Offset, RunId};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::failover::attempt::FailoverAttempt;
 use crate::sentinel::failover::{differing_replica, successor};
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
@@ -9,7 +10,6 @@ use crate::sentinel::ledger::{Failover, StandBy};
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::replicas::master_sample::MasterSample;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 
 /// How long to wait for all replicas to answer before choosing among them.
 const ALL_REPLICAS_WAIT: Duration = Duration::from_millis(100);

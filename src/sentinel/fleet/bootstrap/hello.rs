@@ -2,7 +2,7 @@
 //! of the master.
 
 use super::BootstrapPeer;
-use crate::model::Address;
+use crate::base::model::Address;
 
 /// The hello message of a sentinel that has no epoch yet.
 pub fn line(own: &BootstrapPeer, group: &str, master: &Address) -> String {

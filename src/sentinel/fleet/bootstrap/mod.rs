@@ -18,9 +18,9 @@ pub mod statement;
 #[cfg(test)]
 mod tests;
 
-use crate::consensus::MEMBERS_MAX;
-use crate::model::{Address, NodeId};
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::{Address, NodeId};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::consensus::MEMBERS_MAX;
 use serde::{Deserialize, Serialize};
 pub use statement::{Stage, Statement};
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,9 +2,9 @@
 //! only from authenticated peers.
 
 use super::BootstrapPeer;
-use crate::consensus::MEMBERS_MAX;
-use crate::model::NodeId;
-use crate::stdx::version;
+use crate::base::model::NodeId;
+use crate::base::stdx::version;
+use crate::sentinel::consensus::MEMBERS_MAX;
 use serde::{Deserialize, Serialize};
 
 pub const VERSION: u32 = 1;

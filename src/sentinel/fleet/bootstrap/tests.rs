@@ -1,7 +1,7 @@
 //! Simulated bootstrap with lost messages, crashes and more sentinels than expected.
 
 use super::*;
-use crate::stdx::Rng;
+use crate::base::stdx::Rng;
 
 struct Node {
     core: Bootstrap,

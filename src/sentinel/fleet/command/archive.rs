@@ -1,7 +1,7 @@
 //! The arguments of `SENTINEL ARCHIVE`. Clients and other sentinels send the same words.
 
-use crate::config::validate::is_group_name;
-use crate::model::archive_status::ArchiveGap;
+use crate::base::config::validate::is_group_name;
+use crate::base::model::archive_status::ArchiveGap;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::archives::{ArchiveDecision, ArchiveId};
 use crate::sentinel::ledger::decision::Decision;

@@ -1,11 +1,11 @@
 //! The arguments of the `SENTINEL CLUSTER` commands that change a cluster.
 
 use super::Command;
-use crate::config::clusters::{WEIGHT_MAX, parse_rate};
-use crate::config::validate::is_group_name;
-use crate::model::cluster::SlotSet;
-use crate::model::cluster::status::RebalanceMode;
-use crate::model::{Durability, WhenDegraded};
+use crate::base::config::clusters::{WEIGHT_MAX, parse_rate};
+use crate::base::config::validate::is_group_name;
+use crate::base::model::cluster::SlotSet;
+use crate::base::model::cluster::status::RebalanceMode;
+use crate::base::model::{Durability, WhenDegraded};
 use crate::sentinel::ledger::cluster::DEFAULT_WEIGHT;
 
 /// A forwarded command has at most 256 arguments of 64 KiB, and a cluster can have more shards than that. Its

@@ -5,15 +5,15 @@
 
 use super::Command;
 use super::failover_args::FailoverRequest;
-use crate::config::limits::NAME_BYTES_MAX;
-use crate::model::Address;
-use crate::model::event::EventKind;
-use crate::model::message::Message;
-use crate::model::upgrade::{HOLD_TIMER, RAISE_LEVEL};
+use crate::base::config::limits::NAME_BYTES_MAX;
+use crate::base::model::Address;
+use crate::base::model::event::EventKind;
+use crate::base::model::message::Message;
+use crate::base::model::upgrade::{HOLD_TIMER, RAISE_LEVEL};
+use crate::base::stdx::glob;
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::settings::group::{SWITCHOVER_WHEN_SLOW, Settings, is_durability_key};
 use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, LAST_COPY_LEVEL, Ledger, RetiredChange};
-use crate::stdx::glob;
 
 const OPTIONS_MAX: usize = 64;
 

@@ -1,7 +1,7 @@
 //! Drill commands: `SENTINEL DRILL START | ABORT` from clients, and results between sentinels.
 
-use crate::config::drills::{SLO_GAP_MS_MAX, cool_down_seconds};
-use crate::model::drill::{SCENARIOS, Scenario, Scorecard};
+use crate::base::config::drills::{SLO_GAP_MS_MAX, cool_down_seconds};
+use crate::base::model::drill::{SCENARIOS, Scenario, Scorecard};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DrillCommand {

@@ -1,7 +1,7 @@
 //! Parses the options of `SENTINEL FAILOVER name`: time, target and mode. The same parser serves clients and
 //! commands forwarded to the leader. It does not depend on group state.
 
-use crate::model::Address;
+use crate::base::model::Address;
 use chrono::DateTime;
 
 /// The allowed range for how long writes may be paused.

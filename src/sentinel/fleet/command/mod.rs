@@ -11,7 +11,7 @@ pub(crate) mod restore;
 pub(crate) mod shared_state;
 
 use super::membership::PeerCommand;
-use crate::model::{Address, NodeId};
+use crate::base::model::{Address, NodeId};
 use crate::sentinel::ledger::decision::WebhookRequest;
 use crate::sentinel::ledger::policy::PolicyCommand;
 pub(crate) use args::webhook;
@@ -81,7 +81,7 @@ pub enum Command {
     /// Records the result of `vedette verify`.
     Verified {
         name: String,
-        report: crate::model::verify::VerifyReport,
+        report: crate::base::model::verify::VerifyReport,
     },
     Restore(Box<restore::RestoreCommand>),
     Archive(archive::ArchiveCommand),

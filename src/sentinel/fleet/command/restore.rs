@@ -1,6 +1,6 @@
 //! The `SENTINEL RESTORE` subcommands that change the record of a restore.
 
-use crate::model::upgrade::RAISE_LEVEL;
+use crate::base::model::upgrade::RAISE_LEVEL;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::restore::{RestoreChange, Step};
 use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};

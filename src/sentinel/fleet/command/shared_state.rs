@@ -1,7 +1,7 @@
 //! `SENTINEL SHARED SET` and `UNSET`, which change the settings of all servers of a group or cluster.
 
-use crate::config::server::group_settings;
-use crate::model::Durability;
+use crate::base::config::server::group_settings;
+use crate::base::model::Durability;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::shared_state::{SharedChange, no_such_scope};

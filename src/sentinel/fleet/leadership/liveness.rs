@@ -5,13 +5,13 @@
 //! count as a peer's silence.
 
 use super::Leadership;
-use crate::config::sentinel::RaftConfig;
-use crate::consensus::Consensus;
-use crate::model::NodeId;
+use crate::base::config::sentinel::RaftConfig;
+use crate::base::model::NodeId;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::consensus::Consensus;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Decision;
-use crate::stdx::time::{Duration, Instant};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Grace period for a peer not heard from since this process started, because it may still be starting too.

@@ -7,13 +7,13 @@ pub(crate) mod takeover;
 
 use super::heartbeat::HeartbeatTracker;
 use super::peers::Peers;
-use crate::config::sentinel::{RaftConfig, SentinelConfig};
-use crate::consensus::{Consensus, Role};
-use crate::model::NodeId;
+use crate::base::config::sentinel::{RaftConfig, SentinelConfig};
+use crate::base::model::NodeId;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::consensus::{Consensus, Role};
 use crate::sentinel::ledger::BASE_LEVEL;
 use crate::sentinel::monitor::peer_reports::Peer;
 use crate::sentinel::{Action, PeerMessage};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeSet;
 
 /// How long a newer leader tries to transfer leadership to a sentinel of an older version, and the retry

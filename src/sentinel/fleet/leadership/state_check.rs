@@ -7,14 +7,14 @@
 //! the one that is acted on.
 
 use super::Leadership;
-use crate::consensus::Consensus;
-use crate::model::NodeId;
+use crate::base::model::NodeId;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::consensus::Consensus;
 use crate::sentinel::fleet::peers::Peers;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::LOG_VERSION;
 use crate::sentinel::{Action, PeerMessage};
-use crate::stdx::time::{Duration, Instant};
 
 const DIGEST_INTERVAL: Duration = Duration::from_secs(10);
 

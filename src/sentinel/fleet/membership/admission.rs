@@ -7,13 +7,13 @@
 
 use super::MembershipManager;
 use super::join::{JoinRequest, JoinVerdict};
-use crate::consensus::{Change, MEMBERS_MAX};
-use crate::model::{Address, NodeId};
+use crate::base::model::{Address, NodeId};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::consensus::{Change, MEMBERS_MAX};
 use crate::sentinel::fleet::peers::Peers;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{IDENTITY_LEVEL, Job, MemberDecision};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 const NON_VOTERS_MAX: usize = 16;

@@ -6,10 +6,10 @@
 
 use super::MembershipManager;
 use super::join::{JoinReply, JoinRequest, JoinVerdict};
-use crate::consensus::MessageClass;
-use crate::model::{Address, NodeId};
+use crate::base::model::{Address, NodeId};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::consensus::MessageClass;
 use crate::sentinel::fleet::view::NodeView;
-use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long unreachable peers delay the first election. Covers a host name that does not resolve at the first try.

@@ -1,12 +1,12 @@
 //! Binds each node ID to a data directory, and handles peers that present a different one.
 
 use super::MembershipManager;
-use crate::consensus::MessageClass;
-use crate::model::{Address, NodeId};
+use crate::base::model::{Address, NodeId};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::consensus::MessageClass;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{IDENTITY_LEVEL, Ledger};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
 const RECORD_CHECK_INTERVAL: Duration = Duration::from_millis(500);

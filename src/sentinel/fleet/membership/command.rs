@@ -1,13 +1,13 @@
 //! Operator commands that change the membership, validated against the committed state and the current peer
 //! connectivity.
 
-use crate::consensus::MEMBERS_MAX;
-use crate::model::message::Message;
-use crate::model::{Address, NodeId};
+use crate::base::model::message::Message;
+use crate::base::model::{Address, NodeId};
+use crate::base::stdx::tally;
+use crate::sentinel::consensus::MEMBERS_MAX;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Job, Ledger, MemberDecision};
-use crate::stdx::tally;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

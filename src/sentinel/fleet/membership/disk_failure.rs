@@ -4,12 +4,12 @@
 //! shows a missing peer.
 
 use super::MembershipManager;
-use crate::model::NodeId;
-use crate::model::event::{Event, EventKind};
+use crate::base::model::NodeId;
+use crate::base::model::event::{Event, EventKind};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::MemberDecision;
 use crate::sentinel::ledger::decision::Decision;
-use crate::stdx::time::{Duration, Instant};
 
 /// Longer than the election that follows if the failing sentinel was the leader.
 const NOTICE_KEPT_FOR: Duration = Duration::from_secs(10);

@@ -1,11 +1,11 @@
 //! Plans the steps of the current membership job, one Raft configuration change at a time.
 
 use super::{MembershipManager, peer_record};
-use crate::consensus::Change;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::consensus::Change;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Job, MemberDecision};
-use crate::stdx::time::{Duration, Instant};
 
 /// A learner must stay caught up for this long before it becomes a voter.
 const CAUGHT_UP_PERIOD: Duration = Duration::from_secs(1);

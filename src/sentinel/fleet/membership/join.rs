@@ -3,7 +3,7 @@
 //! Both are JSON and travel on a one-shot connection after the peer handshake, so the sender has no Raft link until it
 //! is admitted. The first release answers any such connection with its bootstrap statement.
 
-use crate::model::{Address, NodeId, RunId};
+use crate::base::model::{Address, NodeId, RunId};
 use serde::{Deserialize, Serialize};
 
 const BYTES_MAX: usize = 2048;

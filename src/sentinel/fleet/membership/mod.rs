@@ -18,9 +18,9 @@ pub(crate) use job::JobStep;
 pub use join::{JoinReply, JoinRequest, JoinVerdict};
 
 use super::view::NodeView;
-use crate::consensus::Members;
-use crate::model::NodeId;
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::NodeId;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::consensus::Members;
 use std::collections::BTreeMap;
 
 /// Minimum interval between reports of the same duplicate ID.

@@ -3,12 +3,12 @@
 //! Decoding never panics. Every list and string is bounded, and a frame is at most [`MAX_FRAME`] bytes.
 
 use super::{PeerMessage, View};
-use crate::model::Address;
-use crate::model::software::VERSION_BYTES_MAX;
+use crate::base::model::Address;
+use crate::base::model::software::VERSION_BYTES_MAX;
+use crate::base::stdx::cursor::{Malformed, Put, Reader};
 use crate::sentinel::fleet::membership::JoinRequest;
 use crate::sentinel::monitor::peer_reports::MAX_VIEWS;
 use crate::sentinel::monitor::slow_master::SlowReport;
-use crate::stdx::cursor::{Malformed, Put, Reader};
 
 /// The largest frame between peers, in bytes.
 pub const MAX_FRAME: usize = 9 * 1024 * 1024;

@@ -4,7 +4,7 @@
 pub mod codec;
 
 use super::membership::JoinRequest;
-use crate::model::Address;
+use crate::base::model::Address;
 pub use crate::sentinel::monitor::peer_reports::View;
 use crate::sentinel::monitor::slow_master::SlowReport;
 

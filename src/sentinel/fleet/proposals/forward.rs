@@ -2,12 +2,12 @@
 //! scripts send commands as soon as it answers, so commands wait briefly for a leader.
 
 use super::{NO_LEADER, OUTCOME_UNKNOWN, Proposals, ReplyTo, respond};
-use crate::consensus::Role;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::consensus::Role;
 use crate::sentinel::fleet::command::Command;
 use crate::sentinel::fleet::peer::codec;
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::{Action, PeerMessage, SessionId};
-use crate::stdx::time::{Duration, Instant};
 use std::collections::VecDeque;
 
 const TOO_LONG: &str = "ERR the command is too long to forward to the leader: split it into several commands";

@@ -1,7 +1,7 @@
 //! Measures commit latency: from a proposal by this leader until it is applied locally.
 
-use crate::model::status::CommitStatus;
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::status::CommitStatus;
+use crate::base::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// Limit on timed proposals in flight. Further ones are not measured.

@@ -1,8 +1,8 @@
 //! Reports instance changes that no sentinel caused: a restart or an unexpected role. The leader emits each
 //! event once for the fleet. No decision depends on them.
 
-use crate::model::Address;
-use crate::model::event::EventKind;
+use crate::base::model::Address;
+use crate::base::model::event::EventKind;
 use crate::sentinel::rule::{GroupView, Output};
 
 pub(crate) fn report_changes(view: &GroupView, out: &mut Output) {

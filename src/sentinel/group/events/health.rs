@@ -1,14 +1,14 @@
 //! Reports health changes that the log does not have yet: subjectively down, objectively down, unreachable,
 //! and write lease lost. Takes no action on them.
 
-use crate::model::event::EventKind;
+use crate::base::model::event::EventKind;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::replicas::lease::LeaseTracker;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 
 /// How long a master must be without a write lease before an event is emitted.
 const LEASE_LOST_AFTER: Duration = Duration::from_secs(1);

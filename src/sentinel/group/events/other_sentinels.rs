@@ -6,7 +6,7 @@
 //! includes pattern subscribers (`PSUBSCRIBE *`), so PUBSUB NUMSUB is sent with the next hello. By then a
 //! sentinel that is joining this fleet has unsubscribed.
 
-use crate::model::event::EventKind;
+use crate::base::model::event::EventKind;
 use crate::sentinel::rule::{GroupView, Output};
 
 /// Reports other sentinels once, and again when they are gone.

@@ -1,11 +1,11 @@
 //! Decides when a problem has lasted long enough for an alert, and when it has been absent long enough to end.
 
 use super::{Check, STARTUP_GRACE, shared_key};
-use crate::model::Address;
-use crate::model::alert::Alert;
-use crate::model::problems::{Problem, Severity, catalogue};
-use crate::model::status::REPLICA_AWAY;
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::Address;
+use crate::base::model::alert::Alert;
+use crate::base::model::problems::{Problem, Severity, catalogue};
+use crate::base::model::status::REPLICA_AWAY;
+use crate::base::stdx::time::{Duration, Instant};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -5,13 +5,13 @@
 //! one, and by a leader that sees a lost sentinel return or leave.
 
 use super::{Check, STARTUP_GRACE};
-use crate::model::alert::{Alert, LocalAlert, NO_MAJORITY};
-use crate::model::event::EventKind;
-use crate::model::problems::Problem;
+use crate::base::model::alert::{Alert, LocalAlert, NO_MAJORITY};
+use crate::base::model::event::EventKind;
+use crate::base::model::problems::Problem;
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::sdown;
-use crate::stdx::time::{Duration, Instant, Now};
 
 /// Longer than an election. Shorter than `ALERT_AFTER`, so that the next leader knows of every alerted loss.
 const LOST_AFTER: Duration = Duration::from_secs(4);

@@ -5,13 +5,13 @@ mod debounce;
 mod majority;
 mod shared_key;
 
-use crate::model::alert::{AlertUpdate, NO_MAJORITY};
-use crate::model::problems::Problem;
+use crate::base::model::alert::{AlertUpdate, NO_MAJORITY};
+use crate::base::model::problems::Problem;
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::LAST_COPY_LEVEL;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::instances::Registry;
-use crate::stdx::time::{Duration, Instant, Now};
 use debounce::Debounce;
 use majority::MajorityAlert;
 

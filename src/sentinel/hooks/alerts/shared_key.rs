@@ -1,11 +1,11 @@
 //! Finds the event, such as `+odown`, that reports the same outage as a problem, so that both use one dedup key.
 
 use super::Check;
-use crate::model::Address;
-use crate::model::alert::SharedKey;
-use crate::model::event::EventKind;
-use crate::model::problem_id::refused_command;
-use crate::model::problems::{Problem, Severity};
+use crate::base::model::Address;
+use crate::base::model::alert::SharedKey;
+use crate::base::model::event::EventKind;
+use crate::base::model::event_pairs::id::refused_command;
+use crate::base::model::problems::{Problem, Severity};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::sdown;
 

@@ -1,7 +1,7 @@
 //! Applies decisions about one group and emits their events.
 
-use crate::model::event::EventKind;
-use crate::model::{Address, Epoch};
+use crate::base::model::event::EventKind;
+use crate::base::model::{Address, Epoch};
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::group::ANCESTORS_MAX;

@@ -8,8 +8,8 @@ use super::decision::{Decision, Entry, WebhookRequest};
 use super::events::{EventWriter, detail};
 use super::settings::group::Settings;
 use super::{EVENTS_MAX, Group, Ledger, REPLICAS_MAX, Voter, groups_max};
-use crate::model::event::{Event, EventKind, Subject};
-use crate::model::{Address, Epoch};
+use crate::base::model::event::{Event, EventKind, Subject};
+use crate::base::model::{Address, Epoch};
 use std::collections::BTreeMap;
 
 impl Ledger {

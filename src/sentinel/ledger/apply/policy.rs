@@ -1,9 +1,9 @@
 //! Replicated state of maintenance, holds and failover counts. It is deterministic: time comes only from log
 //! entries.
 
-use crate::config::policy::Policy as Limits;
-use crate::model::event::EventKind;
-use crate::model::{Address, Offset, RunId};
+use crate::base::config::policy::Policy as Limits;
+use crate::base::model::event::EventKind;
+use crate::base::model::{Address, Offset, RunId};
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
 use crate::sentinel::ledger::{Group, IDENTITY_LEVEL, Ledger, SlowMaster};
@@ -116,7 +116,7 @@ impl Policy {
         self.automatic_ms.retain(|at| at_ms.saturating_sub(*at) < window);
         self.automatic_ms.push_back(at_ms);
         // Keep the list bounded even with no limit or a stopped clock.
-        while self.automatic_ms.len() as u64 > crate::config::policy::FAILOVERS_MAX {
+        while self.automatic_ms.len() as u64 > crate::base::config::policy::FAILOVERS_MAX {
             self.automatic_ms.pop_front();
         }
         self.flapping |= limits.failovers_max > 0 && self.automatic_ms.len() as u64 >= limits.failovers_max;

@@ -1,10 +1,10 @@
 //! Applies cluster decisions. A decision that fails its check changes nothing.
 
 use super::{Assignment, Change, Cluster, ClusterDecision, ClusterMembership, DEFAULT_WEIGHT};
-use crate::model::cluster::status::{MoveState, RebalanceMode};
-use crate::model::cluster::{ClusterMap, SlotSet};
-use crate::model::event::{Event, EventKind};
-use crate::model::{Durability, WhenDegraded};
+use crate::base::model::cluster::status::{MoveState, RebalanceMode};
+use crate::base::model::cluster::{ClusterMap, SlotSet};
+use crate::base::model::event::{Event, EventKind};
+use crate::base::model::{Durability, WhenDegraded};
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

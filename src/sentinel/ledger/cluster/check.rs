@@ -2,10 +2,10 @@
 //! sentinel checks them again when it applies the decision. Errors are replies to clients, with their code.
 
 use super::{Assignment, Change, Cluster, ClusterDecision};
-use crate::config::limits::{CLUSTERS_MAX, SHARDS_MAX};
-use crate::model::Epoch;
-use crate::model::cluster::SlotSet;
-use crate::model::message::Message;
+use crate::base::config::limits::{CLUSTERS_MAX, SHARDS_MAX};
+use crate::base::model::Epoch;
+use crate::base::model::cluster::SlotSet;
+use crate::base::model::message::Message;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::decision::Decision;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,9 +1,9 @@
 //! The decisions about clusters. None carries a whole map, which could exceed the size of a log entry.
 
 use super::MoveOrigin;
-use crate::model::cluster::status::RebalanceMode;
-use crate::model::cluster::{Announcement, MapVersion, SlotSet};
-use crate::model::{Address, Durability, Epoch, GroupId, WhenDegraded};
+use crate::base::model::cluster::status::RebalanceMode;
+use crate::base::model::cluster::{Announcement, MapVersion, SlotSet};
+use crate::base::model::{Address, Durability, Epoch, GroupId, WhenDegraded};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,10 +3,10 @@
 
 use super::check::require;
 use super::{Cluster, DEFAULT_WEIGHT, no_such_cluster, no_such_shard};
-use crate::config::limits::SHARDS_MAX;
-use crate::model::GroupId;
-use crate::model::cluster::{MapVersion, MoveAttempt, SlotSet};
-use crate::model::event::EventKind;
+use crate::base::config::limits::SHARDS_MAX;
+use crate::base::model::GroupId;
+use crate::base::model::cluster::{MapVersion, MoveAttempt, SlotSet};
+use crate::base::model::event::EventKind;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use serde::{Deserialize, Serialize};

@@ -29,9 +29,9 @@ pub use moves::{Move, MoveOrigin};
 pub use shard::ClusterMembership;
 
 use super::{Group, Ledger};
-use crate::model::cluster::status::RebalanceMode;
-use crate::model::cluster::{ClusterMap, MoveAttempt};
-use crate::model::{Durability, RunId, WhenDegraded};
+use crate::base::model::cluster::status::RebalanceMode;
+use crate::base::model::cluster::{ClusterMap, MoveAttempt};
+use crate::base::model::{Durability, RunId, WhenDegraded};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
 

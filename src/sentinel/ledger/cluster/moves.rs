@@ -2,9 +2,9 @@
 //! it is committed, cancelled or refused by its servers.
 
 use super::{Cluster, NewMove};
-use crate::model::cluster::status::MoveState;
-use crate::model::cluster::{MoveAttempt, SlotSet};
-use crate::model::event::EventKind;
+use crate::base::model::cluster::status::MoveState;
+use crate::base::model::cluster::{MoveAttempt, SlotSet};
+use crate::base::model::event::EventKind;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use serde::{Deserialize, Serialize};

@@ -2,8 +2,8 @@
 //! the end of the shard's move attempt are one atomic step.
 
 use super::{Cluster, ShardState};
-use crate::model::Address;
-use crate::model::cluster::{Announcement, Node, Shard, SlotSet};
+use crate::base::model::Address;
+use crate::base::model::cluster::{Announcement, Node, Shard, SlotSet};
 use crate::sentinel::ledger::events::EventWriter;
 use crate::sentinel::ledger::{Group, Ledger};
 use serde::{Deserialize, Serialize};

@@ -1,12 +1,12 @@
 //! Tests of the cluster decisions, including those that lose a race.
 
 use super::*;
-use crate::config::limits::SHARDS_MAX;
-use crate::model::cluster::status::MoveState;
-use crate::model::cluster::{Announcement, MapVersion, SlotSet};
-use crate::model::event::EventKind;
-use crate::model::{Address, GroupId, ReplId};
-use crate::model::{Durability, WhenDegraded};
+use crate::base::config::limits::SHARDS_MAX;
+use crate::base::model::cluster::status::MoveState;
+use crate::base::model::cluster::{Announcement, MapVersion, SlotSet};
+use crate::base::model::event::EventKind;
+use crate::base::model::{Address, GroupId, ReplId};
+use crate::base::model::{Durability, WhenDegraded};
 use crate::sentinel::ledger::decision::{Cause, Decision, Entry};
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::ledger::{IDENTITY_LEVEL, Survivor, Voter};

@@ -1,7 +1,7 @@
 //! One entry of the log, and its bounded codec.
 
 use super::Decision;
-use crate::model::NodeId;
+use crate::base::model::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// One log entry: decisions that are committed atomically.
@@ -15,7 +15,7 @@ pub struct Entry {
 }
 
 /// The maximum entry size. Larger entries are rejected before they are proposed.
-pub const ENTRY_BYTES_MAX: usize = crate::consensus::MAX_PROPOSAL;
+pub const ENTRY_BYTES_MAX: usize = crate::sentinel::consensus::MAX_PROPOSAL;
 const VERSION: u8 = 1;
 /// Bytes of context shown before the position of a parse error.
 const ERROR_CONTEXT_BYTES: usize = 80;
@@ -75,7 +75,7 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Address, RunId};
+    use crate::base::model::{Address, RunId};
     use crate::sentinel::ledger::decision::Cause;
     use std::collections::BTreeMap;
 

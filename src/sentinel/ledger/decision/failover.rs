@@ -1,6 +1,6 @@
 //! Failover types stored in the log: cause, abort reason and replica reconfiguration stage.
 
-use crate::model::event::EventKind;
+use crate::base::model::event::EventKind;
 use serde::{Deserialize, Serialize};
 
 /// Why a failover began.

@@ -12,10 +12,10 @@ pub use failover::{AbortKind, Cause, Stage};
 
 use super::policy::PolicyDecision;
 use super::settings::group::Settings;
-use crate::model::event::EventKind;
-use crate::model::incident::{Copy, Evidence};
-use crate::model::webhook::DeadLetter;
-use crate::model::{Address, Durability, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
+use crate::base::model::event::EventKind;
+use crate::base::model::incident::{Copy, Evidence};
+use crate::base::model::webhook::DeadLetter;
+use crate::base::model::{Address, Durability, Epoch, GroupId, NodeId, Offset, ReplId, RunId};
 use crate::sentinel::ledger::Ancestor;
 use crate::sentinel::ledger::Managed;
 use crate::sentinel::ledger::MemberDecision;
@@ -314,7 +314,7 @@ pub enum Decision {
     },
     /// Opens or updates alerts, and ends those with the given keys.
     Alerts {
-        opened: Vec<crate::model::alert::Alert>,
+        opened: Vec<crate::base::model::alert::Alert>,
         ended: Vec<String>,
     },
     /// Drill leases and results.
@@ -368,7 +368,7 @@ pub enum Decision {
     /// Records the result of `vedette verify`.
     Verified {
         group: String,
-        report: crate::model::verify::VerifyReport,
+        report: crate::base::model::verify::VerifyReport,
     },
     /// Records whether the master of this epoch has loaded data files that changed while it was stopped.
     MasterModified {

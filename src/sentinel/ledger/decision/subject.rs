@@ -1,7 +1,7 @@
 //! Properties of a decision: its group, whether it affects webhook delivery, and its required feature level.
 
 use super::Decision;
-use crate::model::event::EventKind;
+use crate::base::model::event::EventKind;
 use crate::sentinel::ledger::settings::group::required_level;
 use crate::sentinel::ledger::shared_state::SharedChange;
 use crate::sentinel::ledger::{

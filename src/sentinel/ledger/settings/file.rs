@@ -4,12 +4,12 @@
 use super::file_durability::FileDurability;
 use super::fleet::{BLAST_RADIUS, RESOLVE_HOSTNAMES};
 use super::group::{DURABILITY, ROWS, Settings, WHEN_DEGRADED};
-use crate::config::sentinel::SentinelConfig;
-use crate::model::cluster::status::RebalanceMode;
-use crate::model::settings::{FileReport, GroupValues, RENAME_COMMAND, SettingValues, Values};
-use crate::model::{Address, Durability, NodeId, WhenDegraded};
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::cluster::status::RebalanceMode;
+use crate::base::model::settings::{FileReport, GroupValues, RENAME_COMMAND, SettingValues, Values};
+use crate::base::model::{Address, Durability, NodeId, WhenDegraded};
+use crate::base::stdx::tally::majority;
 use crate::sentinel::ledger::{Group, Ledger};
-use crate::stdx::tally::majority;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 

@@ -3,8 +3,8 @@
 //! Other settings are imported only once. A stronger mode is also imported later, because applications would
 //! otherwise rely on a protection that they do not have.
 
-use crate::config::sentinel::SentinelConfig;
-use crate::model::{Durability, WhenDegraded};
+use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::{Durability, WhenDegraded};
 use crate::sentinel::ledger::settings::group::{DURABILITY, WHEN_DEGRADED};
 use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL};
 use std::collections::BTreeMap;

@@ -1,9 +1,9 @@
 //! Fleet-wide settings that SENTINEL CONFIG SET and SENTINEL DEBUG change at run time. They are replicated,
 //! so all sentinels use the same timers. Per-node settings (address, secrets) stay in each node's file.
 
-use crate::config::sentinel::defaults;
-use crate::model::upgrade::HOLD_TIMER_MS;
-use crate::stdx::time::Duration;
+use crate::base::config::sentinel::defaults;
+use crate::base::model::upgrade::HOLD_TIMER_MS;
+use crate::base::stdx::time::Duration;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,7 +104,7 @@ impl FleetSettings {
         Some(())
     }
 
-    /// See [`crate::model::upgrade`] for why a timer stores this.
+    /// See [`crate::base::model::upgrade`] for why a timer stores this.
     pub(crate) fn holds_feature_level(&self) -> bool {
         self.script_retry_delay_ms == HOLD_TIMER_MS
     }

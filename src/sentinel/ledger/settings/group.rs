@@ -1,12 +1,12 @@
 //! Per-group settings that operators can change at run time, with one table row each. They are replicated, so
 //! all sentinels use the same values. Passwords are stored only in encrypted form (see `ledger::seal`).
 
-use crate::config::policy::{self, Policy};
-use crate::config::renames::Renames;
-use crate::config::sentinel::{MasterConfig, Mode};
-use crate::model::{Durability, WhenDegraded};
+use crate::base::config::policy::{self, Policy};
+use crate::base::config::renames::Renames;
+use crate::base::config::sentinel::{MasterConfig, Mode};
+use crate::base::model::{Durability, WhenDegraded};
+use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::{DURABILITY_LEVEL, LAST_COPY_LEVEL, seal};
-use crate::stdx::time::Duration;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,7 +75,7 @@ pub(crate) fn required_level(name: &str, value: &str) -> u16 {
 impl Settings {
     /// The settings that SENTINEL MONITOR gives a new group.
     pub fn with_quorum(quorum: usize) -> Self {
-        use crate::config::sentinel::defaults;
+        use crate::base::config::sentinel::defaults;
         Settings {
             quorum,
             down_after_ms: defaults::down_after_ms(),

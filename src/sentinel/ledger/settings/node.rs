@@ -3,7 +3,7 @@
 //! survive restarts and peers learn the new address. Passwords are stored only in encrypted form (see `ledger::seal`).
 
 use super::fleet::yes_no;
-use crate::model::{Address, NodeId};
+use crate::base::model::{Address, NodeId};
 use crate::sentinel::ledger::{Ledger, seal};
 use serde::{Deserialize, Serialize};
 

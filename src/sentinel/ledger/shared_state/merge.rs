@@ -1,7 +1,7 @@
 //! What the ledger takes from a state that a server holds. The newer change of each name wins.
 
 use super::{Scope, SharedChange};
-use crate::model::shared_state::{Entry, PartSize, Revision, SharedState, SharedUser};
+use crate::base::model::shared_state::{Entry, PartSize, Revision, SharedState, SharedUser};
 use std::collections::BTreeMap;
 
 /// The entries to write and to drop.

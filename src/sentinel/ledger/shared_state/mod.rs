@@ -10,9 +10,9 @@ pub(crate) use record::SharedRecord;
 use super::decision::Decision;
 use super::events::{EventWriter, detail};
 use super::{ClusterDecision, Group, LARGE_STATE_LEVEL, Ledger};
-use crate::model::event::EventKind;
-use crate::model::shared_state::{BYTES_MAX, REVISION_MAX, Revision, SharedState, UserRequest};
-use crate::model::upgrade::RAISE_LEVEL;
+use crate::base::model::event::EventKind;
+use crate::base::model::shared_state::{BYTES_MAX, REVISION_MAX, Revision, SharedState, UserRequest};
+use crate::base::model::upgrade::RAISE_LEVEL;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

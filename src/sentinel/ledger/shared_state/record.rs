@@ -2,7 +2,7 @@
 
 use super::merge::Merge;
 use super::{Scope, SharedChange};
-use crate::model::shared_state::{
+use crate::base::model::shared_state::{
     BYTES_MAX, Entry, REVISION_MAX, Revision, SharedState, SharedUser, Update, UserRequest, entry_bytes,
 };
 use serde::{Deserialize, Serialize};

@@ -2,9 +2,9 @@
 
 use super::record::TOMBSTONES_MAX;
 use super::*;
-use crate::model::cluster::status::RebalanceMode;
-use crate::model::shared_state::SharedUser;
-use crate::model::{Address, GroupId};
+use crate::base::model::cluster::status::RebalanceMode;
+use crate::base::model::shared_state::SharedUser;
+use crate::base::model::{Address, GroupId};
 use crate::sentinel::ledger::cluster::{Assignment, Change};
 use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::ledger::{LAST_COPY_LEVEL, decision};

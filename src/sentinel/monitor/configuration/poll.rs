@@ -1,7 +1,7 @@
 //! The schedule and the last result of one periodic command on one connection.
 
-use crate::resp::RedisError;
-use crate::stdx::time::{Duration, Instant};
+use crate::base::resp::RedisError;
+use crate::base::stdx::time::{Duration, Instant};
 
 /// A rename can be configured at any time.
 const UNKNOWN_COMMAND_RETRY: Duration = Duration::from_secs(300);

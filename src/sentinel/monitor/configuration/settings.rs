@@ -1,9 +1,9 @@
 //! The data settings of one server, in the form in which the shared state holds them.
 
-use crate::config::server::{directives, group_settings};
-use crate::model::server_stats::ServerStats;
-use crate::model::shared_state::SharedState;
-use crate::resp::Reply;
+use crate::base::config::server::{directives, group_settings};
+use crate::base::model::server_stats::ServerStats;
+use crate::base::model::shared_state::SharedState;
+use crate::base::resp::Reply;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::request::Request;

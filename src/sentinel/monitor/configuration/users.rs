@@ -2,8 +2,8 @@
 //! flags depend on the version, and Redis 7.0 rewrites command rules in an order of its own.
 
 use super::digest;
-use crate::model::differences::UserMismatch;
-use crate::session::acl::catalogue;
+use crate::base::model::differences::UserMismatch;
+use crate::base::session::acl::catalogue;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Defaults that only some versions print, and flags that grant nothing.

@@ -2,13 +2,13 @@
 //! writes that it saved.
 
 use super::LISTED_MAX;
-use crate::model::cluster::ServerReport;
-use crate::model::fsync_stats::FsyncStats;
-use crate::model::info::Info;
-use crate::model::persistence::Persistence;
-use crate::model::{Address, Durability, Epoch, GroupId, Offset, ReplId, restore, shared_state};
+use crate::base::model::cluster::ServerReport;
+use crate::base::model::fsync_stats::FsyncStats;
+use crate::base::model::info::Info;
+use crate::base::model::persistence::Persistence;
+use crate::base::model::{Address, Durability, Epoch, GroupId, Offset, ReplId, restore, shared_state};
+use crate::base::stdx::time::Duration;
 use crate::sentinel::monitor::shared_state::parse_report;
-use crate::stdx::time::Duration;
 
 /// Limits the length of an apply error, because it is copied into the log and into events.
 const ERROR_CHARS_MAX: usize = 300;

@@ -6,10 +6,10 @@ mod parse;
 #[cfg(test)]
 mod tests;
 
-use crate::model::cluster::ServerReport;
-use crate::model::{Address, Offset, ReplId, RunId};
+use crate::base::model::cluster::ServerReport;
+use crate::base::model::{Address, Offset, ReplId, RunId};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
-use crate::stdx::time::{Duration, Instant};
 pub use bundled::{Bundled, BundledRole};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

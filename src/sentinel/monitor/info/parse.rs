@@ -4,9 +4,9 @@
 
 use super::bundled::bundled;
 use super::{InstanceInfo, LISTED_MAX, LastAck, ListedReplica, Role};
-use crate::model::info::Info;
-use crate::model::{Address, ReplId, RunId};
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::info::Info;
+use crate::base::model::{Address, ReplId, RunId};
+use crate::base::stdx::time::{Duration, Instant};
 
 /// The sections that contain every parsed field.
 const SECTIONS: &[&str] =

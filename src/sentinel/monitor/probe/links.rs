@@ -3,12 +3,12 @@
 //! Invariant: a link that this sentinel closed itself proves nothing.
 
 use super::{DIAL_PACE_MAX, DIAL_PACE_MIN, healthy_ping_interval};
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::LinkError;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::monitor::Monitor;
 use crate::sentinel::monitor::instances::{Link, PingError};
-use crate::stdx::time::{Duration, Instant};
 
 /// A link that ends sooner, or before any reply, counts as a failed connection attempt.
 const ESTABLISHED_AFTER: Duration = Duration::from_millis(200);

@@ -3,19 +3,19 @@
 //! Routine replies do not wake the group. It is checked only when a reply shows a change, or on every reply
 //! during a failover.
 
-use crate::model::cluster::MapVersion;
-use crate::model::commit_stats::CommitStats;
-use crate::model::info::Info;
-use crate::model::server_stats::{PersistenceStats, ServerStats};
-use crate::model::{Address, GroupId};
-use crate::resp::{RedisError, Reply};
+use crate::base::model::cluster::MapVersion;
+use crate::base::model::commit_stats::CommitStats;
+use crate::base::model::info::Info;
+use crate::base::model::server_stats::{PersistenceStats, ServerStats};
+use crate::base::model::{Address, GroupId};
+use crate::base::resp::{RedisError, Reply};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::hello::{on_hello_reply, on_numsub_reply};
 use crate::sentinel::monitor::info::{InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, PendingRequest, PingError};
 use crate::sentinel::monitor::request::{Request, RequestId};
 use crate::sentinel::monitor::{Monitor, disks, reboot_grace};
-use crate::stdx::time::{Duration, Instant};
 use std::sync::Arc;
 
 /// Far above the INFO size of a server with fewer than 1000 replicas.

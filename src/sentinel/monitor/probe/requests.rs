@@ -1,12 +1,12 @@
 //! Sends requests to an instance. Each is numbered and tracked until it is answered, up to a limit per link.
 
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, PendingRequest};
 use crate::sentinel::monitor::request::Request;
-use crate::stdx::time::{Duration, Instant};
 
 /// Limit on unanswered requests per link.
 const PENDING_MAX: usize = 64;

@@ -2,12 +2,12 @@
 //! longer one. A silence starts with the first evidence of it, not with the last reply.
 
 use super::DIAL_ROUND_TRIPS;
-use crate::model::{Address, lease};
+use crate::base::model::{Address, lease};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::Monitor;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
-use crate::stdx::time::{Duration, Instant};
 use std::ops::Range;
 
 const LAST_PROBE_LEAD_MIN: Duration = Duration::from_millis(10);

@@ -1,13 +1,13 @@
 //! Builds this sentinel's instance reports for the leader. Healthy groups are omitted. [`sdown`] decides
 //! whether an instance is down.
 
-use crate::model::Address;
+use crate::base::model::Address;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::peer_reports::{MAX_VIEWS, View};
 use crate::sentinel::monitor::{Monitor, sdown};
-use crate::stdx::time::Instant;
 
 impl Monitor {
     /// Reports on the instances of the groups named in `degraded`, so that healthy groups cost nothing.

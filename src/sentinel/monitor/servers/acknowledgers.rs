@@ -2,8 +2,8 @@
 //! for `WAIT`. A stock master counts every connected replica, also one that the sentinels cannot reach.
 
 use super::copies::UnreadReplicas;
-use crate::model::safeguard::Safeguard;
-use crate::model::{Address, Offset, RunId};
+use crate::base::model::safeguard::Safeguard;
+use crate::base::model::{Address, Offset, RunId};
 use crate::sentinel::ledger::{Group, Rule, ServerRecord};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;

@@ -5,7 +5,7 @@
 //! One process counts once for WAIT and for a promotion, and a replica is not re-pointed from one name of its
 //! master to another.
 
-use crate::model::Address;
+use crate::base::model::Address;
 use crate::sentinel::ledger::{Group, IDENTITY_LEVEL};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 

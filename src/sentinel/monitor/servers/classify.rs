@@ -8,13 +8,13 @@
 
 use super::ownership::Verdict;
 use super::{aliases, duplicates, misplaced};
-use crate::model::{Address, GroupId, ReplId};
+use crate::base::model::{Address, GroupId, ReplId};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::{Group, IDENTITY_LEVEL, Ledger};
 use crate::sentinel::monitor::info::{Bundled, InstanceInfo};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
-use crate::stdx::time::{Duration, Instant};
 
 /// How long to wait for a new server of another installation to connect to its master, replicas or sentinels.
 const PROBATION: Duration = Duration::from_secs(10);

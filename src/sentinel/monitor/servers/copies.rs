@@ -3,8 +3,8 @@
 //! more than the best copy that it has read (P15). A bundled server counts as read at any address where its
 //! node id answers.
 
-use crate::model::safeguard::Safeguard;
-use crate::model::{Address, Offset};
+use crate::base::model::safeguard::Safeguard;
+use crate::base::model::{Address, Offset};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use std::collections::BTreeMap;

@@ -5,12 +5,12 @@
 //! long as the process, so that the copy is not promoted when the original fails.
 
 use super::ownership::Verdict;
-use crate::model::Address;
-use crate::model::safeguard::Safeguard;
+use crate::base::model::Address;
+use crate::base::model::safeguard::Safeguard;
+use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
-use crate::stdx::time::Duration;
 
 /// Paces the INFO that a verdict waits for, because a busy server answers it with an error.
 pub(super) const INFO_DELAY: Duration = Duration::from_millis(20);

@@ -1,11 +1,11 @@
 //! Chooses a group's ID. An ID that its servers already store is reused, so the ID survives when the fleet
 //! loses its ledger or the group is removed and added again.
 
-use crate::model::GroupId;
+use crate::base::model::GroupId;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
-use crate::stdx::time::Instant;
 use sha2::{Digest, Sha256};
 
 /// The ID to commit for a group that has none and whose master matches the ledger. Returns `None` while a

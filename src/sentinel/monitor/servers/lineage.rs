@@ -1,7 +1,7 @@
 //! Relates replication IDs that the ledger does not know to those that it knows. A stock master starts a new ID
 //! at every restart, and its replicas take that ID before a leader can commit it.
 
-use crate::model::{Offset, ReplId};
+use crate::base::model::{Offset, ReplId};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 

@@ -1,12 +1,12 @@
 //! Recognises a server of this fleet at another server's address or host name.
 
-use crate::model::Address;
-use crate::model::safeguard::Safeguard;
+use crate::base::model::Address;
+use crate::base::model::safeguard::Safeguard;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
-use crate::stdx::time::{Duration, Instant};
 
 /// A name that has led to the same process for this long is no longer put down to a DNS cache.
 const STALE_DNS_MAX: Duration = Duration::from_secs(60);

@@ -35,11 +35,11 @@ use super::peer_reports::Peer;
 use super::request::Request;
 use super::timers::Timer;
 use super::{Monitor, fleet_claim, probe};
-use crate::model::{Address, NodeId};
-use crate::resp::Reply;
+use crate::base::model::{Address, NodeId};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::Action;
 use crate::sentinel::ledger::Ledger;
-use crate::stdx::time::Instant;
 use ownership::Verdict;
 use std::collections::BTreeMap;
 

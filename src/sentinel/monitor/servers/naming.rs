@@ -1,7 +1,7 @@
 //! Decides when clients must not be sent to the committed master. This covers the time until a failover
 //! replaces it, which may be long if a guard holds the failover back.
 
-use crate::model::Address;
+use crate::base::model::Address;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;

@@ -1,9 +1,9 @@
 //! The ownership verdict for the server at one address, and the per-process state needed to update it.
 
-use crate::model::RunId;
+use crate::base::model::RunId;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::monitor::fleet_claim::FleetClaim;
 use crate::sentinel::monitor::info::InstanceInfo;
-use crate::stdx::time::{Duration, Instant};
 
 /// A process that started empty this recently holds only writes that were meant for its predecessor at the address.
 const NEW_FOR: Duration = Duration::from_secs(10);

@@ -1,13 +1,13 @@
 //! Computes the record that the ledger should hold for each address, from the leader's current observations.
 
 use super::aliases;
-use crate::model::{Address, Offset};
+use crate::base::model::{Address, Offset};
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::{Absence, Group, LAST_COPY_LEVEL, ServerRecord};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
-use crate::stdx::time::Instant;
 
 /// The records that differ from the committed ones. `master`: its INFO, if it matches the ledger. Without
 /// such a master, identities are not updated, because a failover needs to know which server was at which

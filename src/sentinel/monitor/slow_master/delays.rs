@@ -1,6 +1,6 @@
 //! The recent PING round trips of one server.
 
-use crate::stdx::time::{Duration, Instant};
+use crate::base::stdx::time::{Duration, Instant};
 use std::collections::VecDeque;
 
 /// About 5 s of a server that answers in time.

@@ -4,9 +4,9 @@
 use super::SlowReport;
 use super::delays::{DelayWindow, Delays};
 use super::usage::{Usage, UsageWindow};
-use crate::model::{Address, RunId};
+use crate::base::model::{Address, RunId};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
-use crate::stdx::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
 /// How long, and how often, a master must have been slow.

@@ -12,12 +12,12 @@ use super::instances::{Instance, PendingRequest};
 use super::request::Request;
 use super::timers::Timer;
 use super::{Monitor, probe, sdown};
-use crate::model::info::Info;
-use crate::model::{Address, NodeId};
-use crate::resp::Reply;
+use crate::base::model::info::Info;
+use crate::base::model::{Address, NodeId};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
 use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
-use crate::stdx::time::{Duration, Instant};
 use measurement::Measurement;
 use std::collections::BTreeMap;
 

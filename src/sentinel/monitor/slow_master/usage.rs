@@ -2,9 +2,9 @@
 //! with its clients' requests from one that cannot run.
 
 use super::delays::LATE_BY;
-use crate::model::fsync_stats::FsyncStats;
-use crate::model::info::Info;
-use crate::stdx::time::{Duration, Instant};
+use crate::base::model::fsync_stats::FsyncStats;
+use crate::base::model::info::Info;
+use crate::base::stdx::time::{Duration, Instant};
 use std::collections::{BTreeMap, VecDeque};
 
 const READINGS_MAX: usize = 12;

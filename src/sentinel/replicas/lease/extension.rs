@@ -7,13 +7,13 @@
 
 use super::LeaseTracker;
 use super::length::set_longest_lease;
-use crate::model::{Address, Durability, lease};
+use crate::base::model::{Address, Durability, lease};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::rule::LeaderAuthority;
-use crate::stdx::time::{Duration, Instant};
 
 /// The delay is the minimum over one to two windows of this length, so that a stall is not mistaken for
 /// network latency.

@@ -3,10 +3,10 @@
 //! new leader waits that long.
 
 use super::{LeaseTracker, with_margin};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::settings::fleet::LONGEST_LEASE;
 use crate::sentinel::ledger::{Group, Ledger};
-use crate::stdx::time::{Duration, Instant};
 
 /// The lease length that this leader grants, and the longest lease that may still be running.
 pub(crate) fn lease_lengths(configured_ms: u64, ledger: &Ledger) -> (Duration, Duration) {

@@ -11,13 +11,13 @@ mod extension;
 pub(crate) mod length;
 pub(crate) mod relay;
 
-use crate::model::{Address, Durability, Epoch, NodeId, lease};
-use crate::resp::Reply;
+use crate::base::model::{Address, Durability, Epoch, NodeId, lease};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::{DURABILITY_LEVEL, Phase};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::{probe, timers};
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 use extension::LeaseExtension;
 use relay::{Path, send_lease};
 

@@ -7,15 +7,15 @@
 
 use super::LeaseTracker;
 use super::{LeaseReply, reply_timeout};
-use crate::model::{Address, NodeId};
-use crate::resp::Reply;
+use crate::base::model::{Address, NodeId};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::Duration;
 use crate::sentinel::Action;
 use crate::sentinel::fleet::peer::PeerMessage;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::Duration;
 
 /// The route of a lease. A timestamp received on one path is never echoed on another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,15 +5,15 @@
 mod reasons;
 
 use super::persist_role::persist_role;
-use crate::model::Address;
-use crate::model::event::EventKind;
-use crate::model::problem_id::COMMAND_TAG;
-use crate::resp::Reply;
+use crate::base::model::Address;
+use crate::base::model::event::EventKind;
+use crate::base::model::event_pairs::id::COMMAND_TAG;
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::{Instance, PingError};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
-use crate::stdx::time::{Duration, Instant};
 use reasons::{LOGIN, Outcome, subject};
 use std::collections::BTreeMap;
 

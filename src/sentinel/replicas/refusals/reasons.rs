@@ -1,9 +1,9 @@
 //! Classifies error replies as refusals, builds the event text for each, and provides the requests that test
 //! whether a refused command works again.
 
-use crate::model::message::Message;
-use crate::model::problem_id::COMMAND_TAG;
-use crate::resp::{RedisError, Reply};
+use crate::base::model::event_pairs::id::COMMAND_TAG;
+use crate::base::model::message::Message;
+use crate::base::resp::{RedisError, Reply};
 use crate::sentinel::monitor::request::Request;
 
 /// The key under which a refused login is recorded. It represents all commands on that server.

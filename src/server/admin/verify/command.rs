@@ -2,13 +2,13 @@
 
 use super::sink::ChecksumSink;
 use super::{State, Verification, VerifyRun};
-use crate::commands::CommandError;
-use crate::model::Address;
-use crate::model::verify::{BUCKETS, LISTED_BUCKETS_MAX, Marker, parse_buckets};
-use crate::resp::Writer;
+use crate::base::model::Address;
+use crate::base::model::verify::{BUCKETS, LISTED_BUCKETS_MAX, Marker, parse_buckets};
+use crate::base::resp::Writer;
+use crate::base::stdx::time::Now;
+use crate::data::commands::CommandError;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
-use crate::stdx::time::Now;
 
 /// What the engine must start for a command.
 pub(crate) enum Request<'a> {

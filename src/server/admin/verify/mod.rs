@@ -7,11 +7,11 @@
 mod command;
 mod sink;
 
-use crate::model::verify::Marker;
-use crate::server::shared::pacer::ScanPacer;
-use crate::stdx::time::{Duration, Instant, Now};
-use crate::store::checksum::hash;
-use crate::store::{Keyspace, SliceSize};
+use crate::base::model::verify::Marker;
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::data::store::checksum::hash;
+use crate::data::store::{Keyspace, SliceSize};
+use crate::server::common::pacer::ScanPacer;
 pub(crate) use command::{Request, full_sync_source};
 use sink::ChecksumSink;
 use std::any::Any;
@@ -91,7 +91,7 @@ impl Verification {
     /// Memory held by the result of a finished scan.
     pub(crate) fn result_bytes(&self) -> usize {
         match self.run.as_ref().map(|run| &run.state) {
-            Some(State::Done(sink)) => crate::store::SnapshotSink::allocated_bytes(&**sink),
+            Some(State::Done(sink)) => crate::data::store::SnapshotSink::allocated_bytes(&**sink),
             _ => 0,
         }
     }

@@ -1,11 +1,11 @@
 //! The snapshot sink that reduces a data set to one checksum per bucket of keys.
 
-use crate::model::verify::{BUCKETS, KEY_BYTES_MAX, Marker};
-use crate::store::access::KeyUsage;
-use crate::store::checksum::{Checksum, ELEMENT_COST, combine, hash};
-use crate::store::cow::Retained;
-use crate::store::pieces::Piece;
-use crate::store::{SnapshotSink, Value};
+use crate::base::model::verify::{BUCKETS, KEY_BYTES_MAX, Marker};
+use crate::data::store::access::KeyUsage;
+use crate::data::store::checksum::{Checksum, ELEMENT_COST, combine, hash};
+use crate::data::store::cow::Retained;
+use crate::data::store::pieces::Piece;
+use crate::data::store::{SnapshotSink, Value};
 use std::collections::VecDeque;
 
 const LISTED_KEYS_MAX: usize = 100_000;

@@ -1,12 +1,12 @@
 //! Messages that a synchronous master sends to other servers only once the writes before them are committed.
 
 use super::outbound::Audience;
-use crate::resp::proxy_messages::MessageId;
+use crate::base::resp::proxy_messages::MessageId;
+use crate::base::session::GateDecision;
+use crate::base::session::outbox::Hold;
+use crate::base::stdx::time::Now;
 use crate::server::cluster::Cluster;
 use crate::server::context::Context;
-use crate::session::GateDecision;
-use crate::session::outbox::Hold;
-use crate::stdx::time::Now;
 use bytes::Bytes;
 
 pub(super) struct HeldMessages {

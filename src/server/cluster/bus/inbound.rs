@@ -1,13 +1,13 @@
 //! The receiving side of the bus. A link is a client connection that has sent `REPLCONF vedette-bus`.
 
 use super::{HANDSHAKE, IDS_ACCEPTED, IDS_OFFER, NEXT_ID, PUBLISH, SHARD_PUBLISH};
-use crate::commands::CommandError;
-use crate::model::GroupId;
-use crate::resp::Writer;
-use crate::resp::proxy_messages::{MessageId, MessageNotice};
+use crate::base::model::GroupId;
+use crate::base::resp::Writer;
+use crate::base::resp::proxy_messages::{MessageId, MessageNotice};
+use crate::base::session::{Class, Session};
+use crate::data::commands::CommandError;
 use crate::server::cluster::Cluster;
 use crate::server::context::Context;
-use crate::session::{Class, Session};
 
 type Done = Result<(), CommandError>;
 

@@ -1,12 +1,12 @@
 //! The sending side of the bus: one link and one bounded queue for each other server.
 
 use super::{IDS_ACCEPTED, NEXT_ID};
-use crate::model::Address;
-use crate::resp::encode;
-use crate::resp::proxy_messages::MessageId;
+use crate::base::model::Address;
+use crate::base::resp::encode;
+use crate::base::resp::proxy_messages::MessageId;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId, LinkIds};
 use crate::server::{Action, Level};
-use crate::stdx::time::{Duration, Instant};
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,11 +1,11 @@
 //! Tests of the limits, backoff and accounting of outgoing links.
 
 use super::outbound::{Audience, Counters, LinkContext, Outbound};
-use crate::model::Address;
-use crate::resp::proxy_messages::MessageId;
+use crate::base::model::Address;
+use crate::base::resp::proxy_messages::MessageId;
+use crate::base::stdx::time::Instant;
 use crate::server::Action;
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId, LinkIds};
-use crate::stdx::time::Instant;
 use bytes::Bytes;
 
 const HANDSHAKE: Bytes = Bytes::from_static(b"hello");
@@ -128,7 +128,7 @@ fn link_closes_when_its_server_leaves_the_map() {
 
 #[test]
 fn any_reply_but_the_first_ok_closes_the_link() {
-    let mut rng = crate::stdx::Rng::with_seed(1);
+    let mut rng = crate::base::stdx::Rng::with_seed(1);
     let random = (0..200).map(|_| (0..600).map(|_| rng.u8(..)).collect());
     let replies = [b"-WRONGCLUSTER no\r\n".to_vec(), b"+OK\r\n+OK\r\n".to_vec(), vec![b'x'; 100_000]];
     for reply in replies.into_iter().chain(random) {

@@ -2,17 +2,17 @@
 
 use super::estimate;
 use super::protocol::Failure;
-use crate::commands::{CommandError, Handler};
-use crate::model::cluster::{SlotSet, key_slot};
-use crate::resp::spec::{MAY_REPLICATE, WRITE};
+use crate::base::model::cluster::{SlotSet, key_slot};
+use crate::base::resp::spec::{MAY_REPLICATE, WRITE};
+use crate::base::stdx::Rng;
+use crate::base::stdx::time::Duration;
+use crate::data::commands::{CommandError, Handler};
+use crate::data::store::eviction::Policy;
+use crate::server::common::table::{Run, Table};
 use crate::server::context::Context;
 use crate::server::memory::evict::policy_of;
 use crate::server::persistence::Persistence;
 use crate::server::replication::Replicator;
-use crate::server::shared::table::{Run, Table};
-use crate::stdx::Rng;
-use crate::stdx::time::Duration;
-use crate::store::eviction::Policy;
 
 /// Kept free for the growth of tables and for one slice of the import.
 const MEMORY_MARGIN_BYTES: u64 = 256 * 1024;

@@ -2,10 +2,10 @@
 
 use super::protocol::CHUNK_BYTES;
 use super::send_queue::SendQueue;
-use crate::commands::rebuild::CommandSink;
-use crate::model::cluster::{Slot, SlotSet};
-use crate::stdx::time::{Duration, Instant};
-use crate::store::{Keyspace, SliceSize, SnapshotSink};
+use crate::base::model::cluster::{Slot, SlotSet};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::data::commands::rebuild::CommandSink;
+use crate::data::store::{Keyspace, SliceSize, SnapshotSink};
 use std::any::Any;
 
 const SLICE_KEYS: usize = 512;

@@ -1,10 +1,10 @@
 //! Estimates from samples how much memory a move needs, and how much its target can free by eviction.
 
 use super::copy::count_keys;
-use crate::model::cluster::{Slot, SlotSet};
-use crate::stdx::Rng;
-use crate::store::eviction::{Policy, Pool};
-use crate::store::{Keyspace, footprint};
+use crate::base::model::cluster::{Slot, SlotSet};
+use crate::base::stdx::Rng;
+use crate::data::store::eviction::{Policy, Pool};
+use crate::data::store::{Keyspace, footprint};
 
 const SAMPLED_KEYS: usize = 2048;
 /// Lower than `SAMPLED_KEYS`, because finding a key with an expiry can take a scan.

@@ -7,16 +7,16 @@ use super::protocol::{
     self, BARRIER, CHUNK_BYTES, Failure, KEEPALIVE, RESPONSE_BYTES_MAX, Response, SAVING, SEAL,
 };
 use super::send_queue::SendQueue;
-use crate::model::carrier::StateRecord;
-use crate::model::cluster::{ExportPhase, ExportReport, MoveAttempt, Slot};
-use crate::model::{Address, GroupId};
-use crate::resp::reply;
+use crate::base::model::carrier::StateRecord;
+use crate::base::model::cluster::{ExportPhase, ExportReport, MoveAttempt, Slot};
+use crate::base::model::{Address, GroupId};
+use crate::base::resp::reply;
+use crate::base::session::open_batch::BatchNumber;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::server::Action;
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId, LinkIds};
 use crate::server::context::Context;
 use crate::server::durability::Commits;
-use crate::session::open_batch::BatchNumber;
-use crate::stdx::time::{Duration, Instant};
 
 const HANDSHAKE_RETRY_PERIOD: Duration = Duration::from_millis(10);
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(200);

@@ -3,16 +3,16 @@
 use super::apply::ImportMemory;
 use super::import::Import;
 use super::protocol::{Failure, IMPORT, IMPORT_DATA, Response, STORED_LAYOUT};
-use crate::commands::CommandError;
-use crate::config::server::ServerConfig;
-use crate::model::GroupId;
-use crate::model::cluster::MoveAttempt;
+use crate::base::config::server::ServerConfig;
+use crate::base::model::GroupId;
+use crate::base::model::cluster::MoveAttempt;
+use crate::base::session::Session;
+use crate::base::stdx::number::parse_i64;
+use crate::data::commands::CommandError;
 use crate::server::Level;
 use crate::server::cluster::Cluster;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
-use crate::session::Session;
-use crate::stdx::number::parse_i64;
 
 pub(crate) enum MoveRequest<'a> {
     StoredLayout { cluster: &'a [u8] },

@@ -7,19 +7,19 @@ use super::protocol::{
     WINDOW_BYTES,
 };
 use super::save::{Save, SaveProgress};
-use crate::model::carrier::{ScanOrder, StateRecord};
-use crate::model::cluster::{MoveAttempt, SlotSet};
-use crate::model::{GroupId, Offset};
-use crate::resp::{Batch, Limits, Parser};
+use crate::base::model::carrier::{ScanOrder, StateRecord};
+use crate::base::model::cluster::{MoveAttempt, SlotSet};
+use crate::base::model::{GroupId, Offset};
+use crate::base::resp::{Batch, Limits, Parser};
+use crate::base::session::outbox::Hold;
+use crate::base::session::{GateDecision, Outbox, Session, SessionId};
+use crate::base::stdx::number::parse_i64;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::server::Gate;
 use crate::server::context::Context;
 use crate::server::durability::Commits;
 use crate::server::persistence::Persistence;
 use crate::server::replication::Replicator;
-use crate::session::outbox::Hold;
-use crate::session::{GateDecision, Outbox, Session, SessionId};
-use crate::stdx::number::parse_i64;
-use crate::stdx::time::{Duration, Instant};
 use bytes::{Buf, BufMut};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -395,7 +395,7 @@ mod tests {
     #[test]
     fn barriers_wait_for_the_append_only_file() {
         let gate = Gate::default();
-        gate.require(crate::server::shared::gate::Durability::Written);
+        gate.require(crate::server::common::gate::Durability::Written);
         for needs_fsync in [true, false] {
             let mut persistence = Persistence::default();
             persistence.aof_mut().opened(100);

@@ -20,15 +20,15 @@ mod save;
 mod send_queue;
 
 use super::link::LinkEvent;
-use crate::commands::CommandError;
-use crate::model::GroupId;
-use crate::model::cluster::{ExportPhase, ExportReport, MoveAttempt, SlotSet, key_slot};
-use crate::model::info::InfoWriter;
+use crate::base::model::GroupId;
+use crate::base::model::cluster::{ExportPhase, ExportReport, MoveAttempt, SlotSet, key_slot};
+use crate::base::model::info::InfoWriter;
+use crate::base::stdx::time::{Instant, Now};
+use crate::data::commands::CommandError;
 use crate::server::Level;
 use crate::server::cluster::Cluster;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
-use crate::stdx::time::{Instant, Now};
 pub(crate) use copy::count_keys;
 pub(crate) use export::ExportInput;
 use export::{Export, HoldPoint};
@@ -82,7 +82,7 @@ impl Moves {
     }
 
     /// Whether this session carries the keys of a move to this server.
-    pub(crate) fn is_import_session(&self, session: crate::session::SessionId) -> bool {
+    pub(crate) fn is_import_session(&self, session: crate::base::session::SessionId) -> bool {
         self.import.as_ref().is_some_and(|import| import.is_session(session))
     }
 

@@ -4,8 +4,8 @@
 //! key rules and request size limits therefore never see the commands, and the target can answer while it is
 //! not allowed to apply them.
 
-use crate::model::GroupId;
-use crate::resp::{Protocol, Reply, Writer, encode};
+use crate::base::model::GroupId;
+use crate::base::resp::{Protocol, Reply, Writer, encode};
 use bytes::Bytes;
 
 /// `REPLCONF vedette-import <cluster-id> <attempt> <keys> <estimated-bytes>`
@@ -143,7 +143,7 @@ impl Response {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resp::reply;
+    use crate::base::resp::reply;
 
     #[test]
     fn responses_round_trip() {

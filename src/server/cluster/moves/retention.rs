@@ -5,16 +5,16 @@
 //! server may answer for the shard in a recovery, but they are skipped after a timeout.
 
 use super::protocol::{RESPONSE_BYTES_MAX, STORED_LAYOUT};
-use crate::model::Address;
-use crate::model::cluster::SlotSet;
-use crate::resp::{RedisError, Reply, encode, reply};
+use crate::base::model::Address;
+use crate::base::model::cluster::SlotSet;
+use crate::base::resp::{RedisError, Reply, encode, reply};
+use crate::base::stdx::time::{Duration, Instant};
 use crate::server::cluster::Cluster;
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId};
 use crate::server::cluster::topology::Topology;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
 use crate::server::{Action, Level};
-use crate::stdx::time::{Duration, Instant};
 
 const POLL_PERIOD: Duration = Duration::from_millis(5);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);

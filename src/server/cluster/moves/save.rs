@@ -2,9 +2,9 @@
 //! been on its disk for a long time, and a user of snapshots risks only recent writes.
 
 use super::protocol::Failure;
-use crate::model::safeguard::Safeguard;
+use crate::base::model::safeguard::Safeguard;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::server::replication::Replicator;
-use crate::stdx::time::{Duration, Instant};
 
 /// `REPLCONF vedette-save 1` in the replication stream. Earlier releases ignore it.
 const SAVE_OPTION: &[u8] = b"vedette-save";

@@ -2,7 +2,7 @@
 //! moving slots faster than the target can follow.
 
 use super::protocol::{CHUNK_BYTES, EVICTABLE_SCRIPT, WINDOW_BYTES};
-use crate::resp::encode;
+use crate::base::resp::encode;
 use bytes::Bytes;
 use std::collections::VecDeque;
 

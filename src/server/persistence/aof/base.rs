@@ -5,12 +5,12 @@
 //! come last, so they apply only if the file is complete.
 
 use super::checksum::Checksum;
-use crate::commands::rebuild::CommandSink;
-use crate::model::carrier::StateRecord;
-use crate::rdb::{Part, Position, RdbWriter};
-use crate::resp::encode;
-use crate::store::access::KeyUsage;
-use crate::store::{SnapshotSink, Value};
+use crate::base::model::carrier::StateRecord;
+use crate::base::resp::encode;
+use crate::data::commands::rebuild::CommandSink;
+use crate::data::rdb::{Part, Position, RdbWriter};
+use crate::data::store::access::KeyUsage;
+use crate::data::store::{SnapshotSink, Value};
 
 /// Output format of a snapshot that is written to a file.
 pub enum FileWriter {

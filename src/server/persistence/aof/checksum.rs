@@ -7,8 +7,8 @@
 //! A restarted server continues from the value that it computed while loading. The last `#C` therefore decides: it
 //! also covers files of earlier releases, and edits that an operator has accepted.
 
-use crate::model::Offset;
-use crate::rdb::Position;
+use crate::base::model::Offset;
+use crate::data::rdb::Position;
 use crc_fast::{CrcAlgorithm, Digest};
 
 /// The seed of a checksum that does not depend on earlier data.

@@ -1,7 +1,7 @@
 //! Detects a disk that cannot keep up with the AOF. A hung disk reports no error, so progress is monitored.
 
 use super::stall::StallTimer;
-use crate::stdx::time::{Duration, Instant};
+use crate::base::stdx::time::{Duration, Instant};
 
 /// Limit on queued bytes while the disk is stalled. Above it, a master refuses writes, and a replica abandons
 /// its AOF and rewrites it when the disk recovers.

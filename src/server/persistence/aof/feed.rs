@@ -12,13 +12,13 @@
 
 use super::checksum::{Checksum, NO_BASE};
 use super::{Aof, State, records};
-use crate::model::Offset;
-use crate::model::carrier::StateRecord;
-use crate::resp::encode;
+use crate::base::model::Offset;
+use crate::base::model::carrier::StateRecord;
+use crate::base::resp::encode;
+use crate::base::stdx::time::Now;
 use crate::server::Action;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
-use crate::stdx::time::Now;
 
 /// Maximum number of (AOF position, replication offset) pairs. At the limit the newest pair is overwritten.
 const STAMPS_MAX: usize = 4096;

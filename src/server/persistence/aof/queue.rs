@@ -4,9 +4,9 @@
 //! No wakeup is lost between a push and a wait. The queue is unbounded: the engine refuses writes based on
 //! [`Queue::waiting_bytes`]. It does not depend on files or threads.
 
-use crate::config::server::aof::Fsync;
-use crate::model::fsync_stats::FsyncStats;
-use crate::stdx::time::Duration;
+use crate::base::config::server::aof::Fsync;
+use crate::base::model::fsync_stats::FsyncStats;
+use crate::base::stdx::time::Duration;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -3,7 +3,7 @@
 //! A record takes one or more lines `#R:<offset>:<length of the record>:<Base64>`. A crash can leave its first lines
 //! in the middle of a file, so an incomplete record is skipped.
 
-use crate::model::carrier::StateRecord;
+use crate::base::model::carrier::StateRecord;
 use crate::server::replication::Replicator;
 use base64::prelude::{BASE64_STANDARD, Engine};
 

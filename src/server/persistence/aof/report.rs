@@ -1,9 +1,9 @@
 //! The AOF fields of INFO, named as in Redis.
 
 use super::{Aof, State, seconds};
-use crate::model::info::InfoWriter;
+use crate::base::model::info::InfoWriter;
+use crate::base::stdx::time::Now;
 use crate::server::context::Context;
-use crate::stdx::time::Now;
 
 impl Aof {
     pub(crate) fn info(&self, cx: &Context, now: Now, out: &mut InfoWriter) {

@@ -7,15 +7,15 @@
 use super::base::{CommandWriter, FileWriter};
 use super::checksum::{NO_BASE, seed_of};
 use super::{Aof, State};
-use crate::config::server::aof::AofConfig;
-use crate::model::carrier::StateRecord;
-use crate::rdb::{Dialect, RdbWriter};
-use crate::resp::command::prelude::*;
+use crate::base::config::server::aof::AofConfig;
+use crate::base::model::carrier::StateRecord;
+use crate::base::resp::command::prelude::*;
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::data::rdb::{Dialect, RdbWriter};
 use crate::server::Level;
 use crate::server::context::Context;
 use crate::server::persistence::{Persistence, rdb_write_options};
 use crate::server::replication::Replicator;
-use crate::stdx::time::{Duration, Instant, Now};
 
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);

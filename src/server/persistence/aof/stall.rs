@@ -1,6 +1,6 @@
 //! Measures how long a position has not advanced while work was pending.
 
-use crate::stdx::time::{Duration, Instant};
+use crate::base::stdx::time::{Duration, Instant};
 
 /// Maximum time counted between two checks. The engine itself may have been blocked by a script or a
 /// suspended machine.

@@ -1,15 +1,15 @@
 //! WAITAOF: blocks a client until earlier writes are fsynced locally and on enough replicas.
 
 use super::{Aof, State};
-use crate::commands::CommandError;
-use crate::model::Offset;
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
+use crate::base::model::Offset;
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::{Session, SessionId};
+use crate::base::stdx::number::parse_i64;
+use crate::base::stdx::time::{Duration, Instant, Now};
+use crate::data::commands::CommandError;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
-use crate::session::{Session, SessionId};
-use crate::stdx::number::parse_i64;
-use crate::stdx::time::{Duration, Instant, Now};
 use bytes::Bytes;
 
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 //! late results are not attributed to the next snapshot.
 
 use super::{Done, Snapshot};
-use crate::resp::Writer;
+use crate::base::resp::Writer;
 use crate::server::Action;
 use crate::server::context::Context;
 

@@ -2,10 +2,10 @@
 //! that a crash cannot restore flushed data. The flushing client gets its reply once the snapshot is on disk.
 //! Other clients are served meanwhile.
 
-use crate::config::server::ServerConfig;
+use crate::base::config::server::ServerConfig;
+use crate::base::session::{ReplyMode, Session, SessionId};
 use crate::server::context::Context;
 use crate::server::persistence::Persistence;
-use crate::session::{ReplyMode, Session, SessionId};
 use bytes::Bytes;
 
 /// Flushes that are not yet persisted.

@@ -11,18 +11,18 @@ mod requested;
 
 use super::aof::base::FileWriter;
 use super::{Persistence, rdb_write_options};
-use crate::commands::CommandError;
-use crate::model::carrier::StateRecord;
-use crate::rdb::{Dialect, PART_BYTES, Position, RdbWriter};
-use crate::resp::Writer;
-use crate::resp::command::prelude::*;
+use crate::base::model::carrier::StateRecord;
+use crate::base::resp::Writer;
+use crate::base::resp::command::prelude::*;
+use crate::base::session::SessionId;
+use crate::base::stdx::time::{Duration, Instant, Now, Wall};
+use crate::data::commands::CommandError;
+use crate::data::rdb::{Dialect, PART_BYTES, Position, RdbWriter};
+use crate::data::store::{SliceSize, SnapshotSink};
+use crate::server::common::pacer::Pacer;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
-use crate::server::shared::pacer::Pacer;
 use crate::server::{Action, Level};
-use crate::session::SessionId;
-use crate::stdx::time::{Duration, Instant, Now, Wall};
-use crate::store::{SliceSize, SnapshotSink};
 use bytes::Bytes;
 use std::any::Any;
 
@@ -344,7 +344,7 @@ impl Persistence {
             Err(reason) => {
                 cx.log(Level::Error, format!("snapshot failed: {reason}"));
                 let mut reply = Vec::new();
-                Writer::new(&mut reply, crate::resp::Protocol::Resp2).error(&format!("ERR {reason}"));
+                Writer::new(&mut reply, crate::base::resp::Protocol::Resp2).error(&format!("ERR {reason}"));
                 Bytes::from(reply)
             }
         };

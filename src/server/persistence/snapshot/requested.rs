@@ -1,7 +1,7 @@
 //! A snapshot that a slot move or a restore asks for. Any snapshot that begins after the request satisfies it.
 
-use crate::config::server::ServerConfig;
-use crate::model::persistence::Persistence as Kind;
+use crate::base::config::server::ServerConfig;
+use crate::base::model::persistence::Persistence as Kind;
 use crate::server::persistence::{Persistence, configured_kind};
 
 #[derive(Debug, Default, PartialEq, Eq)]

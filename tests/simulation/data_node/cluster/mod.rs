@@ -12,11 +12,11 @@ use moves::{Export, Import};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
-use vedette::model::Address;
-use vedette::model::cluster::{
+use vedette::base::model::Address;
+use vedette::base::model::cluster::{
     Announcement, ClusterMap, MapVersion, MoveAttempt, ServerReport, Shard, SlotSet,
 };
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 /// Bugs that tests inject into a modelled server in cluster mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -6,8 +6,8 @@
 use super::{BYTES_PER_VALUE, Bugs, ClusterState, entry};
 use crate::simulation::cluster::{Key, Observation, Step};
 use crate::simulation::data_node::{DataNode, Output, ReplMessage};
-use vedette::model::Address;
-use vedette::model::cluster::{ExportPhase, ExportReport, MoveAttempt, Slot};
+use vedette::base::model::Address;
+use vedette::base::model::cluster::{ExportPhase, ExportReport, MoveAttempt, Slot};
 
 /// Interval between copied keys, and between attempts to open the link.
 const STEP_US: u64 = 15_000;

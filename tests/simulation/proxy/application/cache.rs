@@ -3,7 +3,7 @@
 use super::sequence::Medium;
 use super::{Application, Context, Exchange, Pipeline, Role};
 use crate::simulation::proxy::Verdict;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 pub struct Cache {
     cached: Option<i64>,

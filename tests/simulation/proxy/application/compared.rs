@@ -5,7 +5,7 @@ use super::conversation::{FINAL_READS, LOGINS, SCRIPTED, draw_bulk_step, draw_st
 use super::{Application, Context, Exchange, Pipeline, Role};
 use crate::simulation::proxy::{Verdict, excerpt};
 use std::collections::VecDeque;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 pub struct Compared {
     id: usize,

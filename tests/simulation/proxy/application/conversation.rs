@@ -3,7 +3,7 @@
 //! `#` and `^` stand for the client's key prefixes in two slots, and `%` for a unique number.
 
 use super::Context;
-use vedette::stdx::sha1;
+use vedette::base::stdx::sha1;
 
 /// `STRLEN` shows whether a connection still has this user.
 pub const CREATE_USER: &str = "ACL SETUSER app on >secret ~* &* +@all -strlen";

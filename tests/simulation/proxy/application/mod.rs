@@ -16,8 +16,8 @@ pub use conversation::{CREATE_USER, LARGE_VALUE_BYTES};
 pub use reference::Reference;
 use sequence::{Medium, Read};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use vedette::resp::{Reply, encode, reply};
-use vedette::stdx::Rng;
+use vedette::base::resp::{Reply, encode, reply};
+use vedette::base::stdx::Rng;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {

@@ -2,9 +2,9 @@
 
 use super::CREATE_USER;
 use crate::simulation::process::{Directory, Effect, Options, Process};
-use vedette::model::Address;
-use vedette::resp::{Reply, encode};
-use vedette::stdx::time::{Instant, Now, Wall};
+use vedette::base::model::Address;
+use vedette::base::resp::{Reply, encode};
+use vedette::base::stdx::time::{Instant, Now, Wall};
 
 pub struct Reference {
     process: Process,

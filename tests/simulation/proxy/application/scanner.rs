@@ -4,7 +4,7 @@ use super::{Application, Context, Exchange, Pipeline, Role};
 use crate::simulation::cluster::Key;
 use crate::simulation::proxy::Verdict;
 use std::collections::BTreeSet;
-use vedette::resp::Reply;
+use vedette::base::resp::Reply;
 
 const ELEMENTS: usize = 48;
 const HASH_KEY: Key = 7;

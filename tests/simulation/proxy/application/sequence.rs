@@ -5,8 +5,8 @@ use super::{Application, Context, Exchange, Pipeline, Role};
 use crate::simulation::cluster::Key;
 use crate::simulation::proxy::Verdict;
 use std::collections::BTreeSet;
+use vedette::base::resp::Reply;
 use vedette::proxy::CloseReason;
-use vedette::resp::Reply;
 
 /// The value is the key whose slot the medium uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

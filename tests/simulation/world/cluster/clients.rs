@@ -4,7 +4,7 @@
 use super::ClusterEvent;
 use crate::simulation::cluster::{Answer, Key, Request};
 use crate::simulation::world::{CLIENT, Event, MS, World};
-use vedette::stdx::Rng;
+use vedette::base::stdx::Rng;
 
 /// Longer than the WAIT timeout and than any freeze without faults.
 const TIMEOUT_US: u64 = 1_500 * MS;

@@ -5,12 +5,12 @@ use crate::simulation::cluster::{CLUSTER, group_name};
 use crate::simulation::durability::requests::SCRIPTS;
 use crate::simulation::schedule::Who;
 use crate::simulation::world::World;
-use vedette::model::Address;
-use vedette::model::cluster::ServerReport;
-use vedette::model::info::Info;
-use vedette::resp::Reply;
+use vedette::base::model::Address;
+use vedette::base::model::cluster::ServerReport;
+use vedette::base::model::info::Info;
+use vedette::base::resp::Reply;
+use vedette::base::stdx::sha1;
 use vedette::sentinel::ledger::Group;
-use vedette::stdx::sha1;
 
 impl World {
     pub(super) fn committed_group(&self, group: usize) -> Option<&Group> {

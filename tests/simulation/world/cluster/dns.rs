@@ -9,8 +9,8 @@ use crate::simulation::process::ConnectionId;
 use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::world::{Event, MS, World, node_address};
 use std::collections::BTreeMap;
-use vedette::model::Address;
-use vedette::model::name_check::NameCheck;
+use vedette::base::model::Address;
+use vedette::base::model::name_check::NameCheck;
 use vedette::sentinel::LinkError;
 
 /// The longest time for which a connection may outlast the correction of its DNS record.

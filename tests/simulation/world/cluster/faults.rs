@@ -7,7 +7,7 @@ use crate::simulation::cluster::{CLUSTER, Step, group_name};
 use crate::simulation::network::Host;
 use crate::simulation::schedule::{Fault, Kind, Who};
 use crate::simulation::world::{Event, MS, World};
-use vedette::resp::{Protocol, Writer};
+use vedette::base::resp::{Protocol, Writer};
 use vedette::sentinel::Command;
 use vedette::sentinel::api::{self, Outcome, ProcessFacts};
 

@@ -24,8 +24,8 @@ use crate::simulation::process::ConnectionId;
 use crate::simulation::schedule::When;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use vedette::model::Address;
-use vedette::model::event::{Event as ModelEvent, EventKind};
+use vedette::base::model::Address;
+use vedette::base::model::event::{Event as ModelEvent, EventKind};
 use vedette::sentinel::ledger::Ledger;
 
 const START_MAX_US: u64 = 20_000 * MS;

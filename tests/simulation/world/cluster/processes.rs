@@ -11,13 +11,13 @@ use crate::simulation::process::{
 };
 use crate::simulation::world::{Event, MS, World, sentinel_address};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use vedette::model::RunId;
-use vedette::model::cluster::{ExportPhase, ServerReport};
-use vedette::model::info::Info;
-use vedette::rdb::{Decoded, Item, Reader};
-use vedette::resp::{Reply, encode, reply};
+use vedette::base::model::RunId;
+use vedette::base::model::cluster::{ExportPhase, ServerReport};
+use vedette::base::model::info::Info;
+use vedette::base::resp::{Reply, encode, reply};
+use vedette::base::stdx::time::{Instant, Now, Wall};
+use vedette::data::rdb::{Decoded, Item, Reader};
 use vedette::sentinel::LinkError;
-use vedette::stdx::time::{Instant, Now, Wall};
 
 /// Client connections have this bit in their ID. Sentinel channels are small numbers.
 pub(super) const CLIENT_CONNECTION: ConnectionId = 1 << 62;

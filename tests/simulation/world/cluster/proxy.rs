@@ -6,8 +6,8 @@ use crate::simulation::cluster::{CLUSTER, Key};
 use crate::simulation::process::ConnectionId;
 use crate::simulation::world::{MS, World};
 use std::collections::VecDeque;
+use vedette::base::resp::Reply;
 use vedette::proxy::{Shard, Topology};
-use vedette::resp::Reply;
 
 /// Differs from the IDs of the proxy's connections, which count from 0.
 const OPERATOR: u64 = 1 << 40;

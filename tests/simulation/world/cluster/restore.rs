@@ -10,13 +10,13 @@ use crate::simulation::sweep::number;
 use crate::simulation::world::{GROUP, MS, World};
 use crate::simulation::{SECOND, outcome, report};
 use std::collections::BTreeMap;
-use vedette::model::Durability;
-use vedette::model::restore::{RestorePhase, RestoreStatus};
-use vedette::model::safeguard::Safeguard;
-use vedette::resp::Reply;
+use vedette::base::model::Durability;
+use vedette::base::model::restore::{RestorePhase, RestoreStatus};
+use vedette::base::model::safeguard::Safeguard;
+use vedette::base::resp::Reply;
+use vedette::base::stdx::Rng;
 use vedette::sentinel::Command;
 use vedette::sentinel::ledger::Group;
-use vedette::stdx::Rng;
 
 const STEP_US: u64 = 20 * MS;
 const KEYS: [&str; 3] = ["both", "only-old", "only-new"];

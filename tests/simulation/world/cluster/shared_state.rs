@@ -8,12 +8,12 @@ use crate::simulation::schedule::{Kind, Plan, Who};
 use crate::simulation::sweep::number;
 use crate::simulation::world::{GROUP, MS, World};
 use crate::simulation::{SECOND, outcome, report};
-use vedette::model::Durability;
-use vedette::model::safeguard::Safeguard;
-use vedette::model::shared_state::SharedUser;
-use vedette::resp::Reply;
+use vedette::base::model::Durability;
+use vedette::base::model::safeguard::Safeguard;
+use vedette::base::model::shared_state::SharedUser;
+use vedette::base::resp::Reply;
+use vedette::base::stdx::Rng;
 use vedette::sentinel::Command;
-use vedette::stdx::Rng;
 
 const STEP_US: u64 = 50 * MS;
 /// Each is set once, because a command without a reply may still be committed after a later one.

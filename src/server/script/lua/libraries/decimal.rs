@@ -1,7 +1,7 @@
 //! Exact shortcuts for the short decimal numbers that are common in JSON. They rest on two facts: a double
 //! holds any 15 decimal digits, and dividing two exactly represented doubles rounds correctly.
 
-use crate::stdx::c_number;
+use crate::base::stdx::c_number;
 
 const DIGITS_MAX: usize = 15;
 const POWERS: [f64; DIGITS_MAX + 1] =

@@ -7,8 +7,8 @@ use crate::simulation::process::{ConnectionId, ID_SEPARATOR, Persistence};
 use crate::simulation::world::cluster::ClusterEvent;
 use crate::simulation::world::cluster::processes::{Content, parse_replies};
 use crate::simulation::world::{CLIENT, Event, MS, World};
-use vedette::resp::encode;
-use vedette::stdx::Rng;
+use vedette::base::resp::encode;
+use vedette::base::stdx::Rng;
 
 const PAUSE_MAX_US: u64 = 100 * MS;
 const TIMEOUT_US: u64 = 700 * MS;

@@ -5,8 +5,8 @@ use crate::simulation::combined::Count;
 use crate::simulation::data_node::DataNode;
 use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::world::{NodeHost, World};
-use vedette::model::Address;
-use vedette::model::installation::{self, StoredState};
+use vedette::base::model::Address;
+use vedette::base::model::installation::{self, StoredState};
 
 impl World {
     /// The host of the clone follows those of the installation.

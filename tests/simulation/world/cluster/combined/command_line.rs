@@ -5,7 +5,7 @@ use crate::simulation::SECOND;
 use crate::simulation::cluster::{CLUSTER, group_name, group_named};
 use crate::simulation::combined::{Count, Exemption, Repair};
 use crate::simulation::world::World;
-use vedette::model::Address;
+use vedette::base::model::Address;
 
 fn arguments(line: &str) -> Vec<&str> {
     line.split(' ').skip(1).collect()

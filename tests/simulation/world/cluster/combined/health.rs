@@ -6,8 +6,8 @@ use crate::simulation::combined::Defect;
 use crate::simulation::combined::health::{Finding, Impairment, Observation};
 use crate::simulation::world::{MS, PROBE_US, World};
 use std::collections::BTreeSet;
-use vedette::model::info::Info;
-use vedette::model::problems::Problem;
+use vedette::base::model::info::Info;
+use vedette::base::model::problems::Problem;
 
 const CHECK_PERIOD_US: u64 = 500 * MS;
 
@@ -30,7 +30,8 @@ impl World {
     /// The problems above a notice in the status of this sentinel.
     pub(super) fn problems_at(&self, index: usize) -> Vec<Problem> {
         let Some(core) = &self.sentinels[index].core else { return Vec::new() };
-        let mut problems = vedette::model::problems::of(&core.status(self.sentinel_now(index))).into_owned();
+        let mut problems =
+            vedette::base::model::problems::of(&core.status(self.sentinel_now(index))).into_owned();
         problems.retain(Problem::is_unhealthy);
         if let Some(defect) = self.combined().plan.defect {
             defect.apply(&mut problems);

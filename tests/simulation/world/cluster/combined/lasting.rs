@@ -5,7 +5,7 @@ use crate::simulation::combined::{Defect, Repair};
 use crate::simulation::network::{Host, NetworkFault};
 use crate::simulation::schedule::{Fault, Kind, When};
 use crate::simulation::world::{MS, World};
-use vedette::model::info::Info;
+use vedette::base::model::info::Info;
 
 /// Longer than any run.
 const FOREVER_MS: u64 = 3_600_000;

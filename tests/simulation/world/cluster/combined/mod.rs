@@ -24,7 +24,7 @@ use crate::simulation::process::{Directory, Options};
 use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::world::{MS, World};
 use std::collections::{BTreeMap, BTreeSet};
-use vedette::model::info::Info;
+use vedette::base::model::info::Info;
 
 const INSTALLATION: &str = "original";
 /// How long the groups get to converge after the faults. They may rightly wait for an operator instead.

@@ -5,7 +5,7 @@ use crate::simulation::combined::checker::Copies;
 use crate::simulation::combined::{Count, Exemption};
 use crate::simulation::values::Values;
 use crate::simulation::world::{MS, PROBE_US, World};
-use vedette::model::info::Info;
+use vedette::base::model::info::Info;
 
 /// A discarded write stays missing, so the checks need not run at every step.
 const CHECK_PERIOD_US: u64 = 400 * MS;

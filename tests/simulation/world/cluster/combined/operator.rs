@@ -11,10 +11,10 @@ use crate::simulation::process::{Persistence, Process};
 use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::world::{GROUP, MS, World};
 use std::collections::{BTreeMap, BTreeSet};
-use vedette::model::Durability;
-use vedette::model::event::{Event, EventKind};
+use vedette::base::model::Durability;
+use vedette::base::model::event::{Event, EventKind};
+use vedette::base::session::SessionId;
 use vedette::sentinel::{Identity, recovery};
-use vedette::session::SessionId;
 
 /// The size of a `switchover` line that adds FORCE.
 pub(super) const FORCE: i64 = 2;

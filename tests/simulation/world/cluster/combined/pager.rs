@@ -5,10 +5,10 @@ use crate::simulation::combined::{Count, Defect};
 use crate::simulation::world::World;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use vedette::alerts::delivery::{Action, Answer, Delivery, Input};
-use vedette::alerts::{Files, Target};
+use vedette::base::stdx::Rng;
+use vedette::monitoring::alerts::delivery::{Action, Answer, Delivery, Input};
+use vedette::monitoring::alerts::{Files, Target};
 use vedette::sentinel;
-use vedette::stdx::Rng;
 
 const WEBHOOKS: &str =
     ", webhooks: [{ name: pager, format: pagerduty, url: \"https://pager.invalid/\", key-file: /nowhere }]";

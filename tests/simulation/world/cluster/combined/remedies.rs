@@ -11,9 +11,9 @@ use crate::simulation::combined::{Count, Preference, Repair};
 use crate::simulation::network::Host;
 use crate::simulation::world::World;
 use std::collections::BTreeMap;
-use vedette::model::Address;
-use vedette::model::info::Info;
-use vedette::model::problems::{Problem, Severity};
+use vedette::base::model::Address;
+use vedette::base::model::info::Info;
+use vedette::base::model::problems::{Problem, Severity};
 
 /// The operator gives a new problem this long to end by itself, and a step this long to work.
 const WAIT_US: u64 = 4 * SECOND;

@@ -5,7 +5,7 @@ use super::environment::Damage;
 use crate::simulation::combined::Count;
 use crate::simulation::data_node::Role;
 use crate::simulation::world::{GROUP, World};
-use vedette::session::SessionId;
+use vedette::base::session::SessionId;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {

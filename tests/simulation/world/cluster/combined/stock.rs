@@ -8,8 +8,8 @@ use crate::simulation::process::Persistence;
 use crate::simulation::values::Values;
 use crate::simulation::world::{CLIENT, Event, MS, PROBE_US, World, node_address};
 use std::rc::Rc;
-use vedette::model::Address;
-use vedette::resp::Reply;
+use vedette::base::model::Address;
+use vedette::base::resp::Reply;
 
 /// A replica acknowledges every second, so a higher lag shows a broken link.
 const WORKING_LAG_MAX_S: u64 = 2;

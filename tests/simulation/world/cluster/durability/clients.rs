@@ -12,8 +12,8 @@ use crate::simulation::world::cluster::ClusterEvent;
 use crate::simulation::world::cluster::processes::{Content, parse_replies};
 use crate::simulation::world::{Event, MS, World};
 use std::collections::{BTreeMap, VecDeque};
-use vedette::resp::{Reply, encode};
-use vedette::stdx::Rng;
+use vedette::base::resp::{Reply, encode};
+use vedette::base::stdx::Rng;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {

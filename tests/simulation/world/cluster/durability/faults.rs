@@ -7,7 +7,7 @@ use crate::simulation::network::{Host, NetworkFault};
 use crate::simulation::process::Process;
 use crate::simulation::schedule::{Fault, Kind, Who};
 use crate::simulation::world::{MS, PROBE_US, World};
-use vedette::model::{Address, RunId};
+use vedette::base::model::{Address, RunId};
 use vedette::sentinel::ledger::Group;
 use vedette::sentinel::{Command, FailoverRequest, Switchover};
 

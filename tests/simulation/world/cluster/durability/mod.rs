@@ -13,8 +13,8 @@ use crate::simulation::schedule::Kind;
 use crate::simulation::world::{MS, World};
 use std::collections::BTreeSet;
 use std::ops::Range;
-use vedette::model::event::{Event, EventKind};
-use vedette::model::{Address, RunId};
+use vedette::base::model::event::{Event, EventKind};
+use vedette::base::model::{Address, RunId};
 use vedette::sentinel::ledger::Group;
 
 /// After convergence, the time within which every key must get a write, and again a read.

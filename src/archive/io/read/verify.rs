@@ -1,0 +1,73 @@
+//! Replays everything that a restore could replay, and checks the checksums of all other objects.
+
+use super::objects::prefetch;
+use super::{Archive, ReadError};
+use crate::archive::format::{ObjectKind, ObjectName};
+use crate::archive::io::shared_records;
+use crate::archive::moment::Target;
+use crate::archive::timeline::Timeline;
+use std::collections::{BTreeSet, HashSet};
+use std::hash::{BuildHasher, RandomState};
+
+impl Archive {
+    /// Returns the problems found. Fails only if the archive cannot be read at all. `advance` receives stored bytes.
+    pub(crate) fn verify(
+        &self,
+        timeline: &Timeline,
+        advance: impl Fn(u64),
+    ) -> Result<Vec<String>, ReadError> {
+        let mut problems = BTreeSet::from_iter(timeline.missing_objects());
+        let mut has_deleted_objects = false;
+        let mut note = |result: Result<(), ReadError>| match result {
+            Err(ReadError::Object(problem)) => {
+                problems.insert(problem);
+                Ok(())
+            }
+            Err(ReadError::Deleted(_)) => {
+                has_deleted_objects = true;
+                Ok(())
+            }
+            other => other,
+        };
+        let mut progress = |bytes| {
+            advance(bytes);
+            Ok(())
+        };
+        // The names of a week's segments would take hundreds of megabytes.
+        let (hasher, mut replayed) = (RandomState::new(), HashSet::new());
+        let hash = |name: &ObjectName| hasher.hash_one(name.to_string());
+        for chain in timeline.longest_chains() {
+            let names = chain.steps.iter().map(|step| &step.segment).chain([&chain.snapshot]);
+            note(self.objects.replay(&chain, &mut progress).map(|_| replayed.extend(names.map(hash))))?;
+        }
+        let others = timeline.objects().filter(|(name, _)| !replayed.contains(&hash(name)));
+        prefetch(
+            &Vec::from_iter(others),
+            |(name, _)| match name.kind {
+                ObjectKind::Segment(_) => self.objects.segment(name).map(drop),
+                _ => self.objects.snapshot(name, &mut |_| Ok(()), |_| Ok(())),
+            },
+            |(_, size), result| {
+                advance(*size);
+                note(result)
+            },
+        )?;
+        let mut records = Vec::new();
+        shared_records::list(self.objects.store(), &timeline.directory(), u64::MAX, |name, _| {
+            records.push(name);
+            Ok(true)
+        })?;
+        prefetch(&records, |name| self.objects.shared_record(name).map(drop), |_, result| note(result))?;
+        // Retention deletes objects while a long check runs. That is a problem only if it leaves a hole.
+        let relisted = has_deleted_objects.then(|| Archive::list_all(&self.objects, &[timeline.directory()]));
+        let relisted = relisted.transpose()?;
+        let timeline = relisted.as_ref().map_or(timeline, |archive| &archive.timelines[0]);
+        problems.extend(timeline.missing_objects());
+        if let Err(error) = timeline.plan(Target::Latest, &mut self.objects.headers())
+            && !problems.contains(&error.to_string())
+        {
+            problems.insert(format!("the latest state cannot be restored: {error}"));
+        }
+        Ok(Vec::from_iter(problems))
+    }
+}

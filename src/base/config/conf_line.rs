@@ -1,0 +1,48 @@
+//! Splits one line of a `redis.conf` or `sentinel.conf`. Lines and words are in the form of
+//! `stdx::byte_text`, because comments and passwords need not be UTF-8.
+
+use crate::base::stdx::byte_text;
+use crate::base::stdx::split_args::split_words;
+use sha2::{Digest, Sha256};
+
+pub(crate) const BYTE_ORDER_MARK: char = '\u{feff}';
+pub(crate) const NOT_UTF8: &str = "the value is not valid UTF-8; only comments and passwords may be in \
+                                   another encoding";
+pub(super) const INCLUDE_DEPTH_MAX: usize = 16;
+
+/// Directives that can end in a password, whose last bytes may happen to form a Unicode space.
+const WITH_PASSWORD: [&str; 5] = ["requirepass", "masterauth", "primaryauth", "user", "sentinel"];
+
+/// The line without leading space. Concatenated files can have a byte order mark on any line.
+pub(super) fn without_indent(line: &str) -> &str {
+    line.trim_start_matches(|c: char| c.is_whitespace() || c == BYTE_ORDER_MARK)
+}
+
+/// Returns no words for a blank line or a comment, and `None` if a quote is not closed.
+pub(super) fn split(line: &str) -> Option<Vec<String>> {
+    let line = without_indent(line);
+    if line.starts_with('#') {
+        return Some(Vec::new());
+    }
+    let name = line.split_ascii_whitespace().next().unwrap_or_default();
+    let has_password = WITH_PASSWORD.iter().any(|known| known.eq_ignore_ascii_case(name));
+    let line = if has_password { line } else { line.trim_end() };
+    Some(split_words(&byte_text::decode(line))?.iter().map(|word| byte_text::encode(word)).collect())
+}
+
+/// Replaces the password of a `>password` or `<password` ACL rule by its hash. `None` for other rules.
+pub(super) fn hashed_password_rule(rule: &str) -> Option<String> {
+    let (mark, password) = match rule.split_at_checked(1)? {
+        (">", password) => ('#', password),
+        ("<", password) => ('!', password),
+        _ => return None,
+    };
+    Some(format!("{mark}{}", hex::encode(Sha256::digest(byte_text::decode(password)))))
+}
+
+pub(super) fn includes_too_deep() -> String {
+    format!(
+        "files include each other too deeply (the limit is {INCLUDE_DEPTH_MAX} levels); check for an include \
+         cycle"
+    )
+}

@@ -1,0 +1,291 @@
+//! Encodes replies directly into the session's output buffer. The writer knows the session's protocol, so a
+//! handler writes a map or null once and each client gets the right encoding.
+//!
+//! No reply can corrupt the stream: CR, LF and NUL in simple strings and errors are replaced by spaces.
+
+use crate::base::stdx::number::format_f64;
+use crate::base::stdx::short_double;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Protocol {
+    #[default]
+    Resp2,
+    Resp3,
+}
+
+/// Strings of at least this size reserve their full length up front.
+const LARGE_BYTES: usize = 16 << 10;
+
+/// Writes replies of one session.
+pub struct Writer<'a> {
+    out: &'a mut Vec<u8>,
+    protocol: Protocol,
+    /// Once the buffer exceeds this length, further strings are dropped.
+    bytes_max: usize,
+    is_full: bool,
+    has_latest_forms: bool,
+}
+
+impl<'a> Writer<'a> {
+    pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> Self {
+        Writer { out, protocol, bytes_max: usize::MAX, is_full: false, has_latest_forms: false }
+    }
+
+    /// Limits the reply to `room_bytes` plus one more string, or plus 2 KiB of short strings. Further strings
+    /// are dropped, which makes the reply invalid.
+    pub fn with_room(out: &'a mut Vec<u8>, protocol: Protocol, room_bytes: usize) -> Self {
+        let bytes_max = out.len().saturating_add(room_bytes);
+        Writer { out, protocol, bytes_max, is_full: false, has_latest_forms: false }
+    }
+
+    /// Whether output was dropped. Handlers whose reply size is set by the client rather than by the data
+    /// must check this.
+    pub fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// Whether replies take the forms of current Redis and Valkey where those differ from Redis 7.0.
+    pub fn has_latest_forms(&self) -> bool {
+        self.has_latest_forms
+    }
+
+    pub fn set_latest_forms(&mut self, has_latest_forms: bool) {
+        self.has_latest_forms = has_latest_forms;
+    }
+
+    pub fn protocol(&self) -> Protocol {
+        self.protocol
+    }
+
+    /// Switches the protocol, so that HELLO replies in the newly negotiated one.
+    pub fn set_protocol(&mut self, protocol: Protocol) {
+        self.protocol = protocol;
+    }
+
+    /// The buffer length, for use as a mark for [`Writer::truncate`].
+    pub fn len(&self) -> usize {
+        self.out.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.out.is_empty()
+    }
+
+    /// The bytes written since `mark`.
+    pub fn since(&self, mark: usize) -> &[u8] {
+        self.out.get(mark..).unwrap_or_default()
+    }
+
+    /// Discards the output since `mark`, so that an error can replace a partial reply.
+    pub fn truncate(&mut self, mark: usize) {
+        self.out.truncate(mark);
+    }
+
+    /// Appends bytes that are already RESP-encoded.
+    pub fn raw(&mut self, bytes: &[u8]) {
+        self.out.extend_from_slice(bytes);
+    }
+
+    pub fn ok(&mut self) {
+        self.raw(b"+OK\r\n");
+    }
+
+    pub fn simple(&mut self, text: &str) {
+        self.line(b'+', text.as_bytes());
+    }
+
+    /// `text` begins with its code, as `ERR no such key`.
+    pub fn error(&mut self, text: &str) {
+        self.line(b'-', text.as_bytes());
+    }
+
+    pub fn integer(&mut self, value: i64) {
+        self.number(b':', value);
+    }
+
+    #[inline]
+    pub fn bulk(&mut self, bytes: &[u8]) {
+        if !self.takes_more() {
+            return;
+        }
+        if bytes.len() >= LARGE_BYTES {
+            // Otherwise the final CRLF could double a buffer that was sized for the payload only.
+            self.out.reserve(bytes.len() + 32);
+        }
+        self.number(b'$', bytes.len() as i64);
+        self.raw(bytes);
+        self.raw(b"\r\n");
+    }
+
+    /// Checks the size limit before a string is written, and marks the reply as full if it is exceeded.
+    #[inline]
+    pub(super) fn takes_more(&mut self) -> bool {
+        if self.out.len() > self.bytes_max {
+            self.is_full = true;
+            return false;
+        }
+        true
+    }
+
+    pub fn bulk_integer(&mut self, value: i64) {
+        let mut buffer = itoa::Buffer::new();
+        self.bulk(buffer.format(value).as_bytes());
+    }
+
+    /// Writes a null bulk string: `$-1` in RESP2, `_` in RESP3.
+    pub fn null(&mut self) {
+        self.raw(match self.protocol {
+            Protocol::Resp2 => b"$-1\r\n",
+            Protocol::Resp3 => b"_\r\n",
+        });
+    }
+
+    /// Writes a null array: `*-1` in RESP2, `_` in RESP3.
+    pub fn null_array(&mut self) {
+        self.raw(match self.protocol {
+            Protocol::Resp2 => b"*-1\r\n",
+            Protocol::Resp3 => b"_\r\n",
+        });
+    }
+
+    pub fn array(&mut self, len: usize) {
+        self.number(b'*', len as i64);
+    }
+
+    /// Starts a map of `pairs` key-value pairs, which is a flat array in RESP2.
+    pub fn map(&mut self, pairs: usize) {
+        match self.protocol {
+            Protocol::Resp2 => self.number(b'*', pairs as i64 * 2),
+            Protocol::Resp3 => self.number(b'%', pairs as i64),
+        }
+    }
+
+    pub fn set(&mut self, len: usize) {
+        self.number(if self.protocol == Protocol::Resp3 { b'~' } else { b'*' }, len as i64);
+    }
+
+    /// Out-of-band data: a push in RESP3, an array in RESP2.
+    pub fn push(&mut self, len: usize) {
+        self.number(if self.protocol == Protocol::Resp3 { b'>' } else { b'*' }, len as i64);
+    }
+
+    pub fn boolean(&mut self, value: bool) {
+        match (self.protocol, value) {
+            (Protocol::Resp2, value) => self.integer(i64::from(value)),
+            (Protocol::Resp3, true) => self.raw(b"#t\r\n"),
+            (Protocol::Resp3, false) => self.raw(b"#f\r\n"),
+        }
+    }
+
+    pub fn double(&mut self, value: f64) {
+        let text = if self.has_latest_forms { short_double::format(value) } else { format_f64(value) };
+        self.double_text(&text);
+    }
+
+    /// Writes a number that is already formatted as a double.
+    pub(crate) fn double_text(&mut self, text: &str) {
+        match self.protocol {
+            Protocol::Resp2 => self.bulk(text.as_bytes()),
+            Protocol::Resp3 => self.line(b',', text.as_bytes()),
+        }
+    }
+
+    /// Writes a verbatim string with a 3-letter format such as `txt`. It is a bulk string in RESP2.
+    pub fn verbatim(&mut self, format: impl AsRef<[u8]>, text: impl AsRef<[u8]>) {
+        let (format, text) = (format.as_ref(), text.as_ref());
+        debug_assert_eq!(format.len(), 3);
+        match self.protocol {
+            Protocol::Resp2 => self.bulk(text),
+            Protocol::Resp3 => {
+                self.number(b'=', text.len() as i64 + 4);
+                self.raw(format);
+                self.raw(b":");
+                self.raw(text);
+                self.raw(b"\r\n");
+            }
+        }
+    }
+
+    /// Most numbers are short element lengths, which are written with one fixed-size copy.
+    #[inline]
+    fn number(&mut self, kind: u8, value: i64) {
+        match u8::try_from(value) {
+            Ok(digit @ 0..10) => self.out.extend_from_slice(&[kind, b'0' + digit, b'\r', b'\n']),
+            Ok(two @ 10..100) => {
+                self.out.extend_from_slice(&[kind, b'0' + two / 10, b'0' + two % 10, b'\r', b'\n'])
+            }
+            _ => self.long_number(kind, value),
+        }
+    }
+
+    fn long_number(&mut self, kind: u8, value: i64) {
+        let mut buffer = itoa::Buffer::new();
+        self.out.push(kind);
+        self.out.extend_from_slice(buffer.format(value).as_bytes());
+        self.out.extend_from_slice(b"\r\n");
+    }
+
+    fn line(&mut self, kind: u8, text: &[u8]) {
+        self.out.push(kind);
+        if text.iter().any(|b| matches!(b, b'\r' | b'\n' | 0)) {
+            self.out.extend(text.iter().map(|&b| if matches!(b, b'\r' | b'\n' | 0) { b' ' } else { b }));
+        } else {
+            self.out.extend_from_slice(text);
+        }
+        self.out.extend_from_slice(b"\r\n");
+    }
+}
+
+/// Encodes a command as an array of bulk strings.
+pub fn command(out: &mut Vec<u8>, argv: &[impl AsRef<[u8]>]) {
+    let mut writer = Writer::new(out, Protocol::Resp2);
+    writer.array(argv.len());
+    for word in argv {
+        writer.bulk(word.as_ref());
+    }
+}
+
+/// The arguments of AUTH, or of the `name` that it was renamed to. `user` and `password` are in the form of
+/// `stdx::byte_text`.
+pub(crate) fn auth_command(name: &str, user: Option<&str>, password: &str) -> Vec<Vec<u8>> {
+    let words = [name].into_iter().chain(user).chain([password]);
+    words.map(|word| crate::base::stdx::byte_text::decode(word).into_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_cannot_break_the_stream() {
+        let mut out = Vec::new();
+        Writer::new(&mut out, Protocol::Resp2).error("ERR bad\r\n+OK\0");
+        assert_eq!(out, b"-ERR bad  +OK \r\n");
+    }
+
+    #[test]
+    fn full_reply_stays_full_after_truncate() {
+        let mut out = b"before".to_vec();
+        let mut writer = Writer::with_room(&mut out, Protocol::Resp2, 10);
+        for _ in 0..100 {
+            writer.bulk(b"abcdef");
+        }
+        assert!(writer.is_full() && writer.len() < 40);
+        writer.truncate(0);
+        assert!(writer.is_full());
+    }
+
+    #[test]
+    fn shapes_follow_the_protocol() {
+        let write = |protocol| {
+            let mut out = Vec::new();
+            let mut writer = Writer::new(&mut out, protocol);
+            writer.map(1);
+            writer.null();
+            writer.double(1.5);
+            String::from_utf8(out).unwrap()
+        };
+        assert_eq!(write(Protocol::Resp2), "*2\r\n$-1\r\n$3\r\n1.5\r\n");
+        assert_eq!(write(Protocol::Resp3), "%1\r\n_\r\n,1.5\r\n");
+    }
+}

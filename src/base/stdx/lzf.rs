@@ -1,0 +1,221 @@
+//! LZF compression and decompression, which Redis uses for long strings. The format consists of literal runs
+//! of up to 32 bytes and back references of 3 to 264 bytes within the last 8 KiB.
+
+/// Decompresses `packed` to `length` bytes. Allocation follows the actual output, not the declared length.
+pub(crate) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, &'static str> {
+    // A 3-byte reference yields at most 264 bytes, so valid input cannot exceed this bound.
+    if length > packed.len().saturating_mul(264) {
+        return Err("declared length of compressed string is too large");
+    }
+    let mut out = Vec::with_capacity(length.min(packed.len() * 4));
+    let mut rest = packed;
+    while let Some((&control, after)) = rest.split_first() {
+        rest = after;
+        let control = usize::from(control);
+        if control < 32 {
+            let run = rest.split_at_checked(control + 1).ok_or("compressed string ends early")?;
+            out.extend_from_slice(run.0);
+            rest = run.1;
+        } else {
+            let mut count = control >> 5;
+            if count == 7 {
+                count += usize::from(take(&mut rest)?);
+            }
+            let distance = ((control & 0x1f) << 8 | usize::from(take(&mut rest)?)) + 1;
+            let from =
+                out.len().checked_sub(distance).ok_or("compressed string refers to data before its start")?;
+            // The source may overlap the target, so each step copies only what exists already.
+            let end = out.len() + count + 2;
+            while out.len() < end {
+                out.extend_from_within(from..out.len().min(from + end - out.len()));
+            }
+        }
+        if out.len() > length {
+            return Err("compressed string is longer than declared");
+        }
+    }
+    if out.len() == length { Ok(out) } else { Err("compressed string is shorter than declared") }
+}
+
+fn take(rest: &mut &[u8]) -> Result<u8, &'static str> {
+    let (&byte, after) = rest.split_first().ok_or("compressed string ends early")?;
+    *rest = after;
+    Ok(byte)
+}
+
+const TABLE_BITS: u32 = 13;
+const RUN_BYTES_MAX: usize = 32;
+const REFERENCE_BYTES_MAX: usize = 264;
+const DISTANCE_MAX: usize = 1 << 13;
+/// The search step grows by 1 after each run of this many bytes without a match. This detects incompressible
+/// data in a fifth of the time and costs compressible data about 0.1%.
+const SKIP_STEP_BYTES: usize = 64;
+
+/// After this many consecutive incompressible strings, only one in `SAMPLE_INTERVAL` is tried until one
+/// compresses. Images, encrypted values and compressed data tend to come in bulk. Strings longer than
+/// `SKIPPED_BYTES_MAX` are always tried, because that is cheap relative to their length.
+const FAILURES_MAX: u32 = 64;
+const SAMPLE_INTERVAL: u32 = 16;
+const SKIPPED_BYTES_MAX: usize = 4096;
+
+/// Compresses strings independently, and tracks whether recent ones were compressible.
+pub(crate) struct Compressor {
+    /// Last position of each 3-byte hash, counted from the start of the first string.
+    table: Vec<u32>,
+    /// Position of the current string on the same scale.
+    base: u32,
+    out: Vec<u8>,
+    /// Number of consecutive strings that did not compress or were skipped.
+    failures: u32,
+}
+
+impl Default for Compressor {
+    fn default() -> Self {
+        Compressor { table: vec![0; 1 << TABLE_BITS], base: 1, out: Vec::new(), failures: 0 }
+    }
+}
+
+impl Compressor {
+    /// Like `pack`, but also returns `None` without trying if recent strings were incompressible.
+    pub(crate) fn pack_if_promising(&mut self, bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
+        self.failures = self.failures.saturating_add(1);
+        if self.failures > FAILURES_MAX
+            && !self.failures.is_multiple_of(SAMPLE_INTERVAL)
+            && bytes.len() <= SKIPPED_BYTES_MAX
+        {
+            return None;
+        }
+        let fits = self.pack(bytes, bytes_max).is_some();
+        if fits {
+            self.failures = 0;
+        }
+        fits.then_some(&self.out)
+    }
+
+    /// Compresses a short piece even if that makes it longer. The result depends only on the piece.
+    pub(crate) fn pack_piece(&mut self, piece: &[u8]) -> &[u8] {
+        let Some(packed) = self.pack(piece, usize::MAX) else { unreachable!("a piece is far below 4 GiB") };
+        packed
+    }
+
+    /// Returns `None` if the output would exceed `bytes_max`.
+    pub(crate) fn pack(&mut self, bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
+        let length = u32::try_from(bytes.len()).ok()?;
+        if self.base.checked_add(length).is_none() {
+            self.table.fill(0);
+            self.base = 1;
+        }
+        self.base.checked_add(length)?;
+        self.out.clear();
+        let (mut at, mut run) = (0, 0);
+        while let Some(&[a, b, c]) = bytes.get(at..).and_then(|rest| rest.first_chunk::<3>()) {
+            let hash = u32::from_le_bytes([a, b, c, 0]).wrapping_mul(0x9e37_79b1) >> (32 - TABLE_BITS);
+            let slot = &mut self.table[hash as usize];
+            let before = std::mem::replace(slot, self.base + at as u32);
+            let candidate = before.checked_sub(self.base).map(|before| before as usize);
+            let candidate =
+                candidate.filter(|&from| at - from <= DISTANCE_MAX && bytes[from..from + 3] == [a, b, c]);
+            let Some(from) = candidate else {
+                at += 1 + (at - run) / SKIP_STEP_BYTES;
+                continue;
+            };
+            let limit = (bytes.len() - at).min(REFERENCE_BYTES_MAX);
+            let count = 3 + (3..limit).take_while(|&ahead| bytes[from + ahead] == bytes[at + ahead]).count();
+            self.put_run(&bytes[run..at]);
+            self.put_reference(at - from - 1, count - 2);
+            if self.out.len() > bytes_max {
+                break;
+            }
+            at += count;
+            run = at;
+        }
+        if self.out.len() <= bytes_max {
+            self.put_run(&bytes[run..]);
+        }
+        // Advancing the base invalidates this string's table entries for later strings.
+        self.base += length;
+        if self.out.capacity() > 1 << 20 && self.out.len() > bytes_max {
+            self.out = Vec::new();
+            return None;
+        }
+        (self.out.len() <= bytes_max).then_some(&self.out[..])
+    }
+
+    fn put_run(&mut self, bytes: &[u8]) {
+        for run in bytes.chunks(RUN_BYTES_MAX) {
+            self.out.push(run.len() as u8 - 1);
+            self.out.extend_from_slice(run);
+        }
+    }
+
+    fn put_reference(&mut self, distance: usize, count: usize) {
+        let high = (distance >> 8) as u8;
+        if count < 7 {
+            self.out.push((count as u8) << 5 | high);
+        } else {
+            self.out.extend_from_slice(&[7 << 5 | high, (count - 7) as u8]);
+        }
+        self.out.push(distance as u8);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn runs_and_overlapping_references_unpack() {
+        // "abc", then nine bytes from three back: abcabcabcabc.
+        assert_eq!(unpack(&[2, b'a', b'b', b'c', 0xe0, 0, 2], 12), Ok(b"abcabcabcabc".to_vec()));
+        assert_eq!(unpack(&[0, b'x', 0x20, 0], 4), Ok(b"xxxx".to_vec()));
+    }
+
+    #[test]
+    fn malformed_input_is_rejected() {
+        assert!(unpack(&[2, b'a'], 3).is_err());
+        assert!(unpack(&[0x20, 5], 3).is_err());
+        assert!(unpack(&[0, b'x'], usize::MAX).is_err());
+        assert!(unpack(&[0, b'x', 0x20, 0], 3).is_err());
+    }
+
+    #[test]
+    fn incompressible_strings_are_sampled_until_one_compresses() {
+        let mut packer = Compressor::default();
+        let mut random = crate::base::stdx::Rng::with_seed(7);
+        let mut noise = vec![0; 1000];
+        for _ in 0..1000 {
+            random.fill(&mut noise);
+            assert_eq!(packer.pack_if_promising(&noise, 996), None);
+        }
+        let long = vec![b'x'; SKIPPED_BYTES_MAX + 1];
+        assert!(packer.pack_if_promising(&long, 4000).is_some(), "a long one is always tried");
+        for _ in 0..1000 {
+            random.fill(&mut noise);
+            assert_eq!(packer.pack_if_promising(&noise, 996), None);
+        }
+        let text = [b'x'; 1000];
+        let missed = (0..1000).take_while(|_| packer.pack_if_promising(&text, 996).is_none()).count();
+        assert!((1..SAMPLE_INTERVAL as usize).contains(&missed), "{missed}");
+        assert!((0..1000).all(|_| packer.pack_if_promising(&text, 996).is_some()));
+    }
+
+    #[test]
+    fn round_trip_is_independent_of_earlier_strings() {
+        let mut packer = Compressor::default();
+        let mut random = crate::base::stdx::Rng::with_seed(7);
+        for round in 0..400 {
+            let letters = 1 + round % 40;
+            let bytes: Vec<u8> =
+                (0..random.usize(3..20_000)).map(|_| b'a' + random.u8(0..letters as u8)).collect();
+            match packer.pack(&bytes, bytes.len() - 3) {
+                Some(packed) => assert_eq!(unpack(packed, bytes.len()).as_ref(), Ok(&bytes)),
+                None => assert!(letters > 8 || bytes.len() < 100, "{} of {letters} letters", bytes.len()),
+            }
+        }
+        let same = vec![b'x'; 100_000];
+        assert!(packer.pack(&same, 1300).is_some());
+        packer.base = u32::MAX - 10;
+        let packed = packer.pack(&same, 1300).map(<[u8]>::to_vec);
+        assert_eq!(unpack(&packed.unwrap(), same.len()), Ok(same), "the position counter was reset");
+    }
+}

@@ -1,7 +1,0 @@
-//! A blocking client that reads data sets, for the command line and for scheduled verifications.
-
-pub(crate) mod connection;
-pub(crate) mod reader;
-pub(crate) mod scan;
-pub(crate) mod shared_state;
-pub(crate) mod snapshot_stream;

@@ -1,0 +1,177 @@
+//! Selects the keys to restore, and encodes each one as commands.
+
+use crate::base::resp::{encode, reply};
+use crate::base::stdx::glob;
+use crate::data::commands::rebuild::{CommandSink, write_field_expiry};
+use crate::data::rdb::{self, Decoded, Entry};
+use crate::data::store::access::KeyUsage;
+use crate::data::store::{HashSeed, SnapshotSink, Value, footprint};
+
+/// A larger value is sent in several commands. One RESTORE would block the master and its replicas, and could
+/// exceed `proto-max-bulk-len`, which may be as low as 1 MiB.
+const RESTORE_BYTES_MAX: usize = 256 * 1024;
+
+pub(crate) struct Selector {
+    pattern: Option<Vec<u8>>,
+    seed: HashSeed,
+}
+
+pub(crate) enum Selection {
+    Unmatched,
+    Expired,
+    Restore(Key),
+}
+
+pub(crate) struct Key {
+    pub(crate) db: u64,
+    pub(crate) name: Vec<u8>,
+    pub(super) value: Value,
+    /// The length of the longest string in it, which no command can split.
+    pub(super) longest_string: usize,
+    expires_at_ms: Option<u64>,
+    used: Option<KeyUsage>,
+}
+
+impl Selector {
+    /// `pattern` is a glob, as for KEYS.
+    pub(crate) fn new(pattern: Option<&[u8]>, seed: u64) -> Self {
+        Selector { pattern: pattern.map(<[u8]>::to_vec), seed: HashSeed::new(seed) }
+    }
+
+    pub(super) fn matches(&self, name: &[u8]) -> bool {
+        self.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name))
+    }
+
+    pub(crate) fn select(&self, mut entry: Entry, now_ms: u64) -> Selection {
+        if !self.matches(&entry.key) {
+            return Selection::Unmatched;
+        } else if is_expired(&mut entry, now_ms) {
+            return Selection::Expired;
+        }
+        let Entry { db, key: name, value, expires_at_ms, used } = entry;
+        let longest_string = longest_string(&value).max(name.len());
+        let value = rdb::to_store(value, &self.seed);
+        Selection::Restore(Key { db, name, value, longest_string, expires_at_ms, used })
+    }
+}
+
+/// Also removes expired hash fields, because a hash expires with its last field.
+pub(super) fn is_expired(entry: &mut Entry, now_ms: u64) -> bool {
+    entry.value.remove_expired_fields(now_ms);
+    entry.expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms) || entry.value.is_empty_aggregate()
+}
+
+fn longest_string(value: &Decoded) -> usize {
+    let longest = match value {
+        Decoded::String(bytes) => Some(bytes.len()),
+        Decoded::List(items) | Decoded::Set(items) => items.iter().map(Vec::len).max(),
+        Decoded::Hash(pairs) | Decoded::PackedHash(pairs) => {
+            pairs.iter().map(|(field, value)| field.len().max(value.len())).max()
+        }
+        Decoded::SortedSet(pairs) | Decoded::PackedSortedSet(pairs) => {
+            pairs.iter().map(|(member, _)| member.len()).max()
+        }
+        Decoded::ExpiringHash(fields) | Decoded::PackedExpiringHash(fields) => {
+            fields.iter().map(|(field, value, _)| field.len().max(value.len())).max()
+        }
+        Decoded::Stream(stream) => {
+            let entries =
+                stream.nodes().iter().flat_map(|node| node.entries()).filter(|entry| !entry.deleted);
+            let longest_in = |entry: crate::data::store::stream::node::EntryView<'_>| {
+                let strings = entry.pairs().flat_map(|(field, value)| [field, value]);
+                strings.map(|string| string.bytes(&mut itoa::Buffer::new()).len()).max()
+            };
+            entries.filter_map(longest_in).max()
+        }
+    };
+    longest.unwrap_or(0)
+}
+
+impl Key {
+    /// Whether the key can disappear by itself.
+    pub(crate) fn can_expire(&self) -> bool {
+        self.expires_at_ms.is_some() || self.value.format_needs().field_expiry
+    }
+
+    /// A lower bound on the memory that a server needs for it.
+    pub(super) fn memory_bytes(&self) -> usize {
+        size_of::<crate::data::store::Entry>() + footprint::of_value(&self.value, usize::MAX)
+    }
+
+    /// Passes the commands that replace this key to `send`, in parts of bounded size, each with its number of
+    /// commands. Expiry times are absolute.
+    pub(crate) fn encode<E>(
+        &mut self,
+        mut send: impl FnMut(&[u8], &[u8], usize) -> Result<(), E>,
+    ) -> Result<(), E> {
+        if self.memory_bytes() <= RESTORE_BYTES_MAX {
+            let mut out = self.restore_command();
+            let restore_bytes = out.len();
+            if let Value::Hash(hash) = &self.value
+                && hash.has_expiring_fields()
+            {
+                write_field_expiry(&mut out, &self.name, hash.iter_with_expiry());
+            }
+            return send(&self.name, &out, 1 + count_commands(&out[restore_bytes..]));
+        }
+        // The sink expects that the key does not exist.
+        let mut delete = Vec::new();
+        encode::command(&mut delete, &[&b"UNLINK"[..], &self.name]);
+        send(&self.name, &delete, 1)?;
+        let mut sink = CommandSink::new();
+        sink.entry(0, &self.name, &mut self.value, self.expires_at_ms, None);
+        loop {
+            let out = sink.take_bytes();
+            send(&self.name, &out, count_commands(&out))?;
+            if !sink.is_behind() {
+                break;
+            }
+            sink.catch_up();
+        }
+        self.read_counter_commands().try_for_each(|command| send(&self.name, &command, 1))
+    }
+
+    /// The sink creates a stream's groups before its entries, and Redis then drops or lowers their read counters.
+    fn read_counter_commands(&self) -> impl Iterator<Item = Vec<u8>> {
+        let groups = match &self.value {
+            Value::Stream(stream) => Some(stream.groups()),
+            _ => None,
+        };
+        groups.into_iter().flatten().filter_map(|(name, group)| {
+            let (id, read) =
+                (group.last_id.to_string(), i64::try_from(group.entries_read?).ok()?.to_string());
+            let args: [&[u8]; 7] =
+                [b"XGROUP", b"SETID", &self.name, name, id.as_bytes(), b"ENTRIESREAD", read.as_bytes()];
+            let mut out = Vec::new();
+            encode::command(&mut out, &args);
+            Some(out)
+        })
+    }
+
+    /// Field expiry is left out, because no payload with it suits both Redis and Valkey.
+    fn restore_command(&self) -> Vec<u8> {
+        let payload = rdb::dump_without_field_expiry(&self.value);
+        let at_ms = self.expires_at_ms.unwrap_or(0).to_string();
+        let usage = self.used.map(|used| match used {
+            KeyUsage::IdleS(seconds) => ("IDLETIME", seconds.to_string()),
+            KeyUsage::Count(count) => ("FREQ", count.to_string()),
+        });
+        let mut args: Vec<&[u8]> =
+            vec![b"RESTORE", &self.name, at_ms.as_bytes(), &payload, b"REPLACE", b"ABSTTL"];
+        if let Some((option, value)) = &usage {
+            args.extend([option.as_bytes(), value.as_bytes()]);
+        }
+        let mut out = Vec::new();
+        encode::command(&mut out, &args);
+        out
+    }
+}
+
+fn count_commands(mut bytes: &[u8]) -> usize {
+    let mut count = 0;
+    while let Ok(Some((_, length))) = reply::parse(bytes, bytes.len()) {
+        bytes = &bytes[length..];
+        count += 1;
+    }
+    count
+}

@@ -1,0 +1,72 @@
+//! Side effects of a command. A command that changed nothing is not propagated. Propagated commands carry
+//! absolute times and the chosen members, so a replica needs neither an RNG nor a clock to apply them.
+
+use crate::data::store::keyspace::ExpiredFields;
+
+/// The form in which a command is written to the replication stream and the AOF.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Propagate {
+    /// The original request, if the command changed any data.
+    #[default]
+    AsGiven,
+    /// Nothing is propagated, even if the command changed data.
+    Nothing,
+    /// These commands replace the request (`SET k v EX 5` becomes `SET k v PXAT ...`, `SPOP` becomes `SREM`).
+    Rewritten(Vec<Vec<Vec<u8>>>),
+}
+
+/// An event that cannot be derived from the command and its result. Recorded only while there is a listener.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Note {
+    /// A key was created.
+    New(usize, Box<[u8]>),
+    /// A read found no key.
+    Missed(usize, Box<[u8]>),
+    /// A key was deleted by a multi-key delete, or because the result to store was empty.
+    Deleted(usize, Box<[u8]>),
+    /// A stream was trimmed while an entry was added.
+    Trimmed(Box<[u8]>),
+    /// A consumer was created in a group of this stream.
+    Met(Box<[u8]>),
+}
+
+#[derive(Debug, Default)]
+#[must_use]
+pub struct Effects {
+    /// Changes to data, as Redis counts them for `save` points.
+    pub dirty: u64,
+    pub propagate: Propagate,
+    /// Database and name of each key that expired lazily. A `DEL` for each is propagated before the command.
+    pub expired: Vec<(usize, Box<[u8]>)>,
+    /// Hash fields that expired lazily. An `HDEL` for them is propagated before the command.
+    pub expired_fields: Vec<ExpiredFields>,
+    /// Databases that were flushed or swapped.
+    pub replaced: Vec<usize>,
+    /// All databases were flushed, so the data on disk must be cleared too.
+    pub flushed: bool,
+    pub keyspace_hits: u64,
+    pub keyspace_misses: u64,
+    /// Whether to record `notes`. Set while there is a listener for key changes.
+    pub noting: bool,
+    pub notes: Vec<Note>,
+}
+
+impl Effects {
+    /// Resets the effects for the next command, keeping allocations.
+    pub fn clear(&mut self) {
+        self.dirty = 0;
+        self.propagate = Propagate::AsGiven;
+        self.expired.clear();
+        self.expired_fields.clear();
+        self.replaced.clear();
+        self.flushed = false;
+        self.keyspace_hits = 0;
+        self.keyspace_misses = 0;
+        self.notes.clear();
+    }
+
+    /// Replaces the request by one other command.
+    pub fn rewrite(&mut self, argv: Vec<Vec<u8>>) {
+        self.propagate = Propagate::Rewritten(vec![argv]);
+    }
+}

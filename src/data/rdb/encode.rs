@@ -1,0 +1,143 @@
+//! Encodes values, either whole (for DUMP and most snapshot entries) or piece by piece.
+
+use super::dialect::Dialect;
+use super::expiring_hash::{self, FieldLayout};
+use super::output::Output;
+use super::primitive::put_length;
+use super::{kind, payload, stream};
+use crate::data::store::listpack::Elements;
+use crate::data::store::pieces::Piece;
+use crate::data::store::tree::Scored;
+use crate::data::store::{Hash, Value};
+
+/// Returns the RDB type. As in Redis, small collections are written as one listpack, which is compressed as a
+/// single string.
+///
+/// A value that the dialect cannot hold keeps a type that does hold it, so an old reader fails and loses nothing.
+pub(super) fn kind_of(value: &Value, dialect: Dialect) -> u8 {
+    match value {
+        Value::Str(_) => kind::STRING,
+        Value::List(_) => kind::LIST_QUICKLIST_2,
+        Value::Set(_) => kind::SET,
+        Value::Hash(hash) if !hash.has_expiring_fields() => kind_without_times(hash),
+        Value::Hash(_) if dialect == Dialect::Valkey80 => kind::VALKEY_HASH_EXPIRING,
+        Value::Hash(hash) if hash.is_small() => kind::HASH_EXPIRING_LISTPACK,
+        Value::Hash(_) => kind::HASH_EXPIRING,
+        Value::ZSet(zset) if zset.is_small() => kind::SORTED_SET_LISTPACK,
+        Value::ZSet(_) => kind::SORTED_SET_2,
+        Value::Stream(stream) => dialect.stream_kind(stream.format_needs()),
+    }
+}
+
+fn kind_without_times(hash: &Hash) -> u8 {
+    if hash.is_small() { kind::HASH_LISTPACK } else { kind::HASH }
+}
+
+/// The `LIST_QUICKLIST_2` container type for a node that holds a listpack.
+const NODE_PACKED: u64 = 2;
+
+fn put_pack(out: &mut Output, elements: &Elements) {
+    let mut bytes = Vec::new();
+    elements.write(&mut bytes);
+    out.put_string(&bytes);
+}
+
+pub(super) fn put_value(out: &mut Output, value: &Value, kind: u8) {
+    match value {
+        Value::Str(string) => out.put_string(string.bytes(&mut itoa::Buffer::new())),
+        Value::List(list) => {
+            put_length(out, list.parts() as u64);
+            let mut pack = Vec::new();
+            for node in list.nodes() {
+                put_length(out, NODE_PACKED);
+                pack.clear();
+                node.write(&mut pack);
+                out.put_string(&pack);
+            }
+        }
+        Value::Set(set) => {
+            put_length(out, set.len() as u64);
+            for member in set.iter() {
+                out.put_string(&member);
+            }
+        }
+        Value::Hash(hash) if kind == kind::HASH_EXPIRING_LISTPACK => {
+            let elements = expiring_hash::begin_listpack(out, hash);
+            put_pack(out, &elements);
+        }
+        Value::Hash(hash) if kind == kind::HASH_LISTPACK => {
+            let mut elements = Elements::default();
+            for (field, value) in hash.iter() {
+                elements.push(&field);
+                elements.push(&value);
+            }
+            put_pack(out, &elements);
+        }
+        Value::Hash(hash) => {
+            let layout = FieldLayout::begin(out, hash, kind);
+            put_length(out, hash.len() as u64);
+            for (field, value, at_ms) in hash.iter_with_expiry() {
+                layout.put_field(out, &field, &value, at_ms);
+            }
+        }
+        Value::ZSet(zset) if zset.is_small() => {
+            let mut elements = Elements::default();
+            zset.visit(0..zset.len(), &mut |scored| {
+                elements.push(&scored.member);
+                elements.push(crate::base::stdx::c_number::general(scored.score, 17).as_bytes());
+            });
+            put_pack(out, &elements);
+        }
+        Value::ZSet(zset) => {
+            put_length(out, zset.len() as u64);
+            // Written in descending order as in Redis, whose loader then inserts without searching.
+            zset.visit_back(0..zset.len(), &mut |scored| put_scored(out, scored));
+        }
+        Value::Stream(stream) => stream::put(out, stream, kind),
+    }
+}
+
+fn put_scored(out: &mut Output, scored: &Scored) {
+    out.put_string(&scored.member);
+    out.extend_from_slice(&scored.score.to_le_bytes());
+}
+
+/// Writes one piece of a large value. The value's length must already have been written.
+pub(super) fn put_piece(out: &mut Output, piece: &Piece, layout: FieldLayout) {
+    match piece {
+        Piece::List(node) => {
+            let mut pack = Vec::new();
+            node.write(&mut pack);
+            put_length(out, NODE_PACKED);
+            out.put_string(&pack);
+        }
+        Piece::Set(_) | Piece::ShortSet(_) => piece.set_members().for_each(|member| out.put_string(member)),
+        Piece::Hash(_) | Piece::ExpiringHash(_) => {
+            piece.hash_fields().for_each(|(name, value, at_ms)| layout.put_field(out, &name, &value, at_ms));
+        }
+        Piece::ZSet(members) => members.iter().for_each(|scored| put_scored(out, scored)),
+        Piece::Stream(nodes) => stream::put_nodes(out, nodes.iter()),
+    }
+}
+
+/// Encodes one value as a DUMP payload: type, value, version and checksum. The version is the oldest that holds
+/// the value.
+pub fn dump(value: &Value) -> Vec<u8> {
+    let dialect = Dialect::oldest_for(value.format_needs());
+    dump_as(value, kind_of(value, dialect), dialect)
+}
+
+/// Like [`dump`], but leaves out the expiry times of hash fields, for which Redis and Valkey have no common
+/// encoding.
+pub(crate) fn dump_without_field_expiry(value: &Value) -> Vec<u8> {
+    match value {
+        Value::Hash(hash) => dump_as(value, kind_without_times(hash), Dialect::Redis10),
+        _ => dump(value),
+    }
+}
+
+fn dump_as(value: &Value, kind: u8, dialect: Dialect) -> Vec<u8> {
+    let mut out = Output::new(vec![kind], true);
+    put_value(&mut out, value, kind);
+    payload::add_footer(out.into_bytes(), dialect.version())
+}

@@ -1,0 +1,317 @@
+//! Loads an RDB snapshot into a new keyspace, either completely or not at all.
+
+use super::error::{RdbError, display_key};
+use super::payload::{self, VersionCheck};
+use super::read::{Entry, Item, Reader};
+use super::source::Source;
+use super::value::{self, Decoded};
+use super::version::Version;
+use super::write::Position;
+use super::{SkippedModules, expiring_hash, module, opcode};
+use crate::base::model::carrier::{RDB_FIELD, StateRecord};
+use crate::data::store::access::AccessClock;
+use crate::data::store::table::AHEAD_MAX;
+use crate::data::store::{DATABASES, Hash, HashSeed, Keyspace, Limits, List, Set, Str, Value, ZSet};
+use std::io::Read;
+
+/// The contents of an RDB snapshot.
+pub struct Loaded {
+    pub keyspace: Keyspace,
+    /// The replication position, if the snapshot has one. Its selected database may not exist on this server.
+    pub position: Option<Position>,
+    /// Number of expired keys that were skipped.
+    pub expired: u64,
+    /// Source code of the function libraries.
+    pub functions: Vec<Vec<u8>>,
+}
+
+impl Loaded {
+    /// The database in which the replication stream continues.
+    pub(crate) fn stream_db(&self) -> usize {
+        self.position.as_ref().map_or(0, |position| position.stream_db)
+    }
+}
+
+/// Settings for the keyspace that a snapshot is loaded into.
+#[derive(Clone, Copy, Debug)]
+pub struct LoadOptions {
+    /// Hash table seed, unless the snapshot has one.
+    pub seed: u64,
+    /// Size limits for the compact encodings.
+    pub limits: Limits,
+    /// LRU or LFU tracking mode and the current time.
+    pub ages: AccessClock,
+    /// Number of databases on the server, or [`CLUSTER_LAYOUT`](crate::data::store::CLUSTER_LAYOUT).
+    pub databases: usize,
+    /// `rdb-version-check relaxed`: read a newer version if it contains only known types.
+    pub accepts_newer_versions: bool,
+}
+
+impl LoadOptions {
+    pub(crate) fn empty_keyspace(&self) -> Keyspace {
+        let mut keyspace = Keyspace::with_layout(self.seed, self.databases);
+        keyspace.set_limits(self.limits);
+        keyspace
+    }
+}
+
+/// Default settings with the given seed.
+impl From<u64> for LoadOptions {
+    fn from(seed: u64) -> Self {
+        LoadOptions {
+            seed,
+            limits: Limits::default(),
+            ages: AccessClock::default(),
+            databases: DATABASES,
+            accepts_newer_versions: false,
+        }
+    }
+}
+
+/// Loads a complete RDB snapshot. Keys and hash fields that expired before `expire_before_ms` are skipped, unless the
+/// snapshot has a replication ID: replicas may then resume from it and must receive a DEL for each expired
+/// key. A replica also keeps expired keys, because only its master may delete them.
+pub fn load(
+    from: impl Read,
+    options: impl Into<LoadOptions>,
+    expire_before_ms: Option<u64>,
+) -> Result<Loaded, RdbError> {
+    load_front(from, options, expire_before_ms).map(|(loaded, _)| loaded)
+}
+
+/// Like `load`, for a file with more data after the snapshot. Also returns the snapshot's length in bytes.
+pub fn load_front(
+    from: impl Read,
+    options: impl Into<LoadOptions>,
+    expire_before_ms: Option<u64>,
+) -> Result<(Loaded, u64), RdbError> {
+    load_noting_modules(from, options.into(), expire_before_ms, &mut SkippedModules::default())
+}
+
+pub(crate) fn load_noting_modules(
+    from: impl Read,
+    options: LoadOptions,
+    expire_before_ms: Option<u64>,
+    skipped: &mut SkippedModules,
+) -> Result<(Loaded, u64), RdbError> {
+    read_snapshot(None, from, options, expire_before_ms, |_, _, _| true, skipped)
+}
+
+/// Adds the snapshot's keys to `keyspace`, replacing those that exist. `visit` sees each one first, with its database.
+/// Also returns the snapshot's length.
+pub(crate) fn load_into(
+    keyspace: Keyspace,
+    from: impl Read,
+    options: LoadOptions,
+    mut visit: impl FnMut(&mut Keyspace, usize, &Entry),
+) -> Result<(Loaded, u64), RdbError> {
+    let keeps = |keyspace: &mut Keyspace, db, entry: &Entry| {
+        visit(keyspace, db, entry);
+        true
+    };
+    read_snapshot(Some(keyspace), from, options, None, keeps, &mut SkippedModules::default())
+}
+
+/// Fails whenever [`load`] would, but keeps no keys.
+pub(crate) fn verify(
+    from: impl Read,
+    options: LoadOptions,
+    skipped: &mut SkippedModules,
+) -> Result<Loaded, RdbError> {
+    read_snapshot(None, from, options, None, |_, _, _| false, skipped).map(|(loaded, _)| loaded)
+}
+
+/// With a `base`, the snapshot is a backup, whose state records must not replace those of the group.
+fn read_snapshot(
+    base: Option<Keyspace>,
+    from: impl Read,
+    options: LoadOptions,
+    expire_before_ms: Option<u64>,
+    mut keeps: impl FnMut(&mut Keyspace, usize, &Entry) -> bool,
+    skipped: &mut SkippedModules,
+) -> Result<(Loaded, u64), RdbError> {
+    let LoadOptions { ages, accepts_newer_versions, .. } = options;
+    let mut reader = Reader::with_check(from, VersionCheck::relaxed_if(accepts_newer_versions))?;
+    let (mut expired, mut pending) = (0, Vec::with_capacity(AHEAD_MAX));
+    let (takes_records, mut records) = (base.is_none(), Vec::new());
+    let mut keyspace = base.unwrap_or_else(|| options.empty_keyspace());
+    let mut functions = Vec::new();
+    let mut position = PositionFields::default();
+    loop {
+        let item = reader.next_item()?;
+        skipped.note(&item);
+        match item {
+            Item::Aux { name, value } if takes_records && name == RDB_FIELD => {
+                if let Some(StateRecord::ScanOrder(order)) = StateRecord::parse(&value) {
+                    insert_batch(&mut keyspace, &mut pending);
+                    keyspace.reconcile_scan_order(order);
+                }
+                records.push(value);
+            }
+            Item::Aux { name, value } => position.note(&name, &value),
+            Item::Entry(mut entry) => {
+                if let Some(now_ms) = expire_before_ms.filter(|_| position.replid.is_none()) {
+                    entry.value.remove_expired_fields(now_ms);
+                    if entry.expires_at_ms.is_some_and(|at_ms| at_ms < now_ms)
+                        || entry.value.is_empty_aggregate()
+                    {
+                        expired += 1;
+                        continue;
+                    }
+                }
+                let db = keyspace.database(entry.db)?;
+                if !keeps(&mut keyspace, db, &entry) {
+                    continue;
+                }
+                let value = to_store(entry.value, keyspace.seed());
+                let access = entry.used.and_then(|used| ages.note(used));
+                pending.push(LoadedKey {
+                    db,
+                    key: entry.key,
+                    value,
+                    expires_at_ms: entry.expires_at_ms,
+                    access,
+                });
+                if pending.len() == AHEAD_MAX {
+                    insert_batch(&mut keyspace, &mut pending);
+                }
+            }
+            Item::Function(text) => functions.push(text),
+            Item::End => break,
+        }
+    }
+    insert_batch(&mut keyspace, &mut pending);
+    keyspace.loaded_records = records;
+    let position = position.finish();
+    Ok((Loaded { keyspace, position, expired, functions }, reader.offset()))
+}
+
+/// Collects the replication position from auxiliary fields.
+#[derive(Default)]
+pub(crate) struct PositionFields {
+    replid: Option<String>,
+    offset: Option<u64>,
+    stream_db: usize,
+}
+
+impl PositionFields {
+    pub(crate) fn note(&mut self, name: &[u8], value: &[u8]) {
+        let text = std::str::from_utf8(value).unwrap_or_default();
+        match name {
+            b"repl-id" if value.len() == 40 => self.replid = Some(text.to_owned()),
+            b"repl-offset" => self.offset = text.parse().ok(),
+            b"repl-stream-db" => self.stream_db = text.parse().unwrap_or(0),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn finish(self) -> Option<Position> {
+        Some(Position { replid: self.replid?, offset: self.offset?, stream_db: self.stream_db })
+    }
+}
+
+struct LoadedKey {
+    db: usize,
+    key: Vec<u8>,
+    value: Value,
+    expires_at_ms: Option<u64>,
+    access: Option<u32>,
+}
+
+/// Overlaps the cache misses of the inserts, which grow with the table. A cluster's snapshot is grouped by slot, as
+/// its table is, so it causes few.
+fn insert_batch(keyspace: &mut Keyspace, keys: &mut Vec<LoadedKey>) {
+    if let Some(first) = keys.first().filter(|_| !keyspace.has_slots()) {
+        keyspace.look_ahead(first.db, keys.len(), |index, _| keys.get(index).map(|loaded| &loaded.key[..]));
+    }
+    for LoadedKey { db, key, value, expires_at_ms, access } in keys.drain(..) {
+        keyspace.insert_loaded(db, &key, value, expires_at_ms, access);
+    }
+}
+
+/// The value in a DUMP payload, for RESTORE.
+pub fn restore(payload: &[u8], seed: &HashSeed) -> Result<Value, RdbError> {
+    restore_with(payload, b"", seed, VersionCheck::Strict)
+}
+
+/// Like [`restore`]. `key` is only used in errors.
+pub(crate) fn restore_with(
+    payload: &[u8],
+    key: &[u8],
+    seed: &HashSeed,
+    check: VersionCheck,
+) -> Result<Value, RdbError> {
+    let (body, version) = payload::open(payload, check)?;
+    let decoded = read_payload_body(body, version, key).map_err(|error| version.explain(error))?;
+    Ok(to_store(decoded, seed))
+}
+
+fn read_payload_body(body: &[u8], version: Version, key: &[u8]) -> Result<Decoded, RdbError> {
+    let mut source = Source::new(body);
+    let mut kind = source.byte()?;
+    if kind == opcode::KEY_METADATA && !version.is_valkey() {
+        if let Some(name) = module::read_key_metadata(&mut source)? {
+            return Err(RdbError::ModuleMetadata { key: display_key(key), name });
+        }
+        kind = source.byte()?;
+    }
+    let decoded = value::read(&mut source, version, kind, key)?;
+    if source.offset() != body.len() as u64 || decoded.is_empty_aggregate() {
+        return Err(source.malformed("payload is not exactly one value"));
+    }
+    Ok(decoded)
+}
+
+pub(crate) fn to_store(decoded: Decoded, seed: &HashSeed) -> Value {
+    match decoded {
+        Decoded::String(bytes) => Value::Str(Str::new(&bytes)),
+        Decoded::List(items) => {
+            let mut list = List::new(seed);
+            for item in items {
+                list.push_back(&item);
+            }
+            Value::List(Box::new(list))
+        }
+        Decoded::Set(members) => {
+            let mut set = Set::default();
+            for member in members {
+                set.insert(seed, &member);
+            }
+            Value::Set(set)
+        }
+        Decoded::Hash(pairs) => {
+            let mut hash = Hash::default();
+            for (field, value) in pairs {
+                hash.set(seed, &field, &value);
+            }
+            Value::Hash(hash)
+        }
+        Decoded::SortedSet(mut pairs) => {
+            // Redis writes members in descending order, and we write large sets unordered. Ascending inserts
+            // are faster and fill the tree's leaves.
+            pairs.sort_unstable_by(|one, other| one.1.total_cmp(&other.1).then_with(|| one.0.cmp(&other.0)));
+            let mut zset = ZSet::default();
+            for (member, score) in pairs {
+                zset.insert(seed, score, &member);
+            }
+            Value::ZSet(zset)
+        }
+        Decoded::PackedHash(pairs) => {
+            let mut hash = Hash::default();
+            for (field, value) in pairs {
+                hash.set_as_it_is(seed, &field, &value);
+            }
+            Value::Hash(hash)
+        }
+        Decoded::PackedSortedSet(pairs) => {
+            let mut zset = ZSet::default();
+            for (member, score) in pairs {
+                zset.insert_as_it_is(seed, score, &member);
+            }
+            Value::ZSet(zset)
+        }
+        Decoded::ExpiringHash(fields) => Value::Hash(expiring_hash::to_store(&fields, false, seed)),
+        Decoded::PackedExpiringHash(fields) => Value::Hash(expiring_hash::to_store(&fields, true, seed)),
+        Decoded::Stream(stream) => Value::Stream(stream),
+    }
+}

@@ -1,0 +1,480 @@
+//! A hash value: packed pairs in insertion order while small, otherwise a hash table. Once a field has
+//! an expiry time, the hash uses the representations in [`super::hash_expiry`] instead.
+//!
+//! A hash has no clock: expired fields are present until the caller removes them.
+
+use super::bytes::SmallBytes;
+use super::cow::Retained;
+use super::defrag::{Cycle, Defrag};
+use super::entry::NEVER;
+use super::footprint::estimate;
+use super::hash_expiry::tables::Tables;
+use super::hash_expiry::triples::{TRIPLES_MAX, Triples};
+use super::hash_expiry::{FieldWithExpiry, optional};
+use super::packed::{ElementBytes, PAIRS_MAX, Packed, encode};
+use super::pieces::Piece;
+use super::seed::HashSeed;
+use super::table::{CowEntry, Keyed, Table};
+use super::unaligned::UnalignedBox;
+use crate::base::stdx::Rng;
+
+#[derive(Clone, Debug)]
+pub struct Field {
+    name: SmallBytes,
+    pub value: SmallBytes,
+}
+
+impl Field {
+    pub(super) fn new(name: &[u8], value: &[u8]) -> Self {
+        Field { name: SmallBytes::new(name), value: SmallBytes::new(value) }
+    }
+
+    pub(super) fn parts(&self) -> FieldWithExpiry<'_> {
+        ((&self.name).into(), (&self.value).into(), None)
+    }
+}
+
+impl Keyed for Field {
+    fn key(&self) -> &[u8] {
+        &self.name
+    }
+}
+
+impl CowEntry for Field {
+    fn heap_bytes(&self) -> usize {
+        self.name.heap_bytes() + self.value.heap_bytes()
+    }
+}
+
+/// A hash in 15 bytes. The seed and limits needed to convert it to a table are passed in.
+#[derive(Clone, Default)]
+pub struct Hash(Repr);
+
+#[derive(Clone)]
+enum Repr {
+    Small(Packed),
+    Large(UnalignedBox<Table<Field>>),
+    /// Stays in use after the last expiry time is removed, as in Redis.
+    SmallExpiring(Triples),
+    /// Has at least one field that expires.
+    LargeExpiring(UnalignedBox<Tables>),
+}
+
+impl Default for Repr {
+    fn default() -> Self {
+        Repr::Small(Packed::default())
+    }
+}
+
+impl Hash {
+    pub fn len(&self) -> usize {
+        match &self.0 {
+            Repr::Small(pairs) => pairs.len() / 2,
+            Repr::Large(table) => table.len(),
+            Repr::SmallExpiring(triples) => triples.len(),
+            Repr::LargeExpiring(tables) => tables.len(),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    pub fn get(&self, name: &[u8]) -> Option<ElementBytes<'_>> {
+        match &self.0 {
+            Repr::Small(pairs) => {
+                let (at, _) = pairs.find_pair(&encode(name))?;
+                pairs.get(pairs.skip(at, 1)?).map(|(value, _)| value)
+            }
+            Repr::Large(table) => table.get(name).map(|field| ElementBytes::from(&field.value)),
+            Repr::SmallExpiring(triples) => triples.get(name).map(|(value, _)| value),
+            Repr::LargeExpiring(tables) => tables.get(name).map(|(value, _)| value),
+        }
+    }
+
+    /// The value and expiry time of a field.
+    pub fn get_with_expiry(&self, name: &[u8]) -> Option<(ElementBytes<'_>, Option<u64>)> {
+        let (value, at_ms) = match &self.0 {
+            Repr::Small(_) | Repr::Large(_) => (self.get(name)?, NEVER),
+            Repr::SmallExpiring(triples) => triples.get(name)?,
+            Repr::LargeExpiring(tables) => tables.get(name)?,
+        };
+        Some((value, optional(at_ms)))
+    }
+
+    /// The expiry time of a field in Unix milliseconds, or `None` if it has none or does not exist.
+    pub fn expiry(&self, name: &[u8]) -> Option<u64> {
+        self.earliest_expiry()?;
+        self.get_with_expiry(name)?.1
+    }
+
+    /// The earliest expiry time of all fields, in constant time.
+    #[inline]
+    pub fn earliest_expiry(&self) -> Option<u64> {
+        match &self.0 {
+            Repr::Small(_) | Repr::Large(_) => None,
+            Repr::SmallExpiring(triples) => optional(triples.earliest()),
+            Repr::LargeExpiring(tables) => optional(tables.earliest()),
+        }
+    }
+
+    #[inline]
+    pub fn has_expiring_fields(&self) -> bool {
+        self.earliest_expiry().is_some()
+    }
+
+    /// The names of the fields whose time is before `now_ms`. The cost depends on how many are taken, not on
+    /// the size of the hash.
+    pub fn expired_fields(&self, now_ms: u64) -> Box<dyn Iterator<Item = ElementBytes<'_>> + '_> {
+        match &self.0 {
+            Repr::Small(_) | Repr::Large(_) => Box::new(std::iter::empty()),
+            Repr::SmallExpiring(triples) => Box::new(triples.expired(now_ms)),
+            Repr::LargeExpiring(tables) => Box::new(tables.expired(now_ms)),
+        }
+    }
+
+    /// Sets or removes the expiry time of a field. Returns false if the field does not exist. For a hash in a
+    /// keyspace, call [`super::Keyspace::note_format_needs`] after setting a time.
+    pub fn set_expiry(&mut self, seed: &HashSeed, name: &[u8], at_ms: Option<u64>) -> bool {
+        let at_ms = at_ms.and_then(optional);
+        if let (Repr::LargeExpiring(tables), Some(at_ms)) = (&mut self.0, at_ms)
+            && tables.reschedule(name, at_ms)
+        {
+            return true;
+        }
+        let Some((value, old_ms)) = self.get_with_expiry(name) else { return false };
+        if old_ms != at_ms {
+            let value = value.to_small();
+            self.set_as_it_is_with_expiry(seed, name, &value, at_ms);
+        }
+        true
+    }
+
+    /// Like `set`, but gives the field this expiry time.
+    pub fn set_with_expiry(
+        &mut self,
+        seed: &HashSeed,
+        name: &[u8],
+        value: &[u8],
+        at_ms: Option<u64>,
+    ) -> bool {
+        self.grow_for(seed, name.len().max(value.len()));
+        self.set_as_it_is_with_expiry(seed, name, value, at_ms)
+    }
+
+    fn set_as_it_is_with_expiry(
+        &mut self,
+        seed: &HashSeed,
+        name: &[u8],
+        value: &[u8],
+        at_ms: Option<u64>,
+    ) -> bool {
+        let Some(at_ms) = at_ms.and_then(optional) else { return self.set_as_it_is(seed, name, value) };
+        if matches!(self.0, Repr::Small(_)) && self.len() < TRIPLES_MAX {
+            self.0 = Repr::SmallExpiring(Triples::of(self.iter()));
+        } else if matches!(self.0, Repr::Small(_)) {
+            self.grow(seed);
+        }
+        if let Repr::Large(table) = &mut self.0 {
+            let table = std::mem::replace(&mut **table, Table::new(seed.clone()));
+            let persistent = Some(table).filter(|table| !table.is_empty());
+            self.0 = Repr::LargeExpiring(UnalignedBox::new(Tables::new(seed, persistent)));
+        }
+        self.put_expiring(seed, name, value, at_ms)
+    }
+
+    /// Sets a field in one of the representations with expiry times.
+    fn put_expiring(&mut self, seed: &HashSeed, name: &[u8], value: &[u8], at_ms: u64) -> bool {
+        match &mut self.0 {
+            Repr::Small(_) | Repr::Large(_) => {
+                self.set_as_it_is_with_expiry(seed, name, value, optional(at_ms))
+            }
+            Repr::SmallExpiring(triples) => {
+                let is_new = triples.put(name, value, at_ms);
+                if triples.len() > (seed.limits().get().hash_entries as usize).min(TRIPLES_MAX) {
+                    self.grow(seed);
+                }
+                is_new
+            }
+            Repr::LargeExpiring(tables) => {
+                let is_new = tables.put(name, value, at_ms);
+                self.drop_unused_expiry();
+                is_new
+            }
+        }
+    }
+
+    fn drop_unused_expiry(&mut self) {
+        if let Repr::LargeExpiring(tables) = &mut self.0
+            && let Some(table) = tables.take_if_persistent()
+        {
+            self.0 = Repr::Large(UnalignedBox::new(table));
+        }
+    }
+
+    /// Returns the table if it is large enough to benefit from prefetching.
+    pub(super) fn large_table(&self) -> Option<&Table<Field>> {
+        match &self.0 {
+            Repr::Large(table) if table.is_far() => Some(table),
+            _ => None,
+        }
+    }
+
+    /// Shares the fields of a large hash copy-on-write.
+    pub(super) fn lend(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
+        match &mut self.0 {
+            Repr::Small(_) | Repr::SmallExpiring(_) => None,
+            Repr::Large(table) => Some(table.lend(retained).map(Piece::Hash).collect()),
+            Repr::LargeExpiring(tables) => Some(tables.lend(retained)),
+        }
+    }
+
+    /// Sets a field, removes its expiry time, and returns whether it is new.
+    pub fn set(&mut self, seed: &HashSeed, name: &[u8], value: &[u8]) -> bool {
+        self.grow_for(seed, name.len().max(value.len()));
+        self.set_as_it_is(seed, name, value)
+    }
+
+    /// Like `set`, but long fields or values do not trigger conversion to a table. This matches how Redis
+    /// loads a listpack.
+    pub fn set_as_it_is(&mut self, seed: &HashSeed, name: &[u8], value: &[u8]) -> bool {
+        match &mut self.0 {
+            Repr::Small(pairs) => {
+                let (name, value) = (encode(name), encode(value));
+                let found = pairs.find_pair(&name).map(|(at, _)| at + name.len());
+                match found {
+                    Some(from) => pairs.replace(from, pairs.skip(from, 1).unwrap_or(from), &[&value], 0),
+                    None => pairs.replace(pairs.end(), pairs.end(), &[&name, &value], 2),
+                }
+                // As in Redis, check even if no field was added, because the limit may have been lowered.
+                if pairs.len() / 2 > (seed.limits().get().hash_entries as usize).min(PAIRS_MAX) {
+                    self.grow(seed);
+                }
+                found.is_none()
+            }
+            Repr::Large(table) => {
+                let value = SmallBytes::new(value);
+                let spot = table.locate(name);
+                if let Some(field) = table.at_mut(spot) {
+                    field.value = value;
+                    return false;
+                }
+                table.insert_at(spot, Field { name: SmallBytes::new(name), value });
+                true
+            }
+            Repr::SmallExpiring(_) | Repr::LargeExpiring(_) => self.put_expiring(seed, name, value, NEVER),
+        }
+    }
+
+    /// Removes a field and returns whether it existed.
+    pub fn remove(&mut self, name: &[u8]) -> bool {
+        match &mut self.0 {
+            Repr::Small(pairs) => {
+                let Some((at, _)) = pairs.find_pair(&encode(name)) else { return false };
+                let Some(end) = pairs.skip(at, 2) else { return false };
+                pairs.replace(at, end, &[], -2);
+                true
+            }
+            Repr::Large(table) => table.remove(name).is_some(),
+            Repr::SmallExpiring(triples) => triples.remove(name),
+            Repr::LargeExpiring(tables) => {
+                let is_removed = tables.remove(name);
+                self.drop_unused_expiry();
+                is_removed
+            }
+        }
+    }
+
+    /// Converts to a table if `bytes` exceeds the limit. A long argument has this effect even if it is not
+    /// stored.
+    pub fn grow_for(&mut self, seed: &HashSeed, bytes: usize) {
+        if self.is_small() && bytes > seed.limits().get().hash_bytes as usize {
+            self.grow(seed);
+        }
+    }
+
+    fn grow(&mut self, seed: &HashSeed) {
+        if let Repr::SmallExpiring(triples) = &self.0 {
+            let mut tables = Tables::new(seed, None);
+            for (name, value, at_ms) in triples.iter() {
+                tables.put(&name, &value, at_ms.unwrap_or(NEVER));
+            }
+            self.0 = Repr::LargeExpiring(UnalignedBox::new(tables));
+            self.drop_unused_expiry();
+        } else if matches!(self.0, Repr::Small(_)) {
+            let mut table = Table::new(seed.clone());
+            for (name, value) in self.iter() {
+                table.insert(Field { name: name.to_small(), value: value.to_small() });
+            }
+            self.0 = Repr::Large(UnalignedBox::new(table));
+        }
+    }
+
+    pub fn iter(&self) -> Box<dyn Iterator<Item = (ElementBytes<'_>, ElementBytes<'_>)> + '_> {
+        match &self.0 {
+            Repr::Small(pairs) => {
+                let mut elements = pairs.words(Packed::FIRST);
+                Box::new(std::iter::from_fn(move || Some((elements.next()?, elements.next()?))))
+            }
+            Repr::Large(table) => {
+                Box::new(table.iter().map(|f| (ElementBytes::from(&f.name), ElementBytes::from(&f.value))))
+            }
+            Repr::SmallExpiring(triples) => Box::new(triples.iter().map(|(name, value, _)| (name, value))),
+            Repr::LargeExpiring(tables) => Box::new(tables.iter().map(|(name, value, _)| (name, value))),
+        }
+    }
+
+    /// The name, value and expiry time of each field, in the order of [`Hash::iter`].
+    pub fn iter_with_expiry(&self) -> Box<dyn Iterator<Item = FieldWithExpiry<'_>> + '_> {
+        match &self.0 {
+            Repr::Small(_) | Repr::Large(_) => Box::new(self.iter().map(|(name, value)| (name, value, None))),
+            Repr::SmallExpiring(triples) => Box::new(triples.iter()),
+            Repr::LargeExpiring(tables) => Box::new(tables.iter()),
+        }
+    }
+
+    pub fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&[u8], &[u8])) -> u64 {
+        self.scan_unexpired(cursor, count, 0, visit)
+    }
+
+    /// Like `scan`, but leaves out the fields whose time is before `now_ms`.
+    pub fn scan_unexpired(
+        &self,
+        cursor: u64,
+        count: usize,
+        now_ms: u64,
+        mut visit: impl FnMut(&[u8], &[u8]),
+    ) -> u64 {
+        let mut visit_unexpired = |(name, value, at_ms): FieldWithExpiry<'_>| {
+            if at_ms.is_none_or(|at_ms| at_ms >= now_ms) {
+                visit(&name, &value);
+            }
+        };
+        match &self.0 {
+            Repr::Small(_) => {
+                self.iter().for_each(|(name, value)| visit(&name, &value));
+                0
+            }
+            Repr::Large(table) => table.scan(cursor, count, |f| visit(&f.name, &f.value)),
+            Repr::SmallExpiring(triples) => {
+                triples.iter().for_each(&mut visit_unexpired);
+                0
+            }
+            Repr::LargeExpiring(tables) => tables.scan(cursor, count, visit_unexpired),
+        }
+    }
+
+    pub fn random(&self, rng: &mut Rng) -> Option<(ElementBytes<'_>, ElementBytes<'_>)> {
+        match &self.0 {
+            Repr::Small(pairs) if pairs.is_empty() => None,
+            Repr::Small(pairs) => {
+                let at = pairs.skip(Packed::FIRST, 2 * rng.usize(..pairs.len() / 2))?;
+                let (name, next) = pairs.get(at)?;
+                Some((name, pairs.get(next)?.0))
+            }
+            Repr::Large(table) => {
+                table.random(rng).map(|f| (ElementBytes::from(&f.name), ElementBytes::from(&f.value)))
+            }
+            Repr::SmallExpiring(triples) => {
+                triples.iter().nth(rng.usize(..triples.len().max(1))).map(|(name, value, _)| (name, value))
+            }
+            Repr::LargeExpiring(tables) => tables.random(rng).map(|(name, value, _)| (name, value)),
+        }
+    }
+
+    /// Approximate number of allocations.
+    pub fn parts(&self) -> usize {
+        if self.is_small() { 1 } else { self.len() }
+    }
+
+    /// Estimates the heap size from the first `samples` fields.
+    pub fn heap_bytes(&self, samples: usize) -> usize {
+        let fields = |field: &Field| field.name.heap_bytes() + field.value.heap_bytes();
+        match &self.0 {
+            Repr::Small(pairs) => pairs.heap_bytes(),
+            Repr::Large(table) => {
+                size_of_val(&**table)
+                    + table.heap_bytes()
+                    + estimate(table.len(), samples, table.iter().map(fields))
+            }
+            Repr::SmallExpiring(triples) => triples.heap_bytes(),
+            Repr::LargeExpiring(tables) => tables.heap_bytes(samples),
+        }
+    }
+
+    /// Whether the hash uses the packed encoding.
+    pub fn is_small(&self) -> bool {
+        matches!(self.0, Repr::Small(_) | Repr::SmallExpiring(_))
+    }
+
+    pub fn encoding(&self) -> &'static str {
+        match self.0 {
+            Repr::Small(_) => "listpack",
+            Repr::SmallExpiring(_) => "listpackex",
+            Repr::Large(_) | Repr::LargeExpiring(_) => "hashtable",
+        }
+    }
+}
+
+impl std::fmt::Debug for Hash {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_map().entries(self.iter().map(|(name, value)| (name.to_small(), value.to_small()))).finish()
+    }
+}
+
+impl Defrag for Field {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.name.defrag(cycle);
+        self.value.defrag(cycle);
+    }
+}
+
+impl Defrag for Hash {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        match &mut self.0 {
+            Repr::Small(packed) => packed.defrag(cycle),
+            Repr::Large(table) => table.defrag(cycle),
+            Repr::SmallExpiring(triples) => triples.defrag(cycle),
+            Repr::LargeExpiring(tables) => tables.defrag(cycle),
+        }
+    }
+}
+
+const _: () = assert!(size_of::<Hash>() == 15);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::store::Limits;
+
+    #[test]
+    fn small_keeps_its_order_and_large_stays_large() {
+        let (mut hash, seed) = (Hash::default(), HashSeed::new(1));
+        for n in (0..512).rev() {
+            assert!(hash.set(&seed, format!("{n}").as_bytes(), b"x"));
+        }
+        assert_eq!(hash.encoding(), "listpack");
+        assert_eq!(hash.iter().next().map(|(n, _)| n.to_vec()), Some(b"511".to_vec()));
+        assert!(!hash.set(&seed, b"5", b"y"));
+        assert!(hash.set(&seed, b"one more", b"x"));
+        assert_eq!(hash.encoding(), "hashtable");
+        assert_eq!(hash.get(b"5").unwrap().as_slice(), b"y");
+        assert!(hash.remove(b"5") && !hash.remove(b"5"));
+        assert_eq!((hash.len(), hash.encoding()), (512, "hashtable"));
+    }
+
+    #[test]
+    fn limits_apply_to_the_next_write() {
+        let seed = HashSeed::new(1);
+        let mut hash = Hash::default();
+        hash.set(&seed, b"a", b"1");
+        seed.limits().set(Limits { hash_entries: 2, hash_bytes: 4, ..Limits::default() });
+        hash.set(&seed, b"b", b"2");
+        assert_eq!(hash.encoding(), "listpack");
+        hash.set(&seed, b"b", b"12345");
+        assert_eq!(hash.encoding(), "hashtable");
+        let mut hash = Hash::default();
+        ["a", "b", "c"].iter().for_each(|name| assert!(hash.set(&seed, name.as_bytes(), b"1")));
+        assert_eq!(hash.encoding(), "hashtable");
+    }
+}

@@ -1,0 +1,116 @@
+//! A small hash with expiry times, packed as triples of name, value and time.
+//!
+//! The order is that of Redis' `listpackex`: by time, with the fields that never expire last. Expired fields are
+//! therefore a prefix.
+
+use super::{FieldWithExpiry, optional};
+use crate::base::stdx::number::parse_i64;
+use crate::data::store::defrag::{Cycle, Defrag};
+use crate::data::store::entry::NEVER;
+use crate::data::store::listpack::Element;
+use crate::data::store::packed::{ElementBytes, PAIRS_MAX, Packed, encode, encode_integer};
+
+/// Hard limit on fields, so that the element count fits in the header of a `Packed`.
+pub(in crate::data::store) const TRIPLES_MAX: usize = PAIRS_MAX * 2 / 3;
+
+#[derive(Clone, Default)]
+pub(in crate::data::store) struct Triples(Packed);
+
+/// A decoded triple and its byte range.
+struct Triple<'a> {
+    name: Element<'a>,
+    value: Element<'a>,
+    at_ms: u64,
+    start: usize,
+    end: usize,
+}
+
+impl Triples {
+    /// Converts fields without expiry times.
+    pub(in crate::data::store) fn of<'a>(
+        pairs: impl Iterator<Item = (ElementBytes<'a>, ElementBytes<'a>)>,
+    ) -> Self {
+        let (mut bytes, mut elements, never) = (Vec::new(), 0, encode_integer(NEVER.cast_signed()));
+        for (name, value) in pairs {
+            bytes.extend_from_slice(&encode(&name));
+            bytes.extend_from_slice(&encode(&value));
+            bytes.extend_from_slice(&never);
+            elements += 3;
+        }
+        let mut packed = Packed::default();
+        packed.replace(Packed::FIRST, Packed::FIRST, &[&bytes], elements);
+        Triples(packed)
+    }
+
+    fn triples(&self) -> impl Iterator<Item = Triple<'_>> {
+        let mut at = Packed::FIRST;
+        std::iter::from_fn(move || {
+            let (name, next) = self.0.element(at)?;
+            let (value, next) = self.0.element(next)?;
+            let (Element::Integer(time), end) = self.0.element(next)? else { return None };
+            let start = std::mem::replace(&mut at, end);
+            Some(Triple { name, value, at_ms: time.cast_unsigned(), start, end })
+        })
+    }
+
+    fn find(&self, name: &[u8]) -> Option<Triple<'_>> {
+        let name = parse_i64(name).map_or(Element::Text(name), Element::Integer);
+        self.triples().find(|triple| triple.name == name)
+    }
+
+    pub(in crate::data::store) fn len(&self) -> usize {
+        self.0.len() / 3
+    }
+
+    pub(in crate::data::store) fn get(&self, name: &[u8]) -> Option<(ElementBytes<'_>, u64)> {
+        self.find(name).map(|triple| (triple.value.into(), triple.at_ms))
+    }
+
+    pub(in crate::data::store) fn earliest(&self) -> u64 {
+        self.triples().next().map_or(NEVER, |triple| triple.at_ms)
+    }
+
+    /// Sets the value and time of a field and returns whether it is new.
+    pub(in crate::data::store) fn put(&mut self, name: &[u8], value: &[u8], at_ms: u64) -> bool {
+        let old = self.find(name).map(|triple| (triple.start, triple.end, triple.at_ms));
+        let (name, value, time) = (encode(name), encode(value), encode_integer(at_ms.cast_signed()));
+        let parts: [&[u8]; 3] = [&name, &value, &time];
+        match old {
+            Some((start, end, old_ms)) if old_ms == at_ms => self.0.replace(start, end, &parts, 0),
+            _ => {
+                if let Some((start, end, _)) = old {
+                    self.0.replace(start, end, &[], -3);
+                }
+                let later = if at_ms == NEVER { None } else { self.triples().find(|it| it.at_ms >= at_ms) };
+                let at = later.map_or(self.0.end(), |triple| triple.start);
+                self.0.replace(at, at, &parts, 3);
+            }
+        }
+        old.is_none()
+    }
+
+    pub(in crate::data::store) fn remove(&mut self, name: &[u8]) -> bool {
+        let Some(Triple { start, end, .. }) = self.find(name) else { return false };
+        self.0.replace(start, end, &[], -3);
+        true
+    }
+
+    pub(in crate::data::store) fn iter(&self) -> impl Iterator<Item = FieldWithExpiry<'_>> {
+        self.triples().map(|triple| (triple.name.into(), triple.value.into(), optional(triple.at_ms)))
+    }
+
+    /// The names of the expired fields.
+    pub(in crate::data::store) fn expired(&self, now_ms: u64) -> impl Iterator<Item = ElementBytes<'_>> {
+        self.triples().take_while(move |triple| triple.at_ms < now_ms).map(|triple| triple.name.into())
+    }
+
+    pub(in crate::data::store) fn heap_bytes(&self) -> usize {
+        self.0.heap_bytes()
+    }
+}
+
+impl Defrag for Triples {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.0.defrag(cycle);
+    }
+}

@@ -1,0 +1,90 @@
+//! Key access data for OBJECT and eviction, and the scan for keys with an expiry. Does not depend on the
+//! eviction policy.
+
+use super::access::{AccessClock, KeyUsage, Tracking};
+use super::entry::{Entry, NEVER};
+use super::keyspace::{Db, DbTable, Keyspace, Place};
+use crate::base::stdx::Rng;
+
+impl Keyspace {
+    /// Sets the tracking mode. As in Redis, existing access bits are reinterpreted until each key is next
+    /// accessed.
+    pub fn track(&mut self, tracking: Tracking) {
+        self.tracking = tracking;
+    }
+
+    pub fn tracking(&self) -> Tracking {
+        self.tracking
+    }
+
+    pub(super) fn loaded_s(&self) -> u32 {
+        self.loaded_s
+    }
+
+    pub(super) fn ages(&self, now_s: u32) -> AccessClock {
+        AccessClock { tracking: self.tracking, now_s, loaded_s: self.loaded_s }
+    }
+
+    /// The access clock at the time of the last command.
+    pub fn ages_now(&self) -> AccessClock {
+        self.ages(self.clock_s())
+    }
+
+    /// The key's idle time or LFU counter, depending on the tracking mode.
+    pub fn used(&self, place: Place, now_s: u32) -> Option<KeyUsage> {
+        self.at(place).map(|entry| self.ages(now_s).tell(entry.access()))
+    }
+
+    /// Sets the idle time or LFU counter for RESTORE. Ignored if it does not match the tracking mode.
+    pub fn set_used(&mut self, place: Place, now_s: u32, used: KeyUsage) {
+        let Some(access) = self.ages(now_s).note(used) else { return };
+        if let Some(entry) = self.dbs[place.db].table.at_mut(place.spot) {
+            entry.set_access(access);
+        }
+    }
+
+    /// Restores the [`Entry::access`] bits of a value that was moved to `key`.
+    pub fn keep_access(&mut self, db: usize, key: &[u8], access: Option<u32>) {
+        if let (Some(entry), Some(access)) = (self.dbs[db].table.get_mut(key), access) {
+            entry.set_access(access);
+        }
+    }
+
+    pub(super) fn table(&self, db: usize) -> &DbTable {
+        &self.dbs[db].table
+    }
+
+    /// Returns the next visible key with an expiry in table order, resuming from the previous call.
+    pub(super) fn next_volatile(&mut self, db: usize, rng: &mut Rng) -> Option<&Entry> {
+        let Db { table, volatile_walk, .. } = &mut self.dbs[db];
+        let segments = table.segment_count();
+        for step in 0..=segments {
+            let number = (*volatile_walk + step) % segments;
+            if table.segment(number).mark.earliest_expire_ms == NEVER
+                || self.hidden.has_segment(table, number)
+            {
+                continue;
+            }
+            let segment = table.segment_mut(number);
+            let start = rng.usize(..segment.len().max(1));
+            let entries = segment.iter().enumerate().filter(|(_, entry)| entry.has_expire());
+            let entries = entries.filter(|(_, entry)| !self.hidden.has_key(entry.key()));
+            // Start at a random position, so that adjacent keys are not all evicted together.
+            let found = entries.map(|(at, _)| at).min_by_key(|&at| (at < start, at));
+            match found {
+                Some(at) => {
+                    *volatile_walk = number + 1;
+                    return table.segment(number).get(at);
+                }
+                None => segment.mark.earliest_expire_ms = NEVER,
+            }
+        }
+        None
+    }
+
+    /// Approximate memory of a database's table, excluding heap-allocated keys and values.
+    pub fn table_bytes(&self, db: usize) -> usize {
+        let table = &self.dbs[db].table;
+        table.segment_count() * 1024 + table.len() * size_of::<Entry>()
+    }
+}

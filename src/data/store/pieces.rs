@@ -1,0 +1,79 @@
+//! A point-in-time view of a large collection, split into pieces so that a snapshot can write millions of
+//! elements without blocking clients.
+//!
+//! Creating the view reads no elements. It takes time proportional to the number of pieces, which hold a few
+//! hundred elements each.
+
+use super::cow::{CowView, Retained};
+use super::hash::Field;
+use super::hash_expiry::{ExpiringField, FieldWithExpiry};
+use super::list_node::LentNode;
+use super::rows::Rows;
+use super::set_table::ShortMember;
+use super::stream::node;
+use super::table::Keyed;
+use super::tree::Scored;
+use super::{SmallBytes, Value};
+
+/// Minimum table elements, or list and stream nodes, for splitting into pieces. Smaller values are written in
+/// about one snapshot slice.
+const ELEMENTS_MIN: usize = 1024;
+const NODES_MIN: usize = 32;
+
+pub enum Piece {
+    List(LentNode),
+    Set(CowView<Rows<SmallBytes>>),
+    Hash(CowView<Rows<Field>>),
+    ZSet(CowView<Rows<Scored>>),
+    Stream(CowView<Vec<node::Node>>),
+    /// Fields with expiry times. The other fields of the same hash are in [`Piece::Hash`].
+    ExpiringHash(CowView<Rows<ExpiringField>>),
+    /// Short members. The other members of the same set are in [`Piece::Set`].
+    ShortSet(CowView<Rows<ShortMember>>),
+}
+
+impl Piece {
+    /// The members in a piece of a set. Empty for other pieces.
+    pub(crate) fn set_members(&self) -> Box<dyn Iterator<Item = &[u8]> + '_> {
+        match self {
+            Piece::Set(members) => Box::new(members.iter().map(Keyed::key)),
+            Piece::ShortSet(members) => Box::new(members.iter().map(Keyed::key)),
+            _ => Box::new(std::iter::empty()),
+        }
+    }
+
+    /// The name, value and expiry time of each field in a piece of a hash. Empty for other pieces.
+    pub fn hash_fields(&self) -> Box<dyn Iterator<Item = FieldWithExpiry<'_>> + '_> {
+        match self {
+            Piece::Hash(fields) => Box::new(fields.iter().map(Field::parts)),
+            Piece::ExpiringHash(fields) => Box::new(fields.iter().map(ExpiringField::parts)),
+            _ => Box::new(std::iter::empty()),
+        }
+    }
+}
+
+impl Value {
+    /// Shares the current [`Value::parts`] copy-on-write. Pieces are ordered for lists and streams and
+    /// unordered otherwise. Returns `None` if the value is too small to benefit. Later reads and writes of
+    /// the value are unaffected.
+    pub fn lend(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
+        let parts_min =
+            if matches!(self, Value::List(_) | Value::Stream(_)) { NODES_MIN } else { ELEMENTS_MIN };
+        if self.parts() < parts_min {
+            return None;
+        }
+        self.lend_any_size(retained)
+    }
+
+    /// Like [`Value::lend`], but returns `None` only for strings and compact encodings.
+    pub(crate) fn lend_any_size(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
+        Some(match self {
+            Value::Str(_) => return None,
+            Value::List(list) => list.lend(retained).map(Piece::List).collect(),
+            Value::Set(set) => set.table_mut()?.lend(retained),
+            Value::Hash(hash) => hash.lend(retained)?,
+            Value::ZSet(zset) => zset.table_mut()?.lend(retained).map(Piece::ZSet).collect(),
+            Value::Stream(stream) => stream.lend(retained).map(Piece::Stream).collect(),
+        })
+    }
+}

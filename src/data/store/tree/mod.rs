@@ -1,0 +1,430 @@
+//! A B+tree of members ordered by score and then bytes. Each branch counts the entries below it, so any range
+//! converts to ranks in O(log n).
+
+mod search;
+
+use super::bytes::SmallBytes;
+use super::defrag::{Cycle, Defrag};
+use search::{Inner, place_in_leaf};
+use std::cmp::Ordering;
+use std::ops::Range;
+
+const LEAF_MAX: usize = 64;
+const FANOUT_MAX: usize = 32;
+
+/// One member with its score; never NaN.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Scored {
+    pub score: f64,
+    pub member: SmallBytes,
+}
+
+impl Scored {
+    /// The order of a sorted set.
+    pub fn order(&self, score: f64, member: &[u8]) -> Ordering {
+        // -0 and 0 are the same score.
+        self.score
+            .partial_cmp(&score)
+            .unwrap_or(Ordering::Equal)
+            .then_with(|| self.member.as_slice().cmp(member))
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Node {
+    Leaf(Vec<Scored>),
+    Inner(Inner),
+}
+
+#[derive(Clone, Debug)]
+struct Branch {
+    /// A lower bound for this subtree, greater than every entry in earlier branches.
+    least: Scored,
+    count: usize,
+    node: Node,
+}
+
+#[derive(Clone, Debug)]
+pub struct Tree {
+    root: Node,
+    len: usize,
+}
+
+impl Default for Tree {
+    fn default() -> Self {
+        Tree { root: Node::Leaf(Vec::new()), len: 0 }
+    }
+}
+
+impl Tree {
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Heap memory in bytes, excluding heap-allocated members.
+    pub fn heap_bytes(&self) -> usize {
+        self.root.heap_bytes()
+    }
+
+    /// Inserts an entry, which must not already be in the tree.
+    pub fn insert(&mut self, entry: Scored) {
+        self.len += 1;
+        if let Some(right) = self.root.insert(entry) {
+            let left = Branch::over(std::mem::replace(&mut self.root, Node::Leaf(Vec::new())));
+            self.root = Node::Inner(Inner::of(left.into_iter().chain([right]).collect()));
+        }
+    }
+
+    pub fn remove(&mut self, score: f64, member: &[u8]) -> bool {
+        let removed = self.root.remove(score, member);
+        if removed {
+            self.len -= 1;
+            while let Node::Inner(Inner { branches, .. }) = &mut self.root
+                && branches.len() <= 1
+            {
+                self.root = branches.pop().map_or(Node::Leaf(Vec::new()), |branch| branch.node);
+            }
+        }
+        removed
+    }
+
+    /// How many entries from the front satisfy `before`, which must hold for a prefix of the order.
+    pub fn count_while(&self, before: impl Fn(&Scored) -> bool) -> usize {
+        let (mut node, mut count) = (&self.root, 0);
+        loop {
+            match node {
+                Node::Leaf(entries) => return count + entries.partition_point(&before),
+                Node::Inner(Inner { branches, .. }) => {
+                    let next = branches.partition_point(|branch| before(&branch.least)).saturating_sub(1);
+                    count += branches[..next].iter().map(|branch| branch.count).sum::<usize>();
+                    node = &branches[next].node;
+                }
+            }
+        }
+    }
+
+    pub fn rank(&self, score: f64, member: &[u8]) -> usize {
+        self.count_while(|entry| entry.order(score, member) == Ordering::Less)
+    }
+
+    pub fn get(&self, rank: usize) -> Option<&Scored> {
+        let (mut node, mut rank) = (&self.root, rank);
+        loop {
+            match node {
+                Node::Leaf(entries) => return entries.get(rank),
+                Node::Inner(Inner { branches, .. }) => {
+                    let mut next = None;
+                    for branch in branches {
+                        if rank < branch.count {
+                            next = Some(&branch.node);
+                            break;
+                        }
+                        rank -= branch.count;
+                    }
+                    node = next?;
+                }
+            }
+        }
+    }
+
+    /// Visits the entries of a range of ranks in order.
+    pub fn visit<'a>(&'a self, range: Range<usize>, visit: &mut impl FnMut(&'a Scored)) {
+        self.root.visit(range.start, range.end.min(self.len), visit);
+    }
+
+    /// The same, from the last to the first.
+    pub fn visit_back<'a>(&'a self, range: Range<usize>, visit: &mut impl FnMut(&'a Scored)) {
+        self.root.visit_back(range.start, range.end.min(self.len), visit);
+    }
+}
+
+/// Capacity for a leaf of `len` entries. Each step is a size class of the allocator, so rounding wastes nothing.
+fn leaf_capacity(len: usize) -> usize {
+    len.next_multiple_of(if len <= LEAF_MAX / 2 { 4 } else { 8 }).min(LEAF_MAX)
+}
+
+#[inline]
+fn insert_in_leaf(entries: &mut Vec<Scored>, place: usize, entry: Scored) {
+    let len = entries.len();
+    if len == entries.capacity() {
+        entries.reserve_exact(leaf_capacity(len + 1).saturating_sub(len));
+    }
+    entries.insert(place, entry);
+}
+
+impl Branch {
+    /// Returns `None` for an empty node, which must not be in the tree.
+    fn over(node: Node) -> Option<Branch> {
+        let least = match &node {
+            Node::Leaf(entries) => entries.first()?.clone(),
+            Node::Inner(Inner { branches, .. }) => branches.first()?.least.clone(),
+        };
+        Some(Branch { least, count: node.count(), node })
+    }
+}
+
+impl Node {
+    fn count(&self) -> usize {
+        match self {
+            Node::Leaf(entries) => entries.len(),
+            Node::Inner(Inner { branches, .. }) => branches.iter().map(|branch| branch.count).sum(),
+        }
+    }
+
+    fn heap_bytes(&self) -> usize {
+        match self {
+            Node::Leaf(entries) => entries.capacity() * size_of::<Scored>(),
+            Node::Inner(Inner { branches, .. }) => {
+                let below = branches.iter().map(|branch| branch.node.heap_bytes());
+                branches.capacity() * size_of::<Branch>() + size_of::<search::Fences>() + below.sum::<usize>()
+            }
+        }
+    }
+
+    fn width(&self) -> usize {
+        match self {
+            Node::Leaf(entries) => entries.len(),
+            Node::Inner(Inner { branches, .. }) => branches.len(),
+        }
+    }
+
+    /// Inserts an entry. Returns the new right sibling if the node was split.
+    fn insert(&mut self, entry: Scored) -> Option<Branch> {
+        match self {
+            Node::Leaf(entries) => {
+                let place = place_in_leaf(entries, entry.score, &entry.member);
+                if entries.len() < LEAF_MAX {
+                    insert_in_leaf(entries, place, entry);
+                    return None;
+                }
+                // Split at the end for ascending inserts, so that leaves stay full.
+                let cut = if place == entries.len() { place } else { LEAF_MAX / 2 };
+                let mut right = Vec::with_capacity(leaf_capacity(entries.len() - cut + 1));
+                right.extend(entries.drain(cut..));
+                entries.shrink_to(leaf_capacity(cut + 1));
+                match place.checked_sub(cut) {
+                    Some(place) => insert_in_leaf(&mut right, place, entry),
+                    None => insert_in_leaf(entries, place, entry),
+                }
+                Branch::over(Node::Leaf(right))
+            }
+            Node::Inner(inner) => {
+                let next = inner.branch_of(entry.score, &entry.member);
+                let branch = &mut inner.branches[next];
+                if next == 0 && branch.least.order(entry.score, &entry.member) == Ordering::Greater {
+                    branch.least = entry.clone();
+                }
+                let right = branch.node.insert(entry);
+                branch.count += 1;
+                let right = right?;
+                branch.count -= right.count;
+                inner.branches.insert(next + 1, right);
+                let parted = (inner.branches.len() > FANOUT_MAX).then(|| {
+                    let right = inner.branches.split_off(FANOUT_MAX / 2);
+                    inner.branches.shrink_to(FANOUT_MAX);
+                    Node::Inner(Inner::of(right))
+                });
+                inner.set_fences();
+                Branch::over(parted?)
+            }
+        }
+    }
+
+    fn remove(&mut self, score: f64, member: &[u8]) -> bool {
+        match self {
+            Node::Leaf(entries) => {
+                let place = place_in_leaf(entries, score, member);
+                let found = entries.get(place).is_some_and(|e| e.member.as_slice() == member);
+                if found {
+                    entries.remove(place);
+                }
+                found
+            }
+            Node::Inner(inner) => {
+                let (next, width) = (inner.branch_of(score, member), inner.branches.len());
+                let branch = &mut inner.branches[next];
+                if !branch.node.remove(score, member) {
+                    return false;
+                }
+                branch.count -= 1;
+                if branch.count == 0 {
+                    inner.branches.remove(next);
+                } else {
+                    Node::merge(&mut inner.branches, next);
+                }
+                if inner.branches.len() != width {
+                    inner.set_fences();
+                }
+                true
+            }
+        }
+    }
+
+    /// Merges an underfull branch with a sibling that has room.
+    fn merge(branches: &mut Vec<Branch>, index: usize) {
+        let full = |branch: &Branch| match branch.node {
+            Node::Leaf(_) => LEAF_MAX,
+            Node::Inner(_) => FANOUT_MAX,
+        };
+        if branches[index].node.width() >= full(&branches[index]) / 4 {
+            return;
+        }
+        for left in [index.wrapping_sub(1), index] {
+            if left >= branches.len() || left + 1 >= branches.len() {
+                continue;
+            }
+            if branches[left].node.width() + branches[left + 1].node.width() > full(&branches[left]) / 2 {
+                continue;
+            }
+            let right = branches.remove(left + 1);
+            branches[left].count += right.count;
+            match (&mut branches[left].node, right.node) {
+                (Node::Leaf(into), Node::Leaf(from)) => into.extend(from),
+                (Node::Inner(into), Node::Inner(from)) => {
+                    into.branches.extend(from.branches);
+                    into.set_fences();
+                }
+                _ => unreachable!("all leaves are at one depth"),
+            }
+            return;
+        }
+    }
+
+    fn visit<'a>(&'a self, start: usize, end: usize, visit: &mut impl FnMut(&'a Scored)) {
+        match self {
+            Node::Leaf(entries) => entries[start.min(end)..end].iter().for_each(visit),
+            Node::Inner(Inner { branches, .. }) => {
+                let mut offset = 0;
+                for branch in branches {
+                    let (low, high) = (start.max(offset), end.min(offset + branch.count));
+                    if low < high {
+                        branch.node.visit(low - offset, high - offset, visit);
+                    }
+                    offset += branch.count;
+                    if offset >= end {
+                        break;
+                    }
+                }
+            }
+        }
+    }
+
+    fn visit_back<'a>(&'a self, start: usize, end: usize, visit: &mut impl FnMut(&'a Scored)) {
+        match self {
+            Node::Leaf(entries) => entries[start.min(end)..end].iter().rev().for_each(visit),
+            Node::Inner(Inner { branches, .. }) => {
+                let mut offset: usize = branches.iter().map(|branch| branch.count).sum();
+                for branch in branches.iter().rev() {
+                    offset -= branch.count;
+                    let (low, high) = (start.max(offset), end.min(offset + branch.count));
+                    if low < high {
+                        branch.node.visit_back(low - offset, high - offset, visit);
+                    }
+                    if offset <= start {
+                        break;
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl Defrag for Tree {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.root.defrag(cycle);
+    }
+}
+
+impl Defrag for Node {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        match self {
+            Node::Leaf(entries) => entries.defrag(cycle),
+            Node::Inner(inner) => inner.defrag(cycle),
+        }
+    }
+}
+
+impl Defrag for Branch {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.least.defrag(cycle);
+        self.node.defrag(cycle);
+    }
+}
+
+impl Defrag for Scored {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.member.defrag(cycle);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::stdx::Rng;
+
+    /// Three levels, filled and emptied, with runs of one score that are longer than a node.
+    #[test]
+    fn handles_equal_and_infinite_scores() {
+        const SCORES: [f64; 6] = [f64::NEG_INFINITY, -1.5, -0.0, 0.0, 7.0, f64::INFINITY];
+        let mut rng = Rng::with_seed(1);
+        let scored = |n: usize| Scored {
+            score: SCORES[n % SCORES.len()],
+            member: SmallBytes::new(n.to_string().as_bytes()),
+        };
+        let mut all: Vec<_> = (0..20_000).map(scored).collect();
+        rng.shuffle(&mut all);
+        let mut tree = Tree::default();
+        all.iter().for_each(|entry| tree.insert(entry.clone()));
+        all.sort_by(|one, other| one.order(other.score, &other.member));
+        assert!(all.iter().enumerate().all(|(rank, entry)| tree.get(rank) == Some(entry)));
+        rng.shuffle(&mut all);
+        assert!(all.iter().all(|entry| tree.remove(entry.score, &entry.member)));
+        assert!(tree.is_empty());
+    }
+
+    #[test]
+    fn keeps_order_and_ranks_like_a_sorted_vector() {
+        for seed in 0..6 {
+            let mut rng = Rng::with_seed(seed);
+            let mut tree = Tree::default();
+            let mut model: Vec<Scored> = Vec::new();
+            for step in 0..12_000 {
+                let grow = if step < 7_000 { 3 } else { 1 };
+                let entry = Scored {
+                    score: f64::from(rng.i32(-50..50)),
+                    member: SmallBytes::new(format!("m{}", rng.u32(..4000)).as_bytes()),
+                };
+                let place = model.partition_point(|e| e.order(entry.score, &entry.member) == Ordering::Less);
+                let there = model.get(place) == Some(&entry);
+                if rng.u32(..4) < grow {
+                    if !there {
+                        model.insert(place, entry.clone());
+                        tree.insert(entry);
+                    }
+                } else if let Some(victim) = (!model.is_empty()).then(|| rng.usize(..model.len())) {
+                    let victim = model.remove(victim);
+                    assert!(tree.remove(victim.score, &victim.member));
+                    assert!(!tree.remove(victim.score, &victim.member));
+                }
+                assert_eq!(tree.len(), model.len());
+                if step % 97 == 0 && !model.is_empty() {
+                    let rank = rng.usize(..model.len());
+                    assert_eq!(tree.get(rank), model.get(rank));
+                    assert_eq!(tree.rank(model[rank].score, &model[rank].member), rank);
+                    let end = rng.usize(rank..=model.len());
+                    let mut seen = Vec::new();
+                    tree.visit(rank..end, &mut |e| seen.push(e.clone()));
+                    assert_eq!(seen, model[rank..end]);
+                    seen.clear();
+                    tree.visit_back(rank..end, &mut |e| seen.push(e.clone()));
+                    seen.reverse();
+                    assert_eq!(seen, model[rank..end]);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Drills on a live fleet. The CLI requests the drill, the leader runs it, and the CLI polls until the
+//! scorecard is ready.
+
+use super::sentinels::Sentinels;
+use super::{DrillOptions, progress};
+use crate::base::model::drill::{Scenario, Scorecard};
+use crate::base::model::message::Message;
+use crate::base::model::status::Status;
+use crate::base::stdx::calendar::rfc3339;
+use crate::base::stdx::time::Wall;
+use crate::client::output::events::{self, EventCursor};
+use crate::client::sentinel::client::Client;
+use crate::client::{Failure, SentinelOptions, print, print_json};
+use crate::ops::drill::scoring::figure;
+use std::io::{BufRead, IsTerminal};
+use std::time::{Duration, Instant};
+
+const POLL: Duration = Duration::from_millis(200);
+/// Longer than the fleet's own time limit for a drill.
+const DRILL_TIMEOUT: Duration = Duration::from_secs(16 * 60);
+/// Give up when no sentinel has replied for this long.
+const NO_REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+const BEGINS_WITHIN: Duration = Duration::from_secs(10);
+
+pub(super) fn run(options: &DrillOptions, scenarios: &[Scenario]) -> Result<Vec<Scorecard>, Failure> {
+    let mut sentinels = Sentinels::open(&options.to)?;
+    let status = sentinels.status()?;
+    let group = group(options, &status)?;
+    let mut cards = Vec::new();
+    for scenario in scenarios {
+        // Do a dry run first, so that the user is not asked to confirm a drill that would be refused.
+        start(&mut sentinels, options, &group, *scenario, true)?;
+        if !options.yes {
+            confirm(options, &status, &group, *scenario)?;
+        }
+        let before = sentinels.status()?;
+        start(&mut sentinels, options, &group, *scenario, false)?;
+        cards.push(follow(&mut sentinels, &group, *scenario, &before)?);
+    }
+    Ok(cards)
+}
+
+/// The group given with `--group`, or the only group.
+fn group(options: &DrillOptions, status: &Status) -> Result<String, Failure> {
+    let known: Vec<&str> = status.groups.iter().map(|group| group.name.as_str()).collect();
+    match (&options.group, known.as_slice()) {
+        (Some(name), known) if known.contains(&name.as_str()) => Ok(name.clone()),
+        (None, [only]) => Ok((*only).to_owned()),
+        (None, _) => {
+            Err(Failure::usage(format!("name the group with --group; one of: {}", known.join(", "))))
+        }
+        (Some(name), _) => {
+            Err(Failure::usage(format!("no group is named '{name}'; one of: {}", known.join(", "))))
+        }
+    }
+}
+
+fn start(
+    sentinels: &mut Sentinels,
+    options: &DrillOptions,
+    group: &str,
+    scenario: Scenario,
+    dry_run: bool,
+) -> Result<(), Failure> {
+    let mut args: Vec<String> =
+        ["SENTINEL", "DRILL", "START", group, scenario.name()].map(str::to_owned).to_vec();
+    if let Some(slo) = options.report.slo_gap_ms {
+        args.extend(["SLO-GAP-MS".to_owned(), slo.to_string()]);
+    }
+    if let Some(seconds) = options.cool_down {
+        args.extend(["COOL-DOWN-SECONDS".to_owned(), seconds.to_string()]);
+    }
+    if options.stay {
+        args.push("STAY".to_owned());
+    }
+    if dry_run {
+        args.push("DRYRUN".to_owned());
+    }
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    let result = sentinels.with_client(|client| {
+        let reply = client.call_raw(&args)?;
+        let Some(error) = reply.error() else { return Ok(()) };
+        let Some(Message::DrillUnsafe { reasons }) = Message::parse(error) else {
+            return Err(client.error_reply(error, &args));
+        };
+        let lines: String = reasons.split("; ").map(|reason| format!("\n  - {reason}")).collect();
+        Err(Failure::new(format!("a {} drill on {group} is not safe now:{lines}", scenario.name())))
+    });
+    result.map_err(|failure| Failure::usage(failure.message))
+}
+
+/// Requires the user to type the group's name, because a drill is a deliberate outage.
+fn confirm(options: &DrillOptions, status: &Status, group: &str, scenario: Scenario) -> Result<(), Failure> {
+    let master = status.groups.iter().find(|known| known.name == group).map(|known| &known.master.address);
+    if !std::io::stdin().is_terminal()
+        && options.to.resolve()?.password_file.is_none()
+        && std::env::var_os("CI").is_some()
+    {
+        return Err(Failure::usage(
+            "no terminal to confirm the drill on; pass --yes to run it without confirmation",
+        ));
+    }
+    progress::note(&format!(
+        "This runs '{}' on a live fleet: {}.\nGroup {group}, master {}. All safety checks passed.\nClients \
+         will briefly have no master. Type the group's name to begin:",
+        scenario.name(),
+        scenario.row().summary,
+        master.map_or("unknown".to_owned(), |address| address.to_string())
+    ));
+    let mut typed = String::new();
+    std::io::stdin().lock().read_line(&mut typed)?;
+    if typed.trim() == group {
+        Ok(())
+    } else {
+        Err(Failure::usage(format!("'{}' is not {group}; nothing was done", typed.trim())))
+    }
+}
+
+/// Prints the group's events until the scorecard is ready. The drill is in the Raft log, so if the sentinel
+/// dies, any other one can continue to report it.
+fn follow(
+    sentinels: &mut Sentinels,
+    group: &str,
+    scenario: Scenario,
+    before: &Status,
+) -> Result<Scorecard, Failure> {
+    let mut cursor = EventCursor::from_now(before);
+    let last = before.drills.results.last().map_or(0, |result| result.id);
+    let began = Instant::now();
+    let mut last_reply = began;
+    let mut drill_id: Option<u64> = None;
+    while began.elapsed() < DRILL_TIMEOUT {
+        match sentinels.status() {
+            Err(failure) if last_reply.elapsed() > NO_REPLY_TIMEOUT => {
+                return Err(Failure::new(format!(
+                    "no sentinel has answered for {} s ({}); for the drill's result, run: vedette drill --list",
+                    NO_REPLY_TIMEOUT.as_secs(),
+                    failure.message
+                )));
+            }
+            Err(_) => {}
+            Ok(status) => {
+                last_reply = Instant::now();
+                for event in cursor.take_new(&status).into_iter().filter(|event| event.group == group) {
+                    progress::note(&events::line(event));
+                }
+                let drills = &status.drills;
+                let running = drills.running.iter().map(|run| (run.id, &run.group, run.scenario, &run.name));
+                // A short drill may finish without ever being seen as running.
+                let ended = drills.results.iter().map(|end| (end.id, &end.group, end.scenario, &end.name));
+                let mut all = ended.chain(running);
+                drill_id = drill_id.or_else(|| {
+                    let found = all.find(|(id, of, what, schedule)| {
+                        *id > last && *of == group && *what == scenario && schedule.is_empty()
+                    });
+                    found.map(|(id, ..)| id)
+                });
+                let over = drill_id.filter(|id| drills.results.iter().any(|result| result.id == *id));
+                if let Some(card) = over.and_then(|id| report(sentinels, id).transpose()) {
+                    return card;
+                }
+            }
+        }
+        if drill_id.is_none() && last_reply.duration_since(began) > BEGINS_WITHIN {
+            return Err(Failure::new("the drill was committed but did not start; see: vedette drill --list"));
+        }
+        std::thread::sleep(POLL);
+    }
+    Err(Failure::new("the drill did not end in time; see: vedette drill --list"))
+}
+
+/// Returns `None` if this sentinel lacks the scorecard or is unreachable. The next call tries another one.
+fn report(sentinels: &mut Sentinels, id: u64) -> Result<Option<Scorecard>, Failure> {
+    let reply = sentinels.call(&["SENTINEL", "DRILL", "REPORT", &id.to_string()]);
+    let Some(card) = reply.ok().and_then(|reply| reply.as_bytes().map(<[u8]>::to_vec)) else {
+        return Ok(None);
+    };
+    serde_json::from_slice(&card)
+        .map(Some)
+        .map_err(|error| Failure::new(format!("the scorecard of drill {id} cannot be read: {error}")))
+}
+
+/// `vedette drill --list`.
+pub(super) fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
+    let drills = Client::connect(to)?.status()?.drills;
+    if json {
+        return print_json(&drills);
+    }
+    let mut text = String::new();
+    if let Some(run) = &drills.running {
+        text.push_str(&format!(
+            "running: drill {} {} on {}, run by sentinel {}\n\n",
+            run.id,
+            run.scenario.name(),
+            run.group,
+            run.by
+        ));
+    }
+    let day = |ms: u64| rfc3339(Wall(ms)).chars().take(16).collect::<String>();
+    for schedule in &drills.scheduled {
+        let next = schedule.next_ms.map_or("never".to_owned(), day);
+        let skipped = if schedule.skipped.is_empty() {
+            String::new()
+        } else {
+            format!("  (skipped: {})", schedule.skipped)
+        };
+        text.push_str(&format!(
+            "scheduled: {} {} on {}, next {next}{skipped}\n",
+            schedule.name,
+            schedule.scenario.name(),
+            schedule.group
+        ));
+    }
+    for result in &drills.results {
+        text.push_str(&format!(
+            "{:>4}  {}  {:<10} {:<10} {:<14} gap {:<9} lost {}\n",
+            result.id,
+            day(result.started_ms),
+            result.verdict.name(),
+            result.scenario.name(),
+            result.group,
+            result.gap_us.map_or("-".to_owned(), figure),
+            result.writes.lost
+        ));
+    }
+    if text.is_empty() {
+        text.push_str("no drills have been run or scheduled\n");
+    }
+    print(text)
+}

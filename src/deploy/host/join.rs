@@ -1,0 +1,133 @@
+//! Runs on a new host: waits for its daemons, then retires the host that it replaces.
+
+use super::fleet::{Fleet, Progress, State, is_in_sync, note};
+use super::source::Source;
+use super::{HostOptions, retire, voters};
+use crate::base::config::policy::Policy;
+use crate::base::model::Address;
+use crate::client::{Failure, print_result};
+use crate::deploy::init::host::Host;
+use serde_json::json;
+
+#[derive(clap::Args, Debug)]
+pub(super) struct JoinOptions {
+    host: Host,
+    /// A data server of this host
+    #[arg(long, value_name = "GROUP=PORT", value_parser = parse_pair)]
+    server: Vec<(String, u16)>,
+    /// The host to retire
+    #[arg(long, value_name = "HOST")]
+    replaces: Option<Host>,
+    /// A sync quorum that must not rise while the old and the new server both run
+    #[arg(long, value_name = "GROUP=N", value_parser = parse_pair)]
+    keep_sync_quorum: Vec<(String, u16)>,
+    /// Only prepare the fleet, because the units have not started yet
+    #[arg(long)]
+    before_start: bool,
+}
+
+fn parse_pair(text: &str) -> Result<(String, u16), &'static str> {
+    let pair =
+        text.split_once('=').and_then(|(group, number)| Some((group.to_owned(), number.parse().ok()?)));
+    pair.ok_or("expected GROUP=NUMBER")
+}
+
+pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failure> {
+    let source = Source::find(&options.config_dir, &options.dir)?;
+    let (host, id) = (&join.host, source.id);
+    let mut fleet = Fleet::connect(&source, options)?;
+    let state = fleet.state()?;
+    // The script may run again after the old address has passed to a later host, which has a higher id.
+    let is_pending = |old: &&Host| {
+        state.hosts().contains(old.as_str()) && state.sentinel_on(old).is_none_or(|peer| peer.id < id)
+    };
+    let old = join.replaces.as_ref().filter(is_pending);
+    let kept =
+        join.keep_sync_quorum.iter().filter(|(group, _)| old.is_some() && state.group(group).is_some());
+    if join.before_start {
+        fleet.check_data_password(&state)?;
+        let fixed = fleet.numbers("sync-quorum")?;
+        for (group, quorum) in kept.filter(|(group, _)| !fixed.contains_key(group)) {
+            fleet.session.request(&["SENTINEL", "SET", group, "sync-quorum", &quorum.to_string()])?;
+            note(&format!("{group}: sync-quorum is fixed at {quorum} until the old host has left"));
+        }
+        return Ok(());
+    }
+    fleet.step(|_, state| {
+        Ok(match state.sentinel_on(host) {
+            Some(peer) if peer.id == id && peer.connected => Progress::Done,
+            _ => Progress::Waiting(format!(
+                "the sentinel has not joined; see `journalctl -u vedette-sentinel@{id}`"
+            )),
+        })
+    })?;
+    for (group, port) in &join.server {
+        fleet.step(|fleet, state| Ok(attach(fleet, state, group, &host.with_port(*port))))?;
+    }
+    if let Some(old) = old {
+        move_zones(&mut fleet, join, old)?;
+    }
+    let retired = old.map(|old| retire::retire(&mut fleet, &source, old)).transpose()?;
+    let fixed = fleet.numbers("sync-quorum")?;
+    for (group, _) in kept.filter(|(group, quorum)| fixed.get(group) == Some(&usize::from(*quorum))) {
+        fleet.session.request(&["SENTINEL", "SET", group, "sync-quorum", "auto"])?;
+    }
+    voters::promote(&mut fleet)?;
+
+    let instructions = retired.as_ref().map(retire::Retired::instructions).unwrap_or_default();
+    let text = format!("{host} has joined the fleet.\n{instructions}{}", fleet.state()?.client_advice());
+    print_result(options.json, &json!({ "host": host.as_str(), "retired": retired }), text)
+}
+
+/// The sentinels assign zones by address, so `prefer-zone` would no longer apply to the new servers.
+fn move_zones(fleet: &mut Fleet, join: &JoinOptions, old: &Host) -> Result<(), Failure> {
+    let mut groups = fleet.zones()?;
+    for (group, port) in &join.server {
+        let Some(zones) = groups.get_mut(group) else { continue };
+        let Some(zone) = zones.remove(&old.with_port(*port)) else { continue };
+        let address = join.host.with_port(*port);
+        let zone = zones.entry(address.clone()).or_insert(zone).clone();
+        let text = Policy { zones: zones.clone(), ..Policy::default() }.zones_text();
+        fleet.session.request(&["SENTINEL", "SET", group.as_str(), "zones", text.as_str()])?;
+        note(&format!(
+            "{group}: {address} is in the zone {zone}. Make the same change to `zones` in the other \
+             sentinels' files, or `vedette config apply` will undo it"
+        ));
+    }
+    Ok(())
+}
+
+fn attach(fleet: &Fleet, state: &State, name: &str, address: &Address) -> Progress {
+    let Some(group) = state.group(name) else {
+        note(&format!("{name} is no longer monitored, so {address} is not needed"));
+        return Progress::Done;
+    };
+    let (master, known) =
+        (&group.master.address, group.replicas.iter().find(|replica| replica.address == *address));
+    if known.is_some_and(is_in_sync) || (master == address && group.why_not_served().is_none()) {
+        note(&format!("{name}: {address} is in sync"));
+        return Progress::Done;
+    }
+    let mut connection = fleet.server(address);
+    let info = match connection.info() {
+        Ok(info) => info,
+        Err(error) => return Progress::Waiting(error.problem),
+    };
+    let port = master.port.to_string();
+    let follows_master = info.text("master_host") == master.host && info.text("master_port") == port;
+    // The master may have changed since the folder was written, and sentinels discover only its direct replicas.
+    if known.is_none()
+        && master != address
+        && !follows_master
+        && let Err(error) = connection.call(&["REPLICAOF", &master.host, &port])
+    {
+        return Progress::Waiting(error.problem);
+    }
+    if info.number("master_sync_in_progress") > 0 || info.number("loading") > 0 {
+        return Progress::Syncing(format!("{address} is copying the data of {name}"));
+    }
+    Progress::Waiting(format!(
+        "{address} is not in sync; see `journalctl -u vedette-server@{}`",
+        address.port
+    ))
+}

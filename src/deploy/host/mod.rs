@@ -1,0 +1,83 @@
+//! `vedette host`: adds, replaces and removes the hosts of a fleet that `vedette init` installed.
+//!
+//! `add` and `replace` only write the new host's folder. Its `install` script runs `join`, which changes the fleet.
+//! Each change is derived from the fleet's current state, so an interrupted command can be repeated.
+
+mod files;
+mod fleet;
+mod join;
+mod placement;
+mod prepare;
+mod retire;
+mod server_settings;
+mod source;
+mod voters;
+
+use super::init::DEFAULT_DIR;
+use super::init::host::Host;
+use crate::client::Failure;
+use std::path::PathBuf;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct HostOptions {
+    #[command(subcommand)]
+    action: Action,
+    /// Folder that `vedette init` wrote
+    #[arg(long, global = true, default_value = DEFAULT_DIR)]
+    dir: PathBuf,
+    /// This machine's installed files, which have the current settings and secrets; if it is no host, DIR is used
+    #[arg(long, global = true, default_value = source::INSTALLED, value_name = "DIR")]
+    config_dir: PathBuf,
+    /// Seconds to wait for each step; a running sync does not count
+    #[arg(long, global = true, default_value_t = 120, value_name = "SECONDS")]
+    timeout: u32,
+    /// Print the result as JSON
+    #[arg(long, global = true)]
+    json: bool,
+}
+
+#[derive(clap::Subcommand, Debug)]
+enum Action {
+    /// Write the folder of a further host, with a sentinel and replicas
+    Add {
+        /// Name or IP address of the new host
+        host: Host,
+        /// Groups or shards that get a replica [default: the smallest, as many as the busiest host has]
+        #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
+        groups: Vec<String>,
+        #[command(flatten)]
+        tls: files::TlsOptions,
+    },
+    /// Write the folder of a host that takes over from another, which may be running or lost
+    Replace {
+        /// The host to retire
+        old: Host,
+        /// The new host; without it, OLD is rebuilt at the same address
+        new: Option<Host>,
+        #[command(flatten)]
+        tls: files::TlsOptions,
+    },
+    /// Move a host's masters and vote elsewhere, stop its data servers, and remove it from the fleet
+    Remove {
+        /// The host to retire, which may be running or lost
+        host: Host,
+        /// Allow that only two sentinels, or two servers of a group, are left
+        #[arg(long)]
+        force: bool,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Internal: the changes that a new host's install script makes to the fleet.
+    #[command(hide = true)]
+    Join(join::JoinOptions),
+}
+
+pub(crate) fn run(options: &HostOptions) -> Result<(), Failure> {
+    match &options.action {
+        Action::Add { host, groups, tls } => prepare::add(options, host, groups, tls),
+        Action::Replace { old, new, tls } => prepare::replace(options, old, new.as_ref().unwrap_or(old), tls),
+        Action::Remove { host, force, yes } => retire::run(options, host, *force, *yes),
+        Action::Join(join) => join::run(options, join),
+    }
+}

@@ -1,0 +1,58 @@
+//! Chooses the data servers of a new host.
+
+use super::fleet::{State, servers};
+use crate::base::model::status::GroupStatus;
+use crate::client::Failure;
+use crate::client::dataset::find_group;
+use crate::deploy::init::host::Host;
+use crate::deploy::init::layout::SERVERS_PER_SHARD;
+
+pub(super) struct Server<'a> {
+    pub(super) group: &'a GroupStatus,
+    pub(super) port: u16,
+}
+
+/// A replica of each named group or, without names, of the smallest groups.
+pub(super) fn for_addition<'a>(state: &'a State, names: &[String]) -> Result<Vec<Server<'a>>, Failure> {
+    if names.is_empty() {
+        return Ok(smallest_groups(state));
+    }
+    let groups: Result<Vec<_>, _> = names.iter().map(|name| find_group(&state.status, name)).collect();
+    Ok(assign_ports(groups?))
+}
+
+/// The servers of `old`. If the sentinels have forgotten them, a replica of each group that lacks one.
+pub(super) fn for_replacement<'a>(state: &'a State, old: &Host) -> Vec<Server<'a>> {
+    let known = state.servers_on(old.as_str());
+    if known.is_empty() {
+        let is_short = |server: &Server| servers(server.group).count() < SERVERS_PER_SHARD;
+        return smallest_groups(state).into_iter().filter(is_short).collect();
+    }
+    known.into_iter().map(|(group, server)| Server { group, port: server.address.port }).collect()
+}
+
+/// As many as the busiest host has. Groups that run on other machines or on stock servers are left alone.
+fn smallest_groups(state: &State) -> Vec<Server<'_>> {
+    let hosts = || state.sentinels.iter().map(|peer| peer.address.host.as_str());
+    let is_hosted = |group: &&GroupStatus| {
+        servers(group).any(|server| server.bundled && hosts().any(|host| host == server.address.host))
+    };
+    let mut groups = Vec::from_iter(state.groups().filter(is_hosted));
+    groups.sort_by_key(|group| group.replicas.len());
+    groups.truncate(hosts().map(|host| state.servers_on(host).len()).max().unwrap_or(0));
+    assign_ports(groups)
+}
+
+/// Each server gets the port of its group, or the next free one.
+fn assign_ports(mut groups: Vec<&GroupStatus>) -> Vec<Server<'_>> {
+    let port_of =
+        |group: &GroupStatus| servers(group).fold(u16::MAX, |port, server| port.min(server.address.port));
+    groups.sort_by_key(|group| (port_of(group), group.name.clone()));
+    groups.dedup_by_key(|group| group.name.clone());
+    let mut placed: Vec<Server> = Vec::new();
+    for group in groups {
+        let free = placed.last().map_or(0, |last| last.port.saturating_add(1));
+        placed.push(Server { group, port: port_of(group).max(free) });
+    }
+    placed
+}

@@ -1,0 +1,201 @@
+//! `vedette host add` and `replace`: write the new host's folder and print the remaining steps.
+
+use super::HostOptions;
+use super::files::{NewHost, TlsOptions};
+use super::fleet::{Fleet, State, servers};
+use super::placement::{self, Server};
+use super::server_settings::{Choice, OldServer};
+use super::source::Source;
+use crate::base::config::Secret;
+use crate::base::model::{Address, NodeId};
+use crate::client::{Failure, print_result};
+use crate::daemon::sentinel::next_free_id;
+use crate::deploy::init::host::{self, Host};
+use crate::deploy::init::layout::{HOSTS_MAX, HTTP_PORT, SENTINEL_PORT};
+use crate::deploy::init::templates;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+struct Preparation<'a> {
+    options: &'a HostOptions,
+    source: Source,
+    fleet: Fleet,
+    state: State,
+}
+
+pub(super) fn add(
+    options: &HostOptions,
+    host: &Host,
+    groups: &[String],
+    tls: &TlsOptions,
+) -> Result<(), Failure> {
+    let preparation = Preparation::begin(options, host)?;
+    preparation.refuse_member(host)?;
+    if preparation.state.sentinels.len() >= HOSTS_MAX {
+        return Err(Failure::usage(format!("a fleet has at most {HOSTS_MAX} hosts; remove one first")));
+    }
+    preparation.write(host, None, placement::for_addition(&preparation.state, groups)?, tls)
+}
+
+pub(super) fn replace(
+    options: &HostOptions,
+    old: &Host,
+    new: &Host,
+    tls: &TlsOptions,
+) -> Result<(), Failure> {
+    let preparation = Preparation::begin(options, new)?;
+    preparation.state.require_host(old)?;
+    if new != old {
+        preparation.refuse_member(new)?;
+    }
+    preparation.write(new, Some(old), placement::for_replacement(&preparation.state, old), tls)
+}
+
+impl<'a> Preparation<'a> {
+    fn begin(options: &'a HostOptions, host: &Host) -> Result<Self, Failure> {
+        host::check_folders(std::slice::from_ref(host)).map_err(Failure::usage)?;
+        if host.is_loopback() {
+            return Err(Failure::usage(format!(
+                "{host} is a loopback address; give the address at which the other hosts reach it"
+            )));
+        }
+        let source = Source::find(&options.config_dir, &options.dir)?;
+        let mut fleet = Fleet::connect(&source, options)?;
+        let state = fleet.state()?;
+        if !state.hosts().iter().any(|host| options.dir.join(host).is_dir()) {
+            return Err(Failure::usage(format!(
+                "{} has no folder for any host of this fleet; copy the folder that `vedette init` wrote here, or \
+                 name it with --dir",
+                options.dir.display()
+            )));
+        }
+        fleet.check_data_password(&state).map_err(|failure| source.explain(failure))?;
+        Ok(Preparation { options, source, fleet, state })
+    }
+
+    fn refuse_member(&self, host: &Host) -> Result<(), Failure> {
+        if !self.state.hosts().contains(host.as_str()) {
+            return Ok(());
+        }
+        Err(Failure::usage(format!(
+            "{host} is already a host of the fleet; to rebuild it, run: vedette host replace {host}"
+        )))
+    }
+
+    fn write(
+        &self,
+        host: &Host,
+        old: Option<&Host>,
+        servers: Vec<Server>,
+        tls: &TlsOptions,
+    ) -> Result<(), Failure> {
+        let (dir, state) = (&self.options.dir, &self.state);
+        let id = self.choose_id(host)?;
+        let mut raised = self.raised_sync_quorums(&servers)?;
+        // The size of a group is the same after a replacement, so its applications must not need a higher WAIT meanwhile.
+        let temporary = if old.is_some() { std::mem::take(&mut raised) } else { BTreeMap::new() };
+        let kept_sync_quorums = temporary.into_iter().map(|(group, quorum)| (group, quorum - 1)).collect();
+        let old_servers = old.map(|old| self.old_servers(old, &servers)).transpose()?.unwrap_or_default();
+        let without_zone = self.servers_without_zone(host, old, &servers)?;
+        let source = &self.source;
+        let new = NewHost { host, id, old, servers, old_servers, kept_sync_quorums, source, state };
+        // This reads the source, which may be the folder that is replaced next.
+        let notes = setting_notes(&new)?;
+        new.folder(dir, tls)?.replace_subfolder(dir, host.as_str())?;
+
+        let ports = new.servers.iter().map(|server| server.port).chain([SENTINEL_PORT, HTTP_PORT]);
+        let servers = new
+            .servers
+            .iter()
+            .map(|server| json!({ "group": server.group.name, "address": host.with_port(server.port) }));
+        let result = json!({
+            "host": host.as_str(),
+            "dir": dir.join(host.as_str()).display().to_string(),
+            "copied_from": self.source.path("").components().as_path().display().to_string(),
+            "replaces": old.map(Host::as_str),
+            "sentinel_id": id,
+            "servers": Vec::from_iter(servers),
+            "ports": Vec::from_iter(ports.chain(new.proxy_ports()?)),
+            "units": new.units(),
+            "archive_directories": Vec::from_iter(new.archives()?.into_iter().filter_map(|archive| archive.directory)),
+            "raised_sync_quorums": raised,
+            "server_settings": notes,
+            "servers_without_zone": without_zone,
+        });
+        print_result(self.options.json, &result, templates::host_instructions(&result, dir)?)
+    }
+
+    /// The servers of `old` that `added` replace, by port.
+    fn old_servers(&self, old: &Host, added: &[Server]) -> Result<BTreeMap<u16, OldServer>, Failure> {
+        let folder = Source::open(&self.options.dir.join(old.as_str()), false)?;
+        let runs_there = self.source.is_installed
+            && self.state.sentinel_on(old).is_some_and(|peer| peer.id == self.source.id);
+        let files = if runs_there { Some(&self.source) } else { folder.as_ref() };
+        let found = added.iter().map(|Server { group, port }| {
+            let address = old.with_port(*port);
+            let status = servers(group).find(|server| server.address == address);
+            (*port, OldServer::find(address, status, files, &self.fleet))
+        });
+        Ok(found.collect())
+    }
+
+    /// The new servers that get no zone although their groups have zones, by group.
+    fn servers_without_zone(
+        &self,
+        host: &Host,
+        old: Option<&Host>,
+        added: &[Server],
+    ) -> Result<BTreeMap<String, Address>, Failure> {
+        let groups = self.fleet.zones()?;
+        let without_zone = added.iter().filter_map(|Server { group, port }| {
+            let zones = groups.get(&group.name)?;
+            let has_zone = |host: &Host| zones.contains_key(&host.with_port(*port));
+            let gets_zone = has_zone(host) || old.is_some_and(has_zone);
+            (!gets_zone).then(|| (group.name.clone(), host.with_port(*port)))
+        });
+        Ok(without_zone.collect())
+    }
+
+    /// A rebuilt host keeps its id. Any other gets one that neither the fleet nor another folder has used.
+    fn choose_id(&self, host: &Host) -> Result<NodeId, Failure> {
+        let target = self.fleet.session.target();
+        let secret = Secret::from_file_text(&self.source.cluster_secret()?);
+        // This also proves that the new sentinel gets the current cluster secret.
+        let next = next_free_id(&target.sentinels, target.tls.connector()?, secret.as_ref())
+            .ok_or_else(|| self.source.explain(Failure::new("no sentinel accepts this cluster secret")))?;
+        if let Some(member) = self.state.sentinel_on(host) {
+            return Ok(member.id);
+        }
+        let own = self.options.dir.join(host.as_str());
+        let others = Source::all_in(&self.options.dir)?.into_iter().filter(|other| other.path("") != own);
+        Ok(others.fold(next, |next, other| next.max(other.id + 1)))
+    }
+
+    /// The asynchronous groups whose automatic sync quorum rises with the new server, each with its new value.
+    fn raised_sync_quorums(&self, added: &[Server]) -> Result<BTreeMap<String, usize>, Failure> {
+        let fixed = self.fleet.numbers("sync-quorum")?;
+        let raised = added.iter().filter_map(|Server { group, .. }| {
+            let wait = servers(group).filter(|server| server.reachable).count().div_ceil(2);
+            let is_raised =
+                group.durability.is_async() && !fixed.contains_key(&group.name) && wait > group.sync_quorum;
+            is_raised.then(|| (group.name.clone(), wait))
+        });
+        Ok(raised.collect())
+    }
+}
+
+/// The settings that the operator should check. A note that applies to several servers appears once.
+fn setting_notes(new: &NewHost) -> Result<Vec<Value>, Failure> {
+    let mut notes: BTreeMap<(&str, Option<String>, String), Vec<String>> = BTreeMap::new();
+    for server in &new.servers {
+        for Choice { name, value, note } in new.own_settings(server)? {
+            if let Some(note) = note {
+                notes.entry((name, value, note)).or_default().push(format!("server-{}.conf", server.port));
+            }
+        }
+    }
+    let notes = notes.into_iter().map(
+        |((name, value, note), files)| json!({ "name": name, "value": value, "note": note, "files": files }),
+    );
+    Ok(notes.collect())
+}

@@ -1,0 +1,204 @@
+//! Takes a host out of the fleet. A server is stopped only while the rest of its group can confirm writes.
+
+use super::fleet::{Fleet, Progress, State, is_in_sync, note, servers};
+use super::source::Source;
+use super::{HostOptions, voters};
+use crate::base::model::Address;
+use crate::base::model::status::{GroupStatus, InstanceStatus};
+use crate::client::{Failure, confirm, print_result};
+use crate::deploy::init::host::Host;
+use crate::deploy::init::layout::{HOSTS_MIN, SERVERS_PER_SHARD};
+use crate::deploy::init::proxy;
+use crate::ops::failover::switch_over;
+use serde::Serialize;
+
+/// A failover needs a second server, and a second sentinel to agree.
+const LEFT_MIN: usize = 2;
+/// Each attempt pauses writes, so a lasting cause must not be retried until the timeout.
+const SWITCHOVER_ATTEMPTS_MAX: usize = 3;
+/// Ends the maintenance of a server if the command is interrupted.
+const PAUSE_SECONDS: &str = "600";
+
+#[derive(Serialize)]
+pub(super) struct Retired {
+    host: String,
+    servers: Vec<Address>,
+    /// The units to disable on the host.
+    units: Vec<String>,
+}
+
+impl Retired {
+    pub(super) fn instructions(&self) -> String {
+        format!(
+            "{} has left the fleet, and keeps its files. Its servers would rejoin at the next boot,\n\
+             so unless it is gone for good, run there:\n  sudo systemctl disable --now {}\n",
+            self.host,
+            self.units.join(" ")
+        )
+    }
+}
+
+pub(super) fn run(options: &HostOptions, host: &Host, force: bool, yes: bool) -> Result<(), Failure> {
+    let source = Source::find(&options.config_dir, &options.dir)?;
+    let mut fleet = Fleet::connect(&source, options)?;
+    let state = fleet.state()?;
+    state.require_host(host)?;
+    check_remainder(&fleet, &state, host, force)?;
+    fleet.check_data_password(&state).map_err(|failure| source.explain(failure))?;
+    if !yes {
+        confirm::ask(&format!("stop the servers of {host} and remove it"), "remove the host")?;
+    }
+    let retired = retire(&mut fleet, &source, host)?;
+    print_result(options.json, &retired, retired.instructions() + &fleet.state()?.client_advice())
+}
+
+fn check_remainder(fleet: &Fleet, state: &State, host: &Host, force: bool) -> Result<(), Failure> {
+    let require = |left: usize, usual: usize, what: &str| {
+        if left >= if force { LEFT_MIN } else { usual } {
+            return Ok(());
+        }
+        let or_force = if left >= LEFT_MIN { ", or accept that with --force" } else { "" };
+        Err(Failure::usage(format!(
+            "without {host}, the number of {what} would be {left}, too few for a further failure; use `vedette \
+             host replace {host} NEW`{or_force}. Nothing was changed"
+        )))
+    };
+    if state.sentinel_on(host).is_some() {
+        require(state.sentinels.len() - 1, HOSTS_MIN, "sentinels")?;
+    }
+    let sync_quorums = fleet.numbers("sync-quorum")?;
+    for (group, _) in state.servers_on(host.as_str()) {
+        let name = &group.name;
+        let left = servers(group).filter(|server| server.address.host != host.as_str()).count();
+        require(left, SERVERS_PER_SHARD, &format!("servers of {name}"))?;
+        if sync_quorums.get(name).is_some_and(|quorum| *quorum >= left) {
+            return Err(Failure::usage(format!(
+                "without {host}, {name} would have fewer replicas than its sync-quorum; first run: vedette config \
+                 set {name} sync-quorum auto"
+            )));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn retire(fleet: &mut Fleet, source: &Source, host: &Host) -> Result<Retired, Failure> {
+    let state = fleet.state()?;
+    let leaving = state.servers_on(host.as_str());
+    let sync_quorums = fleet.numbers("sync-quorum")?;
+    let replicas_needed = |group: &GroupStatus| sync_quorums.get(&group.name).copied().unwrap_or(1);
+    fleet.step(|_, state| {
+        let mut groups = state.servers_on(host.as_str()).into_iter();
+        let reason = groups.find_map(|(group, _)| obstacle(group, host.as_str(), replicas_needed(group)));
+        Ok(reason.map_or(Progress::Done, Progress::Waiting))
+    })?;
+    voters::remove(fleet, host)?;
+    for (group, server) in &leaving {
+        retire_server(fleet, &group.name, &server.address, replicas_needed(group))?;
+        note(&format!("{}: removed {}", group.name, server.address));
+    }
+    let servers = Vec::from_iter(leaving.iter().map(|(_, server)| server.address.clone()));
+    let mut units = Vec::from_iter(source.proxies().map(proxy::unit));
+    units.extend(source.archives().map(|name| format!("vedette-archive@{name}")));
+    units.extend(servers.iter().map(|address| format!("vedette-server@{}", address.port)));
+    units.extend(state.sentinel_on(host).map(|peer| format!("vedette-sentinel@{}", peer.id)));
+    Ok(Retired { host: host.to_string(), servers, units })
+}
+
+/// Why the group cannot do without `host` now.
+fn obstacle(group: &GroupStatus, host: &str, replicas_needed: usize) -> Option<String> {
+    let name = &group.name;
+    if group.failover.is_some() {
+        return Some(format!("a failover of {name} is in progress"));
+    }
+    if !group.master.reachable || group.master.sdown || group.why_not_served().is_some() {
+        return Some(format!("{name} has no working master; see `vedette status`"));
+    }
+    let others = || group.replicas.iter().filter(|replica| replica.address.host != host);
+    let needed = (replicas_needed + usize::from(group.master.address.host == host)).min(others().count());
+    (others().filter(|replica| is_in_sync(replica)).count() < needed)
+        .then(|| format!("{name} has too few replicas in sync on other hosts; see `vedette status`"))
+}
+
+fn retire_server(
+    fleet: &mut Fleet,
+    name: &str,
+    address: &Address,
+    replicas_needed: usize,
+) -> Result<(), Failure> {
+    let instance = address.to_string();
+    let (mut attempts, mut is_stopped) = (0, false);
+    fleet.step(|fleet, state| {
+        let Some(group) = state.group(name) else { return Ok(Progress::Done) };
+        let Some(server) = servers(group).find(|server| server.address == *address) else {
+            return Ok(Progress::Done);
+        };
+        if let Some(reason) = obstacle(group, &address.host, replicas_needed) {
+            return Ok(Progress::Waiting(reason));
+        }
+        if group.master.address == *address {
+            let Some(successor) = successor(state, group) else {
+                return Ok(Progress::Waiting(format!(
+                    "no replica can be promoted; see `vedette explain {name}`"
+                )));
+            };
+            attempts += 1;
+            match switch_over(fleet.session.target(), name, &successor.address) {
+                Ok(outcome) => note(&outcome),
+                Err(failure) if attempts < SWITCHOVER_ATTEMPTS_MAX => note(&failure.message),
+                Err(failure) => return Err(failure),
+            }
+            return Ok(Progress::Waiting(format!("the switchover of {name} is ending")));
+        }
+        if server.reachable && server.paused.is_none() {
+            // The server is then never promoted, and its shutdown raises no alert.
+            let pause = [
+                "SENTINEL",
+                "PAUSE",
+                name,
+                "INSTANCE",
+                &instance,
+                "FOR",
+                PAUSE_SECONDS,
+                "REASON",
+                "retiring",
+            ];
+            return Ok(fleet.submit(&pause, &format!("{address} is entering maintenance")));
+        }
+        if server.reachable && !is_stopped {
+            if let Err(why) = shut_down(fleet, server) {
+                return Ok(Progress::Waiting(format!(
+                    "{why}; stop vedette-server@{} on its host",
+                    address.port
+                )));
+            }
+            is_stopped = true;
+        }
+        Ok(fleet.submit(&["SENTINEL", "FORGET", name, &instance], &format!("{address} is being removed")))
+    })?;
+    // Otherwise a new server at this address would start in maintenance. The pause also ends by itself.
+    let _ = fleet.session.request(&["SENTINEL", "RESUME", name, "INSTANCE", &instance]);
+    Ok(())
+}
+
+/// Among the replicas with the best priority, the one whose host has the fewest masters.
+fn successor<'a>(state: &State, group: &'a GroupStatus) -> Option<&'a InstanceStatus> {
+    let masters_on = |host: &str| state.groups().filter(|group| group.master.address.host == host).count();
+    let others = group.replicas.iter().filter(|replica| replica.address.host != group.master.address.host);
+    others
+        .filter(|replica| is_in_sync(replica) && replica.paused.is_none() && replica.priority != Some(0))
+        .min_by_key(|replica| (replica.priority, masters_on(&replica.address.host)))
+}
+
+/// The server exits with status 0, so systemd does not restart it.
+fn shut_down(fleet: &Fleet, server: &InstanceStatus) -> Result<(), String> {
+    let mut connection = fleet.server(&server.address);
+    let info = connection.info_section("server").map_err(|error| error.problem)?;
+    if server.run_id.as_deref() != Some(info.text("run_id")) {
+        return Err(format!("{} is not the process that the sentinels monitor", server.address));
+    }
+    // A successful SHUTDOWN has no reply.
+    match connection.exchange(&["SHUTDOWN"]) {
+        Ok(reply) => Err(connection.describe_refusal(&["SHUTDOWN"], reply.error().unwrap_or_default())),
+        Err(_) => Ok(()),
+    }
+}

@@ -1,0 +1,77 @@
+//! A pod's configuration files. Their text is in variables of the pod, so that an upgrade cannot change it under a
+//! running process, as it would with a ConfigMap.
+
+use crate::base::config::sentinel_conf::Fleet;
+use crate::base::config::server::ServerConfig;
+use crate::client::Failure;
+use crate::deploy::config_files::load;
+use crate::io::disk::config_files;
+use crate::io::process::machine::host_name;
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+/// A volume in memory, which outlasts a restart of the container.
+pub(super) const POD_DIRECTORY: &str = "/etc/vedette";
+pub(super) const SENTINEL_FILE: &str = "/etc/vedette/config/sentinel.yaml";
+const SERVER_FILE: &str = "/etc/vedette/config/server.conf";
+const CLI_FILE: &str = "/etc/vedette/config/cli.yaml";
+
+pub(super) fn write_configuration() -> Result<(), Failure> {
+    let variable = |name| std::env::var(name).ok();
+    let mut sentinel = variable("POD_SENTINEL_YAML");
+    if let (Some(text), Some(ids)) = (&mut sentinel, variable("POD_SENTINEL_IDS")) {
+        let ordinal = host_name().rsplit('-').next().and_then(|number| number.parse().ok());
+        let id = ordinal.and_then(|ordinal| ids.split(',').nth(ordinal));
+        let id = id.ok_or_else(|| Failure::usage("sentinel.ids has no id for this pod; add one"))?;
+        *text = text.replace("\nid: ordinal\n", &format!("\nid: {id}\n"));
+    }
+    let files = [
+        (SENTINEL_FILE, sentinel),
+        (SERVER_FILE, variable("POD_SERVER_CONF")),
+        (CLI_FILE, variable("POD_CLI_YAML")),
+    ];
+    let directory = Path::new(POD_DIRECTORY).join("config");
+    let write = || {
+        for (path, text) in &files {
+            if let Some(text) = text.as_ref().filter(|_| !Path::new(path).exists()) {
+                replace(Path::new(path), text.as_bytes())?;
+            }
+        }
+        // CONFIG REWRITE must fail, because its result would end with the pod.
+        fs::set_permissions(&directory, Permissions::from_mode(0o555))
+    };
+    write().map_err(|error| Failure::new(format!("cannot write to {}: {error}", directory.display())))
+}
+
+/// Writes a read-only file in one step.
+pub(super) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+    let partial = path.with_file_name(".partial");
+    path.parent().map(fs::create_dir_all).transpose()?;
+    // One that a crash has left is read-only.
+    let _ = fs::remove_file(&partial);
+    fs::write(&partial, content)?;
+    fs::set_permissions(&partial, Permissions::from_mode(0o400))?;
+    fs::rename(partial, path)
+}
+
+/// Parses the daemons' files that this pod was given. The secrets that they name may not exist yet.
+pub(super) fn check_configuration() -> Result<(), Failure> {
+    let environment = load::process_environment();
+    if Path::new(SERVER_FILE).exists() {
+        ServerConfig::from_sources(&[SERVER_FILE.to_owned()], &environment, config_files::read)
+            .map_err(|error| Failure::usage(format!("correct server.config: {error}")))?;
+    }
+    if let Ok(text) = fs::read_to_string(SENTINEL_FILE)
+        && let Err(errors) =
+            load::sentinel(Path::new(SENTINEL_FILE), &text, &Fleet::default(), None, &environment)
+    {
+        let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
+        return Err(Failure::usage(format!(
+            "correct sentinel.config or group.settings: {}",
+            errors.join("; ")
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,188 @@
+//! Installs a host certificate or a CA, after trying it on this host's name and against every daemon.
+
+use super::config_text::{ConfigText, Syntax};
+use super::{Context, Outcome, host};
+use crate::base::config::tls_rules::TlsRules;
+use crate::base::stdx::text::shell_word;
+use crate::client::Failure;
+use crate::io::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, ServerPems, alt_names};
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Runtime;
+
+pub(super) const CA: &str = "tls/ca.crt";
+pub(super) const CERTIFICATE: &str = "tls/host.crt";
+pub(super) const KEY: &str = "tls/host.key";
+
+#[derive(clap::Subcommand, Debug)]
+pub(super) enum CaStep {
+    /// Step 1: trust the new CA as well as the current one
+    Add {
+        /// This host's `tls` folder from `vedette certs`, issued by the new CA
+        dir: PathBuf,
+    },
+    /// Step 2: present the certificate from the new CA
+    Use {
+        /// The same folder
+        dir: PathBuf,
+    },
+    /// Step 3: stop trusting the old CA
+    Finish {
+        /// The same folder
+        dir: PathBuf,
+    },
+}
+
+/// The PEM files of one host.
+pub(super) struct Pems {
+    ca: String,
+    certificate: String,
+    key: String,
+}
+
+impl Pems {
+    fn read(dir: &Path) -> Result<Self, Failure> {
+        let read = |name: &str| host::read(&dir.join(name));
+        Ok(Pems { ca: read("ca.crt")?, certificate: read("host.crt")?, key: read("host.key")? })
+    }
+
+    pub(super) fn installed(context: &Context) -> Result<Self, Failure> {
+        if !context.host.path(CERTIFICATE).exists() {
+            return Err(Failure::usage(
+                "this host has no certificate; first run: sudo vedette rotate tls add DIR",
+            ));
+        }
+        Pems::read(&context.host.path("tls"))
+    }
+
+    /// Reads a folder of `vedette certs`, and checks that clients of this host would accept its certificate.
+    pub(super) fn for_this_host(context: &Context, dir: &Path) -> Result<Self, Failure> {
+        let pems = Pems::read(dir)?;
+        let mut names = Vec::new();
+        for file in &context.host.servers {
+            let config = ConfigText::new(Syntax::RedisConf, context.host.read(file)?);
+            names.extend(config.get("replica-announce-ip").map(str::to_owned));
+        }
+        names.dedup();
+        if names.is_empty() {
+            names.push(context.fleet.first_sentinel().host.clone());
+        }
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        for name in names {
+            runtime.block_on(pems.try_handshake(&name)).map_err(|why| {
+                Failure::usage(format!(
+                    "the files in {} do not work for this host, {name}: {}; use the tls folder that `vedette \
+                     certs` wrote for it",
+                    dir.display(),
+                    // The rest is advice for a daemon's configuration.
+                    why.to_string().split("; ").next().unwrap_or_default()
+                ))
+            })?;
+        }
+        pems.refuse_lost_names(context, dir, &runtime)?;
+        Ok(pems)
+    }
+
+    /// Applications may verify any name of the installed certificate, and no daemon would notice its loss.
+    fn refuse_lost_names(&self, context: &Context, dir: &Path, runtime: &Runtime) -> Result<(), Failure> {
+        if !context.host.path(CERTIFICATE).exists() {
+            return Ok(());
+        }
+        let listed = alt_names(self.certificate.as_bytes());
+        let mut lost = alt_names(context.host.read(CERTIFICATE)?.as_bytes());
+        lost.retain(|name| {
+            !listed.iter().chain(&context.dropped_names).any(|other| other.eq_ignore_ascii_case(name))
+        });
+        // A wildcard may cover the name.
+        lost.retain(|name| runtime.block_on(self.try_handshake(name)).is_err());
+        if lost.is_empty() {
+            return Ok(());
+        }
+        let names = lost.join(",").escape_debug().to_string();
+        Err(Failure::usage(format!(
+            "the certificate in {} lacks names of the installed one, so clients that verify them would fail: \
+             {names}; issue it again with `vedette certs --alt-name NAME`, or add --drop-name {}",
+            dir.display(),
+            shell_word(&names)
+        )))
+    }
+
+    /// A handshake over loopback applies exactly the checks that the daemons apply: key, CA, dates and name.
+    async fn try_handshake(&self, name: &str) -> Result<(), Box<dyn std::error::Error>> {
+        let acceptor = Acceptor::new(&ServerPems {
+            certificate: self.certificate.clone().into(),
+            key: self.key.clone().into(),
+            ca: None,
+            clients: ClientAuth::Off,
+            alpn: None,
+            rules: TlsRules::default(),
+        })?;
+        let connector = self.connector().map_err(|failure| failure.message)?;
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let client = TcpStream::connect(listener.local_addr()?).await?;
+        let (server, _) = listener.accept().await?;
+        let (connected, _) = tokio::join!(connector.connect(client, name), acceptor.accept(server));
+        connected?;
+        Ok(())
+    }
+
+    pub(super) fn connector(&self) -> Result<Connector, Failure> {
+        let identity = Some((self.certificate.clone().into(), self.key.clone().into()));
+        let pems = ClientPems { ca: self.ca.clone().into(), identity, rules: TlsRules::default() };
+        Connector::new(&pems, None).map_err(|error| Failure::usage(error.to_string()))
+    }
+
+    pub(super) fn install(&self, context: &Context) -> Result<(), Failure> {
+        context.host.write(CA, &self.ca)?;
+        context.host.write(KEY, &self.key)?;
+        context.host.write(CERTIFICATE, &self.certificate)
+    }
+
+    /// Installs the files once every daemon completes a handshake with them.
+    fn install_when(&self, context: &Context, condition: &str) -> Result<(), Failure> {
+        context.require(&context.fleet.with_tls(self.connector()?), condition, |_| None)?;
+        self.install(context)
+    }
+}
+
+pub(super) fn renew(context: &Context, dir: &Path) -> Result<Outcome, Failure> {
+    let pems = Pems { ca: Pems::installed(context)?.ca, ..Pems::for_this_host(context, dir)? };
+    let condition =
+        "every daemon trusts the certificate's CA (a new CA needs `vedette rotate ca add` on every host)";
+    pems.install_when(context, condition)?;
+    Ok(Outcome::new(
+        "Within 2 s, this host presents the new certificate. Open connections are not affected.",
+        "After this step on every host, the renewal is complete.",
+    ))
+}
+
+pub(super) fn replace_ca(context: &Context, step: &CaStep) -> Result<Outcome, Failure> {
+    let installed = Pems::installed(context)?;
+    match step {
+        CaStep::Add { dir } => {
+            let new = Pems::for_this_host(context, dir)?;
+            if !installed.ca.contains(new.ca.trim()) {
+                context.host.write(CA, &format!("{}\n{}", installed.ca.trim_end(), new.ca))?;
+            }
+            Ok(Outcome::new(
+                "This host now trusts the old and the new CA.",
+                "After this step on every host and in every application: sudo vedette rotate ca use DIR",
+            ))
+        }
+        CaStep::Use { dir } => Ok(Outcome {
+            next: "After this step on every host: sudo vedette rotate ca finish DIR".to_owned(),
+            ..renew(context, dir)?
+        }),
+        CaStep::Finish { dir } => {
+            let pems = Pems { ca: Pems::for_this_host(context, dir)?.ca, ..installed };
+            let condition =
+                "every daemon has a certificate from the new CA (`vedette rotate ca use` on every host)";
+            pems.install_when(context, condition)?;
+            Ok(Outcome::new(
+                "Within 2 s, this host trusts only the new CA.",
+                "After this step on every host, the replacement is complete.",
+            ))
+        }
+    }
+}

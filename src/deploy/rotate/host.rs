@@ -1,0 +1,92 @@
+//! This host's files, in the layout that `vedette init` installs. Every file is replaced atomically, so a
+//! daemon never reads half of one.
+
+use crate::base::config::limits::FILE_BYTES_MAX;
+use crate::base::stdx::byte_text;
+use crate::client::Failure;
+use crate::io::disk::{atomic_file, text_file};
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+
+pub(super) struct Host {
+    dir: PathBuf,
+    /// Names of the `server-*.conf` files.
+    pub(super) servers: Vec<String>,
+    /// Names of the `sentinel-*.yaml` files.
+    pub(super) sentinels: Vec<String>,
+    /// Names of the `proxy-*.env` files.
+    pub(super) proxies: Vec<String>,
+}
+
+impl Host {
+    pub(super) fn open(dir: &Path) -> Result<Self, Failure> {
+        let failed = |error: io::Error| failure("read", dir, &error);
+        let mut names = Vec::new();
+        for entry in fs::read_dir(dir).map_err(failed)? {
+            names.extend(entry.map_err(failed)?.file_name().into_string());
+        }
+        names.sort();
+        let matching = |start: &str, end: &str| -> Vec<String> {
+            names.iter().filter(|name| name.starts_with(start) && name.ends_with(end)).cloned().collect()
+        };
+        let (servers, sentinels) = (matching("server-", ".conf"), matching("sentinel-", ".yaml"));
+        if servers.is_empty() && sentinels.is_empty() {
+            return Err(Failure::usage(format!(
+                "{} has no server-PORT.conf or sentinel-N.yaml; run this on a host that `vedette init` installed",
+                dir.display()
+            )));
+        }
+        let proxies = matching("proxy-", ".env");
+        Ok(Host { dir: std::path::absolute(dir).map_err(failed)?, servers, sentinels, proxies })
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.dir.join(name)
+    }
+
+    /// The text, in the form of `stdx::byte_text`.
+    pub(super) fn read(&self, name: &str) -> Result<String, Failure> {
+        read(&self.path(name))
+    }
+
+    pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
+        let (path, bytes) = (self.path(name), byte_text::decode(text));
+        let written = match path.exists() {
+            true => atomic_file::replace_preserving_metadata(&path, &bytes),
+            false => self.create(&path, &bytes),
+        };
+        written.map_err(|error| failure("write", &path, &error))
+    }
+
+    /// Lets a step fail before it has changed a running server.
+    pub(super) fn check_writable(&self) -> Result<(), Failure> {
+        rustix::fs::access(&self.dir, rustix::fs::Access::WRITE_OK)
+            .map_err(|errno| failure("write", &self.dir, &errno.into()))
+    }
+
+    /// The daemons read the file through the group that owns `secrets/`.
+    fn create(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        let group = fs::metadata(self.path("secrets"))?.gid();
+        let share = |path: &Path, mode: u32| {
+            chown(path, None, Some(group))?;
+            fs::set_permissions(path, fs::Permissions::from_mode(mode))
+        };
+        if let Some(parent) = path.parent().filter(|parent| !parent.exists()) {
+            fs::create_dir(parent)?;
+            share(parent, 0o750)?;
+        }
+        atomic_file::replace(path, bytes)?;
+        share(path, 0o640)
+    }
+}
+
+pub(super) fn read(path: &Path) -> Result<String, Failure> {
+    text_file::read_bytes(path, FILE_BYTES_MAX).map_err(|error| failure("read", path, &error))
+}
+
+fn failure(verb: &str, path: &Path, error: &io::Error) -> Failure {
+    let remedy = if error.kind() == ErrorKind::PermissionDenied { "; use sudo" } else { "" };
+    Failure::usage(format!("cannot {verb} {}: {error}{remedy}", path.display()))
+}

@@ -1,0 +1,162 @@
+//! The steps of a password rotation. `secrets/NAME.pass` is the password in use, and the last line of
+//! `secrets/NAME.extra` is the new one.
+
+use super::fleet::{Daemon, Kind};
+use super::{Context, Outcome, host};
+use crate::base::config::Secret;
+use crate::base::model::rotation::fingerprint;
+use crate::client::Failure;
+use crate::client::sentinel::warn_about_password;
+use std::path::{Path, PathBuf};
+
+/// The daemons read at most 4096 bytes, and the file of extra passwords has to hold several.
+const PASSWORD_BYTES_MAX: usize = 512;
+const PASSWORDS_MAX: usize = 7;
+
+#[derive(clap::Subcommand, Debug)]
+pub(super) enum Step {
+    /// Step 1: accept a new password as well as the current one
+    Add {
+        /// File with the new password, the same on every host
+        file: PathBuf,
+    },
+    /// Step 2: log in with the new password
+    Use,
+    /// Step 3: stop accepting the old password
+    Finish,
+}
+
+struct Rotation<'a> {
+    context: &'a Context,
+    /// The daemons that this password protects.
+    kind: Kind,
+    /// `data` or `sentinel`.
+    name: &'static str,
+    current: Secret,
+    extra: Vec<Secret>,
+}
+
+pub(super) fn run(context: &Context, kind: Kind, step: &Step) -> Result<Outcome, Failure> {
+    let name = if kind == Kind::Server { "data" } else { "sentinel" };
+    let current = read_password(&context.host.path(&format!("secrets/{name}.pass")))?;
+    let extra = context.host.read(&format!("secrets/{name}.extra"))?;
+    let extra = extra.lines().filter_map(Secret::from_file_text).collect();
+    let rotation = Rotation { context, kind, name, current, extra };
+    match step {
+        Step::Add { file } => rotation.add(read_password(file)?),
+        Step::Use => rotation.switch(),
+        Step::Finish => rotation.finish(),
+    }
+}
+
+impl Rotation<'_> {
+    fn add(&self, new: Secret) -> Result<Outcome, Failure> {
+        let mut accepted: Vec<&Secret> = Vec::new();
+        for password in self.extra.iter().chain([&self.current]) {
+            if *password != new && !accepted.contains(&password) {
+                accepted.push(password);
+            }
+        }
+        if accepted.is_empty() {
+            return Err(Failure::usage(format!("that is already the {} password", self.name)));
+        }
+        accepted.push(&new);
+        if accepted.len() > PASSWORDS_MAX {
+            return Err(Failure::usage(format!(
+                "at most {PASSWORDS_MAX} passwords can be accepted at once; complete the running rotation first"
+            )));
+        }
+        self.write("extra", &accepted)?;
+        Ok(Outcome::new(
+            format!("This host now also accepts the new {} password ({}).", self.name, fingerprint_of(&new)),
+            format!("After this step on every host: {}", self.command("use")),
+        ))
+    }
+
+    fn switch(&self) -> Result<Outcome, Failure> {
+        let new = self.extra.last().ok_or_else(|| {
+            Failure::usage(format!("this host has no new password; first run: {}", self.command("add FILE")))
+        })?;
+        let wanted = fingerprint_of(new);
+        self.require(&format!("every {} accepts the new password ({wanted})", self.kind), |daemon| {
+            let mut accepted = daemon.info.passwords.iter().chain(&daemon.info.extra_passwords);
+            (daemon.kind == self.kind && !accepted.any(|known| *known == wanted))
+                .then(|| format!("does not; on its host, run: {}", self.command("add FILE")))
+        })?;
+        self.write("pass", &[new])?;
+        Ok(Outcome::new(
+            format!(
+                "This host now uses the new {} password ({wanted}) and still accepts the old one.",
+                self.name
+            ),
+            format!("After this step on every host and in every application: {}", self.command("finish")),
+        ))
+    }
+
+    fn finish(&self) -> Result<Outcome, Failure> {
+        if self.extra.last().is_some_and(|new| *new != self.current) {
+            return Err(Failure::usage(format!(
+                "this host still uses the old password; first run: {}",
+                self.command("use")
+            )));
+        }
+        let wanted = fingerprint_of(&self.current);
+        self.require(&format!("every daemon uses the new password ({wanted})"), |daemon| {
+            let command = self.command("use");
+            if daemon.kind == self.kind && !daemon.info.passwords.contains(&wanted) {
+                return Some(format!("has another password; on its host, run: {command}"));
+            }
+            let has_old_login = daemon.info.login_passwords.iter().any(|login| *login != wanted);
+            (self.kind == Kind::Server && has_old_login).then(|| {
+                let stored = match daemon.kind {
+                    Kind::Sentinel => " (a password stored with `vedette config set` must be set again)",
+                    Kind::Server => "",
+                };
+                format!("logs in with another password; on its host, run: {command}{stored}")
+            })
+        })?;
+        self.write("extra", &[])?;
+        Ok(Outcome::new(
+            format!("Within 2 s, this host accepts only the new {} password ({wanted}).", self.name),
+            "After this step on every host, the rotation is complete.",
+        ))
+    }
+
+    fn require(&self, condition: &str, objection: impl Fn(&Daemon) -> Option<String>) -> Result<(), Failure> {
+        self.context.require(&self.context.fleet, condition, objection)
+    }
+
+    fn write(&self, extension: &str, passwords: &[&Secret]) -> Result<(), Failure> {
+        let text: String = passwords.iter().flat_map(|password| [password.expose(), "\n"]).collect();
+        self.context.host.write(&format!("secrets/{}.{extension}", self.name), &text)
+    }
+
+    fn command(&self, step: &str) -> String {
+        format!("sudo vedette rotate {}-password {step}", self.name)
+    }
+}
+
+/// The data passwords of this host. Steps that do not change them also work without these files.
+pub(super) fn data_fingerprints(host: &host::Host) -> Vec<String> {
+    let texts = ["secrets/data.pass", "secrets/data.extra"].map(|name| host.read(name).unwrap_or_default());
+    let passwords = texts.iter().flat_map(|text| text.lines()).filter_map(Secret::from_file_text);
+    passwords.map(|password| fingerprint_of(&password)).collect()
+}
+
+fn fingerprint_of(password: &Secret) -> String {
+    fingerprint(&password.expose_bytes())
+}
+
+fn read_password(path: &Path) -> Result<Secret, Failure> {
+    let is_valid = |password: &Secret| {
+        password.expose_bytes().len() <= PASSWORD_BYTES_MAX && !password.expose().contains(['\r', '\n'])
+    };
+    let text = host::read(path)?;
+    warn_about_password(path, &text);
+    Secret::from_file_text(&text).filter(is_valid).ok_or_else(|| {
+        Failure::usage(format!(
+            "{} must hold one line: a password of 1 to {PASSWORD_BYTES_MAX} bytes",
+            path.display()
+        ))
+    })
+}

@@ -1,0 +1,210 @@
+//! The steps that turn on TLS. Servers change with CONFIG SET, so that their clients stay connected. After the
+//! last step, the files are those of `vedette init --tls`.
+
+use super::certificates::{CA, CERTIFICATE, KEY, Pems};
+use super::config_text::{ConfigText, Syntax};
+use super::fleet::{Daemon, Fleet, Kind};
+use super::{Context, Outcome};
+use crate::base::config::sentinel;
+use crate::base::model::Address;
+use crate::client::Failure;
+use std::path::PathBuf;
+
+/// A client that connects for each request may have no connection at the moment of the check.
+const PLAINTEXT_QUIET_SECONDS: u64 = 5;
+
+#[derive(clap::Subcommand, Debug)]
+pub(super) enum Step {
+    /// Step 1: accept TLS as well as plaintext, on the same ports
+    Add {
+        /// This host's `tls` folder from `vedette certs`
+        dir: PathBuf,
+    },
+    /// Step 2: connect to the other daemons with TLS
+    Use,
+    /// Step 3: stop accepting plaintext
+    Finish,
+}
+
+/// Keys with their values. `None` removes the line, which means `no` for a switch.
+type Settings = Vec<(&'static str, Option<String>)>;
+
+pub(super) fn run(context: &Context, step: &Step) -> Result<Outcome, Failure> {
+    context.host.check_writable()?;
+    let fleet = &context.fleet;
+    let (summary, next) = match step {
+        Step::Add { dir } => {
+            let pems = Pems::for_this_host(context, dir)?;
+            context.require(fleet, "every daemon answers and accepts plaintext", |daemon| {
+                (!daemon.info.accepts_plaintext).then(|| "already accepts only TLS".to_owned())
+            })?;
+            pems.install(context)?;
+            apply(context, fleet, step)?;
+            (
+                "This host accepts TLS and plaintext.",
+                "After this step on every host: sudo vedette rotate tls use",
+            )
+        }
+        Step::Use => {
+            let over_tls = fleet.with_tls(Pems::installed(context)?.connector()?);
+            context.require(fleet, "every daemon accepts TLS", |daemon| {
+                (!daemon.info.accepts_tls).then(|| remedy(daemon, "add DIR"))
+            })?;
+            context.require(&over_tls, "every daemon has a certificate from the same CA", |_| None)?;
+            apply(context, &over_tls, step)?;
+            (
+                "This host connects with TLS, and accepts plaintext until the step `finish`.",
+                "After this step on every host and in every application: sudo vedette rotate tls finish",
+            )
+        }
+        Step::Finish => {
+            let over_tls = fleet.with_tls(Pems::installed(context)?.connector()?);
+            context.require(fleet, "every daemon and client uses TLS", plaintext_use)?;
+            apply(context, &over_tls, step)?;
+            ("This host accepts only TLS.", "After this step on every host, TLS is on.")
+        }
+    };
+    let unit = |file: &String| Some(format!("vedette-{}", file.rsplit_once('.')?.0.replacen('-', "@", 1)));
+    let restart = context.host.sentinels.iter().chain(&context.host.proxies).filter_map(unit).collect();
+    Ok(Outcome { restart, ..Outcome::new(summary, next) })
+}
+
+fn remedy(daemon: &Daemon, step: &str) -> String {
+    let restart = if daemon.kind == Kind::Sentinel { ", and restart the sentinel" } else { "" };
+    format!("does not; on its host, run `sudo vedette rotate tls {step}`{restart}")
+}
+
+fn plaintext_use(daemon: &Daemon) -> Option<String> {
+    let info = &daemon.info;
+    if !info.connects_with_tls {
+        return Some(remedy(daemon, "use"));
+    }
+    if info.plaintext_connections > 0 {
+        let (count, addresses) = (info.plaintext_connections, info.plaintext_addresses.join(", "));
+        return Some(format!("has plaintext connections ({count}), from {addresses}"));
+    }
+    let last = info.last_plaintext_connection.as_ref()?;
+    (last.seconds_ago < PLAINTEXT_QUIET_SECONDS)
+        .then(|| format!("had a plaintext connection {} s ago, from {}", last.seconds_ago, last.address))
+}
+
+/// All files are prepared first, so that an unsuitable one changes nothing. A server's file is written only
+/// after the server has accepted the settings, which proves that it can start with them.
+fn apply(context: &Context, fleet: &Fleet, step: &Step) -> Result<(), Failure> {
+    let host = &context.host;
+    let mut files = Vec::new();
+    for name in &host.sentinels {
+        let config = ConfigText::new(Syntax::Yaml, host.read(name)?);
+        let text = config.with(&daemon_settings(context, name, &config, Kind::Sentinel, step)?.1);
+        // A file that needs environment variables cannot be checked here.
+        if let (Ok(_), Err(errors)) = (sentinel::parse(config.text()), sentinel::parse(&text)) {
+            let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
+            return Err(edit_by_hand(context, name, &errors.join("; ")));
+        }
+        files.push((name.as_str(), text));
+    }
+    let cli = ConfigText::new(Syntax::Yaml, host.read("cli.yaml")?);
+    files.push(("cli.yaml", cli.with(&cli_settings(context, &cli, step))));
+    for name in &host.proxies {
+        let config = ConfigText::new(Syntax::Environment, host.read(name)?);
+        files.push((name.as_str(), config.with(&proxy_settings(context, &config, step))));
+    }
+    let mut servers = Vec::new();
+    for name in &host.servers {
+        let config = ConfigText::new(Syntax::RedisConf, host.read(name)?);
+        let (port, settings) = daemon_settings(context, name, &config, Kind::Server, step)?;
+        let address = Address::new(config.get("replica-announce-ip").unwrap_or("127.0.0.1"), port);
+        servers.push((name, address, config.with(&settings), settings));
+    }
+    for (name, address, text, settings) in servers {
+        let pairs = settings.iter().flat_map(|(key, value)| [*key, value.as_deref().unwrap_or("no")]);
+        let command: Vec<&str> = ["CONFIG", "SET"].into_iter().chain(pairs).collect();
+        let mut connection = fleet.connect(Kind::Server, &address);
+        // With --force, a stopped server gets the settings from its file.
+        if context.timeout.is_some() || connection.is_listening() {
+            connection.call(&command).map_err(|why| {
+                Failure::new(format!("{why}; {name} is unchanged, and the step can be repeated"))
+            })?;
+        }
+        host.write(name, &text)?;
+    }
+    files.iter().try_for_each(|(name, text)| host.write(name, text))
+}
+
+/// Returns the daemon's port and its settings after `step`.
+fn daemon_settings(
+    context: &Context,
+    name: &str,
+    config: &ConfigText,
+    kind: Kind,
+    step: &Step,
+) -> Result<(u16, Settings), Failure> {
+    let default_port = if kind == Kind::Server { "6379" } else { "26379" };
+    let ports = (config.get("port").unwrap_or(default_port), config.get("tls-port").unwrap_or("0"));
+    let port: Option<u16> = match ports {
+        (port, "0") | ("0", port) => port.parse().ok().filter(|&port| port != 0),
+        _ => None,
+    };
+    let port = port.ok_or_else(|| {
+        edit_by_hand(context, name, "exactly one of port and tls-port must be a port number")
+    })?;
+    let connects_with_tls = !matches!(step, Step::Add { .. });
+    let mut settings = vec![
+        ("port", Some("0".to_owned())),
+        ("tls-port", Some(port.to_string())),
+        file_setting(context, config, "tls-cert-file", CERTIFICATE),
+        file_setting(context, config, "tls-key-file", KEY),
+        file_setting(context, config, "tls-ca-cert-file", CA),
+        ("tls-auth-clients", Some(config.get("tls-auth-clients").unwrap_or("optional").to_owned())),
+    ];
+    let is_sentinel = kind == Kind::Sentinel;
+    settings.extend(is_sentinel.then(|| switch("tls-peers", connects_with_tls)));
+    settings.push(switch("tls-replication", connects_with_tls));
+    settings.extend(is_sentinel.then(|| switch("tls-http", true)));
+    settings.push(switch("tls-allow-plaintext", !matches!(step, Step::Finish)));
+    Ok((port, settings))
+}
+
+fn cli_settings(context: &Context, config: &ConfigText, step: &Step) -> Settings {
+    let settings = [
+        switch("tls", true),
+        file_setting(context, config, "cacert", CA),
+        file_setting(context, config, "cert", CERTIFICATE),
+        file_setting(context, config, "key", KEY),
+    ];
+    let uses_tls = !matches!(step, Step::Add { .. });
+    settings.into_iter().map(|(key, value)| (key, value.filter(|_| uses_tls))).collect()
+}
+
+/// A proxy takes the settings for its connections to the sentinels from `cli.yaml`.
+fn proxy_settings(context: &Context, config: &ConfigText, step: &Step) -> Settings {
+    let flag = |is_on: bool| is_on.then(|| "true".to_owned());
+    vec![
+        file_setting(context, config, "VEDETTE_PROXY_LISTEN_CERT", CERTIFICATE),
+        file_setting(context, config, "VEDETTE_PROXY_LISTEN_KEY", KEY),
+        ("VEDETTE_PROXY_SERVER_TLS", flag(!matches!(step, Step::Add { .. }))),
+        ("VEDETTE_PROXY_LISTEN_ALLOW_PLAINTEXT", flag(!matches!(step, Step::Finish))),
+    ]
+}
+
+fn switch(key: &'static str, is_on: bool) -> (&'static str, Option<String>) {
+    (key, is_on.then(|| "yes".to_owned()))
+}
+
+/// Keeps a path that the operator has set.
+fn file_setting(
+    context: &Context,
+    config: &ConfigText,
+    key: &'static str,
+    default: &str,
+) -> (&'static str, Option<String>) {
+    let default = || context.host.path(default).display().to_string();
+    (key, Some(config.get(key).map_or_else(default, str::to_owned)))
+}
+
+fn edit_by_hand(context: &Context, name: &str, reason: &str) -> Failure {
+    Failure::usage(format!(
+        "cannot change {}: {reason}; docs/security.md#rotating-passwords-and-certificates lists the settings to change by hand",
+        context.host.path(name).display()
+    ))
+}

@@ -1,0 +1,258 @@
+//! Listening sockets: binding, accepting connections, and TLS handshakes.
+
+use super::io_threads::{Accepted, IoThreads};
+use super::pending::PendingConnections;
+use super::service::Service;
+use super::tls::{Acceptor, TlsError};
+#[doc(hidden)]
+pub use crate::io::net::compat::in_listener::*;
+use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
+
+/// Delay after an accept fails for lack of file descriptors or memory.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen on {host} port {port}: {why}")]
+pub struct BindError {
+    pub host: String,
+    pub port: u16,
+    pub kind: io::ErrorKind,
+    /// The reason, with advice for a data server. A sentinel builds its own message.
+    pub why: String,
+}
+
+/// Listens on every address in `hosts`, all on the same port. Port 0 picks a free one. As in Redis, a host
+/// prefixed with `-` may be absent on this machine, and so may IPv6 support. `missing` is called in both
+/// cases. Does not need an async runtime.
+pub fn bind(
+    hosts: &[String],
+    port: u16,
+    backlog: u32,
+    mut missing: impl FnMut(&str),
+) -> Result<Vec<std::net::TcpListener>, BindError> {
+    let mut port = port;
+    let mut listeners = Vec::new();
+    for host in hosts {
+        let (host, optional) = host.strip_prefix('-').map_or((host.as_str(), false), |host| (host, true));
+        let fail = |kind, why| BindError { host: host.to_owned(), port, kind, why };
+        let address = resolve(host, port).map_err(|error| {
+            let why = format!("not an address of this machine ({error}); write it as 127.0.0.1, ::1 or *");
+            fail(error.kind(), why)
+        })?;
+        match listen(address, backlog) {
+            Ok(listener) => {
+                if let Ok(address) = listener.local_addr() {
+                    port = address.port();
+                }
+                listeners.push(listener);
+            }
+            Err(error) if optional && error.kind() == io::ErrorKind::AddrNotAvailable => missing(host),
+            Err(error) if is_family_unsupported(&error) => missing(host),
+            Err(error) => return Err(fail(error.kind(), remedy(&error))),
+        }
+    }
+    if listeners.is_empty() {
+        let why = "this machine has none of these addresses; `bind` one that it has".to_owned();
+        return Err(BindError { host: hosts.join(" "), port, kind: io::ErrorKind::NotFound, why });
+    }
+    Ok(listeners)
+}
+
+/// Prefers a name's first IPv4 address, as Redis does.
+fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
+    match host {
+        "*" => return Ok((Ipv4Addr::UNSPECIFIED, port).into()),
+        "::*" => return Ok((Ipv6Addr::UNSPECIFIED, port).into()),
+        "localhost" => return Ok((Ipv4Addr::LOCALHOST, port).into()),
+        _ => {}
+    }
+    let found: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
+    let best = found.iter().find(|address| address.is_ipv4()).or(found.first());
+    best.copied().ok_or_else(|| io::ErrorKind::NotFound.into())
+}
+
+/// Whether the kernel lacks support for the address family, such as IPv6.
+fn is_family_unsupported(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    let absent = [Errno::AFNOSUPPORT, Errno::PROTONOSUPPORT, Errno::PFNOSUPPORT, Errno::SOCKTNOSUPPORT];
+    Errno::from_io_error(error).is_some_and(|errno| absent.contains(&errno))
+}
+
+fn remedy(error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => {
+            "another process has this port; stop it, or choose another with --port".to_owned()
+        }
+        io::ErrorKind::PermissionDenied => {
+            "not permitted; ports below 1024 need privileges, choose another with --port".to_owned()
+        }
+        io::ErrorKind::AddrNotAvailable => {
+            "this machine does not have that address; choose another with --bind, or write a - before it if it \
+             may be missing"
+                .to_owned()
+        }
+        _ => error.to_string(),
+    }
+}
+
+fn listen(address: SocketAddr, backlog: u32) -> io::Result<std::net::TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_reuse_address(true)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(true)?;
+    }
+    socket.bind(&address.into())?;
+    // Accepted sockets inherit this. Without exponential backoff, a master on a lossy link hands over sooner.
+    let _ = socket.set_tcp_thin_linear_timeouts(true);
+    socket.listen(i32::try_from(backlog).unwrap_or(i32::MAX))?;
+    socket.set_nonblocking(true)?;
+    Ok(socket.into())
+}
+
+/// The number of concurrent TLS handshakes that a port with `clients_max` clients allows in addition to its free
+/// client slots.
+pub fn handshakes_max(clients_max: usize) -> usize {
+    (clients_max / 4).clamp(1, 1000)
+}
+
+/// Performs the TLS handshakes of one port, up to a concurrency limit.
+pub struct TlsHandshaker {
+    acceptor: Arc<Acceptor>,
+    pending: PendingConnections,
+}
+
+impl TlsHandshaker {
+    pub fn new(acceptor: Arc<Acceptor>, handshakes_max: usize) -> Self {
+        TlsHandshaker { acceptor, pending: PendingConnections::new(handshakes_max) }
+    }
+
+    /// Runs the handshake and then passes the connection to an I/O thread.
+    fn begin(
+        &self,
+        stream: TcpStream,
+        peer: SocketAddr,
+        threads: Arc<IoThreads>,
+        service: Arc<impl Service>,
+    ) {
+        // Asking the service takes the engine lock, so it is avoided below the limit.
+        let extra = if self.pending.is_full() { service.free_client_slots() } else { 0 };
+        let mut slot = self.pending.admit_with_extra(extra);
+        let acceptor = self.acceptor.clone();
+        tokio::spawn(async move {
+            // A client that is replaced here has been silent, and a plaintext port would have served it.
+            if acceptor.allows_plaintext()
+                && slot.run(acceptor.is_allowed_plaintext(&stream)).await.unwrap_or(true)
+            {
+                return serve_plaintext(stream, peer, &threads);
+            }
+            let Some(handshake) = slot.run(acceptor.handshake(stream)).await else {
+                return service.suspect(peer, "no TLS session: replaced by a newer connection at maxclients");
+            };
+            drop(slot);
+            match handshake.map(tokio_rustls::server::TlsStream::into_inner) {
+                Ok((stream, tls)) => {
+                    if let Ok(stream) = stream.into_std() {
+                        threads.serve(Accepted::Tcp(stream, peer, Some(Box::new(tls))));
+                    }
+                }
+                Err(TlsError::Fault(fault)) => {
+                    service.suspect(peer, &format!("no TLS session: {}", fault.sentence_about_caller()));
+                }
+                Err(TlsError::Io(error)) => service.suspect(peer, &format!("no TLS session: {error}")),
+            }
+        });
+    }
+}
+
+/// Starts a thread for TLS ports. Handshakes are CPU-intensive and must not delay established clients.
+pub fn start_tls_thread() -> io::Result<Handle> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let handle = runtime.handle().clone();
+    std::thread::Builder::new()
+        .name("tls".into())
+        .spawn(move || runtime.block_on(std::future::pending::<()>()))?;
+    Ok(handle)
+}
+
+/// Accepts until the socket is shut down.
+pub async fn accept(
+    listener: std::net::TcpListener,
+    tls: Option<Arc<TlsHandshaker>>,
+    threads: Arc<IoThreads>,
+    service: Arc<impl Service>,
+) -> io::Error {
+    let listener = match TcpListener::from_std(listener) {
+        Ok(listener) => listener,
+        Err(error) => return error,
+    };
+    loop {
+        let (stream, peer) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
+            // The owner has shut the listener down.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => return error,
+            Err(error) => {
+                service.cannot_accept(&error);
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        let _ = stream.set_nodelay(true);
+        if let Some(idle) = service.keepalive() {
+            keep_alive(&stream, idle);
+        }
+        if let Some(handshaker) = &tls {
+            handshaker.begin(stream, peer, threads.clone(), service.clone());
+            if handshaker.pending.is_full() {
+                // Lets handshakes finish, and replaced connections release their descriptors.
+                tokio::task::yield_now().await;
+            }
+        } else {
+            serve_plaintext(stream, peer, &threads);
+        }
+    }
+}
+
+fn serve_plaintext(stream: TcpStream, peer: SocketAddr, threads: &IoThreads) {
+    if let Ok(stream) = stream.into_std() {
+        threads.serve(Accepted::Tcp(stream, peer, None));
+    }
+}
+
+/// Enables TCP keepalive after `idle`. Otherwise a client that vanished would hold its slot forever.
+pub fn keep_alive(stream: &TcpStream, idle: Duration) {
+    let interval = (idle / 3).max(Duration::from_secs(1));
+    let keepalive = TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(3);
+    let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn bound(hosts: &[&str]) -> Result<(Vec<SocketAddr>, Vec<String>), BindError> {
+        let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
+        let mut missing = Vec::new();
+        let listeners = bind(&hosts, 0, 16, |host| missing.push(host.to_owned()))?;
+        Ok((listeners.iter().map(|listener| listener.local_addr().unwrap()).collect(), missing))
+    }
+
+    /// 192.0.2.0/24 is reserved for documentation, so no machine has it.
+    #[test]
+    fn every_address_is_listened_on_and_only_those_with_a_minus_may_be_missing() {
+        let (at, missing) = bound(&["127.0.0.1", "-192.0.2.1", "127.0.0.2"]).unwrap();
+        let ips: Vec<String> = at.iter().map(|at| at.ip().to_string()).collect();
+        assert_eq!(ips, ["127.0.0.1", "127.0.0.2"]);
+        assert!(at[0].port() != 0 && at[0].port() == at[1].port());
+        assert_eq!(missing, ["192.0.2.1"]);
+        let refused = bound(&["127.0.0.1", "192.0.2.1"]).unwrap_err();
+        assert_eq!((refused.host.as_str(), refused.kind), ("192.0.2.1", io::ErrorKind::AddrNotAvailable));
+        assert!(bound(&["-192.0.2.1"]).unwrap_err().to_string().contains("none of these"));
+    }
+}

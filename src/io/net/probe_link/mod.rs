@@ -1,0 +1,375 @@
+//! Outbound links to data servers, all driven by the task that owns them.
+//!
+//! A link connects only on request. It authenticates, sets its client name, and then matches replies to
+//! requests in order. Connecting runs in a separate task, but an established link needs none:
+//! [`Links::flush`] writes the queued requests, and all available input is read at once.
+//!
+//! No call blocks. Every connection attempt ends within its deadline. A reply above the limit, which is
+//! normally [`REPLY_BYTES_MAX`], closes the link, except that a client list is shortened.
+//! No reply to an earlier request arrives after `Down`. An idle link holds no buffer. Does
+//! not depend on masters, failovers or schedules.
+
+mod certificate_check;
+mod client_list;
+mod connection;
+mod credential_check;
+mod login;
+
+use super::dial::Dialer;
+use super::ready::Ready;
+use super::tls::{Connector, fault_of};
+use crate::base::model::Address;
+use crate::base::resp::{Reply, encode};
+use crate::sentinel::monitor::request::RequestId;
+use crate::sentinel::{Auth, LinkError, LoginResult};
+pub(crate) use certificate_check::check_certificate;
+use connection::{Incoming, LinkConnection, PendingRequest};
+use credential_check::{CredentialCheck, LoginAttempt, Turn};
+use login::{Wire, open};
+use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
+use std::io;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+use tokio::time::timeout;
+
+/// No reply from a healthy server to our requests is larger, except a client list and those below.
+pub const REPLY_BYTES_MAX: usize = 1 << 20;
+/// The limit on a connection that has asked for a slot map, which is as large as its cluster.
+const MAP_REPLY_BYTES_MAX: usize = 8 << 20;
+/// The limit on a connection that has asked for users, of which a server may have 10,000.
+const USERS_REPLY_BYTES_MAX: usize = 32 << 20;
+/// Maximum number of requests awaiting replies. Further requests are dropped, as on a link that is down.
+const PENDING_MAX: usize = 256;
+/// Size of the read buffer that all links share.
+const SCRATCH_BYTES: usize = 16 * 1024;
+
+/// An event on a link. `K` is the owner's key for the link.
+#[derive(Debug)]
+pub enum LinkEvent<K> {
+    Up {
+        whom: K,
+    },
+    Down {
+        whom: K,
+        why: LinkError,
+    },
+    /// Whether the server accepts a new login with the credentials of an established link.
+    Tried {
+        whom: K,
+        accepted: bool,
+    },
+    Replied {
+        whom: K,
+        request: RequestId,
+        reply: Reply,
+    },
+    /// An unsolicited push message from the server.
+    Called {
+        whom: K,
+        message: Vec<Reply>,
+    },
+}
+
+impl<K> LinkEvent<K> {
+    pub(crate) fn whom(&self) -> &K {
+        match self {
+            LinkEvent::Up { whom }
+            | LinkEvent::Down { whom, .. }
+            | LinkEvent::Replied { whom, .. }
+            | LinkEvent::Tried { whom, .. }
+            | LinkEvent::Called { whom, .. } => whom,
+        }
+    }
+}
+
+/// How an instance is reached.
+#[derive(Clone, Debug)]
+pub struct Route {
+    pub ways: Dialer,
+    pub tls: Option<Arc<Connector>>,
+}
+
+/// Every link of one process. Dropping it closes them.
+pub struct Links<K> {
+    /// Eight hex digits or a short name, shown in CLIENT LIST.
+    name: String,
+    numbers: BTreeMap<K, u64>,
+    links: BTreeMap<u64, Link<K>>,
+    next: u64,
+    ready: Arc<Ready<u64>>,
+    dialled: mpsc::UnboundedReceiver<Dialled>,
+    on_dialled: mpsc::UnboundedSender<Dialled>,
+    login_attempts: mpsc::UnboundedReceiver<LoginAttempt>,
+    login_attempt_sender: mpsc::UnboundedSender<LoginAttempt>,
+    /// `None` unless the owner wants periodic login checks.
+    last_turn: Option<Turn>,
+    /// Links with unwritten requests.
+    unsent: Vec<u64>,
+    woken: Vec<u64>,
+    scratch: Box<[u8]>,
+    events: VecDeque<LinkEvent<K>>,
+}
+
+/// The result of one connection attempt.
+struct Dialled {
+    number: u64,
+    attempt: u64,
+    result: Result<(Wire, Option<LoginResult>), LinkError>,
+}
+
+struct Link<K> {
+    key: K,
+    address: Address,
+    auth: Option<Auth>,
+    route: Route,
+    attempts: u64,
+    state: State,
+    credential_check: Option<CredentialCheck>,
+    login_result: Option<LoginResult>,
+}
+
+enum State {
+    Down,
+    Dialing(AbortHandle),
+    Up(Box<LinkConnection>),
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        if let State::Dialing(task) = self {
+            task.abort();
+        }
+    }
+}
+
+impl<K: Ord + Clone> Links<K> {
+    pub fn new(name: &str) -> Self {
+        let (on_dialled, dialled) = mpsc::unbounded_channel();
+        let (login_attempt_sender, login_attempts) = mpsc::unbounded_channel();
+        Links {
+            name: name.to_owned(),
+            numbers: BTreeMap::new(),
+            links: BTreeMap::new(),
+            next: 0,
+            ready: Arc::default(),
+            dialled,
+            on_dialled,
+            login_attempts,
+            login_attempt_sender,
+            last_turn: None,
+            unsent: Vec::new(),
+            woken: Vec::new(),
+            scratch: vec![0; SCRATCH_BYTES].into(),
+            events: VecDeque::new(),
+        }
+    }
+
+    pub fn has(&self, whom: &K) -> bool {
+        self.numbers.contains_key(whom)
+    }
+
+    /// Adds a link without connecting it. Closes any existing link with the same key.
+    pub fn add(&mut self, whom: K, address: Address, auth: Option<Auth>, route: Route) {
+        self.remove(&whom);
+        self.next += 1;
+        self.numbers.insert(whom.clone(), self.next);
+        let link = Link {
+            key: whom,
+            address,
+            auth,
+            route,
+            attempts: 0,
+            state: State::Down,
+            credential_check: None,
+            login_result: None,
+        };
+        self.links.insert(self.next, link);
+    }
+
+    /// Closes the link without emitting an event.
+    pub fn remove(&mut self, whom: &K) {
+        if let Some(number) = self.numbers.remove(whom) {
+            self.links.remove(&number);
+            self.events.retain(|event| event.whom() != whom);
+        }
+    }
+
+    /// Sets the credentials for the next login. An established link stays connected, and [`LinkEvent::Tried`]
+    /// reports whether the server accepts them.
+    pub fn log_in_with(&mut self, whom: &K, auth: Option<Auth>) {
+        let Some((number, link)) = self.find(whom).filter(|(_, link)| link.auth != auth) else { return };
+        (link.auth, link.login_result) = (auth, None);
+        self.begin_check(number, false);
+    }
+
+    fn find(&mut self, whom: &K) -> Option<(u64, &mut Link<K>)> {
+        let number = *self.numbers.get(whom)?;
+        Some((number, self.links.get_mut(&number)?))
+    }
+
+    /// Starts connecting if the link is down. Does nothing if it is up or already connecting.
+    pub fn dial(&mut self, whom: &K, limit: Duration) {
+        let client_name = format!("sentinel-{}-cmd", self.name);
+        let on_dialled = self.on_dialled.clone();
+        let Some((number, link)) = self.find(whom) else { return };
+        if !matches!(link.state, State::Down) {
+            return;
+        }
+        link.attempts += 1;
+        let attempt = link.attempts;
+        let (address, auth, route) = (link.address.clone(), link.auth.clone(), link.route.clone());
+        let task = tokio::spawn(async move {
+            let opened = timeout(limit, open(&address, auth.as_ref(), &route, &client_name)).await;
+            let result = opened.unwrap_or(Err(LinkError::Timeout));
+            // The receiver is dropped only when the process exits.
+            let _ = on_dialled.send(Dialled { number, attempt, result });
+        });
+        link.state = State::Dialing(task.abort_handle());
+    }
+
+    /// Queues a request for the next [`Links::flush`]. It is dropped if the link is not up.
+    pub fn send(&mut self, whom: &K, request: RequestId, argv: &[Vec<u8>]) {
+        let Some((number, link)) = self.find(whom) else { return };
+        let State::Up(carrier) = &mut link.state else { return };
+        if carrier.pending.len() < PENDING_MAX {
+            let is_client_list = matches!(argv, [_, list, filter, _] if list == b"LIST" && filter == b"TYPE");
+            carrier.pending.push_back(PendingRequest { id: request, is_client_list });
+            carrier.reply_bytes_max = carrier.reply_bytes_max.max(reply_limit(argv));
+            let idle = carrier.outgoing.is_empty();
+            encode::command(&mut carrier.outgoing, argv);
+            if idle {
+                self.unsent.push(number);
+            }
+        }
+    }
+
+    /// Closes the connection and reports it as reset. Undelivered data is discarded, so that it cannot arrive
+    /// after commands on the next connection.
+    pub fn hangup(&mut self, whom: &K) {
+        if let Some((number, Link { state: State::Up(carrier), .. })) = self.find(whom) {
+            carrier.stream.forget_unsent();
+            self.down(number, LinkError::Reset);
+        }
+    }
+
+    /// Writes all queued requests, with one system call per link.
+    pub fn flush(&mut self) {
+        let mut unsent = std::mem::take(&mut self.unsent);
+        for number in unsent.drain(..) {
+            if let Some(Link { state: State::Up(carrier), .. }) = self.links.get_mut(&number)
+                && let Err(error) = carrier.write()
+            {
+                self.down(number, error);
+            }
+        }
+        self.unsent = unsent;
+    }
+
+    /// Waits for the next event. Cancel safe.
+    pub async fn next(&mut self) -> LinkEvent<K> {
+        poll_fn(|context| self.poll(context)).await
+    }
+
+    /// Returns an already queued event, without polling any socket.
+    pub fn told(&mut self) -> Option<LinkEvent<K>> {
+        self.events.pop_front()
+    }
+
+    /// The poll form of [`next`](Self::next).
+    pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<LinkEvent<K>> {
+        loop {
+            if let Some(event) = self.events.pop_front() {
+                return Poll::Ready(event);
+            }
+            while let Poll::Ready(Some(dialled)) = self.dialled.poll_recv(context) {
+                self.dialled(dialled);
+            }
+            while let Poll::Ready(Some(attempt)) = self.login_attempts.poll_recv(context) {
+                self.on_login_attempt(attempt);
+            }
+            let mut woken = std::mem::take(&mut self.woken);
+            let any = self.ready.poll(context, &mut woken).is_ready();
+            for number in woken.drain(..) {
+                self.poll_link(number);
+            }
+            self.woken = woken;
+            if !any && self.events.is_empty() {
+                return Poll::Pending;
+            }
+        }
+    }
+
+    fn dialled(&mut self, Dialled { number, attempt, result }: Dialled) {
+        let Some(link) = self.links.get_mut(&number).filter(|link| link.attempts == attempt) else { return };
+        match result {
+            Ok((wire, login)) => {
+                link.state = State::Up(Box::new(LinkConnection::new(wire, self.ready.waker_for(number))));
+                self.events.push_back(LinkEvent::Up { whom: link.key.clone() });
+                // The link's own login is the first check, which in a large fleet would be minutes away.
+                if self.last_turn.is_some() {
+                    self.report_login(number, login);
+                }
+            }
+            Err(error) => self.down(number, error),
+        }
+    }
+
+    fn poll_link(&mut self, number: u64) {
+        let Some(Link { key: whom, state: State::Up(carrier), .. }) = self.links.get_mut(&number) else {
+            return;
+        };
+        let events = &mut self.events;
+        let emit = |incoming| {
+            events.push_back(match incoming {
+                Incoming::Response(request, reply) => {
+                    LinkEvent::Replied { whom: whom.clone(), request, reply }
+                }
+                Incoming::Push(message) => LinkEvent::Called { whom: whom.clone(), message },
+            })
+        };
+        let done = carrier.read(&mut self.scratch, emit).and_then(|()| carrier.write());
+        if let Err(error) = done {
+            self.down(number, error);
+        }
+    }
+
+    fn down(&mut self, number: u64, error: LinkError) {
+        let Some(link) = self.links.get_mut(&number) else { return };
+        link.state = State::Down;
+        link.credential_check = None;
+        link.login_result = None;
+        self.events.push_back(LinkEvent::Down { whom: link.key.clone(), why: error });
+    }
+}
+
+/// Ignores the name of the command, which may have been renamed.
+fn reply_limit(argv: &[Vec<u8>]) -> usize {
+    match argv {
+        [_, subcommand] if subcommand == b"LIST" => USERS_REPLY_BYTES_MAX,
+        [_, subcommand, ..] if subcommand == b"GETSHARED" => USERS_REPLY_BYTES_MAX,
+        [_, subcommand, ..] if subcommand == b"GETMAP" => MAP_REPLY_BYTES_MAX,
+        _ => REPLY_BYTES_MAX,
+    }
+}
+
+fn to_link_error(error: &io::Error) -> LinkError {
+    if let Some(fault) = fault_of(error) {
+        return LinkError::Tls(fault);
+    }
+    match error.kind() {
+        io::ErrorKind::ConnectionRefused => LinkError::Refused,
+        io::ErrorKind::ConnectionReset
+        | io::ErrorKind::ConnectionAborted
+        | io::ErrorKind::BrokenPipe
+        | io::ErrorKind::UnexpectedEof => LinkError::Reset,
+        io::ErrorKind::TimedOut => LinkError::Timeout,
+        _ => LinkError::Unreachable,
+    }
+}
+
+#[cfg(test)]
+mod tests;

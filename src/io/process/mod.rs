@@ -1,0 +1,18 @@
+//! Services that every daemon process needs: logging, signals, clocks, systemd and memory accounting.
+
+pub(crate) mod log_lines;
+pub mod logging;
+pub(crate) mod machine;
+pub mod memory_meter;
+pub(crate) mod panics;
+pub(crate) mod pid_file;
+pub(crate) mod program_pages;
+pub mod reload;
+pub mod shutdown;
+pub mod systemd;
+pub(crate) mod timer;
+
+/// Defined in `net`, so that `lock` does not depend on the daemons.
+pub mod clock {
+    pub use crate::io::net::clock::{mono, now, wall_micros};
+}

@@ -1,0 +1,174 @@
+//! systemd notifications: READY, STATUS, WATCHDOG and STOPPING.
+//!
+//! The main loop notifies the watchdog every second, so a stuck loop gets the service restarted, unless
+//! `Notifier::cover_long_commands` finds the process busy computing. Without systemd, every call is a
+//! no-op.
+
+use crate::base::stdx::time::{Duration, Instant};
+use sd_notify::NotifyState;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// Frequent notifications leave nearly all of `WatchdogSec` for a stall.
+const BEAT_PERIOD_MAX: Duration = Duration::from_secs(1);
+/// A busy process whose loop is blocked for longer than this is considered stuck.
+const LONG_COMMAND_MAX: Duration = Duration::from_secs(600);
+/// The minimum share of one core at which a process counts as busy. An idle or deadlocked process uses far
+/// less.
+const BUSY_SHARE_MIN: f64 = 0.05;
+
+/// Decides, once per period, whether to notify the watchdog in place of a loop that is blocked by a long command.
+#[derive(Debug, Default)]
+struct StallMonitor {
+    beats: u64,
+    cpu_seconds: f64,
+    stalled_for: Duration,
+}
+
+impl StallMonitor {
+    fn should_notify(&mut self, period: Duration, beats: u64, cpu_seconds: f64) -> bool {
+        let is_stalled = std::mem::replace(&mut self.beats, beats) == beats;
+        let used = cpu_seconds - std::mem::replace(&mut self.cpu_seconds, cpu_seconds);
+        self.stalled_for = if is_stalled { self.stalled_for + period } else { Duration::ZERO };
+        is_stalled && used >= period.as_secs_f64() * BUSY_SHARE_MIN && self.stalled_for <= LONG_COMMAND_MAX
+    }
+}
+
+/// Owned by a loop, which calls [`Notifier::beat`] in every iteration.
+#[derive(Debug)]
+pub struct Notifier {
+    present: bool,
+    beat_every: Option<Duration>,
+    last_beat: Option<Instant>,
+    beats: Arc<AtomicU64>,
+    status: String,
+}
+
+impl Notifier {
+    /// Reads `NOTIFY_SOCKET` and `WATCHDOG_USEC`. The latter applies only if `WATCHDOG_PID` is this process.
+    pub fn from_environment() -> Self {
+        Notifier {
+            present: std::env::var_os("NOTIFY_SOCKET").is_some(),
+            beat_every: sd_notify::watchdog_enabled().map(|whole| (whole / 2).min(BEAT_PERIOD_MAX)),
+            last_beat: None,
+            beats: Arc::default(),
+            status: String::new(),
+        }
+    }
+
+    /// A notifier that sends nothing.
+    pub fn silent() -> Self {
+        Notifier {
+            present: false,
+            beat_every: None,
+            last_beat: None,
+            beats: Arc::default(),
+            status: String::new(),
+        }
+    }
+
+    /// Whether a service manager receives the notifications.
+    pub fn is_heard(&self) -> bool {
+        self.present
+    }
+
+    /// Reports that the service accepts connections.
+    pub fn ready(&mut self, status: &str) {
+        self.status = status.to_owned();
+        self.notify(&[NotifyState::Ready, NotifyState::Status(status)]);
+    }
+
+    /// One line for `systemctl status`; sent only when it changed.
+    pub fn status(&mut self, status: &str) {
+        if self.status != status {
+            self.status = status.to_owned();
+            self.notify(&[NotifyState::Status(status)]);
+        }
+    }
+
+    /// Notifies the watchdog if that is due. An idle loop must still call this every
+    /// [`Notifier::beat_every`].
+    pub fn beat(&mut self, now: Instant) {
+        let Some(every) = self.beat_every else { return };
+        if self.last_beat.is_none_or(|last| now.since(last) >= every) {
+            self.last_beat = Some(now);
+            self.beats.fetch_add(1, Relaxed);
+            self.notify(&[NotifyState::Watchdog]);
+        }
+    }
+
+    /// Notifies the watchdog from a thread while the loop is blocked and the process is computing, as during
+    /// a long script or KEYS. A deadlock uses no CPU time, and a stopped process stops that thread too.
+    pub(crate) fn cover_long_commands(&self, cpu_seconds: fn() -> f64) -> std::io::Result<()> {
+        let Some(period) = self.beat_every.filter(|_| self.present) else { return Ok(()) };
+        let beats = Arc::downgrade(&self.beats);
+        let watch = move || {
+            let mut monitor = StallMonitor::default();
+            while let Some(count) = beats.upgrade().map(|beats| beats.load(Relaxed)) {
+                if monitor.should_notify(period, count, cpu_seconds()) {
+                    let _ = sd_notify::notify(&[NotifyState::Watchdog]);
+                }
+                std::thread::sleep(period);
+            }
+        };
+        std::thread::Builder::new().name("watchdog".into()).spawn(watch).map(drop)
+    }
+
+    /// The longest that the loop may sleep: half the notification interval, so that none is missed. `None`
+    /// means no limit.
+    pub fn beat_every(&self) -> Option<Duration> {
+        self.beat_every.map(|every| every / 2)
+    }
+
+    /// Extends systemd's start or stop timeout, for example while a large data set is loaded or saved.
+    pub fn takes_longer(&self, more: Duration) {
+        let us = u32::try_from(more.as_micros()).unwrap_or(u32::MAX);
+        self.notify(&[NotifyState::ExtendTimeoutUsec(us)]);
+    }
+
+    pub fn stopping(&mut self) {
+        self.notify(&[NotifyState::Stopping]);
+    }
+
+    fn notify(&self, states: &[NotifyState]) {
+        if self.present {
+            // If the notification fails, systemd's own timeouts apply.
+            let _ = sd_notify::notify(states);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blocked_loop_is_covered_only_while_busy_and_up_to_limit() {
+        let (mut monitor, second) = (StallMonitor::default(), Duration::from_secs(1));
+        assert!(!monitor.should_notify(second, 1, 1.0), "the loop beats by itself");
+        assert!(monitor.should_notify(second, 1, 2.0));
+        assert!(!monitor.should_notify(second, 1, 2.0), "a deadlock");
+        assert!(!monitor.should_notify(LONG_COMMAND_MAX, 1, 600.0), "an endless loop");
+    }
+
+    #[test]
+    fn beats_are_spaced_by_half_the_limit() {
+        let mut notifier = Notifier {
+            present: false,
+            beat_every: Some(Duration::from_secs(5)),
+            last_beat: None,
+            beats: Arc::default(),
+            status: String::new(),
+        };
+        let mut sent = Vec::new();
+        for second in 0..20 {
+            let now = Instant::from_millis(second * 1000);
+            notifier.beat(now);
+            if notifier.last_beat == Some(now) {
+                sent.push(second);
+            }
+        }
+        assert_eq!(sent, [0, 5, 10, 15]);
+        assert!(notifier.beat_every().is_some_and(|longest_sleep| longest_sleep < Duration::from_secs(5)));
+    }
+}

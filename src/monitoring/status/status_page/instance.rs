@@ -1,0 +1,92 @@
+//! One data server, as master or replica.
+
+use super::{ago_or_none, thousands};
+use crate::base::model::status::{GroupStatus, InstanceStatus, Vouched};
+use crate::monitoring::status::overview;
+use crate::monitoring::status::usage::size;
+use crate::monitoring::status::view::{Element, el};
+
+pub(super) fn row(instance: &InstanceStatus, role: &'static str, group: &GroupStatus) -> Element {
+    let (tone, state) = state(instance, role);
+    let successor = group.failover.as_ref().and_then(|failover| failover.successor.as_ref());
+    let chosen = role == "replica" && successor == Some(&instance.address);
+    let head = el("div", "nodehead")
+        .child(el("span", &format!("role {role}")).text(role))
+        .child(el("span", "address").text(instance.address.to_string()))
+        .child(el("span", &format!("state {tone}")).text(state));
+    let mut values = el("dl", "values");
+    let mut value = |name: &str, class: &str, text: String| {
+        let pair = el("div", class).child(el("dt", "").text(name)).child(el("dd", "").text(text));
+        values = std::mem::replace(&mut values, el("dl", "values")).child(pair);
+    };
+    value("offset", "", instance.offset.map_or("unknown".to_owned(), thousands));
+    if role == "replica" {
+        // The last report of an unreachable replica is stale.
+        let is_up = instance.reachable && !instance.sdown;
+        let (class, text) = match instance.lag_bytes.filter(|_| is_up) {
+            Some(0) => ("good", "none".to_owned()),
+            Some(lag) => ("", size(lag)),
+            None => ("", "unknown".to_owned()),
+        };
+        value("lag", class, text);
+        let (class, text) = match instance.link_up.filter(|_| is_up) {
+            Some(true) => ("good", "up"),
+            Some(false) => ("poor", "down"),
+            None => ("", "unknown"),
+        };
+        value("link", class, text.to_owned());
+    } else if instance.bundled {
+        match instance.vouched() {
+            Vouched::ByReplicas => value("lease from", "good", "replicas".to_owned()),
+            Vouched::ByLease { left_ms } => value("lease from", "good", format!("sentinels, {left_ms} ms")),
+            Vouched::ByNobody => value("lease from", "poor", "no lease".to_owned()),
+            // Only the leader queries the lease, and "unknown" would look like a fault on a follower's page.
+            Vouched::Unknown => {}
+        }
+    }
+    value("last reply", "", ago_or_none(instance.last_reply_ms));
+    let mut tags = el("div", "tags").child(el("span", "tag version").text(overview::version(instance)));
+    let mut tag = |class: &str, text: String| {
+        tags = std::mem::replace(&mut tags, el("div", "tags")).child(el("span", class).text(text));
+    };
+    if instance.paused.is_some() {
+        tag("tag warn", "in maintenance".to_owned());
+    }
+    if let Some(zone) = &instance.zone {
+        tag("tag", format!("zone {zone}"));
+    }
+    if chosen {
+        tag("tag busy", "selected for promotion".to_owned());
+    }
+    if let Some(source) =
+        instance.follows.as_ref().filter(|w| role == "replica" && **w != group.master.address)
+    {
+        tag("tag warn", format!("follows {source}"));
+    }
+    if role == "replica" {
+        if instance.in_sync_set {
+            tag(if overview::is_in_sync(instance) { "tag ok" } else { "tag" }, "in sync set".to_owned());
+        } else {
+            tag("tag", "not in sync set".to_owned());
+        }
+    }
+    let expected = if role == "master" { "master" } else { "slave" };
+    if instance.reachable && instance.role != expected && instance.role != "unknown" {
+        tag("tag warn", format!("reports role {}", instance.role));
+    }
+    if let Some(priority) = instance.priority.filter(|&priority| priority != 100) {
+        tag("tag", if priority == 0 { "never promoted".to_owned() } else { format!("priority {priority}") });
+    }
+    el("li", &format!("node {role} {tone}")).child(head).child(tags).child(values)
+}
+
+fn state(instance: &InstanceStatus, role: &str) -> (&'static str, &'static str) {
+    match instance {
+        _ if instance.odown => ("bad", "down (quorum)"),
+        _ if instance.sdown => ("bad", "down"),
+        _ if !instance.reachable => ("warn", "unreachable"),
+        _ if role == "master" && instance.role == "slave" => ("bad", "up, not serving"),
+        _ if role == "replica" && instance.link_up == Some(false) => ("warn", "up, not streaming"),
+        _ => ("ok", "up"),
+    }
+}

@@ -1,0 +1,45 @@
+//! A server's resource usage as text, for the status page and `vedette status`.
+
+use crate::base::model::server_stats::{MemoryStats, ServerStats};
+
+/// `1.5 MiB`. The units are binary, as `mb` and `gb` are in `maxmemory`.
+pub(crate) fn size(bytes: u64) -> String {
+    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
+    match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
+        Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
+        None => format!("{bytes} B"),
+    }
+}
+
+/// `1.5 MiB`, or `1.5 MiB of 4.0 GiB` if there is a limit.
+pub(super) fn memory(memory: &MemoryStats) -> Option<String> {
+    let used = size(memory.used_bytes?);
+    Some(match memory.limit_bytes {
+        Some(limit) => format!("{used} of {}", size(limit)),
+        None => used,
+    })
+}
+
+/// `memory 1.5 MiB of 4.0 GiB, clients 12, commands/s 340`.
+pub(crate) fn summary(stats: &ServerStats) -> Option<String> {
+    let parts = [
+        memory(&stats.memory).map(|text| format!("memory {text}")),
+        stats.clients.connected.map(|count| format!("clients {count}")),
+        stats.commands.per_second.map(|rate| format!("commands/s {rate}")),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn summary_omits_unknown_figures() {
+        assert_eq!(summary(&ServerStats::default()), None);
+        let text = summary(&crate::monitoring::status::sample::stats());
+        assert_eq!(text.as_deref(), Some("memory 1.5 GiB of 4.0 GiB, clients 212, commands/s 8400"));
+        assert_eq!([size(1023), size(1024)], ["1023 B", "1.0 KiB"]);
+    }
+}

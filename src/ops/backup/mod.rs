@@ -1,0 +1,68 @@
+//! `vedette backup` and `vedette restore`. The formats and their verification are in `crate::data::backup`.
+
+pub(super) mod create;
+pub(crate) mod files;
+pub(super) mod report;
+pub(crate) mod shared;
+mod source;
+
+use crate::base::model::Address;
+use crate::client::data::access::ServerAccessOptions;
+use crate::client::progress::Progress;
+use crate::client::{Failure, SentinelOptions};
+use crate::data::backup::{self, SharedField};
+pub(super) use create::save_replica;
+use files::{Input, TemporaryOptions};
+use report::BackupReport;
+use std::path::{Path, PathBuf};
+
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct BackupOptions {
+    /// Name of a group or cluster; optional if the fleet has only one
+    name: Option<String>,
+    /// Write the backup to this file, or to standard output if it is -
+    #[arg(long, short, value_name = "FILE", required_unless_present = "verify")]
+    output: Option<PathBuf>,
+    /// Replace the file if it exists
+    #[arg(long)]
+    force: bool,
+    /// Take the snapshot from these servers, which may be masters; at most one for each shard
+    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,...")]
+    from: Vec<Address>,
+    /// Check this backup (- for standard input) without contacting any server
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "output", "force", "from"])]
+    verify: Option<PathBuf>,
+    /// Print the result as JSON; it goes to stderr if the backup goes to standard output
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    temporary: TemporaryOptions,
+    #[command(flatten, next_help_heading = "Access to the sentinels")]
+    sentinel: SentinelOptions,
+    #[command(flatten)]
+    access: ServerAccessOptions,
+}
+
+pub(crate) fn run(options: &BackupOptions) -> Result<(), Failure> {
+    match (&options.verify, &options.output) {
+        (Some(path), _) => verify(path, options.json),
+        (None, Some(path)) => create::run(options, path),
+        (None, None) => Err(Failure::usage("give --output FILE or --verify FILE")),
+    }
+}
+
+fn verify(path: &Path, json: bool) -> Result<(), Failure> {
+    let input = Input::open(path)?;
+    let from = Progress::of_bytes("verifying", input.bytes).into_tracked(&input.file);
+    let mut field = SharedField::default();
+    let contents = backup::read(from, &mut |item| {
+        field.note(&item);
+        Ok(())
+    });
+    let contents =
+        contents.map_err(|error| Failure::new(format!("{} is not a usable backup: {error}", input.name)))?;
+    let mut report = BackupReport::new(path, &contents, field.record(), &[]);
+    report.warnings.extend(field.error().map(str::to_owned));
+    report.warnings.iter().for_each(|warning| crate::client::progress::warn(warning));
+    crate::client::print(report.render(&format!("{} is a valid backup", input.name), json)?)
+}

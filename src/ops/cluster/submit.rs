@@ -1,0 +1,106 @@
+//! Sends a change until it is committed or refused.
+//!
+//! If the leader or the connection fails at the wrong moment, the outcome of a command is unknown. The status
+//! then shows whether it took effect. Sending it again is safe, because a repeated change is either refused or
+//! changes nothing.
+
+use super::change::Change;
+use crate::base::model::cluster::status::{ClusterStatus, Plan};
+use crate::base::model::status::Status;
+use crate::client::Failure;
+use crate::client::fleet::{FleetClient, Sent, with_note};
+use std::time::{Duration, Instant};
+
+/// How long to retry while there is no leader, or while the sentinels have not seen a new server yet.
+const RETRY_FOR: Duration = Duration::from_secs(20);
+/// How long a follower may take to apply a committed entry.
+const APPLY_WITHIN: Duration = Duration::from_secs(3);
+/// How long to look for the effect of a command with an unknown outcome before sending it again.
+const RESEND_AFTER: Duration = Duration::from_millis(500);
+
+/// A committed change.
+pub(crate) struct Submitted {
+    /// `None` if the change created the cluster.
+    pub(crate) before: Option<ClusterStatus>,
+    /// `None` if the change removed the cluster.
+    pub(crate) after: Option<ClusterStatus>,
+    /// What the dry run predicted.
+    pub(crate) plan: Plan,
+}
+
+impl FleetClient {
+    /// What `change` would do. Changes nothing.
+    pub(crate) fn dry_run(&mut self, name: &str, change: &Change) -> Result<Plan, Failure> {
+        self.plan_or_refusal(name, change)?
+    }
+
+    /// The inner error is the sentinel's refusal of the change.
+    fn plan_or_refusal(&mut self, name: &str, change: &Change) -> Result<Result<Plan, Failure>, Failure> {
+        change.check_names(name, &self.status()?)?;
+        if !change.has_dry_run() {
+            return Ok(Ok(Plan { cluster: name.to_owned(), ..Plan::default() }));
+        }
+        let mut command = change.command(name);
+        command.push("DRYRUN".to_owned());
+        let since = Instant::now();
+        loop {
+            match self.send(&command) {
+                Sent::Accepted(reply) => {
+                    return serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map(Ok).map_err(|error| {
+                        Failure::new(format!(
+                            "{} sent a plan that this version cannot read ({error}); use the same vedette \
+                             version as that sentinel",
+                            self.address()
+                        ))
+                    });
+                }
+                Sent::Refused(failure) => return Ok(Err(failure)),
+                Sent::Retry(failure) | Sent::Unknown(failure) => self.pause_before_retry(since, failure)?,
+            }
+        }
+    }
+
+    /// Returns once the change is committed and visible in the status. Does not wait for its moves.
+    pub(crate) fn submit(&mut self, name: &str, change: &Change) -> Result<Submitted, Failure> {
+        // A dry run is refused by what one sentinel last saw. The leader reads the servers again, so it decides.
+        let plan = self.plan_or_refusal(name, change)?.unwrap_or_default();
+        let cluster = |status: &Status| status.clusters.iter().find(|cluster| cluster.name == name).cloned();
+        let before = cluster(&self.status()?);
+        let is_applied =
+            |status: &Status| change.is_applied(before.as_ref(), &plan, cluster(status).as_ref());
+        let may_apply =
+            |failure| with_note(failure, "the change may still take effect: see vedette cluster status");
+        let command = change.command(name);
+        let since = Instant::now();
+        let mut is_in_doubt = false;
+        let status = loop {
+            let sent = self.send(&command);
+            is_in_doubt |= matches!(sent, Sent::Unknown(_));
+            if is_in_doubt && !matches!(sent, Sent::Accepted(_)) {
+                let (status, applied) = self.poll(RESEND_AFTER, is_applied).map_err(may_apply)?;
+                if applied {
+                    break status;
+                }
+            }
+            match sent {
+                Sent::Accepted(_) => {
+                    let committed = |failure| with_note(failure, "the change is committed");
+                    break self.poll(APPLY_WITHIN, is_applied).map_err(committed)?.0;
+                }
+                Sent::Refused(failure) => return Err(failure),
+                Sent::Retry(failure) | Sent::Unknown(failure) => {
+                    let paused = self.pause_before_retry(since, failure);
+                    paused.map_err(|failure| if is_in_doubt { may_apply(failure) } else { failure })?;
+                }
+            }
+        };
+        Ok(Submitted { before, after: cluster(&status), plan })
+    }
+
+    fn pause_before_retry(&self, since: Instant, failure: Failure) -> Result<(), Failure> {
+        if since.elapsed() >= self.limit_or(RETRY_FOR) {
+            return Err(failure);
+        }
+        self.pause(since).map_err(|stopped| with_note(stopped, &failure.message))
+    }
+}

@@ -1,0 +1,261 @@
+//! `vedette failover NAME`: requests a switchover, waits until it ends and prints the outcome in one line.
+
+use crate::base::model::Address;
+use crate::base::model::condition::UNMODIFIED_MASTER;
+use crate::base::model::event::EventKind;
+use crate::base::model::message::Message;
+use crate::base::model::status::{GroupStatus, Status};
+use crate::base::stdx::calendar::rfc3339;
+use crate::base::stdx::time::Wall;
+use crate::client::dataset::find_group;
+use crate::client::output::events::{self, EventCursor};
+use crate::client::output::summary::{self, Naming};
+use crate::client::sentinel::client::Client;
+use crate::client::sentinel::options::Target;
+use crate::client::{Failure, SentinelOptions, print, print_result};
+use serde_json::json;
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+const POLL: Duration = Duration::from_millis(100);
+/// If the master is down, an attempt that was aborted in favour of a new one is retried within this time.
+const RETRY_GRACE: Duration = Duration::from_secs(2);
+/// With FORCE, an abort that was already in flight may be reported first, and reaching the servers takes
+/// time.
+const FORCE_GRACE: Duration = Duration::from_secs(5);
+/// Replicas normally follow the new master within this time.
+const NOTICE_AFTER: Duration = Duration::from_secs(3);
+const FOLLOW_SECONDS: u64 = 180;
+
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct FailoverOptions {
+    /// Group name, for example `mymaster`
+    name: String,
+    #[command(flatten)]
+    sentinel: SentinelOptions,
+    #[command(flatten)]
+    request: Request,
+    /// Print the result as JSON
+    #[arg(long, conflicts_with = "verbose")]
+    json: bool,
+}
+
+#[derive(clap::Args, Clone, Debug, Default)]
+struct Request {
+    /// The replica to promote; by default the best one is chosen
+    #[arg(long = "to", value_name = "HOST:PORT")]
+    successor: Option<Address>,
+    /// Roll back if writes stay paused for this long; 10 to 60000 [default: 2000]
+    #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(10..=60_000))]
+    timeout: Option<u64>,
+    /// Schedule the switchover for this time: Unix seconds, or for example 2030-11-22T03:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "force")]
+    at: Option<String>,
+    /// Cancel the scheduled switchover
+    #[arg(long, conflicts_with_all = ["at", "force", "successor", "timeout"])]
+    cancel: bool,
+    /// Show the scheduled switchover
+    #[arg(long, conflicts_with_all = ["at", "force", "successor", "timeout", "cancel"])]
+    scheduled: bool,
+    /// Fail over even if acknowledged writes may be lost
+    #[arg(long)]
+    force: bool,
+    /// Stop waiting after this long (the failover itself continues)
+    #[arg(long, default_value_t = FOLLOW_SECONDS, value_name = "SECONDS")]
+    follow: u64,
+    /// Also print the raw events while waiting
+    #[arg(long, short)]
+    verbose: bool,
+}
+
+/// The situation of a group whose master the sentinels have not adopted.
+const UNKNOWN_MASTER: &str = "master-wrong-role";
+
+/// The result as a line of text and as JSON.
+type Output = (String, serde_json::Value);
+
+pub(crate) fn run(options: &FailoverOptions) -> Result<(), Failure> {
+    let (text, result) = execute(options.sentinel.resolve()?, &options.name, &options.request)?;
+    print_result(options.json, &result, text)
+}
+
+/// Runs a planned switchover to `successor` and returns the line that describes its outcome.
+pub(crate) fn switch_over(target: &Target, name: &str, successor: &Address) -> Result<String, Failure> {
+    let request =
+        Request { successor: Some(successor.clone()), follow: FOLLOW_SECONDS, ..Request::default() };
+    Ok(execute(target.clone(), name, &request)?.0)
+}
+
+fn execute(mut target: Target, name: &str, options: &Request) -> Result<Output, Failure> {
+    let mut client = Client::connect_any(&target)?;
+    let before = client.status()?;
+    target.learn_peers(&before);
+    let group = find_group(&before, name)?;
+    if options.scheduled {
+        return Ok((
+            format!("{}\n", scheduled(group)),
+            json!({ "group": name, "scheduled_ms": group.scheduled_ms }),
+        ));
+    }
+    if options.cancel {
+        client.call(&["SENTINEL", "FAILOVER", name, "CANCEL"])?;
+        return Ok((
+            format!("{name}: cancelled {}\n", scheduled(group)),
+            json!({ "group": name, "cancelled_ms": group.scheduled_ms }),
+        ));
+    }
+    let old_master = group.master.address.clone();
+    check_successor(options, group)?;
+    // Reinstalled sentinels wait for an absent member. With `--force` they adopt the master, which emits no event.
+    let adopts_master = group.situation == UNKNOWN_MASTER && group.master.role == "master";
+    let mut cursor = EventCursor::from_now(&before);
+    let mut args = vec!["SENTINEL".to_owned(), "FAILOVER".to_owned(), name.to_owned()];
+    if let Some(successor) = &options.successor {
+        args.extend(["TO".to_owned(), successor.to_string()]);
+    }
+    if let Some(timeout) = options.timeout {
+        args.extend(["TIMEOUT".to_owned(), timeout.to_string()]);
+    }
+    if let Some(at) = &options.at {
+        args.extend(["AT".to_owned(), at.clone()]);
+    }
+    if options.force {
+        args.push("FORCE".to_owned());
+    }
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    // A switchover that started and was rolled back is reported below, with its reason.
+    if let Some(error) = client.call_raw_slow(&args)?.error()
+        && !matches!(Message::parse(error), Some(Message::FailoverAborted { .. }))
+    {
+        return Err(client.error_reply(error, &args));
+    }
+    if let Some(at) = &options.at {
+        let text = format!("{name}: scheduled; cancel it with: vedette failover {name} --cancel\n");
+        return Ok((text, json!({ "group": name, "scheduled_ms": unix_ms(at) })));
+    }
+    let timeout = Duration::from_secs(options.follow);
+
+    let started = Instant::now();
+    let (mut switched, mut notified) = (false, false);
+    // When to report failure, and the reason. Cleared if another attempt starts first.
+    let mut aborted: Option<(Instant, String)> = None;
+    loop {
+        // Retry on errors: the failover is in the Raft log and does not depend on this sentinel.
+        if let Ok(status) = client.status() {
+            for event in cursor.take_new(&status).into_iter().filter(|event| event.group == name) {
+                if options.verbose {
+                    print(events::line(event) + "\n")?;
+                }
+                switched |= event.kind == EventKind::SwitchMaster;
+                if event.kind == EventKind::Reconfirmed {
+                    return Ok(outcome(&status, find_group(&status, name)?));
+                }
+                if event.kind == EventKind::TryFailover {
+                    aborted = None;
+                } else if event.kind.ends_attempt() {
+                    let reason = event.detail("reason").unwrap_or(event.kind.row().summary);
+                    let grace = match event.kind {
+                        _ if options.force => FORCE_GRACE,
+                        EventKind::AbortCaughtUp => RETRY_GRACE,
+                        _ => Duration::ZERO,
+                    };
+                    aborted = Some((Instant::now() + grace, reason.to_owned()));
+                }
+            }
+            if let Some((_, reason)) = aborted.as_ref().filter(|(at, _)| *at <= Instant::now()) {
+                return Err(Failure::new(format!(
+                    "the failover was aborted: {reason}; {old_master} is still the master"
+                )));
+            }
+            let group = find_group(&status, name)?;
+            // The status holds only the newest events, so a large group can displace `+switch-master`.
+            switched |= group.master.address != old_master;
+            let is_adopted =
+                adopts_master && group.situation != UNKNOWN_MASTER && group.master.role == "master";
+            if (switched || is_adopted) && group.failover.is_none() {
+                return Ok(outcome(&status, group));
+            }
+            if switched && !notified && started.elapsed() > NOTICE_AFTER {
+                notified = true;
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "{name}: {} is the master; waiting for the replicas to follow it (see vedette status)",
+                    group.master.address
+                );
+            }
+        } else if let Ok(again) = Client::connect_any(&target) {
+            client = again;
+        }
+        if started.elapsed() > timeout {
+            return Err(Failure::new(format!(
+                "{name}: not finished after {} s; the failover continues, follow it with: vedette watch \
+                 --sentinel {}",
+                timeout.as_secs(),
+                client.address()
+            )));
+        }
+        std::thread::sleep(POLL);
+    }
+}
+
+/// Falls back to naming the master if newer incidents have displaced this one from the status.
+fn outcome(status: &Status, group: &GroupStatus) -> Output {
+    let incident = status
+        .incidents
+        .iter()
+        .find(|incident| incident.group == group.name && incident.epoch == group.epoch);
+    let outcome = incident.and_then(|incident| summary::outcome(incident, status, Naming::HostAndPort));
+    let outcome = outcome.unwrap_or_else(|| format!("{} is the master", group.master.address));
+    let result = json!({ "group": group.name, "master": group.master.address, "epoch": group.epoch, "incident": incident });
+    (format!("{}: {outcome} (epoch {})\n", group.name, group.epoch), result)
+}
+
+fn unix_ms(time: &str) -> Option<i64> {
+    match time.parse::<f64>() {
+        Ok(seconds) => Some((seconds * 1000.0).round() as i64),
+        Err(_) => chrono::DateTime::parse_from_rfc3339(time).ok().map(|time| time.timestamp_millis()),
+    }
+}
+
+/// Accepts the same time formats as the sentinels.
+fn parse_time(text: &str) -> Result<String, String> {
+    let is_seconds = text.parse::<f64>().is_ok() && text.bytes().all(|b| b.is_ascii_digit() || b == b'.');
+    if is_seconds || chrono::DateTime::parse_from_rfc3339(text).is_ok() {
+        return Ok(text.to_owned());
+    }
+    Err("expected Unix seconds, or a time with Z or an offset, for example 2030-11-22T03:00:00Z".to_owned())
+}
+
+fn check_successor(options: &Request, group: &GroupStatus) -> Result<(), Failure> {
+    let (name, old_master) = (&group.name, &group.master.address);
+    let Some(wanted) = &options.successor else { return Ok(()) };
+    if wanted == old_master {
+        let is_modified = group.missing_conditions.iter().any(|missing| missing.name == UNMODIFIED_MASTER);
+        if options.force && is_modified {
+            return Ok(());
+        }
+        let hint = if !options.force {
+            ""
+        } else if !group.master.reachable {
+            ", but does not answer; start it, wait until it has loaded its data, and repeat the command"
+        } else if group.master.bundled {
+            ", and reports no edited data files"
+        } else {
+            ", and a stock server cannot report edited data files; load them in a separate server, run SAVE there, \
+             and pass its dump.rdb to `vedette restore`"
+        };
+        return Err(Failure::usage(format!("{old_master} is already the master of {name}{hint}")));
+    }
+    if group.replicas.iter().any(|replica| replica.address == *wanted) {
+        return Ok(());
+    }
+    let known: Vec<String> = group.replicas.iter().map(|replica| replica.address.to_string()).collect();
+    Err(Failure::usage(format!("{wanted} is not a replica of {name}; choose one of: {}", known.join(", "))))
+}
+
+fn scheduled(group: &GroupStatus) -> String {
+    match group.scheduled_ms {
+        Some(at_ms) => format!("a switchover at {}", rfc3339(Wall(at_ms))),
+        None => "no switchover is scheduled".to_owned(),
+    }
+}

@@ -1,0 +1,127 @@
+//! Attaches the new servers to the old master, and shows the progress of their syncs.
+
+use super::POLL;
+use super::group::{Group, is_following, replica_with_run_id};
+use crate::base::model::Address;
+use crate::base::model::status::GroupStatus;
+use crate::client::Failure;
+use crate::client::data::connection::{Connection, NodeInfo};
+use crate::client::operator::Operator;
+use std::time::{Duration, Instant};
+
+/// The most bytes that a server may lag, so that the write pause of the switchover stays short.
+const LAG_MAX: u64 = 1 << 20;
+
+enum Stage {
+    Unlinked,
+    Copying,
+    /// Replicating, but lagging or not yet admitted to the sync set.
+    CatchingUp,
+    /// With the address by which the sentinels know the server.
+    InSync(Address),
+}
+
+/// Returns when all servers are in the sync set: the group's status, and their addresses in it.
+pub(super) fn until_in_sync(
+    group: &mut Group,
+    servers: &mut [Connection],
+    link_timeout: Duration,
+    operator: &mut Operator,
+) -> Result<(GroupStatus, Vec<Address>), Failure> {
+    // Copying does not reset this, so that syncs that fail again and again also reach the limit.
+    let mut stalled = Duration::ZERO;
+    loop {
+        let began = Instant::now();
+        operator.check_interrupt().map_err(Failure::new)?;
+        let status = group.status()?;
+        if status.master.bundled {
+            let master = &status.master.address;
+            return Err(Failure::new(format!(
+                "a failover has already made the new server {master} the master"
+            )));
+        }
+        // A master that does not answer is the sentinels' to handle.
+        let master_info = group.connect(&status.master.address).info_section("replication");
+        let mut is_copying = master_info.is_ok_and(|info| info.has_syncing_replica());
+        let (mut members, mut problem) = (Vec::new(), None);
+        let (mut keys, mut received) = (0, 0);
+        for server in servers.iter_mut() {
+            let info = attach(server, &status, operator).map_err(Failure::new)?;
+            (keys, received) = (keys.max(info.keys()), received + info.number("master_sync_read_bytes"));
+            let address = &server.address;
+            match stage(&info, &status) {
+                Stage::InSync(member) => members.push(member),
+                Stage::Copying => is_copying = true,
+                Stage::Unlinked => {
+                    problem = Some(format!(
+                        "{address} has no link to the master; see the logs of both (common causes: a firewall, a \
+                         certificate, masterauth, or a user without +psync +replconf)"
+                    ));
+                }
+                Stage::CatchingUp => {
+                    problem = Some(format!(
+                        "{address} replicates, but lags or is not in the sync set; the sentinels need to reach it with \
+                         the group's auth-pass (see vedette status)"
+                    ));
+                }
+            }
+        }
+        if members.len() == servers.len() && status.failover.is_none() {
+            return Ok((status, members));
+        }
+        operator.status(&format!(
+            "{} of {} new servers in sync: {keys} keys, {} MiB of snapshots being received",
+            members.len(),
+            servers.len(),
+            received >> 20
+        ));
+        std::thread::sleep(POLL);
+        // A master serves one full sync at a time, so the others may have to wait for it.
+        if let Some(problem) = problem.filter(|_| !is_copying) {
+            stalled += began.elapsed();
+            if stalled > link_timeout {
+                return Err(Failure::new(format!("after {} s, {problem}", link_timeout.as_secs())));
+            }
+        }
+    }
+}
+
+/// Points the server at the master, unless the sentinels already manage it. Returns its INFO.
+fn attach(server: &mut Connection, status: &GroupStatus, operator: &Operator) -> Result<NodeInfo, String> {
+    let (info, master) = (server.info()?, &status.master.address);
+    let (address, port) = (server.address.clone(), master.port.to_string());
+    let error = info.text("vedette_apply_error");
+    if !error.is_empty() {
+        return Err(format!("{address} cannot apply the master's data: {error}"));
+    }
+    let (limit, used) = (info.number("maxmemory"), info.number("used_memory"));
+    if limit > 0 && used > limit && info.text("maxmemory_policy") == "noeviction" {
+        // A replica ignores the limit, but as master it would refuse writes.
+        return Err(format!(
+            "{address} needs {used} bytes for the data, but its maxmemory is {limit}; raise it"
+        ));
+    }
+    let follows = info.text("master_host") == master.host && info.text("master_port") == port;
+    let is_managed = replica_with_run_id(status, info.text("run_id")).is_some();
+    if !follows && !is_managed && info.text("vedette_role") == "unsupervised" {
+        server.call(&["REPLICAOF", &master.host, &port])?;
+        operator.note(&format!("{address} replicates from {master}"));
+    }
+    Ok(info)
+}
+
+fn stage(info: &NodeInfo, status: &GroupStatus) -> Stage {
+    if info.number("master_sync_in_progress") + info.number("aof_rewrite_in_progress") > 0 {
+        return Stage::Copying;
+    }
+    if info.text("master_link_status") != "up" {
+        return Stage::Unlinked;
+    }
+    let lag = status.master.offset.unwrap_or(0).saturating_sub(info.number("slave_repl_offset"));
+    match replica_with_run_id(status, info.text("run_id")) {
+        Some(member) if is_following(member, &status.master.address) && lag <= LAG_MAX => {
+            Stage::InSync(member.address.clone())
+        }
+        _ => Stage::CatchingUp,
+    }
+}

@@ -1,0 +1,207 @@
+//! The compatibility checks that run before anything is changed.
+
+use super::group::{Group, replica_with_run_id};
+use crate::base::model::status::GroupStatus;
+use crate::base::resp::Reply;
+use crate::client::data::connection::{Connection, NodeInfo};
+use crate::client::data::types;
+use crate::client::operator::Operator;
+use std::collections::BTreeSet;
+
+/// Directives that applications notice, and that replication does not carry.
+const VISIBLE_DIRECTIVES: [&str; 8] = [
+    "appendonly",
+    "appendfsync",
+    "save",
+    "maxmemory",
+    "maxmemory-policy",
+    "notify-keyspace-events",
+    "timeout",
+    "proto-max-bulk-len",
+];
+
+#[derive(Default)]
+pub(super) struct Findings {
+    /// Each one stops the migration.
+    pub(super) problems: Vec<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// What the new servers are compared with.
+struct OldMaster {
+    connection: Connection,
+    info: NodeInfo,
+    needs_login: bool,
+}
+
+pub(super) fn run(
+    group: &Group,
+    status: &GroupStatus,
+    servers: &mut [Connection],
+    operator: &mut Operator,
+) -> Result<Findings, String> {
+    let mut connection = group.connect(&status.master.address);
+    let info = connection.info_section("all")?;
+    if info.number("cluster_enabled") > 0 {
+        return Err("the master is a cluster node; use vedette cluster import".to_owned());
+    }
+    let needs_login = connection.directive("requirepass")?.is_some_and(|password| !password.is_empty());
+    let mut old = OldMaster { connection, info, needs_login };
+    let mut findings = Findings::default();
+    let (mut run_ids, mut joining) = (BTreeSet::new(), 0);
+    for server in servers.iter_mut() {
+        let info = server.info()?;
+        if !run_ids.insert(info.text("run_id").to_owned()) {
+            return Err(format!("--servers names the server at {} twice", server.address));
+        }
+        let is_member = replica_with_run_id(status, info.text("run_id")).is_some();
+        joining += usize::from(!is_member);
+        match why_unusable(server, &info, is_member, status)? {
+            Some(problem) => findings.problems.push(format!("{} {problem}", server.address)),
+            None => findings.check_settings(&mut old, server)?,
+        }
+    }
+    if let Some(first) = servers.first_mut().filter(|_| findings.problems.is_empty()) {
+        findings.check_commands(&old, first)?;
+        if first.directive("replica-priority")?.as_deref() == Some("0") {
+            findings
+                .problems
+                .push(format!("{} has replica-priority 0; list another server first", first.address));
+        }
+    }
+    findings.check_old_servers(group, status, &old)?;
+    let progress = |checked| {
+        operator.status(&format!("checking types: {checked} of {} keys", old.info.keys()));
+        operator.check_interrupt()
+    };
+    findings.problems.extend(types::find_unsupported(&mut old.connection, progress)?);
+    findings.check_sync_quorum(status, joining);
+    Ok(findings)
+}
+
+/// A new server must hold nothing, because the first sync replaces its data.
+fn why_unusable(
+    server: &mut Connection,
+    info: &NodeInfo,
+    is_member: bool,
+    status: &GroupStatus,
+) -> Result<Option<String>, String> {
+    let master = &status.master.address;
+    let follows_master =
+        info.text("master_host") == master.host && info.number("master_port") == u64::from(master.port);
+    Ok(Some(if info.text("vedette_version").is_empty() {
+        "is not a Vedette server; start one with `vedette server`".to_owned()
+    } else if info.number("cluster_enabled") > 0 {
+        "is in cluster mode; restart it with `cluster-enabled no`".to_owned()
+    } else if is_member || follows_master {
+        return Ok(None);
+    } else if info.text("vedette_role") != "unsupervised" {
+        format!("belongs to the group '{}'; use a server with an empty directory", info.text("vedette_group"))
+    } else if info.text("role") != "master" || info.number("connected_slaves") > 0 {
+        "replicates with other servers; use an unused server".to_owned()
+    } else if info.keys() > 0 || info.number("loading") > 0 {
+        "is not empty, and the sync would replace its data; use an empty server".to_owned()
+    } else if server.info_section("memory")?.number("number_of_libraries") > 0 {
+        "has functions, which the sync would replace; send it FUNCTION FLUSH".to_owned()
+    } else {
+        return Ok(None);
+    }))
+}
+
+fn users(server: &mut Connection) -> Result<BTreeSet<String>, String> {
+    let reply = server.exchange(&["ACL", "USERS"])?;
+    let names = reply.as_array().unwrap_or_default().iter().filter_map(Reply::as_bytes);
+    Ok(names.map(|name| name.escape_ascii().to_string()).collect())
+}
+
+fn join(names: impl IntoIterator<Item = String>) -> String {
+    names.into_iter().collect::<Vec<_>>().join(", ")
+}
+
+impl Findings {
+    fn check_settings(&mut self, old: &mut OldMaster, new: &mut Connection) -> Result<(), String> {
+        let address = new.address.clone();
+        self.check_master_password(old, new)?;
+        let missing = join(users(&mut old.connection)?.difference(&users(new)?).cloned());
+        if !missing.is_empty() {
+            self.problems.push(format!(
+                "{address} lacks the users {missing}; users are not replicated, so give it the same aclfile"
+            ));
+        }
+        let number = |text: Option<String>| text.and_then(|text| text.parse::<u64>().ok());
+        let used = old.info.keys_by_db().into_keys().max().map(|db| u64::from(db) + 1);
+        let needed = number(old.connection.directive("databases")?).or(used).unwrap_or(0);
+        if number(new.directive("databases")?).is_some_and(|databases| databases < needed) {
+            self.problems
+                .push(format!("{address} has too few databases; restart it with `databases {needed}`"));
+        }
+        for name in VISIBLE_DIRECTIVES {
+            let sorted = |value: &str| match name {
+                "notify-keyspace-events" => value.chars().collect::<BTreeSet<char>>().into_iter().collect(),
+                _ => value.to_owned(),
+            };
+            if let (Some(was), Some(is)) = (old.connection.directive(name)?, new.directive(name)?)
+                && sorted(&was) != sorted(&is)
+            {
+                self.warnings.push(format!("{address} has {name} {is:?}, and the master has {was:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_master_password(&mut self, old: &OldMaster, server: &mut Connection) -> Result<(), String> {
+        if old.needs_login && server.directive("masterauth")?.is_some_and(|password| password.is_empty()) {
+            let address = &server.address;
+            self.problems
+                .push(format!("{address} cannot log in to another server of the group; set its masterauth"));
+        }
+        Ok(())
+    }
+
+    /// The old servers must be able to follow the new master, or there is no way back.
+    fn check_old_servers(
+        &mut self,
+        group: &Group,
+        status: &GroupStatus,
+        old: &OldMaster,
+    ) -> Result<(), String> {
+        for server in std::iter::once(&status.master).chain(&status.replicas).filter(|server| !server.bundled)
+        {
+            match server.reachable {
+                true => self.check_master_password(old, &mut group.connect(&server.address))?,
+                false => self.warnings.push(format!("the old server {} does not answer", server.address)),
+            }
+        }
+        Ok(())
+    }
+
+    fn check_commands(&mut self, old: &OldMaster, new: &mut Connection) -> Result<(), String> {
+        let mut missing = Vec::new();
+        for (name, counts) in old.info.prefixed("cmdstat_") {
+            if !counts.starts_with("calls=0,") && !new.has_command(name)? {
+                missing.push(name.to_ascii_uppercase().replace('|', " ").escape_default().to_string());
+            }
+        }
+        if !missing.is_empty() {
+            self.problems.push(format!(
+                "clients have called {}, which Vedette does not have; if they no longer do, send CONFIG RESETSTAT to \
+                 the master",
+                join(missing)
+            ));
+        }
+        Ok(())
+    }
+
+    /// The default sync quorum is half of the servers, so it rises while old and new ones run together.
+    fn check_sync_quorum(&mut self, status: &GroupStatus, joining: usize) {
+        let (name, now) = (&status.name, status.sync_quorum);
+        let raised = (1 + status.replicas.len() + joining) / 2;
+        if joining > 0 && raised > now.max(1) {
+            self.warnings.push(format!(
+                "until the old servers leave, a write needs WAIT {raised} instead of WAIT {now} to be sure to survive a \
+                 failover, unless the sync quorum is fixed (vedette config set {name} sync-quorum {})",
+                now.max(1)
+            ));
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! The group that is being migrated: its status, its sentinels, and connections to its servers.
+
+use crate::base::model::Address;
+use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
+use crate::client::data::connection::{Access, Connection};
+use crate::client::fleet::{FleetClient, refuse_observers};
+use crate::client::interrupt::Interrupt;
+use crate::client::operator::Operator;
+use crate::client::{Failure, SentinelOptions};
+use crate::ops::failover;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Replicas continue with a partial resync after a switchover, so this need not cover a full sync.
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(20);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Stock,
+    Bundled,
+}
+
+impl Kind {
+    pub(super) fn of(server: &InstanceStatus) -> Kind {
+        if server.bundled { Kind::Bundled } else { Kind::Stock }
+    }
+}
+
+pub(super) struct Group {
+    name: String,
+    session: FleetClient,
+    access: Arc<Access>,
+}
+
+impl Group {
+    pub(super) fn open(
+        sentinel: &SentinelOptions,
+        name: &str,
+        access: Arc<Access>,
+        interrupt: Interrupt,
+    ) -> Result<Self, Failure> {
+        let session = FleetClient::open(sentinel, None, interrupt)?;
+        Ok(Group { name: name.to_owned(), session, access })
+    }
+
+    pub(super) fn refuse_observers(&mut self) -> Result<(), Failure> {
+        refuse_observers(&self.session.status()?)
+    }
+
+    pub(super) fn status(&mut self) -> Result<GroupStatus, Failure> {
+        crate::client::dataset::find_group(&self.session.status()?, &self.name).cloned()
+    }
+
+    pub(super) fn connect(&self, address: &Address) -> Connection {
+        Connection::new(address, &self.access)
+    }
+
+    /// Returns whether the condition came to hold within `limit`.
+    pub(super) fn wait(
+        &mut self,
+        limit: Duration,
+        condition: impl Fn(&GroupStatus) -> bool,
+    ) -> Result<bool, Failure> {
+        let holds =
+            |status: &Status| crate::client::dataset::find_group(status, &self.name).is_ok_and(&condition);
+        Ok(self.session.poll(limit, holds)?.1)
+    }
+
+    /// Sends `SENTINEL subcommand NAME args...`, which must be safe to repeat.
+    pub(super) fn request(&mut self, subcommand: &str, args: &[&str]) -> Result<(), Failure> {
+        self.session.request(&[&["SENTINEL", subcommand, self.name.as_str()], args].concat())
+    }
+
+    /// Makes a planned switchover, and gives the other servers time to follow the new master.
+    pub(super) fn switch_to(&mut self, successor: &Address, operator: &Operator) -> Result<(), Failure> {
+        operator.check_interrupt().map_err(Failure::new)?;
+        operator.note(failover::switch_over(self.session.target(), &self.name, successor)?.trim_end());
+        let has_followed = |replica: &InstanceStatus| replica.sdown || is_following(replica, successor);
+        // The report shows any replica that has not.
+        self.wait(FOLLOW_TIMEOUT, |status| {
+            status.master.address == *successor && status.replicas.iter().all(has_followed)
+        })
+        .map(drop)
+    }
+}
+
+pub(super) fn is_following(replica: &InstanceStatus, master: &Address) -> bool {
+    replica.in_sync_set && replica.link_up == Some(true) && replica.follows.as_ref() == Some(master)
+}
+
+/// Finds a replica by its process, because the sentinels may know it by another host name than the operator.
+pub(super) fn replica_with_run_id<'a>(status: &'a GroupStatus, run_id: &str) -> Option<&'a InstanceStatus> {
+    status.replicas.iter().find(|replica| replica.run_id.as_deref() == Some(run_id))
+}

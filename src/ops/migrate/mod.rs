@@ -1,0 +1,126 @@
+//! `vedette migrate`: moves a monitored group from stock servers onto bundled ones.
+//!
+//! The new servers join the group as replicas, and the sentinels make an ordinary planned switchover. The
+//! command stores nothing: the group's members show how far a migration is, so it can be run again at any step.
+
+mod attach;
+mod check;
+mod compare;
+mod group;
+mod options;
+mod report;
+mod retire;
+
+use crate::base::model::Address;
+use crate::base::model::status::GroupStatus;
+use crate::client::Failure;
+use crate::client::data::connection::Connection;
+use crate::client::operator::Operator;
+use group::{Group, Kind};
+pub(crate) use options::MigrateOptions;
+use report::Report;
+use std::time::Duration;
+
+const POLL: Duration = Duration::from_millis(100);
+const QUESTION: &str = "The new servers have the data and keep replicating. The old servers stay as replicas after \
+                        the switchover.\nType yes to switch over, or no to stop here:";
+
+pub(crate) fn run(options: &MigrateOptions) -> Result<(), Failure> {
+    let access = options.access.load(&options.sentinel)?;
+    let mut operator = Operator::new(options.yes)?;
+    let mut group = Group::open(&options.sentinel, &options.name, access, operator.interrupt())?;
+    if !options.dry_run {
+        group.refuse_observers()?;
+    }
+    let mut report = Report::default();
+    if options.confirm {
+        report.stopped = retire::stop_all(&mut group, Kind::Stock, &operator)?;
+    } else if options.cancel {
+        report.stopped = retire::stop_all(&mut group, Kind::Bundled, &operator)?;
+    } else if options.rollback {
+        roll_back(&mut group, &operator)?;
+    } else if !options.servers.is_empty() && !group.status()?.master.bundled {
+        migrate(options, &mut group, &mut operator, &mut report)?;
+    }
+    report.print(&group.status()?, options.json)
+}
+
+fn migrate(
+    options: &MigrateOptions,
+    group: &mut Group,
+    operator: &mut Operator,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    let status = group.status()?;
+    let mut servers: Vec<Connection> = options.servers.iter().map(|address| group.connect(address)).collect();
+    let findings = check::run(group, &status, &mut servers, operator)
+        .map_err(|reason| Failure::new(format!("{reason}; nothing was changed")))?;
+    findings.warnings.iter().for_each(|warning| operator.note(&format!("warning: {warning}")));
+    if !findings.problems.is_empty() {
+        return Err(Failure::new(format!(
+            "{} cannot be migrated, and nothing was changed:\n  - {}",
+            status.name,
+            findings.problems.join("\n  - ")
+        )));
+    }
+    operator.note("the compatibility checks passed");
+    report.warnings = Some(findings.warnings);
+    if options.dry_run {
+        return Ok(());
+    }
+    copy_and_switch(options, group, &mut servers, operator, report).map_err(|failure| Failure {
+        message: format!(
+            "{}\nRun the command again to continue. To give up: vedette migrate {} --cancel",
+            failure.message, status.name
+        ),
+        ..failure
+    })
+}
+
+fn copy_and_switch(
+    options: &MigrateOptions,
+    group: &mut Group,
+    servers: &mut [Connection],
+    operator: &mut Operator,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    let link_timeout = Duration::from_secs(options.link_timeout);
+    let (status, _) = attach::until_in_sync(group, servers, link_timeout, operator)?;
+    if let Some(first) = servers.first().filter(|_| !options.skip_comparison) {
+        let (old, new) = (group.connect(&status.master.address), group.connect(&first.address));
+        let outcome = compare::run(old, new, status.down_after_ms, operator).map_err(Failure::new)?;
+        operator.note(&outcome.to_string());
+        report.comparison = Some(outcome);
+    }
+    if options.no_switch {
+        return Ok(());
+    }
+    while !operator.confirm_cutover(QUESTION).map_err(Failure::new)? {
+        operator.check_interrupt().map_err(Failure::new)?;
+        std::thread::sleep(POLL);
+    }
+    // The comparison and the question may have taken hours.
+    let (_, members) = attach::until_in_sync(group, servers, link_timeout, operator)?;
+    members.first().map_or(Ok(()), |successor| group.switch_to(successor, operator))
+}
+
+fn roll_back(group: &mut Group, operator: &Operator) -> Result<(), Failure> {
+    let status = group.status()?;
+    if !status.master.bundled {
+        return Ok(());
+    }
+    let successor = best_stock_replica(&status).ok_or_else(|| {
+        Failure::new(format!(
+            "no stock replica of {} is in sync and may be promoted; see vedette explain {0}",
+            status.name
+        ))
+    })?;
+    group.switch_to(successor, operator)
+}
+
+fn best_stock_replica(status: &GroupStatus) -> Option<&Address> {
+    let candidates = status.replicas.iter().filter(|replica| {
+        !replica.bundled && replica.in_sync_set && replica.paused.is_none() && replica.priority != Some(0)
+    });
+    candidates.min_by_key(|replica| (replica.priority, replica.lag_bytes)).map(|replica| &replica.address)
+}

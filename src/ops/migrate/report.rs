@@ -1,0 +1,106 @@
+//! The result of `vedette migrate`: how far the group's migration is, and what to do next.
+
+use super::compare::Outcome;
+use super::group::is_following;
+use crate::base::model::Address;
+use crate::base::model::status::{GroupStatus, InstanceStatus};
+use crate::client::output::wrap;
+use crate::client::{Failure, print, print_json};
+use serde::Serialize;
+
+/// What this run did.
+#[derive(Default, Serialize)]
+pub(super) struct Report {
+    /// `None` if the compatibility checks did not run.
+    pub(super) warnings: Option<Vec<String>>,
+    pub(super) comparison: Option<Outcome>,
+    pub(super) stopped: Vec<Address>,
+}
+
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum Phase {
+    NotStarted,
+    Attached,
+    Switched,
+    Complete,
+}
+
+#[derive(Serialize)]
+struct Server<'a> {
+    address: &'a Address,
+    bundled: bool,
+    role: &'static str,
+    in_sync: bool,
+}
+
+#[derive(Serialize)]
+struct Json<'a> {
+    group: &'a str,
+    phase: Phase,
+    servers: Vec<Server<'a>>,
+    #[serde(flatten)]
+    report: &'a Report,
+}
+
+impl Phase {
+    fn of(status: &GroupStatus) -> Phase {
+        let is_mixed = status.replicas.iter().any(|replica| replica.bundled != status.master.bundled);
+        match (status.master.bundled, is_mixed) {
+            (false, false) => Phase::NotStarted,
+            (false, true) => Phase::Attached,
+            (true, true) => Phase::Switched,
+            (true, false) => Phase::Complete,
+        }
+    }
+
+    fn describe(self, name: &str) -> (&'static str, String) {
+        let command = |purpose: &str, flags: &str| format!("{purpose:<16}vedette migrate {name} {flags}\n");
+        match self {
+            Phase::NotStarted => ("runs on stock servers", command("To migrate:", "--servers HOST:PORT,...")),
+            Phase::Attached => (
+                "has a stock master, and new servers follow it",
+                command("To switch over:", "--servers HOST:PORT,...") + &command("To give up:", "--cancel"),
+            ),
+            Phase::Switched => (
+                "has a Vedette master, and the old servers follow it",
+                command("To finish:", "--confirm") + &command("To switch back:", "--rollback"),
+            ),
+            Phase::Complete => ("runs on Vedette servers", String::new()),
+        }
+    }
+}
+
+impl Report {
+    pub(super) fn print(&self, status: &GroupStatus, as_json: bool) -> Result<(), Failure> {
+        let phase = Phase::of(status);
+        let describe = |server: &'_ InstanceStatus| match server.address == status.master.address {
+            true => ("master", true),
+            false => ("replica", is_following(server, &status.master.address)),
+        };
+        let servers = std::iter::once(&status.master).chain(&status.replicas).map(|server| {
+            let (role, in_sync) = describe(server);
+            Server { address: &server.address, bundled: server.bundled, role, in_sync }
+        });
+        let servers: Vec<Server<'_>> = servers.collect();
+        if as_json {
+            return print_json(&Json { group: &status.name, phase, servers, report: self });
+        }
+        let (state, next_steps) = phase.describe(&status.name);
+        let mut text = format!("{} {state}.\n", status.name);
+        let width = servers.iter().map(|server| server.address.to_string().len()).max().unwrap_or(0);
+        for Server { address, bundled, role, in_sync } in servers {
+            let kind = if bundled { "Vedette" } else { "stock" };
+            let note = if in_sync { "" } else { ", not in sync" };
+            text += &format!("  {:<width$}  {kind} {role}{note}\n", address.to_string());
+        }
+        if !self.stopped.is_empty() {
+            let stopped: Vec<String> = self.stopped.iter().map(Address::to_string).collect();
+            text += &format!(
+                "Shut down and removed: {}. Disable their services, and remove their addresses from sentinel.yaml.\n",
+                stopped.join(", ")
+            );
+        }
+        print(wrap::to_terminal(text + &next_steps))
+    }
+}

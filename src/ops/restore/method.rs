@@ -1,0 +1,94 @@
+//! Chooses how to restore, from the versions of the fleet and the user's permissions.
+
+use crate::base::model::restore::CAPABILITY;
+use crate::base::model::status::Status;
+use crate::base::resp::RedisError;
+use crate::client::data::connection::{Access, Connection};
+use crate::client::dataset::Dataset;
+use crate::client::fleet::FleetClient;
+use crate::client::sentinel::client::Client;
+use std::sync::Arc;
+
+/// The feature level from which the sentinels record restores.
+pub(super) const FEATURE_LEVEL: u16 = 8;
+
+#[derive(Default)]
+pub(super) struct Method {
+    /// The servers stage the data and switch to it. Otherwise the command writes the keys.
+    pub(super) is_atomic: bool,
+    /// The sentinels know about the restore.
+    pub(super) is_recorded: bool,
+    /// The current data is saved for a rollback.
+    pub(super) saves: bool,
+    /// The protections that the user could have, but lacks.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Method {
+    pub(super) fn choose(
+        session: &FleetClient,
+        status: &Status,
+        dataset: &Dataset,
+        access: &Arc<Access>,
+        wants_save: bool,
+    ) -> Result<Self, String> {
+        let unrecorded = why_not_recorded(session, status, &dataset.name)?;
+        let (mut is_bundled, mut may_save, mut obstacle) = (true, true, unrecorded.map(str::to_owned));
+        for shard in &dataset.shards {
+            shard.check_serving()?;
+            for instance in shard.reachable_servers() {
+                let (address, mut server) = (&instance.address, Connection::new(&instance.address, access));
+                let info = server.info()?;
+                is_bundled &= instance.bundled || !info.text("vedette_capabilities").is_empty();
+                if !info.text("vedette_capabilities").split(',').any(|name| name == CAPABILITY) {
+                    obstacle = Some(format!("{address} runs an older version"));
+                } else if is_denied(&mut server, &["VEDETTE", "RESTORE", "STATUS"])? {
+                    obstacle = Some(format!("the user lacks +vedette|restore on {address}"));
+                }
+            }
+        }
+        let Some(obstacle) = obstacle else {
+            return Ok(Method { is_atomic: true, is_recorded: true, ..Method::default() });
+        };
+        for instance in dataset.shards.iter().flat_map(|shard| shard.reachable_servers()) {
+            let mut server = Connection::new(&instance.address, access);
+            may_save &= !wants_save || !is_denied(&mut server, &["REPLCONF", "capa", "eof"])?;
+        }
+        let warnings = [
+            is_bundled.then(|| format!("the restore is not atomic, because {obstacle}")),
+            unrecorded.map(|reason| format!("the status will not show this restore, because {reason}")),
+            (!may_save)
+                .then(|| "the current data is not saved, because the user lacks +replconf +psync".into()),
+        ];
+        Ok(Method {
+            is_atomic: false,
+            is_recorded: unrecorded.is_none(),
+            saves: wants_save && may_save,
+            warnings: warnings.into_iter().flatten().collect(),
+        })
+    }
+}
+
+fn is_denied(server: &mut Connection, command: &[&str]) -> Result<bool, String> {
+    Ok(server.exchange(command)?.error_kind() == Some(RedisError::NoPerm))
+}
+
+fn why_not_recorded(
+    session: &FleetClient,
+    status: &Status,
+    name: &str,
+) -> Result<Option<&'static str>, String> {
+    if status.feature_level < FEATURE_LEVEL {
+        return Ok(Some(match status.feature_level_held {
+            true => "the feature level is held until `vedette upgrade confirm`",
+            false => "not all sentinels are known to run this version",
+        }));
+    } else if status.observing {
+        return Ok(Some("the sentinels only observe"));
+    }
+    // No restore has the id 0, so this tests only the permission.
+    let reply = Client::connect_to(session.target(), session.address())
+        .and_then(|mut client| client.call_raw(&["SENTINEL", "RESTORE", "RENEW", name, "0"]))
+        .map_err(|failure| failure.message)?;
+    Ok((reply.error_kind() == Some(RedisError::NoPerm)).then_some("the user lacks +sentinel|restore"))
+}

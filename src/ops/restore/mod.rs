@@ -1,0 +1,219 @@
+//! `vedette restore`: replaces the data of a serving group or cluster with a backup or an archived moment.
+//!
+//! Bundled servers switch to it atomically (`atomic`). Other servers get ordinary writes (`in_place`).
+
+mod atomic;
+mod check;
+mod in_place;
+mod link;
+mod load;
+mod method;
+mod origin;
+mod record;
+mod report;
+mod shared;
+mod upload;
+mod writer;
+
+use super::backup::files::{TemporaryOptions, is_standard_stream};
+use crate::archive::io::read::Moment;
+use crate::client::data::access::ServerAccessOptions;
+use crate::client::data::connection::Access;
+use crate::client::dataset::Dataset;
+use crate::client::fleet::FleetClient;
+use crate::client::interrupt::Interrupt;
+use crate::client::progress;
+use crate::client::{Failure, SentinelOptions, print, print_json};
+use crate::data::backup::Selector;
+use method::Method;
+use origin::{MomentOptions, Origin, Verified};
+use report::RestoreReport;
+use shared::SharedOptions;
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A new fleet, which is a common target, raises its feature level shortly after its first election.
+const LEVEL_WAIT: Duration = Duration::from_secs(3);
+
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct RestoreOptions {
+    /// Name of the group or cluster to restore into
+    name: String,
+    /// A file from `vedette backup` or any dump.rdb, - for standard input, or the URL of an archive
+    #[arg(value_name = "FILE|URL")]
+    file: PathBuf,
+    /// Restore only the keys that match this glob pattern, and keep all other keys and the functions
+    #[arg(long = "match", value_name = "PATTERN")]
+    pattern: Option<OsString>,
+    /// Verify the backup, check the servers and show what would be replaced, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+    /// Print the result as JSON; progress goes to stderr
+    #[arg(long)]
+    json: bool,
+    /// On stock servers, do not save the current data first; a failed restore then cannot be rolled back
+    #[arg(long)]
+    no_save: bool,
+    #[command(flatten)]
+    temporary: TemporaryOptions,
+    #[command(flatten, next_help_heading = "Shared users and settings")]
+    shared: SharedOptions,
+    #[command(flatten, next_help_heading = "Restoring from an archive")]
+    moment: MomentOptions,
+    #[command(flatten, next_help_heading = "Access to the sentinels")]
+    sentinel: SentinelOptions,
+    #[command(flatten)]
+    access: ServerAccessOptions,
+}
+
+/// What all steps of one restore share.
+struct Job {
+    options: RestoreOptions,
+    access: Arc<Access>,
+    session: FleetClient,
+    method: Method,
+    /// `None` unless the data comes from an archive.
+    moment: Option<Moment>,
+    has_shown_plan: bool,
+    shown_warnings: BTreeSet<String>,
+}
+
+pub(crate) fn run(options: &RestoreOptions) -> Result<(), Failure> {
+    let mut origin = Origin::open(options)?;
+    let terminal = if options.yes || options.dry_run { None } else { Some(open_terminal(options)?) };
+    let mut job = Job::open(options, origin.moment().cloned())?;
+    if options.dry_run {
+        let (_, report) = job.plan(&origin).map_err(unchanged)?;
+        job.show_warnings(&report);
+        return match options.json {
+            true => print_json(&report),
+            false => print(format!("{}Dry run: nothing was changed.\n", report.describe_plan(&job.method))),
+        };
+    }
+    let mut report = if job.method.is_atomic && terminal.is_none() {
+        // Staging verifies the backup, so one pass is enough, and a stream needs no temporary file.
+        atomic::run(&mut job, &origin)?
+    } else {
+        origin
+            .make_repeatable(&options.temporary.directory())
+            .map_err(|failure| unchanged(failure.message))?;
+        let (verified, report) = job.plan(&origin).map_err(unchanged)?;
+        job.show_plan(&report);
+        terminal.map_or(Ok(()), confirm)?;
+        match job.method.is_atomic {
+            true => atomic::run(&mut job, &origin)?,
+            false => in_place::run(&mut job, &origin, &verified)?,
+        }
+    };
+    let applied = shared::apply(&mut job, &mut report);
+    job.show_warnings(&report);
+    let printed = if options.json { print_json(&report) } else { print(report.describe_result()) };
+    applied.map_err(|reason| {
+        Failure::new(format!(
+            "the data is restored, but not all users and settings: {reason}. Before applications write, repeat the \
+             restore with --restore-users --restore-settings; --dry-run lists the logins that this brings back"
+        ))
+    })?;
+    printed
+}
+
+impl Job {
+    fn open(options: &RestoreOptions, moment: Option<Moment>) -> Result<Self, Failure> {
+        let access = options.access.load(&options.sentinel)?;
+        let mut session = FleetClient::open(&options.sentinel, None, Interrupt::default())?;
+        let (status, _) = session.poll(LEVEL_WAIT, |status| {
+            status.feature_level >= method::FEATURE_LEVEL || status.feature_level_held
+        })?;
+        let dataset = Dataset::find(&status, Some(&options.name))?;
+        let method =
+            Method::choose(&session, &status, &dataset, &access, !options.no_save).map_err(unchanged)?;
+        let options = options.clone();
+        Ok(Job {
+            options,
+            access,
+            session,
+            method,
+            moment,
+            has_shown_plan: false,
+            shown_warnings: BTreeSet::new(),
+        })
+    }
+
+    fn replaces_all(&self) -> bool {
+        self.options.pattern.is_none()
+    }
+
+    fn selector(&self) -> Selector {
+        Selector::new(self.options.pattern.as_ref().map(|it| it.as_encoded_bytes()), fastrand::u64(..))
+    }
+
+    /// The current state of the target.
+    fn dataset(&mut self) -> Result<Dataset, String> {
+        let dataset =
+            self.session.status().and_then(|status| Dataset::find(&status, Some(&self.options.name)));
+        dataset.map_err(|failure| failure.message)
+    }
+
+    /// Verifies the backup and checks the servers, without sending them any data.
+    fn plan(&mut self, origin: &Origin) -> Result<(Verified, RestoreReport), String> {
+        let verified = origin.verify(&self.selector())?;
+        let target = check::run(self, &verified.requirements)?;
+        let report = RestoreReport::new(self, &verified, &target)?;
+        Ok((verified, report))
+    }
+
+    fn show_plan(&mut self, report: &RestoreReport) {
+        self.show_warnings(report);
+        if !std::mem::replace(&mut self.has_shown_plan, true) {
+            progress::note(report.describe_plan(&self.method).trim_end());
+        }
+    }
+
+    fn show_warnings(&mut self, report: &RestoreReport) {
+        for warning in &report.warnings {
+            if self.shown_warnings.insert(warning.clone()) {
+                progress::warn(warning);
+            }
+        }
+    }
+}
+
+/// The failure of a restore that has not touched the data. `reason` may end with a list.
+fn unchanged(reason: String) -> Failure {
+    Failure::new(match reason.split_once(":\n") {
+        Some((headline, list)) => format!("{headline}, and nothing was changed:\n{list}"),
+        None => format!("{reason}; nothing was changed"),
+    })
+}
+
+/// If standard input carries the backup, the answer comes from the controlling terminal.
+fn open_terminal(options: &RestoreOptions) -> Result<Box<dyn BufRead>, Failure> {
+    if io::stderr().is_terminal() && io::stdin().is_terminal() {
+        return Ok(Box::new(io::stdin().lock()));
+    }
+    let may_ask = io::stderr().is_terminal() && is_standard_stream(&options.file);
+    match may_ask.then(|| File::open("/dev/tty")) {
+        Some(Ok(terminal)) => Ok(Box::new(BufReader::new(terminal))),
+        _ => Err(Failure::usage(
+            "a restore replaces data, and there is no terminal to ask on; add --yes, or --dry-run to see the plan",
+        )),
+    }
+}
+
+fn confirm(mut terminal: Box<dyn BufRead>) -> Result<(), Failure> {
+    write!(io::stderr(), "Type yes to restore: ")?;
+    let mut answer = String::new();
+    terminal.read_line(&mut answer)?;
+    match answer.trim().eq_ignore_ascii_case("yes") {
+        true => Ok(()),
+        false => Err(Failure::new("the restore was declined; nothing was changed")),
+    }
+}

@@ -1,0 +1,150 @@
+//! Where the data of a restore comes from, and its verification without servers.
+
+use super::RestoreOptions;
+use crate::archive::io::options::IdentityOptions;
+use crate::archive::io::read::{Moment, Source};
+use crate::archive::io::store::{Location, Store};
+use crate::archive::moment::{AT_HELP, At};
+use crate::base::stdx::text::shell_word;
+use crate::client::Failure;
+use crate::client::progress::Progress;
+use crate::data::backup::{self, BackupError, Contents, Requirements, Selector};
+use crate::io::net::clock::now_ms;
+use crate::ops::backup::files::Input;
+use std::ffi::OsString;
+use std::io::Read;
+use std::path::Path;
+
+#[derive(clap::Args, Clone, Debug)]
+pub(super) struct MomentOptions {
+    #[arg(long, value_name = "MOMENT", help = AT_HELP)]
+    at: Option<At>,
+    /// Restore the moment even if it has no keys
+    #[arg(long)]
+    pub(super) allow_empty: bool,
+    /// The group or cluster in the archive [default: NAME, or else the only one]
+    #[arg(long, value_name = "NAME")]
+    archive_name: Option<String>,
+    #[command(flatten)]
+    identity: IdentityOptions,
+}
+
+pub(super) enum Origin {
+    File(Input),
+    Archive { name: String, moment: Moment, pattern: Option<Vec<u8>> },
+}
+
+/// The result of reading a whole backup.
+pub(super) struct Verified {
+    pub(super) contents: Contents,
+    pub(super) requirements: Requirements,
+}
+
+impl Origin {
+    pub(super) fn open(options: &RestoreOptions) -> Result<Self, Failure> {
+        let MomentOptions { at, archive_name, identity, .. } = &options.moment;
+        let Some(url) = options.file.to_str().filter(|text| Location::is_url(text)) else {
+            if at.is_some() || archive_name.is_some() || identity.identity_file.is_some() {
+                return Err(Failure::usage(
+                    "--at, --archive-name and --identity-file need an archive URL, such as file:///path",
+                ));
+            }
+            return Input::open(&options.file).map(Origin::File);
+        };
+        let location = url.parse::<Location>().map_err(Failure::usage)?;
+        let store = Store::open(&location).map_err(|error| Failure::usage(error.to_string()))?;
+        let identities = identity.identities().map_err(Failure::usage)?;
+        let _progress = Progress::of_wait("listing the archive");
+        let open = |name: Option<&str>| Source::open(store.clone(), identities.clone(), name);
+        let archive = match open(Some(archive_name.as_deref().unwrap_or(&options.name))) {
+            Err(error) if error.is_usage() && archive_name.is_none() => open(None)?,
+            opened => opened?,
+        };
+        let mut moment = archive.moment(&at.clone().unwrap_or_default())?;
+        check_installation(&moment, &options.name, url)?;
+        let shared = options.shared;
+        // The newest users are the default, so that logins which were revoked after the moment stay revoked.
+        if (shared.is_explicit() || shared.is_automatic(options.pattern.is_none()))
+            && let Err(error) = moment.add_shared(shared.restore_users, shared.restore_settings)
+        {
+            if shared.is_explicit() {
+                return Err(super::unchanged(error.to_string()));
+            }
+            moment.add_warning(format!("no users or settings are restored: {error}"));
+        }
+        let pattern = options.pattern.clone().map(OsString::into_encoded_bytes);
+        Ok(Origin::Archive { name: format!("{location} ({})", moment.describe()), moment, pattern })
+    }
+
+    pub(super) fn moment(&self) -> Option<&Moment> {
+        match self {
+            Origin::File(_) => None,
+            Origin::Archive { moment, .. } => Some(moment),
+        }
+    }
+
+    /// For messages and the status.
+    pub(super) fn name(&self) -> &str {
+        match self {
+            Origin::File(input) => &input.name,
+            Origin::Archive { name, .. } => name,
+        }
+    }
+
+    /// Copies a stream or a replay to a temporary file, so that every later read gives the same bytes.
+    pub(super) fn make_repeatable(&mut self, directory: &Path) -> Result<(), Failure> {
+        if !matches!(self, Origin::File(Input { bytes: Some(_), .. })) {
+            let from = self.read("receiving").map_err(Failure::new)?;
+            *self = Origin::File(Input::spool(self.name(), from, directory)?);
+        }
+        Ok(())
+    }
+
+    /// Reads from the start, and shows the progress.
+    pub(super) fn read(&self, activity: &str) -> Result<Box<dyn Read + Send>, String> {
+        match self {
+            Origin::File(input) => {
+                let file = input.rewound().map_err(|error| format!("cannot read {}: {error}", input.name))?;
+                Ok(Box::new(Progress::of_bytes(activity, input.bytes).into_tracked(file)))
+            }
+            Origin::Archive { moment, pattern, .. } => {
+                let progress = Progress::of_bytes(activity, Some(moment.stored_bytes()));
+                Ok(Box::new(moment.rdb(pattern.clone(), move |bytes| progress.advance_to(bytes))))
+            }
+        }
+    }
+
+    pub(super) fn verify(&self, selector: &Selector) -> Result<Verified, String> {
+        let (mut requirements, began_ms) = (Requirements::default(), now_ms());
+        let contents = backup::read(self.read("verifying")?, &mut |item| {
+            requirements.add(item, selector, began_ms);
+            Ok(())
+        });
+        Ok(Verified { contents: contents.map_err(|error| self.describe(error))?, requirements })
+    }
+
+    pub(super) fn describe(&self, error: BackupError) -> String {
+        match error {
+            BackupError::Stopped(reason) => reason,
+            // The cause may be an outage of the store.
+            _ if self.moment().is_some() => format!("cannot replay {}: {error}", self.name()),
+            _ => format!("{} is not a usable backup: {error}", self.name()),
+        }
+    }
+}
+
+/// After a reinstallation, the newest installation is the empty fleet that needs the restore.
+fn check_installation(moment: &Moment, name: &str, url: &str) -> Result<(), Failure> {
+    let commands =
+        String::from_iter(moment.installations_to_choose_from().iter().map(|(directory, period)| {
+            let (name, url) = (shell_word(name), shell_word(url));
+            format!("\n  # archived from {period}\n  vedette restore {name} {url} --archive-name {directory}")
+        }));
+    if commands.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "the archive has several installations, and the last is less than a day old; nothing was changed. Choose \
+         one, and add your other options:{commands}"
+    )))
+}

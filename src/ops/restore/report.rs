@@ -1,0 +1,154 @@
+//! The plan and the result of a restore, as text and as JSON.
+
+use super::Job;
+use super::check::Target;
+use super::method::Method;
+use super::origin::Verified;
+use super::shared::{self, Changes};
+use crate::base::model::Address;
+use crate::base::model::cluster::SlotSet;
+use crate::base::stdx::text::one_line;
+use crate::client::output::summary::counted;
+use crate::data::backup::SharedField;
+use crate::ops::backup::report::BackupReport;
+use serde::Serialize;
+
+#[derive(Serialize)]
+pub(super) struct RestoreReport {
+    pub(super) name: String,
+    dry_run: bool,
+    atomic: bool,
+    #[serde(rename = "match")]
+    pattern: Option<String>,
+    backup: BackupReport,
+    /// The moment that is restored from an archive.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_ms: Option<u64>,
+    #[serde(skip)]
+    headline: String,
+    /// Keys that were, or would be, restored.
+    pub(super) keys: u64,
+    pub(super) expired_keys: u64,
+    function_libraries: usize,
+    /// Users and settings that were, or would be, restored.
+    pub(super) shared: Changes,
+    #[serde(skip)]
+    pub(super) shared_field: SharedField,
+    pub(super) shards: Vec<ShardReport>,
+    pub(super) warnings: Vec<String>,
+}
+
+#[derive(Serialize)]
+pub(super) struct ShardReport {
+    pub(super) name: String,
+    pub(super) master: Address,
+    keys_before: u64,
+    pub(super) keys: u64,
+    /// The next two are `None` in a dry run.
+    pub(super) keys_after: Option<u64>,
+    pub(super) confirmed_by_replicas: Option<usize>,
+}
+
+fn keys(count: u64) -> String {
+    counted(count as usize, "key")
+}
+
+impl RestoreReport {
+    /// Fails if `--match` selects nothing or an archived moment is empty, which is probably a mistake.
+    pub(super) fn new(job: &mut Job, verified: &Verified, target: &Target) -> Result<Self, String> {
+        let (shared_field, mut shared_warnings) = (verified.requirements.shared.clone(), Vec::new());
+        let shared = shared::plan(job, &shared_field, &mut shared_warnings)?;
+        let (options, requirements) = (&job.options, &verified.requirements);
+        let pattern = options.pattern.as_ref().map(|pattern| pattern.to_string_lossy().into_owned());
+        let (keys, expired) = (requirements.keys_in(&SlotSet::all()), requirements.expired_keys);
+        if let Some(pattern) = pattern.as_ref().filter(|_| keys == 0) {
+            let detail =
+                if expired > 0 { format!(", except {expired} that have expired") } else { String::new() };
+            return Err(format!("no key in the backup matches '{}'{detail}", one_line(pattern)));
+        }
+        if let Some(moment) = job.moment.as_ref().filter(|_| keys == 0 && !options.moment.allow_empty) {
+            let hints = String::from_iter(moment.warnings().iter().map(|warning| format!("\n  - {warning}")));
+            return Err(format!(
+                "the archive has no keys at that moment:{hints}\n  - `vedette archive list` shows earlier moments for \
+                 --at\n  - to restore the empty state, give --allow-empty"
+            ));
+        }
+        let backup = BackupReport::new(&options.file, &verified.contents, shared_field.record(), &[]);
+        let mut warnings = [&backup.warnings[..], &job.method.warnings, &target.warnings].concat();
+        let headline = match &job.moment {
+            Some(moment) => {
+                warnings.extend_from_slice(moment.warnings());
+                format!("The archive has {}.\n", one_line(&moment.describe()))
+            }
+            None => format!("The backup is valid: {}.\n", backup.summary()),
+        };
+        warnings.extend(requirements.skipped_modules.warning());
+        warnings.extend(shared_warnings);
+        for name in requirements.conflicting_libraries.iter().filter(|_| job.replaces_all()) {
+            warnings.push(format!(
+                "the function library '{name}' differs between the shards of the backup; the first one is restored"
+            ));
+        }
+        let shards =
+            target.dataset.shards.iter().zip(&target.keys).map(|(shard, &keys_before)| ShardReport {
+                name: shard.group.name.clone(),
+                master: shard.group.master.address.clone(),
+                keys_before,
+                keys: requirements.keys_in(&shard.slots),
+                keys_after: None,
+                confirmed_by_replicas: None,
+            });
+        Ok(RestoreReport {
+            name: target.dataset.name.clone(),
+            dry_run: options.dry_run,
+            atomic: job.method.is_atomic,
+            pattern,
+            backup,
+            time_ms: job.moment.as_ref().map(|moment| moment.unix_ms()),
+            headline,
+            keys,
+            expired_keys: expired,
+            function_libraries: if job.replaces_all() { requirements.library_count() } else { 0 },
+            shared,
+            shared_field,
+            shards: shards.collect(),
+            warnings,
+        })
+    }
+
+    pub(super) fn describe_plan(&self, method: &Method) -> String {
+        let mut text = self.headline.clone();
+        if self.expired_keys > 0 {
+            text += &format!("Left out because of expiry: {}.\n", keys(self.expired_keys));
+        }
+        let name = &self.name;
+        text += &match &self.pattern {
+            Some(pattern) => format!(
+                "The restore replaces the keys of {name} that are in the backup and match '{}'. Other keys stay.\n",
+                one_line(pattern)
+            ),
+            None => format!("The restore DELETES ALL keys and functions of {name}.\n"),
+        };
+        text += match (method.is_atomic, method.saves) {
+            (true, _) => "Clients see the old data until all servers switch to the restored data.\n",
+            (false, true) => "Clients see partial data until it ends. A failure is rolled back.\n",
+            (false, false) => "Clients see partial data until it ends. A failure CANNOT be rolled back.\n",
+        };
+        for ShardReport { name, master, keys_before, keys: restored, .. } in &self.shards {
+            text += &format!("  {name} ({master}): has {}, gets {}\n", keys(*keys_before), keys(*restored));
+        }
+        text + &self.shared.describe_plan()
+    }
+
+    pub(super) fn describe_result(&self) -> String {
+        let replicas = self.shards.iter().filter_map(|shard| shard.confirmed_by_replicas).sum();
+        let libraries = match self.function_libraries {
+            0 => String::new(),
+            1 => " and 1 function library".to_owned(),
+            count => format!(" and {count} function libraries"),
+        };
+        let (restored, replicas) = (keys(self.keys), counted(replicas, "replica"));
+        let shared = self.shared.describe_result();
+        format!("Restored {restored}{libraries} into {}, confirmed by {replicas}.\n{shared}", self.name)
+    }
+}

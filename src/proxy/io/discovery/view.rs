@@ -1,0 +1,213 @@
+//! Combines the reports of all sentinels into one layout, with a master for each of its groups.
+
+use super::choice::{Answer, Choice, OLDER_EPOCH_DELAY, Route};
+use super::query::{Layout, Report};
+use crate::proxy::{Shard, Topology};
+use slog::{Logger, info, warn};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// How long the home shard's master may be down before another shard takes over. Most failovers end sooner.
+const HOME_CHANGE_DELAY: Duration = Duration::from_secs(2);
+
+pub(in crate::proxy::io) struct View {
+    name: String,
+    logger: Logger,
+    /// The last report of each sentinel.
+    reports: Vec<Report>,
+    layout: Option<Layout>,
+    /// Since when sentinels have reported only layouts that are older than `layout`.
+    only_older_since: Option<Instant>,
+    /// One for each group of the layout.
+    choices: BTreeMap<String, Choice>,
+    /// The groups whose master is down, and since when.
+    down_since: BTreeMap<String, Instant>,
+    /// The shard for requests without keys. It does not change back, because subscribers can miss messages in a change.
+    home: Option<String>,
+    /// Rises whenever the topology changes.
+    version: u64,
+    master_changes: u64,
+}
+
+impl View {
+    pub(super) fn new(name: &str, sentinels: usize, logger: &Logger) -> Self {
+        View {
+            name: name.to_owned(),
+            logger: logger.clone(),
+            reports: vec![Report::default(); sentinels],
+            layout: None,
+            only_older_since: None,
+            choices: BTreeMap::from([(name.to_owned(), Choice::new(sentinels))]),
+            down_since: BTreeMap::new(),
+            home: None,
+            version: 0,
+            master_changes: 0,
+        }
+    }
+
+    pub(in crate::proxy::io) fn group_route(&self) -> Route {
+        self.choices.get(&self.name).map(|choice| choice.route().clone()).unwrap_or_default()
+    }
+
+    pub(in crate::proxy::io) fn topology(&self) -> Topology {
+        let master = |group: &str| self.choices[group].route().for_new_connections().cloned();
+        match &self.layout {
+            None => Topology::unknown(),
+            Some(Layout::Group) => Topology::group(master(&self.name), self.choices[&self.name].epoch())
+                .with_down_masters(|_| self.down_since.contains_key(&self.name)),
+            Some(Layout::Cluster { shards, .. }) => {
+                let shards = shards.iter().map(|(name, slots)| Shard {
+                    name: name.clone(),
+                    master: master(name),
+                    epoch: self.choices[name].epoch(),
+                    slots: slots.clone(),
+                });
+                let mut shards = Vec::from_iter(shards);
+                shards.sort_by_key(|shard| self.home.as_ref() != Some(&shard.name));
+                Topology::cluster(shards).with_down_masters(|shard| self.down_since.contains_key(&shard.name))
+            }
+        }
+    }
+
+    pub(in crate::proxy::io) fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(in crate::proxy::io) fn master_changes(&self) -> u64 {
+        self.master_changes
+    }
+
+    pub(in crate::proxy::io) fn sentinels_reachable(&self) -> usize {
+        self.reports.iter().filter(|report| !report.masters.is_empty()).count()
+    }
+
+    pub(super) fn update(&mut self, sentinel: usize, report: Report, now: Instant) {
+        self.reports[sentinel] = report;
+        self.update_layout(sentinel, now);
+        let masters = &self.reports[sentinel].masters;
+        // A sentinel reports a removed cluster as an unknown group. One that lags may only lack a new shard.
+        let is_removed = masters.len() == 1 && masters.get(&self.name) == Some(&Answer::NoMaster);
+        let unlisted = if is_removed { Answer::NoMaster } else { Answer::Unknown };
+        for (group, choice) in &mut self.choices {
+            let (old, old_epoch) = (choice.route().clone(), choice.epoch());
+            let new = choice.update(sentinel, masters.get(group).unwrap_or(&unlisted).clone(), now).clone();
+            self.version += u64::from(new != old || choice.epoch() != old_epoch);
+            if new == old {
+                continue;
+            }
+            self.master_changes += u64::from(old.master.is_some() && new.master != old.master);
+            let of = if *group == self.name { String::new() } else { format!(" of {group}") };
+            match new.for_new_connections() {
+                Some(master) => info!(self.logger, "the master{of} is {master}"),
+                None => warn!(self.logger, "the sentinels name no master{of}; new connections wait"),
+            }
+        }
+        self.update_down_masters(now);
+        self.update_home(now);
+    }
+
+    /// A sentinel that lags or lacks a quorum does not count.
+    fn update_down_masters(&mut self, now: Instant) {
+        let old = std::mem::take(&mut self.down_since);
+        for (group, choice) in &self.choices {
+            let reports_down = |report: &Report| match report.masters.get(group) {
+                Some(Answer::Master(_, epoch)) => *epoch == choice.epoch() && report.down.contains(group),
+                Some(Answer::NoMaster) => report.down.contains(group),
+                _ => false,
+            };
+            if self.reports.iter().any(reports_down) {
+                self.down_since.insert(group.clone(), old.get(group).copied().unwrap_or(now));
+            }
+        }
+        self.version += u64::from(self.down_since != old);
+    }
+
+    fn update_home(&mut self, now: Instant) {
+        let Some(Layout::Cluster { shards, .. }) = &self.layout else { return };
+        let names = || shards.iter().map(|(name, _)| name);
+        let home = names().find(|name| self.home.as_ref() == Some(name)).or(names().next());
+        let down_since = home.and_then(|home| self.down_since.get(home));
+        if down_since.is_some_and(|since| now - *since >= HOME_CHANGE_DELAY)
+            && let Some(next) = names().find(|name| !self.down_since.contains_key(*name))
+        {
+            info!(self.logger, "requests without keys now go to {next}");
+            self.home = Some(next.clone());
+            self.version += 1;
+        }
+    }
+
+    /// Accepts a newer layout at once. An older one must persist, as it does after a cluster was created again.
+    fn update_layout(&mut self, sentinel: usize, now: Instant) {
+        let reported = || self.reports.iter().filter(|report| report.layout.is_some());
+        let all_differ = reported().count() > 0 && reported().all(|report| report.layout != self.layout);
+        self.only_older_since = all_differ.then(|| self.only_older_since.unwrap_or(now));
+        let Some(new) = &self.reports[sentinel].layout else { return };
+        let is_newer = self.layout.as_ref().is_none_or(|old| revision(new) > revision(old));
+        if !is_newer && self.only_older_since.is_none_or(|since| now - since < OLDER_EPOCH_DELAY) {
+            return;
+        }
+        let mut known = std::mem::take(&mut self.choices);
+        for group in new.groups(&self.name) {
+            let choice = known.remove(&group).unwrap_or_else(|| Choice::new(self.reports.len()));
+            self.choices.insert(group, choice);
+        }
+        (self.layout, self.only_older_since) = (Some(new.clone()), None);
+        self.version += 1;
+    }
+}
+
+fn revision(layout: &Layout) -> Option<u64> {
+    match layout {
+        Layout::Group => None,
+        Layout::Cluster { revision, .. } => Some(*revision),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::model::Address;
+
+    /// A cluster in which the shard `owner` has all slots.
+    fn cluster(revision: u64, owner: &str) -> Report {
+        let shards = vec![(owner.to_owned(), "0-16383".parse().unwrap())];
+        Report {
+            layout: Some(Layout::Cluster { revision, shards }),
+            masters: BTreeMap::from([(owner.to_owned(), Answer::Master(Address::new(owner, 1), 1))]),
+            ..Report::default()
+        }
+    }
+
+    /// Each step is a second, a sentinel, its report, and the host that new connections then go to.
+    fn check(steps: &[(u64, usize, Report, Option<&str>)]) {
+        let (mut view, start) = (View::new("c", 2, &Logger::root(slog::Discard, slog::o!())), Instant::now());
+        for (second, sentinel, report, host) in steps {
+            view.update(*sentinel, report.clone(), start + Duration::from_secs(*second));
+            let master = view.topology().shards()[0].master.clone();
+            assert_eq!(master.as_ref().map(|master| master.host.as_str()), *host, "second {second}");
+        }
+    }
+
+    #[test]
+    fn a_lagging_sentinel_does_not_undo_a_move() {
+        check(&[
+            (0, 0, cluster(1, "a"), Some("a")),
+            (1, 0, cluster(2, "b"), Some("b")),
+            (2, 1, cluster(1, "a"), Some("b")),
+            (60, 1, cluster(1, "a"), Some("b")),
+        ]);
+    }
+
+    #[test]
+    fn the_map_outlasts_the_sentinels_but_not_the_cluster() {
+        let removed =
+            Report { masters: BTreeMap::from([("c".to_owned(), Answer::NoMaster)]), ..Report::default() };
+        check(&[
+            (0, 0, cluster(9, "a"), Some("a")),
+            (1, 0, Report::default(), Some("a")),
+            (60, 0, removed, None),
+            (61, 0, cluster(1, "b"), None),
+            (71, 0, cluster(1, "b"), Some("b")),
+        ]);
+    }
+}

@@ -1,0 +1,88 @@
+//! The client port in both modes: binding, the connection limit, and the replies that need no server.
+
+use super::warnings::Warnings;
+use crate::base::model::Address;
+use crate::base::session::outbox::GRACEFUL_CLOSE_MAX;
+use crate::io::net::{listener, send_queue};
+use crate::io::process::machine;
+use slog::{Logger, warn};
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{sleep, timeout};
+
+const BACKLOG: u32 = 1024;
+/// For the listener, the log, name lookups and the connections to sentinels.
+const OTHER_DESCRIPTORS: u64 = 128;
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Frees the slot of a peer that vanished without closing its connection.
+pub(super) const KEEPALIVE: Duration = Duration::from_secs(60);
+/// How long a client that has all its replies may take to close.
+pub(super) const CLOSE_LIMIT: Duration = Duration::from_secs(1);
+
+/// `flag` is the option that gave the address.
+pub(super) fn bind(address: &Address, flag: &str) -> Result<std::net::TcpListener, String> {
+    let cannot_listen = |why: String| format!("cannot listen on {address} ({why}); choose another {flag}");
+    let bound = listener::bind(std::slice::from_ref(&address.host), address.port, BACKLOG, |_| {});
+    let socket = bound.map_err(|error| cannot_listen(error.kind.to_string()))?.pop();
+    socket.ok_or_else(|| cannot_listen("no such address".to_owned()))
+}
+
+/// Raises the descriptor limit, and returns how many of the `wanted` clients can each connect to every shard.
+/// `reserved` descriptors are kept for other uses.
+pub(super) fn fit_clients(wanted: u32, shards: usize, reserved: usize, logger: &Logger) -> u32 {
+    let (per_client, others) = (1 + shards as u64, OTHER_DESCRIPTORS + reserved as u64);
+    let needed = per_client * u64::from(wanted) + others;
+    let available = machine::raise_descriptors(needed);
+    if available >= needed {
+        return wanted;
+    }
+    let lowered = (available.saturating_sub(others) / per_client).max(1) as u32;
+    warn!(logger, "the limit of {available} open files allows only {lowered} connections; raise it"; "needed" => needed);
+    lowered
+}
+
+pub(super) async fn accept(socket: &TcpListener, warnings: &Warnings) -> (TcpStream, SocketAddr) {
+    loop {
+        match socket.accept().await {
+            Ok(accepted) => return accepted,
+            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
+            Err(error) => {
+                warnings.log_refusal(&error.to_string());
+                sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+pub(super) fn refuse_at_limit(client: TcpStream, warnings: &Warnings) {
+    warnings.log_refusal("the limit of --max-connections is reached");
+    // A new socket's buffer is empty, so this write does not block.
+    let _ = client.into_std().map(|mut client| client.write(b"-ERR max number of clients reached\r\n"));
+}
+
+pub(super) async fn answer_health_request(client: TcpStream, is_ready: bool) {
+    reply_and_close(client, if is_ready { "+OK" } else { "-MASTERDOWN no master is known" }).await;
+}
+
+pub(super) async fn reply_and_close(mut client: TcpStream, line: &str) {
+    if client.write_all(format!("{line}\r\n").as_bytes()).await.is_ok() {
+        close(client).await;
+    }
+}
+
+/// Discards the client's input before closing. Closing with unread input would send a reset, which destroys the
+/// replies that the client has not received yet.
+pub(super) async fn close(mut client: TcpStream) {
+    let _ = client.shutdown().await;
+    let linger = async {
+        while timeout(CLOSE_LIMIT, tokio::io::copy(&mut client, &mut tokio::io::sink())).await.is_err() {
+            if send_queue::is_empty(&client) {
+                break;
+            }
+        }
+    };
+    let _ = timeout(GRACEFUL_CLOSE_MAX, linger).await;
+}

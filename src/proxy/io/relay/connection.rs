@@ -1,0 +1,112 @@
+//! One client connection: waits for a master, connects to it, and relays until either side or the master ends.
+
+use super::copy::{self, Ending};
+use super::{Shared, protection};
+use crate::base::model::Address;
+use crate::io::net::listener::keep_alive;
+use crate::proxy::io::HEALTH_REQUEST;
+use crate::proxy::io::listener::{self, KEEPALIVE, reply_and_close};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::Interest;
+use tokio::net::TcpStream;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+/// Clients speak first, so this delays only those that have nothing to send yet.
+const FIRST_BYTES_WAIT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(super) async fn serve(mut client: TcpStream, peer: SocketAddr, shared: Arc<Shared>) {
+    let mut first = [0; HEALTH_REQUEST.len()];
+    match timeout(FIRST_BYTES_WAIT, client.peek(&mut first)).await {
+        // A TCP health check, or a client that gave up.
+        Ok(Ok(0) | Err(_)) => return,
+        Ok(Ok(_)) if first == HEALTH_REQUEST => {
+            let is_known = shared.route.borrow().for_new_connections().is_some();
+            return listener::answer_health_request(client, is_known).await;
+        }
+        Ok(Ok(_)) | Err(_) => {}
+    }
+    let mut problem = "no sentinel has named one".to_owned();
+    let connected = timeout(shared.settings.wait, connect(&shared, &mut problem)).await;
+    let Ok(Connected { mut server, name_moved, master, was_held }) = connected else {
+        shared.warnings.log_refusal(&format!("no master is reachable: {problem}"));
+        return reply_and_close(client, "-MASTERDOWN the proxy cannot reach a master").await;
+    };
+    // A client that gave up may have retried on another connection, and its old request could overwrite the new.
+    if was_held && has_closed(&client).await {
+        return;
+    }
+    if !shared.protection.allows(peer, &server, &master, &shared.settings).await {
+        shared.warnings.log_refusal(protection::REASON);
+        return reply_and_close(client, &format!("-DENIED {}", protection::REASON)).await;
+    }
+    for stream in [&client, &server] {
+        // A failure only adds latency.
+        let _ = stream.set_nodelay(true);
+        keep_alive(stream, KEEPALIVE);
+    }
+    let ending = async {
+        let mut shutdown = shared.shutdown.clone();
+        tokio::select! {
+            () = replaced(&shared, &master) => Ending::Replaced,
+            Some(()) = async { name_moved?.await.ok() } => Ending::Replaced,
+            _ = shutdown.requested() => Ending::Shutdown,
+        }
+    };
+    copy::run(&mut client, &mut server, ending).await;
+    drop(server);
+    listener::close(client).await;
+}
+
+async fn has_closed(client: &TcpStream) -> bool {
+    let ready = timeout(Duration::ZERO, client.ready(Interest::READABLE)).await;
+    matches!(ready, Ok(Ok(ready)) if ready.is_read_closed())
+}
+
+struct Connected {
+    server: TcpStream,
+    name_moved: Option<oneshot::Receiver<()>>,
+    master: Address,
+    /// The first attempt did not succeed.
+    was_held: bool,
+}
+
+/// Retries until a master accepts. `problem` keeps the last reason for a failure.
+async fn connect(shared: &Shared, problem: &mut String) -> Connected {
+    let mut route = shared.route.clone();
+    let mut was_held = false;
+    loop {
+        let master = route.borrow_and_update().for_new_connections().cloned();
+        let attempt = async {
+            if let Some(master) = master {
+                match timeout(CONNECT_TIMEOUT, shared.dialer.connect(&master, |_| true)).await {
+                    Ok(Ok(server)) => return Some((server, master.clone())),
+                    Ok(Err(error)) => *problem = format!("{master}: {error}"),
+                    Err(_) => *problem = format!("{master} does not answer"),
+                }
+            }
+            sleep(RETRY_INTERVAL).await;
+            None
+        };
+        tokio::select! {
+            biased;
+            Ok(()) = route.changed() => {}
+            connected = attempt => {
+                if let Some(((server, name_moved), master)) = connected {
+                    return Connected { server, name_moved, master, was_held };
+                }
+            }
+        }
+        was_held = true;
+    }
+}
+
+async fn replaced(shared: &Shared, master: &Address) {
+    let mut route = shared.route.clone();
+    // An error means that the process is ending.
+    let _ = route.wait_for(|route| route.master.as_ref() != Some(master)).await.map(drop);
+}

@@ -1,0 +1,163 @@
+//! Copies bytes between a client and a server, and ends the connection without losing replies in flight.
+//!
+//! The traffic may be encrypted, so replies cannot be counted. A request counts as unanswered while the client
+//! was the last to send.
+
+use crate::base::session::outbox::GRACEFUL_CLOSE_MAX;
+use std::io;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::time::{sleep, timeout};
+
+const CHUNK_BYTES: usize = 32 << 10;
+/// A server that has replied and then sends nothing for this long is taken to have finished.
+const QUIET: Duration = Duration::from_millis(100);
+/// How long a replaced master may stay silent after a request. It is often dead, and the client is waiting.
+const REPLACED_SILENCE: Duration = Duration::from_secs(1);
+/// Ends a connection to a replaced master that keeps sending, such as a subscription.
+const REPLACED_LIMIT: Duration = Duration::from_secs(5);
+/// How long a server may stay silent after the client has finished sending.
+const CLOSED_SILENCE: Duration = Duration::from_secs(10);
+
+pub(super) enum Ending {
+    Replaced,
+    Shutdown,
+}
+
+#[derive(Default)]
+struct Activity {
+    is_unanswered: AtomicBool,
+    /// Incremented before and after each write to the client, so it is odd while one is in progress.
+    reply_steps: AtomicU64,
+    /// No new request is forwarded once the current one has been answered.
+    is_draining: AtomicBool,
+}
+
+impl Activity {
+    /// Returns when a replaced master has no more replies to deliver.
+    async fn delivered(&self) {
+        let finished = async {
+            let mut steps = self.reply_steps.load(Relaxed);
+            self.settled(REPLACED_SILENCE).await;
+            // One retransmission interrupts a long reply for more than `QUIET`.
+            while steps % 2 == 1 || steps != self.reply_steps.load(Relaxed) {
+                steps = self.reply_steps.load(Relaxed);
+                sleep(REPLACED_SILENCE).await;
+            }
+        };
+        let mut finished = pin!(finished);
+        let is_late = timeout(REPLACED_LIMIT, &mut finished).await.is_err();
+        let waits_for_client = self.reply_steps.load(Relaxed) % 2 == 1;
+        if is_late && waits_for_client {
+            let _ = timeout(GRACEFUL_CLOSE_MAX.saturating_sub(REPLACED_LIMIT), finished).await;
+        }
+    }
+
+    /// Returns when the server has finished replying, or has left a request unanswered for `silence_max`.
+    async fn settled(&self, silence_max: Duration) {
+        let mut silence = Duration::ZERO;
+        loop {
+            let steps = self.reply_steps.load(Relaxed);
+            sleep(QUIET).await;
+            let is_active = steps % 2 == 1 || steps != self.reply_steps.load(Relaxed);
+            silence = if is_active { Duration::ZERO } else { silence + QUIET };
+            if !is_active && (!self.is_unanswered.load(Relaxed) || silence >= silence_max) {
+                return;
+            }
+        }
+    }
+}
+
+/// Returns when the server has closed the connection, or its replies are delivered after `ending`.
+pub(super) async fn run(
+    client: &mut TcpStream,
+    server: &mut TcpStream,
+    ending: impl Future<Output = Ending>,
+) {
+    let (from_client, mut to_client) = client.split();
+    let (from_server, mut to_server) = server.split();
+    let activity = Activity::default();
+    let requests = async {
+        // The future is dropped to stop forwarding. The server's side stays open, because Redis discards pending
+        // replies when it sees the end of the input.
+        let forward = async {
+            let _ = copy_requests(&from_client, &mut to_server, &activity).await;
+            let _ = to_server.shutdown().await;
+            discard_requests_during(&from_client, activity.settled(CLOSED_SILENCE)).await;
+        };
+        {
+            let mut forward = pin!(forward);
+            let ending = tokio::select! {
+                () = &mut forward => return,
+                ending = ending => ending,
+            };
+            if let Ending::Shutdown = ending {
+                activity.is_draining.store(true, Relaxed);
+                // The rest of a long request is still forwarded. The drain timeout limits the wait.
+                tokio::select! {
+                    () = forward => return,
+                    () = activity.settled(Duration::MAX) => return,
+                }
+            }
+        }
+        discard_requests_during(&from_client, activity.delivered()).await;
+    };
+    tokio::select! {
+        _ = copy_replies(&from_server, &mut to_client, &activity) => {}
+        () = requests => {}
+    }
+}
+
+/// A client may read its replies only after it has sent its whole pipeline.
+async fn discard_requests_during(from: &ReadHalf<'_>, wait: impl Future<Output = ()>) {
+    let mut wait = pin!(wait);
+    tokio::select! {
+        () = &mut wait => {}
+        () = discard_requests(from) => wait.await,
+    }
+}
+
+async fn discard_requests(from: &ReadHalf<'_>) {
+    while let Ok(Some(_)) = read(from).await {
+        tokio::task::yield_now().await;
+    }
+}
+
+async fn copy_requests(from: &ReadHalf<'_>, to: &mut WriteHalf<'_>, activity: &Activity) -> io::Result<()> {
+    while let Some(chunk) = read(from).await? {
+        let is_new_request = !activity.is_unanswered.load(Relaxed);
+        if is_new_request && activity.is_draining.load(Relaxed) {
+            std::future::pending::<()>().await;
+        }
+        activity.is_unanswered.store(true, Relaxed);
+        to.write_all(&chunk).await?;
+    }
+    Ok(())
+}
+
+async fn copy_replies(from: &ReadHalf<'_>, to: &mut WriteHalf<'_>, activity: &Activity) -> io::Result<()> {
+    while let Some(chunk) = read(from).await? {
+        activity.is_unanswered.store(false, Relaxed);
+        activity.reply_steps.fetch_add(1, Relaxed);
+        to.write_all(&chunk).await?;
+        activity.reply_steps.fetch_add(1, Relaxed);
+    }
+    Ok(())
+}
+
+/// `None` at the end of the input. The buffer exists only while there is data, so idle connections are cheap.
+async fn read(from: &ReadHalf<'_>) -> io::Result<Option<Vec<u8>>> {
+    loop {
+        from.readable().await?;
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        match from.try_read_buf(&mut chunk) {
+            Ok(count) => return Ok((count > 0).then_some(chunk)),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Err(error) => return Err(error),
+        }
+    }
+}

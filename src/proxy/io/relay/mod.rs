@@ -1,0 +1,81 @@
+//! `--mode relay`: a TCP proxy to the master of one group. It does not parse the traffic, so TLS and
+//! authentication are between client and server.
+
+mod connection;
+mod copy;
+mod protection;
+
+use super::discovery::{Discovery, Route, Scope};
+use super::warnings::Warnings;
+use super::{Settings, listener};
+use crate::io::net::dial::Dialer;
+use crate::io::process::shutdown::Shutdown;
+use crate::io::process::systemd::Notifier;
+use slog::{Logger, info, warn};
+use std::io;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// What all connections share.
+struct Shared {
+    settings: Settings,
+    dialer: Dialer,
+    protection: protection::Protection,
+    route: watch::Receiver<Route>,
+    shutdown: Shutdown,
+    warnings: Warnings,
+}
+
+/// Runs until a shutdown signal, then drains the connections.
+pub(crate) fn run(mut settings: Settings, logger: &Logger) -> Result<(), String> {
+    settings.connections_max = listener::fit_clients(settings.connections_max, 1, 0, logger);
+    let socket = listener::bind(&settings.listen, "--listen")?;
+    super::block_on(serve(socket, settings, logger))
+}
+
+async fn serve(socket: std::net::TcpListener, settings: Settings, logger: &Logger) -> io::Result<()> {
+    let socket = TcpListener::from_std(socket)?;
+    let mut shutdown = Shutdown::on_signals()?;
+    let mut notifier = Notifier::from_environment();
+    let (sender, route) = watch::channel(Route::default());
+    let shared = Arc::new(Shared {
+        settings,
+        dialer: Dialer::plain(),
+        protection: protection::Protection::default(),
+        route,
+        shutdown: shutdown.clone(),
+        warnings: Warnings::new(logger),
+    });
+    let settings = &shared.settings;
+    tokio::spawn(Discovery::new(settings, Scope::Group, &shared.dialer, logger).follow(move |view| {
+        if view.group_route() != *sender.borrow() {
+            sender.send_replace(view.group_route());
+        }
+    }));
+    info!(logger, "proxy listens on {}", settings.listen; "group" => &settings.name);
+    notifier.ready("accepting connections");
+    let mut connections = JoinSet::new();
+    let signal = loop {
+        let (client, peer) = tokio::select! {
+            accepted = listener::accept(&socket, &shared.warnings) => accepted,
+            Some(_) = connections.join_next() => continue,
+            signal = shutdown.requested() => break signal,
+        };
+        while connections.try_join_next().is_some() {}
+        if connections.len() < settings.connections_max as usize {
+            connections.spawn(connection::serve(client, peer, shared.clone()));
+        } else {
+            listener::refuse_at_limit(client, &shared.warnings);
+        }
+    };
+    drop(socket);
+    notifier.stopping();
+    info!(logger, "stopping; draining {} connections", connections.len(); "reason" => signal);
+    if timeout(settings.drain, async { while connections.join_next().await.is_some() {} }).await.is_err() {
+        warn!(logger, "closing {} connections with requests in progress", connections.len());
+    }
+    Ok(())
+}

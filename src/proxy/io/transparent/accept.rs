@@ -1,0 +1,94 @@
+//! Accepts clients, answers health probes, runs TLS handshakes, and gives each client to the worker with the fewest.
+
+use super::Context;
+use super::inbox::{Accepted, ClientSlot, Message};
+use crate::io::net::listener::keep_alive;
+use crate::io::net::stream::Stream;
+use crate::io::net::tls::{HANDSHAKE, TlsError};
+use crate::io::process::shutdown::Shutdown;
+use crate::proxy::io::{HEALTH_REQUEST, listener};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+/// The task ends at a shutdown signal, and closes the port.
+pub(super) fn start(
+    socket: std::net::TcpListener,
+    context: &Arc<Context>,
+    shutdown: Shutdown,
+) -> io::Result<JoinHandle<()>> {
+    let _runtime = context.connect_threads.enter();
+    Ok(tokio::spawn(accept(TcpListener::from_std(socket)?, context.clone(), shutdown)))
+}
+
+async fn accept(socket: TcpListener, context: Arc<Context>, mut shutdown: Shutdown) {
+    loop {
+        let (client, peer) = tokio::select! {
+            accepted = listener::accept(&socket, &context.warnings) => accepted,
+            _ = shutdown.requested() => return,
+        };
+        let has_room = context.clients() < context.metrics.clients_max.load(Relaxed);
+        match context.workers.iter().min_by_key(|worker| worker.clients()) {
+            Some(worker) if has_room => {
+                tokio::spawn(admit(client, peer, worker.reserve(), context.clone(), shutdown.clone()));
+            }
+            _ => {
+                context.metrics.refused_at_limit.fetch_add(1, Relaxed);
+                listener::refuse_at_limit(client, &context.warnings);
+            }
+        }
+    }
+}
+
+async fn admit(
+    client: TcpStream,
+    peer: SocketAddr,
+    slot: ClientSlot,
+    context: Arc<Context>,
+    mut shutdown: Shutdown,
+) {
+    // A failure only adds latency.
+    let _ = client.set_nodelay(true);
+    keep_alive(&client, listener::KEEPALIVE);
+    let mut first = [0; HEALTH_REQUEST.len()];
+    let peeked = tokio::select! {
+        peeked = timeout(HANDSHAKE, client.peek(&mut first)) => peeked.ok(),
+        _ = shutdown.requested() => return,
+    };
+    // The larger futures are boxed, because a whole connection pool can wait in these tasks.
+    let stream = match (peeked, &context.client_tls) {
+        // A TCP health check, or a client that gave up.
+        (Some(Ok(0) | Err(_)), _) => return,
+        _ if first == HEALTH_REQUEST => {
+            return Box::pin(listener::answer_health_request(client, context.is_ready())).await;
+        }
+        (Some(_), Some(tls)) => match Box::pin(tls.accept(client)).await {
+            Ok(stream) => stream,
+            Err(TlsError::Fault(fault)) => return refuse_tls(peer, fault.sentence_about_caller(), &context),
+            Err(TlsError::Io(error)) => return refuse_tls(peer, &error.to_string(), &context),
+        },
+        (None, Some(tls)) if !tls.allows_plaintext() => {
+            return refuse_tls(peer, "it started no handshake", &context);
+        }
+        _ => Stream::from(client),
+    };
+    if let Err(error) = hand_over(stream, peer, slot) {
+        context.warnings.log_refusal(&error.to_string());
+    }
+}
+
+fn hand_over(stream: Stream, peer: SocketAddr, slot: ClientSlot) -> io::Result<()> {
+    let mut seed = [0; 16];
+    getrandom::fill(&mut seed).map_err(|error| io::Error::other(format!("no random numbers: {error}")))?;
+    slot.worker().send(Message::Client(Accepted { socket: stream.into_socket()?, peer, seed, slot }));
+    Ok(())
+}
+
+fn refuse_tls(peer: SocketAddr, reason: &str, context: &Context) {
+    context.metrics.refused_by_tls.fetch_add(1, Relaxed);
+    context.warnings.log("handshake", format_args!("no TLS session with the client {peer}: {reason}"));
+}

@@ -1,0 +1,105 @@
+//! The lease that the agent holds for its server, and the fence while there is none.
+
+use super::{Action, Agent, Peer, RequestKind};
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Duration, Instant};
+
+const FENCE_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between warnings that the server is not guarded.
+const UNGUARDED_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+impl Agent {
+    /// Handles a `SENTINEL VOUCH` reply: the verdict (`master`, `other` or `undecided`), the group's epoch,
+    /// and its down-after in milliseconds.
+    pub(super) fn on_lease_reply(
+        &mut self,
+        now: Instant,
+        asked_at: Instant,
+        reply: &Reply,
+        actions: &mut Vec<Action>,
+    ) {
+        let Some([verdict, epoch, down_after_ms]) = reply.as_array() else { return };
+        let number = |reply: &Reply| reply.as_integer().and_then(|n| u64::try_from(n).ok());
+        let (Some(verdict), Some(epoch), Some(down_after_ms)) =
+            (verdict.as_str(), number(epoch), number(down_after_ms))
+        else {
+            return;
+        };
+        if epoch < self.epoch {
+            return;
+        }
+        self.epoch = epoch;
+        match verdict {
+            "master" => {
+                // The lease must expire before the sentinels declare the master down. Both sides see a
+                // partition for the same time.
+                let lease = self.plan.lease.min(Duration::from_millis(down_after_ms) / 2);
+                self.lease_until = self.lease_until.max(asked_at + lease);
+                self.ever_vouched = true;
+            }
+            "other" if self.lease_until > now => {
+                self.lease_until = now;
+                if !self.replica {
+                    let mut text = format!("another server is master at epoch {epoch}");
+                    if !self.ever_vouched {
+                        text.push_str(
+                            "; if that is this server, set `announced` to the address that the sentinels \
+                             use for it",
+                        );
+                    }
+                    actions.push(Action::Tell { warning: true, text });
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Fences a master that has no lease. Lifts the fence when the lease is renewed or the server becomes a
+    /// replica, so that its clients get READONLY instead of blocking.
+    pub(super) fn guard(&mut self, now: Instant, actions: &mut Vec<Action>) {
+        let needs_no_fence = self.replica || self.is_vouched(now);
+        if needs_no_fence {
+            if self.next_unguarded_warning.take().is_some() && self.is_vouched(now) {
+                let text = format!("{} is guarded now", self.plan.announced);
+                actions.push(Action::Tell { warning: false, text });
+            }
+            let released = self.fenced || (self.inherited && self.epoch > 0);
+            if released && self.server.up {
+                self.send_request(now, Peer::Server, RequestKind::Release, actions);
+                if self.fenced {
+                    let why = if self.replica { "it is a replica now" } else { "its lease was renewed" };
+                    let text = format!("released: {why}");
+                    actions.push(Action::Tell { warning: false, text });
+                }
+                (self.fenced, self.inherited) = (false, false);
+            }
+            return;
+        }
+        if self.is_misconfigured() {
+            // Let an existing fence expire instead of lifting it: a previous, correctly configured agent may
+            // have set it.
+            self.fenced = false;
+            if self.next_unguarded_warning.is_none_or(|again| again <= now) {
+                self.next_unguarded_warning = Some(now + UNGUARDED_WARNING_INTERVAL);
+                let text = format!(
+                    "{} is NOT GUARDED: no sentinel has ever granted it a lease, and all reachable \
+                     sentinels refuse this agent{}. Compare `group`, `sentinels` and `sentinel-pass-file` \
+                     with the sentinels' configuration",
+                    self.plan.announced,
+                    self.reasons()
+                );
+                actions.push(Action::Tell { warning: true, text });
+            }
+            return;
+        }
+        self.next_unguarded_warning = None;
+        if !self.fenced {
+            (self.fenced, self.fence_logged) = (true, false);
+            self.next_fence = now;
+        }
+        if self.next_fence <= now {
+            self.next_fence = now + FENCE_RENEWAL_INTERVAL;
+            self.send_request(now, Peer::Server, RequestKind::Fence, actions);
+        }
+    }
+}

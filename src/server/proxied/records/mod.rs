@@ -1,0 +1,376 @@
+//! Completion records, from which the transparent proxy learns which of a client's requests have run, and their
+//! replies. `docs/internals/completion-records.md` describes the mechanism.
+//!
+//! - If the table has a session, its `highest` number is that of the session's last request whose effects are in this
+//!   server's data. The engine therefore propagates a record in the transaction of its effects, and clears the table
+//!   when it may have skipped a record.
+//! - Dropping a reply or a whole session is always safe, because the proxy then closes the client instead of guessing.
+//! - A session has at most one link.
+//!
+//! Methods return encoded records for the engine to propagate, and connections for it to close.
+
+mod link;
+mod record;
+mod secret;
+mod table;
+
+use crate::base::model::info::InfoWriter;
+use crate::base::resp::proxy::{NOTICE_PREFIX, Notice, SessionReply, SessionToken};
+use crate::base::session::{Session, SessionId};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::server::CompletionBugs;
+use bytes::Bytes;
+use link::Link;
+use record::{Header, Record, Reply, State};
+use secret::{Name, Secret};
+use std::collections::{BTreeMap, BTreeSet};
+use table::{Entry, Table};
+
+/// Limit for the recorded replies of a session. Its link buffers half as much, and one reply may take a quarter.
+const SESSION_BYTES_MAX: usize = 4 << 20;
+/// Above this total, each session gets only `SESSION_BYTES_MIN`, so that large replies cannot displace small ones.
+const TOTAL_BYTES_MAX: usize = 64 << 20;
+const SESSION_BYTES_MIN: usize = 4096;
+/// A smaller confirmation reaches the replicas only with the session's next record.
+const FREED_BYTES_MIN: usize = 1024;
+const DETACHED_SECONDS_MAX: u32 = 60;
+/// Bounds the reply to `RESUME`. A proxy has far fewer unanswered requests.
+const REPLAY_COUNT_MAX: u64 = 1 << 16;
+/// Leaves room to count on within the 63 bits of a record.
+const NUMBER_MAX: u64 = 1 << 62;
+/// Limit for the updates of one tick, so that they do not fill the backlog at once.
+const UPDATES_MAX: usize = 512;
+
+/// The arguments of `VPROXY RESUME`.
+#[derive(Clone, Copy)]
+pub(crate) struct Resume {
+    pub(crate) token: SessionToken,
+    pub(crate) attempt: u64,
+    pub(crate) answered: u64,
+    pub(crate) established: u64,
+}
+
+/// The result of a successful `OPEN` or `RESUME`.
+pub(crate) struct Established {
+    pub(crate) record: Vec<u8>,
+    /// The session's previous link, which must run nothing more.
+    pub(crate) replaced: Option<SessionId>,
+}
+
+#[derive(Default)]
+struct Counters {
+    resumed: u64,
+    refused: u64,
+    expired: u64,
+    replayed: u64,
+    lost: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Completions {
+    table: Table,
+    links: BTreeMap<SessionId, Box<Link>>,
+    buffered_bytes: usize,
+    /// The link whose script or transaction is running, and whether its connection has closed meanwhile.
+    running: Option<(SessionId, bool)>,
+    /// Sessions whose current state the replicas may lack.
+    outdated: BTreeSet<Name>,
+    /// Sessions whose removal the replicas lack.
+    removed: BTreeSet<Name>,
+    next_sweep: Instant,
+    counters: Counters,
+    bugs: CompletionBugs,
+}
+
+impl Completions {
+    #[inline]
+    pub(crate) fn has_session(&self, link: SessionId) -> bool {
+        self.links.contains_key(&link)
+    }
+
+    /// Answers `VPROXY OPEN`.
+    pub(crate) fn open(
+        &mut self,
+        link: &Session,
+        token: SessionToken,
+        clients_max: usize,
+        is_sync: bool,
+        out: &mut Vec<u8>,
+    ) -> Option<Established> {
+        let is_new = |secret: &Secret| self.table.get_mut(secret.name).is_none();
+        let Some(secret) = Secret::derive(token, &link.user).filter(is_new) else {
+            SessionReply::NoSession.encode(out);
+            return None;
+        };
+        if self.table.len() >= clients_max.saturating_mul(2) {
+            self.evict_detached();
+        }
+        SessionReply::Opened { is_sync }.encode(out);
+        Some(self.establish(link.id, secret, Header::default()))
+    }
+
+    /// Answers `VPROXY RESUME`.
+    pub(crate) fn resume(
+        &mut self,
+        link: &Session,
+        request: Resume,
+        is_sync: bool,
+        out: &mut Vec<u8>,
+    ) -> Option<Established> {
+        let result = self.try_resume(link, request, is_sync, out);
+        if let Err(refusal) = &result {
+            self.counters.refused += 1;
+            refusal.encode(out);
+        }
+        result.ok()
+    }
+
+    fn try_resume(
+        &mut self,
+        link: &Session,
+        Resume { token, attempt, answered, established }: Resume,
+        is_sync: bool,
+        out: &mut Vec<u8>,
+    ) -> Result<Established, SessionReply> {
+        let secret = Secret::derive(token, &link.user).ok_or(SessionReply::NoSession)?;
+        let entry = self.table.get_mut(secret.name).ok_or(SessionReply::NoSession)?;
+        let known = entry.header;
+        if known.state == State::Killed {
+            return Err(SessionReply::Ended);
+        }
+        // Numbers are reused after a resume, so in a history without that resume they belong to other requests.
+        let is_current = (established..attempt).contains(&known.attempt.into());
+        let count = known.highest.saturating_sub(answered);
+        if !is_current || count > REPLAY_COUNT_MAX || answered > NUMBER_MAX {
+            return Err(SessionReply::NoSession);
+        }
+        let attempt = attempt.try_into().map_err(|_| SessionReply::NoSession)?;
+        SessionReply::Resumed { highest: known.highest, is_sync }.encode(out);
+        let lost = entry.replay(&secret, answered, out);
+        self.counters.resumed += 1;
+        self.counters.replayed += count - lost;
+        self.counters.lost += lost;
+        Ok(self.establish(link.id, secret, Header { attempt, confirmed: answered, ..known }))
+    }
+
+    fn establish(&mut self, link: SessionId, secret: Secret, header: Header) -> Established {
+        let name = secret.name;
+        self.removed.remove(&name);
+        let replaced = self.table.apply(Record::without_replies(name, header), usize::MAX);
+        if let Some(replaced) = replaced {
+            self.detach(replaced);
+        }
+        self.end(link);
+        if let Some(entry) = self.table.get_mut(name) {
+            entry.link = Some(link);
+        }
+        self.links.insert(link, Box::new(Link::new(secret, header, header.highest.max(header.confirmed))));
+        Established { record: self.table.state_record(name), replaced: replaced.filter(|&id| id != link) }
+    }
+
+    /// `VPROXY ACK`.
+    pub(crate) fn confirm(&mut self, link: SessionId, number: u64) {
+        if let Some((name, confirmed)) = self.change_link(link, |link| (link.name(), link.confirm(number))) {
+            self.table.confirm(name, confirmed);
+        }
+    }
+
+    /// `VPROXY END`.
+    pub(crate) fn end(&mut self, link: SessionId) {
+        if let Some(name) = self.detach(link) {
+            self.remove(name);
+        }
+    }
+
+    /// Numbers the reply of a request, and keeps it if it is not empty.
+    pub(crate) fn push_reply(&mut self, link: SessionId, frame: &[u8], had_effects: bool) {
+        let bytes_max = self.session_bytes_max();
+        let frame = if frame.len() > bytes_max / 4 { &[] } else { frame };
+        self.change_link(link, |link| link.push(Reply { frame, had_effects }, bytes_max / 2));
+    }
+
+    /// Like [`Self::push_reply`], for a blocked request with effects. [`Self::on_deferred_reply`] follows.
+    pub(crate) fn push_deferred_write(&mut self, link: SessionId, frame: &[u8]) {
+        self.push_reply(link, frame, true);
+        self.change_link(link, |link| link.is_deferred_reply_recorded = true);
+    }
+
+    /// Returns the bytes to send for the reply of a blocked request.
+    pub(crate) fn on_deferred_reply(&mut self, link: SessionId, reply: Bytes) -> Bytes {
+        match self.change_link(link, |link| std::mem::take(&mut link.is_deferred_reply_recorded)) {
+            Some(true) => return [Notice::WRITTEN, &reply].concat().into(),
+            // A refusal has no number.
+            Some(false) if reply.first() != Some(&NOTICE_PREFIX) => self.push_reply(link, &reply, false),
+            _ => {}
+        }
+        reply
+    }
+
+    /// The record of the link's effects since its last record, if there were any.
+    pub(crate) fn take_record(&mut self, link: SessionId) -> Option<Vec<u8>> {
+        let record = self.change_link(link, Link::take_record)??;
+        let bytes = record.encode();
+        self.table.apply(record, self.session_bytes_max());
+        Some(bytes).filter(|_| !self.bugs.record_not_replicated)
+    }
+
+    /// Keeps the link until [`Self::end_request`], because a script needs its record even if its connection closes.
+    pub(crate) fn begin_request(&mut self, link: SessionId) {
+        self.running.get_or_insert((link, false));
+    }
+
+    pub(crate) fn end_request(&mut self) {
+        if let Some((link, true)) = self.running.take() {
+            self.detach(link);
+        }
+    }
+
+    /// Removes the session of the running request, whose effects so far must be propagated without its reply.
+    pub(crate) fn abandon_request(&mut self) -> Option<Vec<u8>> {
+        let (link, _) = self.running.take()?;
+        let name = self.detach(link)?;
+        self.table.remove(name);
+        Some(self.table.state_record(name))
+    }
+
+    pub(crate) fn on_close(&mut self, link: SessionId, is_killed: bool) {
+        let Some(name) = self.links.get(&link).map(|link| link.name()) else { return };
+        if is_killed && let Some(entry) = self.table.get_mut(name) {
+            entry.header.state = State::Killed;
+            self.outdated.insert(name);
+        }
+        match &mut self.running {
+            Some((running, is_closed)) if *running == link => *is_closed = true,
+            _ => _ = self.detach(link),
+        }
+    }
+
+    /// Applies a record from the master or a data file. Returns the links to close, whose sessions have moved on.
+    pub(crate) fn apply(&mut self, bytes: &[u8]) -> Vec<SessionId> {
+        // An unreadable record could belong to any session.
+        let Some(record) = Record::parse(bytes) else { return self.clear() };
+        self.removed.remove(&record.name);
+        let link = self.table.apply(record, self.session_bytes_max());
+        Vec::from_iter(link.inspect(|&link| _ = self.detach(link)))
+    }
+
+    /// Forgets all sessions, and returns the links to close.
+    pub(crate) fn clear(&mut self) -> Vec<SessionId> {
+        (self.table, self.buffered_bytes) = (Table::default(), 0);
+        self.outdated.clear();
+        self.removed.clear();
+        std::mem::take(&mut self.links).into_keys().collect()
+    }
+
+    pub(crate) fn snapshot(&self) -> Vec<Vec<u8>> {
+        // Replicas still hold these sessions, so a master that restarts must expire them again. No resume can
+        // exceed this attempt.
+        let header = Header { attempt: u32::MAX, ..Header::default() };
+        let removed = self.removed.iter().map(|&name| Record::without_replies(name, header).encode());
+        self.table.snapshot().into_iter().chain(removed).collect()
+    }
+
+    /// Schedules an update of every session, for a replica that may have cleared its table or had none.
+    pub(crate) fn begin_resend(&mut self) {
+        self.outdated.extend(self.table.iter_mut().map(|(name, _)| name));
+    }
+
+    /// Expires sessions. Only time as a working master counts, because no session can be resumed otherwise.
+    pub(crate) fn tick(&mut self, now: Instant, accepts_writes: bool) {
+        if self.bugs.record_dropped_early {
+            self.table.drop_unconfirmed();
+        }
+        if now < self.next_sweep {
+            return;
+        }
+        self.next_sweep = now + Duration::from_secs(1);
+        let mut expired = Vec::new();
+        for (name, entry) in self.table.iter_mut() {
+            entry.detached_s = if accepts_writes && entry.link.is_none() { entry.detached_s + 1 } else { 0 };
+            if entry.detached_s > DETACHED_SECONDS_MAX {
+                expired.push(name);
+            } else if entry.freed_bytes >= FREED_BYTES_MIN {
+                entry.freed_bytes = 0;
+                self.outdated.insert(name);
+            }
+        }
+        self.expire(expired);
+    }
+
+    /// Records of changes that no reply waits for.
+    pub(crate) fn take_updates(&mut self) -> Vec<Vec<u8>> {
+        let outdated = std::iter::from_fn(|| self.outdated.pop_first()).take(UPDATES_MAX);
+        let names = std::mem::take(&mut self.removed).into_iter().chain(outdated);
+        names.map(|name| self.table.state_record(name)).collect()
+    }
+
+    /// An estimate of the memory in use.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.reply_bytes() + self.table.len() * size_of::<Entry>() + self.links.len() * size_of::<Link>()
+    }
+
+    pub(crate) fn info(&self, out: &mut InfoWriter) {
+        out.field("proxy_sessions", self.table.len())
+            .field("proxy_sessions_detached", self.table.len().saturating_sub(self.links.len()))
+            .field("proxy_reply_bytes", self.reply_bytes())
+            .field("proxy_sessions_resumed", self.counters.resumed)
+            .field("proxy_resumes_refused", self.counters.refused)
+            .field("proxy_sessions_expired", self.counters.expired)
+            .field("proxy_replies_replayed", self.counters.replayed)
+            .field("proxy_replies_lost", self.counters.lost);
+    }
+
+    pub(crate) fn reset_stats(&mut self) {
+        self.counters = Counters::default();
+    }
+
+    pub(crate) fn inject_bugs(&mut self, bugs: CompletionBugs) {
+        self.bugs = bugs;
+    }
+
+    fn reply_bytes(&self) -> usize {
+        self.table.reply_bytes() + self.buffered_bytes
+    }
+
+    fn session_bytes_max(&self) -> usize {
+        if self.reply_bytes() < TOTAL_BYTES_MAX { SESSION_BYTES_MAX } else { SESSION_BYTES_MIN }
+    }
+
+    /// Keeps `buffered_bytes` in step with the link's buffer.
+    #[inline]
+    fn change_link<T>(&mut self, link: SessionId, change: impl FnOnce(&mut Link) -> T) -> Option<T> {
+        let link = self.links.get_mut(&link)?;
+        self.buffered_bytes -= link.bytes();
+        let result = change(link);
+        self.buffered_bytes += link.bytes();
+        Some(result)
+    }
+
+    fn detach(&mut self, link: SessionId) -> Option<Name> {
+        let link = self.links.remove(&link)?;
+        self.buffered_bytes -= link.bytes();
+        self.table.get_mut(link.name())?.link = None;
+        Some(link.name())
+    }
+
+    fn remove(&mut self, name: Name) {
+        self.table.remove(name);
+        self.outdated.remove(&name);
+        self.removed.insert(name);
+    }
+
+    fn expire(&mut self, names: impl IntoIterator<Item = Name>) {
+        for name in names {
+            self.counters.expired += 1;
+            self.remove(name);
+        }
+    }
+
+    /// Expires the oldest eighth at once, so that not every `OPEN` scans a full table.
+    fn evict_detached(&mut self) {
+        let detached = self.table.iter_mut().filter(|(_, entry)| entry.link.is_none());
+        let mut by_age = Vec::from_iter(detached.map(|(name, entry)| (entry.detached_s, name)));
+        by_age.sort_unstable();
+        self.expire(by_age.iter().rev().take(by_age.len().div_ceil(8)).map(|&(_, name)| name));
+    }
+}

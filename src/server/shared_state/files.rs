@@ -1,0 +1,116 @@
+//! The users that the server's own `aclfile` or `user` directives define, and digests of their lines.
+
+use crate::base::config::Secret;
+use crate::base::config::server::ServerConfig;
+use crate::base::session::acl::user::hash;
+use crate::base::session::acl::{User, UserTable};
+use std::collections::BTreeMap;
+
+/// Of one line as it is written, so that no setting or release changes it. It is part of the file format.
+pub(super) type Digest = u64;
+
+/// The digest of each user's line.
+#[derive(Clone, Default)]
+pub(crate) struct Lines(BTreeMap<String, Digest>);
+
+impl Lines {
+    /// Each definition is `name rules...`. They need not be valid.
+    pub(crate) fn of<'a>(definitions: impl IntoIterator<Item = &'a str>) -> Self {
+        let entry = |definition: &str| {
+            let words = Vec::from_iter(definition.split_ascii_whitespace());
+            // Small enough to be exact for every reader of JSON.
+            let bytes = hash(words.join(" ").as_bytes()).into_iter().take(6);
+            Some((
+                (*words.first()?).to_owned(),
+                bytes.fold(0, |digest, byte| digest << 8 | Digest::from(byte)),
+            ))
+        };
+        Lines(definitions.into_iter().filter_map(entry).collect())
+    }
+
+    pub(super) fn digest(&self, name: &str) -> Option<Digest> {
+        self.0.get(name).copied()
+    }
+}
+
+/// What the files on disk say now, which the server may not have loaded.
+pub(crate) enum OnDisk {
+    AsBefore,
+    Unknown,
+    Lines(Lines),
+}
+
+/// Called before each change of a shared user, so it must be quick while the files stay the same.
+pub(crate) type ReadOnDisk = Box<dyn FnMut() -> OnDisk + Send + Sync>;
+
+/// The files as the server has last loaded or written them.
+#[derive(Default)]
+pub(crate) struct Files {
+    /// `default` is missing if no line defines it.
+    users: UserTable,
+    lines: Lines,
+    is_aclfile: bool,
+}
+
+impl Files {
+    pub(crate) fn new(mut users: UserTable, lines: Lines, is_aclfile: bool) -> Self {
+        users.retain(|name, _| lines.digest(name).is_some());
+        Files { users, lines, is_aclfile }
+    }
+
+    pub(super) fn lines(&self) -> &Lines {
+        &self.lines
+    }
+
+    pub(super) fn defines(&self, name: &str) -> bool {
+        self.lines.digest(name).is_some()
+    }
+
+    pub(super) fn is_empty_aclfile(&self) -> bool {
+        self.is_aclfile && self.lines.0.is_empty()
+    }
+
+    /// Every user that a start would create.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.users.keys().map(String::as_str).chain((!self.defines("default")).then_some("default"))
+    }
+
+    /// The user that a start would create.
+    pub(super) fn user(&self, config: &ServerConfig, name: &str) -> Option<User> {
+        if name == "default" { Some(self.default_user(config)) } else { self.users.get(name).cloned() }
+    }
+
+    /// Like [`Self::user`], for a change of the whole group. A missing line must not open all its servers.
+    pub(super) fn user_to_share(
+        &self,
+        config: &ServerConfig,
+        name: &str,
+        current: Option<&User>,
+    ) -> Option<User> {
+        let mut user = self.user(config, name)?;
+        if let Some(current) = current.filter(|_| !self.defines(name)) {
+            user.enabled = current.enabled;
+            if user.no_password {
+                user.copy_passwords(current);
+            }
+        }
+        Some(user)
+    }
+
+    /// Whether the line of `default` lacks the password of `requirepass-file`, which then replaces the line's own.
+    pub(super) fn has_stale_default(&self, config: &ServerConfig) -> bool {
+        let password = config.requirepass.as_ref().filter(|_| config.requirepass_file.is_some());
+        let line = self.users.get("default").zip(password);
+        line.is_some_and(|(line, password)| !line.lists_password(&password.expose_bytes()))
+    }
+
+    /// As in Redis, an `aclfile` cancels an inline `requirepass`.
+    fn default_user(&self, config: &ServerConfig) -> User {
+        let mut user = self.users.get("default").cloned().unwrap_or_else(User::default_user);
+        let takes_requirepass = !self.is_aclfile || config.requirepass_file.is_some();
+        if self.has_stale_default(config) || (takes_requirepass && !self.defines("default")) {
+            user.set_password(config.requirepass.as_ref().map(Secret::expose_bytes).as_deref());
+        }
+        user
+    }
+}

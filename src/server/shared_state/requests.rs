@@ -1,0 +1,275 @@
+//! The queue of ACL changes. The first one is offered to the leader, in parts if it is large. A command takes
+//! effect here only when the committed state arrives, so a failed request changes nothing.
+
+use super::change::{Change, Part, is_revocation};
+use super::users::{Updates, Users};
+use super::{Peers, lockout};
+use crate::base::model::shared_state::{REQUEST_PUSH, RequestOutcome, SharedState};
+use crate::base::resp::{Protocol, Writer};
+use crate::base::session::acl::User;
+use crate::base::session::{Class, Close, SessionId};
+use crate::base::stdx::text::one_line;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::server::Level;
+use crate::server::context::Context;
+use bytes::Bytes;
+use std::collections::{BTreeSet, VecDeque};
+
+const QUEUE_MAX: usize = 1024;
+const PUSH_PERIOD: Duration = Duration::from_millis(100);
+/// Longer than an election.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Until edits that the group has refused are offered again.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// A script may remove a password right after it has given the sentinels a new one, which they have yet to try.
+const LOCKOUT_GRACE: Duration = Duration::from_millis(300);
+const NO_LEADER: &str = "TRYAGAIN no sentinel leader has confirmed this ACL change, which may still take effect; \
+                         see `vedette status`, or send CONFIG SET share-users no to change only this server";
+
+#[derive(Default)]
+pub(super) struct Requests {
+    queue: VecDeque<Queued>,
+    /// The request for the first change, and all updates that this change still needs.
+    open: Option<(Part, Updates)>,
+    due_at: Option<Instant>,
+    edits_not_before: Instant,
+}
+
+struct Queued {
+    /// `None` for a change that the server makes by itself.
+    client: Option<SessionId>,
+    change: Change,
+    /// The start of the timeout. Each commit restarts it, because a long queue is not a failure.
+    since: Option<Instant>,
+    /// The users of the parts that are committed.
+    committed: BTreeSet<String>,
+    /// How many users the change has deleted without the group.
+    deleted_locally: usize,
+}
+
+impl Requests {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    pub(super) fn open(&self) -> Option<&Part> {
+        self.open.as_ref().map(|(request, _)| request)
+    }
+
+    pub(super) fn current_client(&self) -> Option<SessionId> {
+        self.queue.front()?.client
+    }
+
+    pub(super) fn next_wakeup(&self) -> Option<Instant> {
+        self.due_at
+    }
+
+    pub(super) fn push(&mut self, client: Option<SessionId>, change: Change) -> Result<(), String> {
+        if self.queue.len() >= QUEUE_MAX {
+            return Err(format!("TRYAGAIN {QUEUE_MAX} ACL changes are already waiting for the sentinels"));
+        }
+        self.queue.push_back(Queued::new(client, change));
+        Ok(())
+    }
+
+    /// Queues a change of the server's own, unless one of its kind is waiting.
+    pub(super) fn push_once(&mut self, change: Change) {
+        let kind = std::mem::discriminant(&change);
+        if !self.queue.iter().any(|queued| std::mem::discriminant(&queued.change) == kind) {
+            self.queue.push_back(Queued::new(None, change));
+        }
+    }
+
+    /// Opens the next request, reminds the sentinels of it, and enforces the timeout. `peers` is `None` if users
+    /// are not shared now.
+    pub(super) fn advance(
+        &mut self,
+        cx: &mut Context,
+        users: &mut Users,
+        state: &SharedState,
+        peers: Option<Peers<'_>>,
+        now: Instant,
+    ) {
+        let has_sentinel = peers.is_some_and(|peers| peers.supervisor.fleet_sessions().next().is_some());
+        if has_sentinel && users.has_edits_to_offer() && now >= self.edits_not_before {
+            self.push_once(Change::Edits);
+        }
+        for queued in self.queue.iter_mut().rev().take_while(|queued| queued.since.is_none()) {
+            queued.since = Some(now);
+        }
+        while self.due_at.is_none_or(|at| now >= at)
+            && let Some(first) = self.queue.front_mut()
+        {
+            let waited = now.since(first.since.unwrap_or(now));
+            let result = match peers {
+                _ if waited >= TIMEOUT => Some(Err(NO_LEADER.to_owned())),
+                Some(peers) => self.offer(cx, users, state, peers, waited),
+                None => Some(first.updates(cx, users, state).and_then(|updates| {
+                    first.apply_locally(cx, users, updates, "this server does not share users")
+                })),
+            };
+            match result {
+                Some(result) => self.finish(cx, users, state, now, result),
+                None => self.due_at = Some(now + PUSH_PERIOD),
+            }
+        }
+    }
+
+    pub(super) fn end(
+        &mut self,
+        cx: &mut Context,
+        users: &mut Users,
+        state: &SharedState,
+        now: Instant,
+        id: u64,
+        outcome: RequestOutcome,
+    ) {
+        let Some((part, updates)) = self.open.take_if(|(part, _)| part.id() == id) else { return };
+        self.due_at = None;
+        let Some(first) = self.queue.front_mut() else { return };
+        let has_more_parts = outcome == RequestOutcome::Applied && part.names().len() < updates.len();
+        let result = match outcome {
+            RequestOutcome::Conflict => return,
+            RequestOutcome::Applied => {
+                first.committed.extend(part.names().cloned());
+                Ok(())
+            }
+            RequestOutcome::Failed(error) => Err(error),
+            RequestOutcome::Local(reason) => first.apply_locally(cx, users, updates, &reason),
+        };
+        if result.is_ok() {
+            self.queue.iter_mut().for_each(|queued| queued.since = Some(now));
+        }
+        if !has_more_parts {
+            self.finish(cx, users, state, now, result);
+        }
+    }
+
+    /// Offers the first change to the sentinels. Returns its result if it ends without them.
+    fn offer(
+        &mut self,
+        cx: &mut Context,
+        users: &Users,
+        state: &SharedState,
+        peers: Peers<'_>,
+        waited: Duration,
+    ) -> Option<Result<(), String>> {
+        if self.open.is_none() {
+            let first = self.queue.front()?;
+            let mut updates = match first.updates(cx, users, state) {
+                Ok(updates) if !updates.is_empty() => updates,
+                result => return Some(result.map(drop)),
+            };
+            // The lockout check needs a sentinel's login.
+            peers.supervisor.fleet_sessions().next()?;
+            if let Err(refusal) = lockout::check(cx, peers, &updates) {
+                // Edits are independent, and no other may keep a revocation from the group.
+                lockout::keep_harmless(cx, peers, &mut updates);
+                if updates.is_empty() || !matches!(first.change, Change::Edits) {
+                    return (waited >= LOCKOUT_GRACE).then_some(Err(refusal));
+                }
+            }
+            let revokes = |name: &str, user: &Option<User>| is_revocation(cx, state, name, user.as_ref());
+            if matches!(first.change, Change::Edits) && updates.iter().any(|(name, user)| revokes(name, user))
+            {
+                updates.retain(|name, user| revokes(name, user));
+            }
+            match first.change.first_part(cx, users, state, &updates) {
+                Ok(part) => self.open = Some((part, updates)),
+                Err(error) => return Some(Err(error)),
+            }
+        }
+        notify_sentinels(cx, peers);
+        None
+    }
+
+    /// Removes the first change and answers its client.
+    fn finish(
+        &mut self,
+        cx: &mut Context,
+        users: &mut Users,
+        state: &SharedState,
+        now: Instant,
+        result: Result<(), String>,
+    ) {
+        (self.open, self.due_at) = (None, None);
+        let Some(Queued { client, change, committed, deleted_locally, .. }) = self.queue.pop_front() else {
+            return;
+        };
+        let mut reply = Vec::new();
+        let mut out = Writer::new(&mut reply, Protocol::Resp2);
+        match (result, change) {
+            (result, Change::Edits) => {
+                // The edits stay until their entries arrive.
+                self.edits_not_before = now + if result.is_ok() { PUSH_PERIOD } else { RETRY_DELAY };
+                if let Some(error) = result.err().filter(|error| !error.starts_with("TRYAGAIN")) {
+                    users.on_edits_refused(cx, &error);
+                }
+            }
+            (Err(error), _) if committed.is_empty() => out.error(&one_line(&error)),
+            (Err(error), _) => {
+                out.error(&one_line(&format!("{error}; {} users are already changed", committed.len())));
+            }
+            (Ok(()), Change::DeleteUsers(names)) => {
+                out.integer((users.count_deletions(&names).max(deleted_locally)) as i64);
+            }
+            (Ok(()), Change::Load(files)) => {
+                let updates = users.on_loaded(cx, state, files);
+                users.install(cx, updates, client);
+                out.ok();
+            }
+            (Ok(()), _) => out.ok(),
+        }
+        let Some(client) = client else { return };
+        cx.unblock(client, Bytes::from(reply), None);
+        if let Some(session) = cx.hub.session(client).filter(|session| cx.hub.is_forbidden(session)) {
+            session.outbox.kill(Close::AfterFlush);
+        }
+    }
+}
+
+impl Queued {
+    fn new(client: Option<SessionId>, change: Change) -> Self {
+        Queued { client, change, since: None, committed: BTreeSet::new(), deleted_locally: 0 }
+    }
+
+    /// What is left to do.
+    fn updates(&self, cx: &Context, users: &Users, state: &SharedState) -> Result<Updates, String> {
+        let mut updates = self.change.updates(cx, users, state)?;
+        updates.retain(|name, _| !self.committed.contains(name));
+        Ok(updates)
+    }
+
+    fn apply_locally(
+        &mut self,
+        cx: &mut Context,
+        users: &mut Users,
+        updates: Updates,
+        reason: &str,
+    ) -> Result<(), String> {
+        match self.change {
+            Change::Adopt { .. } => return Err(format!("ERR the users cannot be shared: {reason}")),
+            Change::Edits => return Err(format!("TRYAGAIN {reason}")),
+            Change::DefaultPasswords => {}
+            _ => {
+                cx.log(Level::Warning, format!("an ACL change applies to this server only: {reason}"));
+                let count = cx.hub.auth.acl.table().len();
+                users.install(cx, updates, self.client);
+                self.deleted_locally = count.saturating_sub(cx.hub.auth.acl.table().len());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The server does not know which sentinel leads.
+fn notify_sentinels(cx: &Context, peers: Peers<'_>) {
+    let mut message = Vec::new();
+    let mut out = Writer::new(&mut message, Protocol::Resp3);
+    out.push(1);
+    out.bulk(REQUEST_PUSH.as_bytes());
+    let (message, bytes_max) = (Bytes::from(message), cx.hub.settings.output_bytes_max(Class::Normal));
+    for session in peers.supervisor.fleet_sessions().filter_map(|id| cx.hub.session(id)) {
+        session.outbox.push_at_once(message.clone(), bytes_max);
+    }
+}

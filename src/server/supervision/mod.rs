@@ -1,0 +1,4 @@
+//! Supervision by the sentinels: the state that they assign, and the orders that change it.
+
+pub(crate) mod orders;
+pub mod state;
