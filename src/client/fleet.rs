@@ -32,6 +32,8 @@ pub(crate) struct FleetClient {
     started: Instant,
     timeout: Option<Duration>,
     interrupt: Interrupt,
+    /// The error reply to the last command of `send`, or empty.
+    last_error: String,
 }
 
 /// The result of sending one command.
@@ -59,12 +61,14 @@ impl FleetClient {
         let status = client.status()?;
         target.update_members(&mut client, &status);
         target.learn_peers(&status);
-        Ok(FleetClient { target, client: Some(client), applied: 0, started, timeout, interrupt })
+        let (client, last_error) = (Some(client), String::new());
+        Ok(FleetClient { target, client, applied: 0, started, timeout, interrupt, last_error })
     }
 
     /// A session with its own connection, for another thread.
     pub(crate) fn duplicate(&self) -> Self {
-        FleetClient { target: self.target.clone(), client: None, interrupt: self.interrupt.clone(), ..*self }
+        let (target, interrupt) = (self.target.clone(), self.interrupt.clone());
+        FleetClient { target, client: None, interrupt, last_error: String::new(), ..*self }
     }
 
     /// The sentinel in use.
@@ -147,6 +151,7 @@ impl FleetClient {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         // The reply to a change of durability waits until the mode is in force.
         let call = if args.contains(&"durability") { Client::call_raw_slow } else { Client::call_raw };
+        self.last_error.clear();
         let sent = match self.client() {
             Err(failure) => Sent::Retry(failure),
             Ok(client) => match call(client, &args) {
@@ -155,7 +160,9 @@ impl FleetClient {
                     if RedisError::of(&error) == RedisError::TryAgain {
                         return Sent::Retry(Failure::new(redis_error::without_code(&error)));
                     }
-                    classify(&error, client.error_reply(&with_shell_commands(&error), &args))
+                    let failure = client.error_reply(&with_shell_commands(&error), &args);
+                    self.last_error.clone_from(&error);
+                    classify(&error, failure)
                 }
                 Ok(reply) => Sent::Accepted(reply),
             },
@@ -184,6 +191,11 @@ impl FleetClient {
                 }
             }
         }
+    }
+
+    /// Why the sentinel refused the last command, if its reply is a known message.
+    pub(crate) fn last_refusal(&self) -> Option<Message<'_>> {
+        Message::parse(&self.last_error)
     }
 
     fn client(&mut self) -> Result<&mut Client, Failure> {

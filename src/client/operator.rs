@@ -1,16 +1,14 @@
 //! Interaction with the operator: progress on stderr, the confirmation, and signals.
 
 use crate::client::Failure;
+use crate::client::confirm::is_interactive;
 use crate::client::interrupt::Interrupt;
-use std::io::{IsTerminal, Write};
+use crate::client::progress::{LOG_INTERVAL, Progress, note};
 use std::sync::mpsc;
-use std::time::{Duration, Instant};
-
-/// Interval between status lines when stderr is not a terminal.
-const LOG_INTERVAL: Duration = Duration::from_secs(5);
+use std::time::Instant;
 
 pub(crate) struct Operator {
-    is_terminal: bool,
+    progress: Progress,
     last_status: Option<Instant>,
     interrupt: Interrupt,
     confirmation: Confirmation,
@@ -27,10 +25,9 @@ impl Operator {
     /// From here on, the first signal only sets a flag, so that the command can stop between two steps.
     pub(crate) fn new(is_confirmed: bool) -> Result<Self, Failure> {
         let interrupt = Interrupt::listen()?;
-        let is_terminal = std::io::stderr().is_terminal();
-        let must_ask = !is_confirmed && is_terminal && std::io::stdin().is_terminal();
+        let must_ask = !is_confirmed && is_interactive();
         let confirmation = if must_ask { Confirmation::NotAsked } else { Confirmation::Given };
-        Ok(Operator { is_terminal, last_status: None, interrupt, confirmation })
+        Ok(Operator { progress: Progress::of_messages(), last_status: None, interrupt, confirmation })
     }
 
     pub(crate) fn check_interrupt(&self) -> Result<(), String> {
@@ -43,13 +40,12 @@ impl Operator {
 
     /// Prints a line that stays.
     pub(crate) fn note(&self, text: &str) {
-        write_stderr(&format!("{}{text}\n", if self.is_terminal { "\r\x1b[K" } else { "" }));
+        self.clear_status();
+        note(text);
     }
 
     pub(crate) fn clear_status(&self) {
-        if self.is_terminal {
-            write_stderr("\r\x1b[K");
-        }
+        self.progress.clear_message();
     }
 
     /// Shows a line that the next one replaces.
@@ -58,8 +54,8 @@ impl Operator {
             // It would overwrite what the operator is typing.
             return;
         }
-        if self.is_terminal {
-            write_stderr(&format!("\r\x1b[K{text}"));
+        if self.progress.is_visible() {
+            self.progress.set_message(text.to_owned());
         } else if self.last_status.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             self.last_status = Some(Instant::now());
             self.note(text);
@@ -94,12 +90,7 @@ fn read_answer() -> String {
         if matches!(answer.as_str(), "yes" | "y" | "no" | "n") {
             return answer;
         }
-        write_stderr("Type yes or no:\n");
+        note("Type yes or no:");
     }
     "no".to_owned()
-}
-
-/// Progress output is best effort, so write errors are ignored.
-fn write_stderr(text: &str) {
-    let _ = std::io::stderr().write_all(text.as_bytes());
 }

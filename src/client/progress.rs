@@ -4,10 +4,11 @@ use crate::client::output::summary::counted;
 use indicatif::{BinaryBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use parking_lot::Mutex;
 use std::borrow::Borrow;
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, Read, Write};
 use std::time::{Duration, Instant};
 
-const LOG_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval between progress lines when there is no terminal.
+pub(crate) const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// The bar also shows the elapsed time while a server prepares its snapshot.
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -42,17 +43,53 @@ impl Progress {
     }
 
     fn new(activity: &str, total: Option<u64>, amounts: &str, format: fn(u64) -> String) -> Self {
-        let is_terminal = io::stderr().is_terminal();
-        let target = if is_terminal { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
         let gauge = if total.is_some() { "{bar:20} {percent:>3}%" } else { "{spinner}" };
-        let style = ProgressStyle::with_template(&format!("{{msg}} {gauge}  {amounts}  {{elapsed}}"));
-        let bar = ProgressBar::with_draw_target(total, target)
-            .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
-            .with_message(activity.to_owned());
-        if is_terminal {
-            bar.enable_steady_tick(TICK_INTERVAL);
+        let mut progress =
+            Progress::with_template(&format!("{{msg}} {gauge}  {amounts}  {{elapsed}}"), total);
+        progress.format = format;
+        progress.set_message(activity.to_owned());
+        if progress.is_visible() {
+            progress.bar.enable_steady_tick(TICK_INTERVAL);
         }
-        Progress { bar, format, last_line: (!is_terminal).then(|| Mutex::new(Instant::now())) }
+        progress
+    }
+
+    /// A line of text that each `set_message` replaces.
+    pub(crate) fn of_messages() -> Self {
+        Progress::with_template("{msg}", None)
+    }
+
+    /// Takes a template of `indicatif`. The line is drawn only when it changes.
+    pub(crate) fn with_template(template: &str, total: Option<u64>) -> Self {
+        let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
+        let bar = ProgressBar::with_draw_target(total, ProgressDrawTarget::stderr()).with_style(style);
+        let last_line = bar.is_hidden().then(|| Mutex::new(Instant::now()));
+        Progress { bar, format: |amount| amount.to_string(), last_line }
+    }
+
+    /// Whether stderr is a terminal that can redraw a line.
+    pub(crate) fn is_visible(&self) -> bool {
+        self.last_line.is_none()
+    }
+
+    pub(crate) fn set_message(&self, message: String) {
+        self.bar.set_message(message);
+    }
+
+    /// Removes the message at once, whatever the refresh rate.
+    pub(crate) fn clear_message(&self) {
+        self.bar.set_message("");
+        self.bar.force_draw();
+    }
+
+    /// Unlike `advance_to`, this can go back, and it prints nothing without a terminal.
+    pub(crate) fn set_position(&self, position: u64) {
+        self.bar.set_position(position);
+    }
+
+    /// Prints a line that stays, above the bar.
+    pub(crate) fn note(&self, line: &str) {
+        self.bar.suspend(|| note(line));
     }
 
     pub(crate) fn advance(&self, amount: u64) {
@@ -98,7 +135,8 @@ impl<P: Borrow<Progress>, R: Read> Read for Tracked<P, R> {
 
 /// Progress output is best effort, so write errors are ignored.
 pub(crate) fn note(line: &str) {
-    let _ = writeln!(io::stderr(), "{line}");
+    // One write, so that the output of a child process cannot split the line.
+    let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
 }
 
 pub(crate) fn warn(warning: &str) {

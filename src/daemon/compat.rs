@@ -19,7 +19,7 @@ pub mod aof_writer {
     pub use crate::daemon::server::aof_writer::AofWriter;
 }
 
-#[deprecated = "moved to `daemon::process::clock`"]
+#[deprecated = "moved to `io::process::clock`"]
 pub mod clock {
     pub use crate::io::process::clock::{mono, now, wall_micros};
 }
@@ -34,19 +34,19 @@ pub mod lock {
     pub use crate::lock::{Access, Auth, Keeper, NotHeld, Place, StartError, State};
 }
 
-#[deprecated = "moved to `daemon::process::logging`"]
+#[deprecated = "moved to `io::process::logging`"]
 pub mod logging {
     pub use crate::io::process::logging::{
         LogFormat, LogGuard, LogLevel, level_name, level_named, set_level, start, start_in_file,
     };
 }
 
-#[deprecated = "moved to `daemon::process::memory_meter`"]
+#[deprecated = "moved to `io::process::memory_meter`"]
 pub mod memory_meter {
     pub use crate::io::process::memory_meter::{Counting, allocated_bytes, flush, purge, take_peak_bytes};
 }
 
-#[deprecated = "moved to `daemon::process::reload`"]
+#[deprecated = "moved to `io::process::reload`"]
 pub mod reload {
     pub use crate::io::process::reload::{ReloadReason as Why, watch};
 }
@@ -68,7 +68,7 @@ pub mod server_loop {
     pub use crate::daemon::server::{ServerError, run};
 }
 
-#[deprecated = "moved to `daemon::process::shutdown`"]
+#[deprecated = "moved to `io::process::shutdown`"]
 pub mod shutdown {
     pub use crate::io::process::shutdown::{Shutdown, Signals};
 }
@@ -83,12 +83,12 @@ pub mod state_writer {
     pub use crate::daemon::server::state_writer::{StateWrite as Order, StateWriter};
 }
 
-#[deprecated = "moved to `daemon::process::systemd`"]
+#[deprecated = "moved to `io::process::systemd`"]
 pub mod systemd {
     pub use crate::io::process::systemd::Notifier;
 }
 
-#[deprecated = "moved to `daemon::secrets::tls_files`"]
+#[deprecated = "moved to `io::secrets::tls_files`"]
 pub mod tls_files {
     pub use crate::io::secrets::tls_files::{
         TlsClientFiles as Dialling, TlsServerFiles as Serving, log_reload_results as tell_of_reload, read,

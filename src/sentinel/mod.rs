@@ -8,6 +8,8 @@
 //!
 //! | folder | main type | contents |
 //! |---|---|---|
+//! | `consensus` | | the `raft` crate as a state machine |
+//! | `agent` | | the core of the agent process; it and the sentinel do not import each other |
 //! | `injected_bugs` | [`InjectedBugs`] | deliberate faults that test the simulator's checks |
 //! | `ledger` | `Ledger` | the replicated state, the decisions that change it, and the events that result |
 //! | `monitor` | `Monitor` | probes, parsed INFO, server identity, SDOWN and ODOWN, credentials, timers |

@@ -98,7 +98,7 @@ pub mod evict {
 #[deprecated = "`Server::execute_batch` needs no import"]
 pub mod execute {}
 
-#[deprecated = "moved to `server::shared::gate`"]
+#[deprecated = "moved to `server::common::gate`"]
 pub mod gate {
     pub use crate::server::common::gate::{Durability as Proof, Gate};
 }
@@ -139,7 +139,7 @@ pub mod stats {
     pub use crate::server::metrics::stats::{Calls, Stats};
 }
 
-#[deprecated = "moved to `server::shared::table`"]
+#[deprecated = "moved to `server::common::table`"]
 pub mod table {
     pub use crate::server::common::table::{CommandId, Entry, LookupError as Misfit, Run, Table};
 }

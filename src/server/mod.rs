@@ -1,14 +1,15 @@
 //! The data server as a state machine. Read this file first.
 //!
-//! A request passes through `shared::table`, then `admit`, `execute` and `propagate` in `pipeline`. A session's
+//! A request passes through `common::table`, then `admit`, `execute` and `propagate` in `pipeline`. A session's
 //! batch runs in one call, [`Server::execute_batch`], which writes replies directly into the connection's buffer.
 //! For speed, this is the only exception to the `(state, now, input) -> actions` pattern. Everything else enters
 //! as an [`Input`] and leaves as an [`Action`]. Actions run in the order pushed, so pushing a write before a
 //! reply persists it first. This module does not depend on sockets, files, system clocks or threads.
 //!
-//! A folder may import only this file and the folders before it: `shared`, `metrics`, `completion`, `context`, `memory`,
-//! `supervised`, `replication`, `persistence`, `durability`, `cluster`, `pipeline`, `blocking`, `migrate`,
-//! `script`, `function`, `restore`, `group_state`, `admin`, `engine`. Only `engine` sees the whole [`Server`].
+//! A folder may import only this file and the folders before it: `common`, `metrics`, `proxied::records`, `context`,
+//! `proxied::messages`, `memory`, `supervision::state`, `replication`, `supervision::orders`, `persistence`,
+//! `durability`, `cluster`, `proxied::link`, `pipeline`, `blocking`, `migrate`, `script`, `function`, `restore`,
+//! `shared_state`, `admin`, `engine`. Only `engine` sees the whole [`Server`].
 
 pub mod admin;
 pub mod blocking;

@@ -9,7 +9,7 @@ pub(super) mod in_sentinel_conf {
 
 pub(super) mod in_server {
 
-    #[deprecated = "moved to `config::server::shutdown`"]
+    #[deprecated = "moved to `base::config::server::shutdown`"]
     pub mod ending {
         pub use crate::base::config::server::shutdown::{
             ShutdownConfig as EndingConfig, ShutdownOptions as Words,

@@ -1,5 +1,5 @@
 //! Splits one line of a `redis.conf` or `sentinel.conf`. Lines and words are in the form of
-//! `stdx::byte_text`, because comments and passwords need not be UTF-8.
+//! `base::stdx::byte_text`, because comments and passwords need not be UTF-8.
 
 use crate::base::stdx::byte_text;
 use crate::base::stdx::split_args::split_words;

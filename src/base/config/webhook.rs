@@ -49,7 +49,7 @@ pub struct WebhookConfig {
     /// File with the URL, for services where the URL is a secret (Slack, Teams, Discord, Telegram).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url_file: Option<PathBuf>,
-    /// A row of `alerts::FORMATS`.
+    /// A row of `monitoring::alerts::FORMATS`.
     #[serde(default = "defaults::webhook_format")]
     pub format: String,
     /// Event names, with `*` and `?` wildcards. If empty, `severity` selects the events.

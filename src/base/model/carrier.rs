@@ -35,9 +35,9 @@ pub(crate) enum StateRecord<'a> {
     ScanOrder(ScanOrder),
     /// Tells a replica that missed the marker of this restore that its data follows the marker.
     Restored(RestoreId),
-    /// A session of the transparent proxy. `server/completion` defines the payload.
+    /// A session of the transparent proxy. `server/proxied/records` defines the payload.
     Completion(&'a [u8]),
-    /// Part of the message history. `server/messages` defines the payload.
+    /// Part of the message history. `server/proxied/messages` defines the payload.
     Messages(&'a [u8]),
 }
 

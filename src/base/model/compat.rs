@@ -2,7 +2,7 @@
 
 #![allow(deprecated)]
 
-#[deprecated = "moved to `model::lease`"]
+#[deprecated = "moved to `base::model::lease`"]
 pub mod vouching {
     pub use crate::base::model::lease::{
         ack_validity as of_replicas, allows_on_demand_lease as may_be_on_call,

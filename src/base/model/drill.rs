@@ -272,12 +272,12 @@ impl Scorecard {
 /// The drill section of a status snapshot.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct DrillsStatus {
-    #[serde(default, deserialize_with = "crate::model::reply::or_default")]
+    #[serde(default, deserialize_with = "crate::base::model::reply::or_default")]
     pub running: Option<DrillRun>,
-    #[serde(deserialize_with = "crate::model::reply::known_items")]
+    #[serde(deserialize_with = "crate::base::model::reply::known_items")]
     pub scheduled: Vec<DrillSchedule>,
     /// Oldest first; the whole scorecard is `SENTINEL DRILL REPORT id`.
-    #[serde(deserialize_with = "crate::model::reply::known_items")]
+    #[serde(deserialize_with = "crate::base::model::reply::known_items")]
     pub results: Vec<DrillResult>,
 }
 

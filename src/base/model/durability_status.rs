@@ -10,15 +10,15 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 pub struct DurabilityStatus {
     /// The mode in force.
-    #[serde(deserialize_with = "crate::model::reply::or_default")]
+    #[serde(deserialize_with = "crate::base::model::reply::or_default")]
     pub mode: Durability,
     /// The configured mode.
-    #[serde(deserialize_with = "crate::model::reply::or_default")]
+    #[serde(deserialize_with = "crate::base::model::reply::or_default")]
     pub wanted: Durability,
     /// Why `wanted` is not in force or, if it is, why a replica is excluded from it. `None` while a change is
     /// only in progress.
     pub refusal: Option<String>,
-    #[serde(deserialize_with = "crate::model::reply::or_default")]
+    #[serde(deserialize_with = "crate::base::model::reply::or_default")]
     pub when_degraded: WhenDegraded,
     /// The group is synchronous, and its sync set has fewer members than the sync quorum.
     pub degraded: bool,

@@ -59,6 +59,10 @@ messages! {
     NoSuchWebhook { name, known } = "ERR No webhook '{name}'"
         " in this sentinel's configuration; configured: {known}";
     NoSuchSentinel { id, known } = "there is no sentinel {id};" " the fleet is {known}";
+    IdUsedBefore { id, next } = "the id {id} was used before"
+        ", and ids are never reused; the next free one is {next}";
+    OnlyShard { shard, cluster, force } = "ERR '{shard}' is the only shard of '{cluster}'"
+        "; add {force} to remove it and the cluster";
     DuplicateShard { shard } = "ERR the shard '{shard}' is listed twice" "; list it once";
     SlotsOverlap { slots, shard } = "ERR slots {slots} of '{shard}' overlap those of another shard"
         "; give each slot to one shard";

@@ -56,7 +56,7 @@ pub struct FileReport {
     pub path: String,
     /// The file was edited and no longer loads. The other fields describe its last valid content.
     pub invalid: bool,
-    #[serde(deserialize_with = "crate::model::reply::known_items")]
+    #[serde(deserialize_with = "crate::base::model::reply::known_items")]
     pub differences: Vec<Difference>,
     /// Further groups may differ.
     pub truncated: bool,

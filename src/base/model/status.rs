@@ -214,6 +214,11 @@ pub struct GroupStatus {
 }
 
 impl GroupStatus {
+    /// The master, then the replicas.
+    pub(crate) fn servers(&self) -> impl Iterator<Item = &InstanceStatus> {
+        std::iter::once(&self.master).chain(&self.replicas)
+    }
+
     /// Why the committed master is not serving clients, as far as this sentinel knows. `None` if it is
     /// serving.
     pub fn why_not_served(&self) -> Option<&'static str> {

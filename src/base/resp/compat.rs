@@ -2,7 +2,7 @@
 
 #![allow(deprecated)]
 
-#[deprecated = "moved to `resp::peek`"]
+#[deprecated = "moved to `base::resp::peek`"]
 pub mod glance {
     pub use crate::base::resp::peek::first_args as first_words;
 }

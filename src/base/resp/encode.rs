@@ -246,7 +246,7 @@ pub fn command(out: &mut Vec<u8>, argv: &[impl AsRef<[u8]>]) {
 }
 
 /// The arguments of AUTH, or of the `name` that it was renamed to. `user` and `password` are in the form of
-/// `stdx::byte_text`.
+/// `base::stdx::byte_text`.
 pub(crate) fn auth_command(name: &str, user: Option<&str>, password: &str) -> Vec<Vec<u8>> {
     let words = [name].into_iter().chain(user).chain([password]);
     words.map(|word| crate::base::stdx::byte_text::decode(word).into_owned()).collect()

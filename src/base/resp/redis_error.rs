@@ -1,5 +1,5 @@
 //! Recognizes the error replies of Redis, Valkey and Redis Sentinel, which Vedette sends too. Many have only the
-//! code `ERR`, so their text has to be matched. Vedette's own texts are in `model::message`.
+//! code `ERR`, so their text has to be matched. Vedette's own texts are in `base::model::message`.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RedisError {

@@ -1,5 +1,5 @@
 //! The part of a command row that dispatch reads for every request: name, arity, flags and fixed key positions.
-//! `resp::command` defines the whole row.
+//! `base::resp::command` defines the whole row.
 
 /// The number of arguments, including the command name, as in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@
 #[deprecated = "use the name that this alias refers to"]
 pub use crate::base::session::{GateDecision as Passage, PortCallbacks as PortFacts};
 
-#[deprecated = "moved to `session::auth_throttle`"]
+#[deprecated = "moved to `base::session::auth_throttle`"]
 pub mod guesses {
     pub use crate::base::session::auth_throttle::{AuthThrottle as Guesses, BURST};
 }

@@ -2,7 +2,7 @@
 
 #![allow(deprecated)]
 
-#[deprecated = "moved to `stdx::split_args`"]
+#[deprecated = "moved to `base::stdx::split_args`"]
 pub mod words {
     pub use crate::base::stdx::split_args::{quote, split_words};
 }

@@ -118,7 +118,7 @@ fn add(to: &SentinelOptions, options: &AddOptions, json: bool) -> Result<(), Fai
     change::check_quorum(&assignments, voters)?;
     let is_new = match find_group(&status, name) {
         // Repeating the command is not an error, even after a failover.
-        Ok(group) if render::instances(group).any(|server| server.address == *address) => false,
+        Ok(group) if group.servers().any(|server| server.address == *address) => false,
         Ok(group) => {
             let master = &group.master.address;
             return Err(Failure::usage(format!("the group {name} already exists, with master {master}")));
@@ -208,7 +208,7 @@ fn remove(to: &SentinelOptions, name: &str, is_confirmed: bool, json: bool) -> R
              cluster remove-shard {cluster} {name}"
         )));
     }
-    let servers: Vec<String> = render::instances(group).map(|server| server.address.to_string()).collect();
+    let servers: Vec<String> = group.servers().map(|server| server.address.to_string()).collect();
     if !is_confirmed {
         eprintln!(
             "Clients will no longer find {name} through the sentinels, and it will not fail over. Its servers keep \

@@ -5,7 +5,6 @@ use crate::base::model::problems::{Problem, is_cluster_healthy};
 use crate::base::model::software::Software;
 use crate::base::model::status::Status;
 use crate::client::fleet::find_cluster;
-use crate::client::output::render::instances;
 use crate::client::output::{cluster as render, summary, wrap};
 use crate::client::sentinel::client::Client;
 use crate::client::{Failure, SentinelOptions, print, print_json};
@@ -22,7 +21,7 @@ struct Report<'a> {
 }
 
 fn report<'a>(cluster: &'a ClusterStatus, fleet: &'a Status) -> Report<'a> {
-    let servers = render::groups(cluster, fleet).flat_map(instances);
+    let servers = render::groups(cluster, fleet).flat_map(|group| group.servers());
     let software = servers
         .filter_map(|server| Some((server.address.to_string(), server.stats.as_ref()?.software.as_ref()?)));
     Report { cluster, problems: render::problems_of(cluster, fleet), software: software.collect() }

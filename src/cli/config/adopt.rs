@@ -8,7 +8,6 @@ use crate::base::stdx::text::one_line;
 use crate::client::data::access::ServerAccessOptions;
 use crate::client::data::connection::Connection;
 use crate::client::fleet::{FleetClient, list};
-use crate::client::output::render;
 use crate::client::{Failure, SentinelOptions, confirm, print_result};
 use std::collections::BTreeSet;
 
@@ -38,8 +37,7 @@ pub(crate) fn run(
     let Options { name, from, dry_run, .. } = options;
     let dataset = data::find(session, name)?;
     let groups = || dataset.shards.iter().map(|shard| &shard.group);
-    let Some(group) = groups().find(|group| render::instances(group).any(|server| server.address == *from))
-    else {
+    let Some(group) = groups().find(|group| group.servers().any(|server| server.address == *from)) else {
         return Err(unchanged(format!("{from} is not a server of {name}; vedette status lists them")));
     };
     let access = options.access.load(to)?;
@@ -48,7 +46,7 @@ pub(crate) fn run(
         return Err(unchanged(format!("{from} has share-users no; change that, or choose another server")));
     };
     let (mut deleted, mut pending, mut opted_out) = (BTreeSet::new(), Vec::new(), Vec::new());
-    for server in groups().flat_map(render::instances).filter(|server| server.address != *from) {
+    for server in groups().flat_map(|group| group.servers()).filter(|server| server.address != *from) {
         if !server.reachable {
             pending.push(&server.address);
         } else if let Some(theirs) = shareable_users(&mut Connection::new(&server.address, &access))? {

@@ -232,7 +232,7 @@ fn await_servers(
                 let is_loading = |it: &InstanceStatus| {
                     it.stats.as_ref().is_none_or(|it| it.persistence.loading == Some(true))
                 };
-                let servers = dataset.shards.iter().flat_map(|shard| render::instances(&shard.group));
+                let servers = dataset.shards.iter().flat_map(|shard| shard.group.servers());
                 let checked = servers.filter(|server| server.reachable && !is_loading(server));
                 return Ok((unapplied, checked.map(|server| server.address.clone()).collect()));
             }

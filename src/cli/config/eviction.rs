@@ -2,7 +2,6 @@
 
 use crate::base::model::server_stats::ServerStats;
 use crate::client::dataset::Dataset;
-use crate::client::output::render;
 use crate::client::{Failure, confirm};
 use crate::monitoring::status::usage::size;
 use std::collections::BTreeMap;
@@ -95,7 +94,7 @@ pub(crate) fn check(
     let mut total = 0_u64;
     for shard in &dataset.shards {
         // Replicas count too, because any of them may become the master.
-        let evictions = render::instances(&shard.group).filter_map(|server| {
+        let evictions = shard.group.servers().filter_map(|server| {
             Some((&server.address, Eviction::predict(server.stats.as_deref()?, shared, new)?))
         });
         let Some((address, eviction)) = evictions.max_by_key(|(_, eviction)| eviction.bytes()) else {

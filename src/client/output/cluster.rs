@@ -6,6 +6,7 @@ use crate::base::model::cluster::status::{
     ClusterStatus, MoveState, MoveStatus, Plan, RebalanceMode, ShardStatus,
 };
 use crate::base::model::cluster::{SLOT_COUNT, Slot, SlotSet};
+use crate::base::model::message::Message;
 use crate::base::model::problems::{self, Problem};
 use crate::base::model::status::{GroupStatus, Status};
 use crate::monitoring::status::durability;
@@ -231,11 +232,14 @@ pub(crate) fn warnings(warnings: &[String]) -> String {
 
 /// Replaces the `SENTINEL CLUSTER` commands in a sentinel's advice with those of the command line.
 pub(crate) fn with_shell_commands(advice: &str) -> String {
+    if let Some(Message::OnlyShard { shard, cluster, .. }) = Message::parse(advice) {
+        return Message::OnlyShard { shard, cluster, force: "--force" }.to_string();
+    }
     let mut parts = advice.split("SENTINEL CLUSTER ");
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let (subcommand, rest) = part.split_at(part.find(' ').unwrap_or(part.len()));
         text.push_str(&format!("vedette cluster {}{rest}", subcommand.to_ascii_lowercase()));
     }
-    text.replace("; add FORCE ", "; add --force ")
+    text
 }

@@ -2,7 +2,7 @@
 //! would not fit on a terminal.
 
 use super::cluster::{headline, move_state, move_title, ranges, slot_bar};
-use super::render::{instances, worst_first};
+use super::render::worst_first;
 use super::screen::ProcessLine;
 use crate::base::model::status::{GroupStatus, Status};
 use crate::monitoring::status::durability;
@@ -49,7 +49,7 @@ pub(super) fn lines(
 
 /// `master 6379 pid 100  replicas 6380 pid 101  6381 down`
 fn servers(group: &GroupStatus, processes: &[ProcessLine]) -> Line<'static> {
-    let spans = instances(group).enumerate().map(|(index, server)| {
+    let spans = group.servers().enumerate().map(|(index, server)| {
         let role = ["         master ", "replicas "].get(index).unwrap_or(&"");
         let address = server.address.to_string();
         let pid = processes.iter().find(|process| process.address == address).and_then(|process| process.pid);

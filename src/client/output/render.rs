@@ -104,7 +104,7 @@ fn group_details(group: &GroupStatus, status: &Status, problems: &GroupProblems<
         text.push_str(&format!("  {line}\n"));
     }
     let mut table = table(&INSTANCE_COLUMNS);
-    for instance in instances(group) {
+    for instance in group.servers() {
         table.add_row(instance_row(group, instance));
     }
     text.push_str(&indent(&table));
@@ -118,7 +118,7 @@ fn group_details(group: &GroupStatus, status: &Status, problems: &GroupProblems<
 /// One line per version. If there are several, as during an upgrade, each names its first servers.
 pub(super) fn server_versions<'a>(groups: impl IntoIterator<Item = &'a GroupStatus>) -> String {
     let mut by_version = BTreeMap::<String, Vec<String>>::new();
-    for server in groups.into_iter().flat_map(instances) {
+    for server in groups.into_iter().flat_map(GroupStatus::servers) {
         let software = server.stats.as_ref().and_then(|stats| stats.software.as_ref());
         let version = software.map_or("version unknown".to_owned(), ToString::to_string);
         by_version.entry(version).or_default().push(server.address.to_string());
@@ -207,10 +207,6 @@ pub(super) fn headline(group: &GroupStatus, problems: &GroupProblems<'_>) -> Str
         line.push_str(&format!("  failover: {} ({})", failover.phase, failover.cause));
     }
     line
-}
-
-pub(crate) fn instances(group: &GroupStatus) -> impl Iterator<Item = &InstanceStatus> {
-    std::iter::once(&group.master).chain(&group.replicas)
 }
 
 /// One cell per column of [`INSTANCE_COLUMNS`].

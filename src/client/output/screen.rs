@@ -187,9 +187,9 @@ fn draw_groups(frame: &mut Frame, mut free: Rect, groups: &[&GroupStatus], by_gr
         let colour = problems::colour(by_group.severity(&group.name));
         let header = Row::new(render::INSTANCE_COLUMNS).style(dim());
         let cells: Vec<[String; 7]> =
-            render::instances(group).map(|instance| render::instance_row(group, instance)).collect();
+            group.servers().map(|instance| render::instance_row(group, instance)).collect();
         let widths = widths(&render::INSTANCE_COLUMNS, &cells, area.width);
-        let rows = render::instances(group).zip(cells).map(|(instance, cells)| {
+        let rows = group.servers().zip(cells).map(|(instance, cells)| {
             let style =
                 match (instance.sdown || !instance.reachable, instance.address == group.master.address) {
                     (true, _) => Style::new().fg(Color::Red),

@@ -1,4 +1,4 @@
-//! Sends alerts: runs `alerts::delivery` with a real clock, RNG and HTTP client.
+//! Sends alerts: runs `monitoring::alerts::delivery` with a real clock, RNG and HTTP client.
 //!
 //! The sentinel loop must pass in, in this order:
 //! 1. every `Action::Emit`, even if replayed or owned by another node: [`AlertSender::event`];

@@ -1,7 +1,7 @@
 //! HTTP client setup for configured webhooks and hooks.
 //!
-//! Connections go only to addresses that passed the `alerts::destination_guard` check: there is no second DNS
-//! lookup, no redirect and no proxy from the environment. A configured proxy resolves the receiver's name
+//! Connections go only to addresses that passed the `monitoring::alerts::destination_guard` check: there is no
+//! second DNS lookup, no redirect and no proxy from the environment. A configured proxy resolves the receiver's name
 //! itself, so in that case the check can only run before the request. Error messages never contain the URL,
 //! which may be a secret.
 

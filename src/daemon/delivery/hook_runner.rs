@@ -1,7 +1,7 @@
 //! Runs scripts and hooks as child processes or HTTP requests, driven by the hook job queue.
 //!
 //! Each child gets its own process group, which is killed on timeout. The child is always reaped. Requests
-//! follow the webhook address rules (`alerts::destination_guard`): no redirects, no proxy, no second DNS
+//! follow the webhook address rules (`monitoring::alerts::destination_guard`): no redirects, no proxy, no second DNS
 //! lookup. No call blocks the sentinel loop.
 
 use super::guarded_http::{self, GuardedClient};

@@ -74,32 +74,11 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     // Lock before loading, because loading cleans up files that look like leftovers.
     let claims = Arc::new(Claims::new(&logger));
     claims.take(&config).map_err(|(_, why)| ServerError(why))?;
-    machine::raise_descriptor_limit(&mut config, &logger);
-    memory_meter::share_pages_between_threads();
-    if config.stock.huge_pages_disabled {
-        machine::disable_huge_pages(&logger);
-    }
-    let pid_file =
-        config.stock.pidfile.as_ref().map(|path| PidFile::write(config.dir.join(path))).transpose();
-    let _pid_file = pid_file.unwrap_or_else(|why| {
-        warn!(logger, "{why}");
-        None
-    });
-    if let Err(why) = machine::set_oom_score(&config.stock.oom, config.replicaof.is_some()) {
-        warn!(logger, "oom-score-adj: {why}");
-    }
+    let _pid_file = prepare_process(&mut config, &logger);
     let credentials = Arc::new(Credentials::read(&mut config, &logger).map_err(ServerError)?);
     let refused = |error: listener::BindError| ServerError(error.to_string());
     let tls_listeners = Kind::Tls.bind(&config, &logger).map_err(refused)?;
-    let unix = config.unix.path.as_ref().map(|path| {
-        unix::bind_for_group(
-            &config.dir.join(path),
-            config.unix.mode,
-            config.unix.group.as_deref(),
-            config.tcp_backlog,
-        )
-    });
-    let unix = unix.transpose().map_err(ServerError)?;
+    let unix = bind_unix_socket(&config)?;
     // Port 0 disables plain TCP if there is another listener; otherwise it selects a free port.
     let has_other_listener = config.tls_port != 0 || unix.is_some();
     let listeners = match config.port {
@@ -194,6 +173,33 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     // A hung file access or DNS lookup must not delay the exit.
     runtime.shutdown_background();
     ended
+}
+
+/// Applies the settings of the process itself, and writes its PID file.
+fn prepare_process(config: &mut ServerConfig, logger: &Logger) -> Option<PidFile> {
+    machine::raise_descriptor_limit(config, logger);
+    memory_meter::share_pages_between_threads();
+    if config.stock.huge_pages_disabled {
+        machine::disable_huge_pages(logger);
+    }
+    let pid_file =
+        config.stock.pidfile.as_ref().map(|path| PidFile::write(config.dir.join(path))).transpose();
+    let pid_file = pid_file.unwrap_or_else(|why| {
+        warn!(logger, "{why}");
+        None
+    });
+    if let Err(why) = machine::set_oom_score(&config.stock.oom, config.replicaof.is_some()) {
+        warn!(logger, "oom-score-adj: {why}");
+    }
+    pid_file
+}
+
+fn bind_unix_socket(config: &ServerConfig) -> Result<Option<unix::Bound>, ServerError> {
+    let Some(path) = &config.unix.path else { return Ok(None) };
+    let (mode, group) = (config.unix.mode, config.unix.group.as_deref());
+    unix::bind_for_group(&config.dir.join(path), mode, group, config.tcp_backlog)
+        .map(Some)
+        .map_err(ServerError)
 }
 
 /// The server loop: handles due inputs, executes the resulting actions, then sleeps.

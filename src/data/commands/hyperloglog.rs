@@ -1,4 +1,4 @@
-//! HyperLogLog commands. The encoding is in `store::hyperloglog`. Other commands see the value as a string.
+//! HyperLogLog commands. The encoding is in `data::store::hyperloglog`. Other commands see the value as a string.
 
 use super::args::{is, owned};
 use super::notify::{Events, Notify, class};

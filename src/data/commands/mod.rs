@@ -1,5 +1,5 @@
 //! Data commands. A handler takes `(ctx, argv, reply)` and records its side effects in `Effects`. Each
-//! command family has one module, which ends with its command table rows (see `resp::command`). Handlers do
+//! command family has one module, which ends with its command table rows (see `base::resp::command`). Handlers do
 //! not depend on connections, replication roles or files.
 
 mod access;

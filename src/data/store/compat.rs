@@ -5,7 +5,7 @@
 #[deprecated = "use the name that this alias refers to"]
 pub use crate::data::store::{ElementBytes as Word, PlaceHint as Seen};
 
-#[deprecated = "moved to `store::cow`"]
+#[deprecated = "moved to `data::store::cow`"]
 pub mod loan {
     pub use crate::data::store::cow::{CowCell as Lendable, CowView as Loan, Retained};
 }

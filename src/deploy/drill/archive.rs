@@ -4,7 +4,6 @@
 //! is given to `vedette restore`, and compared with a backup of the restored fleet.
 
 use super::fleet::{Fleet, FleetDir, TRIES, ready};
-use super::progress::note;
 use super::{could_not_run, report};
 use crate::archive::io::options::{IdentityOptions, LocationParser};
 use crate::archive::io::read::{Moment, Source};
@@ -15,7 +14,7 @@ use crate::base::model::drill::Verdict;
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
 use crate::client::output::summary::counted;
-use crate::client::progress::{Progress, warn};
+use crate::client::progress::{Progress, note, warn};
 use crate::client::{Failure, duration, print, print_json};
 use crate::data::backup::{self, DataDigest, Snapshot};
 use crate::deploy::local_fleet::plan::{self, CLUSTER, ClusterSpec, FleetSpec, GROUP, Plan};

@@ -7,6 +7,7 @@ use super::{FleetOptions, progress};
 use crate::base::model::Address;
 use crate::base::model::drill::{Scenario, Scorecard, Verdict};
 use crate::client::Failure;
+use crate::client::progress::note;
 use crate::deploy::local_fleet::plan::{self, ClusterSpec, FleetSpec, GROUP, Node, Plan};
 use crate::deploy::local_fleet::proxy as transparent;
 use crate::deploy::local_fleet::supervisor::{ProcessEvent, ProcessEventKind, Supervisor};
@@ -75,7 +76,7 @@ async fn run_with_retries(
             break;
         }
         let next = if attempt < TRIES { "; trying again with a new fleet" } else { "" };
-        progress::note(&format!("{}: {why}{next}", drill.scenario.name()));
+        note(&format!("{}: {why}{next}", drill.scenario.name()));
     }
     Scorecard::aborted(GROUP, drill.scenario, drill.id, &why).into()
 }
@@ -256,10 +257,10 @@ impl FleetDir {
             return;
         }
         if !succeeded {
-            progress::note("pass --dir DIR to keep the logs of a drill");
+            note("pass --dir DIR to keep the logs of a drill");
         }
         if let Err(error) = std::fs::remove_dir_all(&self.dir) {
-            progress::note(&format!("cannot remove {}: {error}", self.dir.display()));
+            note(&format!("cannot remove {}: {error}", self.dir.display()));
         }
     }
 }

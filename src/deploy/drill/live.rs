@@ -1,14 +1,15 @@
 //! Drills on a live fleet. The CLI requests the drill, the leader runs it, and the CLI polls until the
 //! scorecard is ready.
 
+use super::DrillOptions;
 use super::sentinels::Sentinels;
-use super::{DrillOptions, progress};
 use crate::base::model::drill::{Scenario, Scorecard};
 use crate::base::model::message::Message;
 use crate::base::model::status::Status;
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
 use crate::client::output::events::{self, EventCursor};
+use crate::client::progress;
 use crate::client::sentinel::client::Client;
 use crate::client::{Failure, SentinelOptions, print, print_json};
 use crate::ops::drill::scoring::figure;

@@ -2,7 +2,7 @@
 //! of the release that installed the fleet carry over. Only identities, addresses and the settings of single
 //! servers change.
 
-use super::fleet::{State, servers};
+use super::fleet::State;
 use super::placement::Server;
 use super::server_settings::{self, ANNOUNCE_IP, Choice, OldServer, Template};
 use super::source::{self, INSTALLED, Source};
@@ -267,7 +267,7 @@ impl NewHost<'_> {
             return;
         };
         let mut addresses = Vec::from_iter(
-            servers(group).map(|server| server.address.clone()).filter(|address| self.remains(address)),
+            group.servers().map(|server| server.address.clone()).filter(|address| self.remains(address)),
         );
         for server in self.servers.iter().filter(|server| server.group.name == group.name) {
             let address = self.host.with_port(server.port);
@@ -294,7 +294,7 @@ impl NewHost<'_> {
         let Server { group, port } = server;
         let (mut config, _) = self.server_template(server)?;
         let master =
-            servers(group).map(|server| &server.address).find(|address| address.host != self.host.as_str());
+            group.servers().map(|server| &server.address).find(|address| address.host != self.host.as_str());
         let port_key = if config.get("port") == Some("0") { "tls-port" } else { "port" };
         let lines = [
             (port_key, Some(port.to_string())),
@@ -342,8 +342,10 @@ impl NewHost<'_> {
         let source = self.source_host()?;
         // The folder of a host that has not joined yet, or has left, can only be matched by port.
         let is_member = self.state.hosts().contains(source.as_str());
-        let mut addresses =
-            std::iter::once(server.group).chain(shards).flat_map(servers).map(|server| &server.address);
+        let mut addresses = std::iter::once(server.group)
+            .chain(shards)
+            .flat_map(|group| group.servers())
+            .map(|server| &server.address);
         let found = addresses.find(|address| {
             (!is_member || address.host == source) && self.source.servers().any(|port| port == address.port)
         });

@@ -166,13 +166,13 @@ impl State {
     }
 
     pub(super) fn servers_on(&self, host: &str) -> Vec<(&GroupStatus, &InstanceStatus)> {
-        let all = self.groups().flat_map(|group| servers(group).map(move |server| (group, server)));
+        let all = self.groups().flat_map(|group| group.servers().map(move |server| (group, server)));
         all.filter(|(_, server)| server.address.host == host).collect()
     }
 
     /// The hosts with a sentinel or a data server.
     pub(super) fn hosts(&self) -> BTreeSet<&str> {
-        let servers = self.groups().flat_map(servers).map(|server| &server.address);
+        let servers = self.groups().flat_map(GroupStatus::servers).map(|server| &server.address);
         servers
             .chain(self.sentinels.iter().map(|peer| &peer.address))
             .map(|address| address.host.as_str())
@@ -194,10 +194,6 @@ impl State {
             fleet::list(self.hosts().into_iter())
         )))
     }
-}
-
-pub(super) fn servers(group: &GroupStatus) -> impl Iterator<Item = &InstanceStatus> {
-    std::iter::once(&group.master).chain(&group.replicas)
 }
 
 pub(super) fn is_in_sync(replica: &InstanceStatus) -> bool {

@@ -113,17 +113,15 @@ fn attach(fleet: &Fleet, state: &State, name: &str, address: &Address) -> Progre
         Ok(info) => info,
         Err(error) => return Progress::Waiting(error.problem),
     };
-    let port = master.port.to_string();
-    let follows_master = info.text("master_host") == master.host && info.text("master_port") == port;
     // The master may have changed since the folder was written, and sentinels discover only its direct replicas.
     if known.is_none()
         && master != address
-        && !follows_master
-        && let Err(error) = connection.call(&["REPLICAOF", &master.host, &port])
+        && !info.follows(master)
+        && let Err(error) = connection.call(&["REPLICAOF", &master.host, &master.port.to_string()])
     {
         return Progress::Waiting(error.problem);
     }
-    if info.number("master_sync_in_progress") > 0 || info.number("loading") > 0 {
+    if info.replication().is_syncing || info.number("loading") > 0 {
         return Progress::Syncing(format!("{address} is copying the data of {name}"));
     }
     Progress::Waiting(format!(

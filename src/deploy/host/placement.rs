@@ -1,6 +1,6 @@
 //! Chooses the data servers of a new host.
 
-use super::fleet::{State, servers};
+use super::fleet::State;
 use crate::base::model::status::GroupStatus;
 use crate::client::Failure;
 use crate::client::dataset::find_group;
@@ -25,7 +25,7 @@ pub(super) fn for_addition<'a>(state: &'a State, names: &[String]) -> Result<Vec
 pub(super) fn for_replacement<'a>(state: &'a State, old: &Host) -> Vec<Server<'a>> {
     let known = state.servers_on(old.as_str());
     if known.is_empty() {
-        let is_short = |server: &Server| servers(server.group).count() < SERVERS_PER_SHARD;
+        let is_short = |server: &Server| server.group.servers().count() < SERVERS_PER_SHARD;
         return smallest_groups(state).into_iter().filter(is_short).collect();
     }
     known.into_iter().map(|(group, server)| Server { group, port: server.address.port }).collect()
@@ -35,7 +35,7 @@ pub(super) fn for_replacement<'a>(state: &'a State, old: &Host) -> Vec<Server<'a
 fn smallest_groups(state: &State) -> Vec<Server<'_>> {
     let hosts = || state.sentinels.iter().map(|peer| peer.address.host.as_str());
     let is_hosted = |group: &&GroupStatus| {
-        servers(group).any(|server| server.bundled && hosts().any(|host| host == server.address.host))
+        group.servers().any(|server| server.bundled && hosts().any(|host| host == server.address.host))
     };
     let mut groups = Vec::from_iter(state.groups().filter(is_hosted));
     groups.sort_by_key(|group| group.replicas.len());
@@ -46,7 +46,7 @@ fn smallest_groups(state: &State) -> Vec<Server<'_>> {
 /// Each server gets the port of its group, or the next free one.
 fn assign_ports(mut groups: Vec<&GroupStatus>) -> Vec<Server<'_>> {
     let port_of =
-        |group: &GroupStatus| servers(group).fold(u16::MAX, |port, server| port.min(server.address.port));
+        |group: &GroupStatus| group.servers().fold(u16::MAX, |port, server| port.min(server.address.port));
     groups.sort_by_key(|group| (port_of(group), group.name.clone()));
     groups.dedup_by_key(|group| group.name.clone());
     let mut placed: Vec<Server> = Vec::new();

@@ -2,7 +2,7 @@
 
 use super::HostOptions;
 use super::files::{NewHost, TlsOptions};
-use super::fleet::{Fleet, State, servers};
+use super::fleet::{Fleet, State};
 use super::placement::{self, Server};
 use super::server_settings::{Choice, OldServer};
 use super::source::Source;
@@ -133,7 +133,7 @@ impl<'a> Preparation<'a> {
         let files = if runs_there { Some(&self.source) } else { folder.as_ref() };
         let found = added.iter().map(|Server { group, port }| {
             let address = old.with_port(*port);
-            let status = servers(group).find(|server| server.address == address);
+            let status = group.servers().find(|server| server.address == address);
             (*port, OldServer::find(address, status, files, &self.fleet))
         });
         Ok(found.collect())
@@ -175,7 +175,7 @@ impl<'a> Preparation<'a> {
     fn raised_sync_quorums(&self, added: &[Server]) -> Result<BTreeMap<String, usize>, Failure> {
         let fixed = self.fleet.numbers("sync-quorum")?;
         let raised = added.iter().filter_map(|Server { group, .. }| {
-            let wait = servers(group).filter(|server| server.reachable).count().div_ceil(2);
+            let wait = group.servers().filter(|server| server.reachable).count().div_ceil(2);
             let is_raised =
                 group.durability.is_async() && !fixed.contains_key(&group.name) && wait > group.sync_quorum;
             is_raised.then(|| (group.name.clone(), wait))

@@ -1,6 +1,6 @@
 //! Takes a host out of the fleet. A server is stopped only while the rest of its group can confirm writes.
 
-use super::fleet::{Fleet, Progress, State, is_in_sync, note, servers};
+use super::fleet::{Fleet, Progress, State, is_in_sync, note};
 use super::source::Source;
 use super::{HostOptions, voters};
 use crate::base::model::Address;
@@ -69,7 +69,7 @@ fn check_remainder(fleet: &Fleet, state: &State, host: &Host, force: bool) -> Re
     let sync_quorums = fleet.numbers("sync-quorum")?;
     for (group, _) in state.servers_on(host.as_str()) {
         let name = &group.name;
-        let left = servers(group).filter(|server| server.address.host != host.as_str()).count();
+        let left = group.servers().filter(|server| server.address.host != host.as_str()).count();
         require(left, SERVERS_PER_SHARD, &format!("servers of {name}"))?;
         if sync_quorums.get(name).is_some_and(|quorum| *quorum >= left) {
             return Err(Failure::usage(format!(
@@ -129,7 +129,7 @@ fn retire_server(
     let (mut attempts, mut is_stopped) = (0, false);
     fleet.step(|fleet, state| {
         let Some(group) = state.group(name) else { return Ok(Progress::Done) };
-        let Some(server) = servers(group).find(|server| server.address == *address) else {
+        let Some(server) = group.servers().find(|server| server.address == *address) else {
             return Ok(Progress::Done);
         };
         if let Some(reason) = obstacle(group, &address.host, replicas_needed) {

@@ -155,7 +155,7 @@ fn list(dir: &Path) -> Result<Vec<String>, Failure> {
     Ok(names)
 }
 
-/// The text, in the form of `stdx::byte_text`.
+/// The text, in the form of `base::stdx::byte_text`.
 pub(super) fn read(path: &Path) -> Result<String, Failure> {
     text_file::read_bytes(path, FILE_BYTES_MAX).map_err(|error| unreadable(path, &error))
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 struct File {
     /// Relative to the folder.
     path: String,
-    /// In the form of `stdx::byte_text`, because a copied password need not be UTF-8.
+    /// In the form of `base::stdx::byte_text`, because a copied password need not be UTF-8.
     text: String,
     mode: u32,
 }

@@ -1,4 +1,4 @@
-//! `vedette init`, `certs` and `host`: write the files that each host of a fleet needs.
+//! `vedette init` and `certs`: write the files that each host of a fleet needs.
 //!
 //! No command logs in to a host. The generated `install` script does the work there.
 

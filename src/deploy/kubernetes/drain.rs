@@ -3,7 +3,6 @@
 use super::layout::{Group, Layout};
 use crate::base::model::status::{GroupStatus, InstanceStatus, PeerStatus, Status};
 use crate::base::stdx::tally::majority;
-use crate::client::output::render::instances;
 
 const PAUSE_REASON: &str = "scale-down";
 
@@ -65,7 +64,8 @@ fn remove_sentinel(layout: &Layout, status: &Status) -> Option<Step> {
 fn drain_server(layout: &Layout, group: &GroupStatus, kept: &Group) -> Option<Step> {
     let name = &group.name;
     let is_surplus = |server: &InstanceStatus| layout.removes(&server.address.host);
-    instances(group)
+    group
+        .servers()
         .find(|server| is_surplus(server) && (server.reachable || server.address == group.master.address))?;
     let is_in_sync =
         |replica: &&InstanceStatus| !is_surplus(replica) && replica.reachable && replica.in_sync_set;

@@ -5,6 +5,7 @@ use super::files::{self, SENTINEL_FILE};
 use super::layout::{Group, Layout, Peer};
 use super::tls_step::{self, TlsStep};
 use super::{Logins, secrets};
+use crate::base::model::message::Message;
 use crate::base::model::status::{PeerStatus, Status};
 use crate::client::Failure;
 use crate::client::fleet::FleetClient;
@@ -43,7 +44,7 @@ pub(super) fn prepare(logins: &Logins) -> Result<(), Failure> {
         && let Ok(mut session) = job.session()
         && let Err(failure) =
             session.request(&["SENTINEL", "PEER", "ADD", &id.to_string(), &address.to_string()])
-        && failure.message.contains("never reused")
+        && matches!(session.last_refusal(), Some(Message::IdUsedBefore { .. }))
     {
         return Err(Failure::usage(format!("{}; list new ids in sentinel.ids", failure.message)));
     }

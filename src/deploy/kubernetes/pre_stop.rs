@@ -5,7 +5,7 @@ use super::PreStop;
 use crate::base::model::Address;
 use crate::base::model::status::PeerStatus;
 use crate::client::Failure;
-use crate::client::data::connection::{Connection, NodeInfo, in_parallel};
+use crate::client::data::connection::{Connection, in_parallel};
 use crate::client::sentinel::client::Client;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -68,7 +68,7 @@ pub(super) fn server(options: &PreStop) -> Result<(), Failure> {
             own.describe_refusal(&command, error)
         );
         // A replica that waited could be promoted. It stops at once instead, and a master waits for that.
-        if master_of(&own.info().map_err(Failure::new)?).is_none() {
+        if own.info().map_err(Failure::new)?.replication().master.is_none() {
             sleep(MASTER_DELAY.min(options.timeout));
         }
         return Ok(());
@@ -77,7 +77,7 @@ pub(super) fn server(options: &PreStop) -> Result<(), Failure> {
         let priority = Connection::new(address, &access).directive("replica-priority").ok()??;
         Some(priority == "0")
     };
-    let mut current_master = || master_of(&own.info().ok()?);
+    let mut current_master = || own.info().ok()?.replication().master;
     let master = current_master();
     // A master waits longer, so that its replicas can still ask it.
     sleep((if master.is_some() { START_DELAY } else { MASTER_DELAY }).min(options.timeout));
@@ -90,8 +90,4 @@ pub(super) fn server(options: &PreStop) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-fn master_of(info: &NodeInfo) -> Option<Address> {
-    Some(Address::new(info.text("master_host"), info.text("master_port").parse().ok()?))
 }

@@ -9,7 +9,6 @@ use crate::base::model::status::Status;
 use crate::base::resp::Reply;
 use crate::client::Failure;
 use crate::client::data::connection::Connection;
-use crate::client::output::render::instances;
 use crate::client::sentinel::client::Client;
 
 /// A client that connects for each request may have no connection at the moment of the check.
@@ -47,7 +46,7 @@ pub(super) fn check_daemons(layout: &Layout, status: &Status, logins: &Logins) -
         let reply = Client::connect_to(&target, &peer.address)?.call(&request)?;
         check_daemon(layout.tls_step, &peer.address, &reply)?;
     }
-    let servers = status.groups.iter().flat_map(instances);
+    let servers = status.groups.iter().flat_map(|group| group.servers());
     for server in servers.filter(|server| server.reachable && layout.is_pod(&server.address.host)) {
         let reply = Connection::new(&server.address, &access).call(&request);
         check_daemon(layout.tls_step, &server.address, &reply.map_err(|error| Failure::new(error.problem))?)?;

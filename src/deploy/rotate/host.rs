@@ -46,7 +46,7 @@ impl Host {
         self.dir.join(name)
     }
 
-    /// The text, in the form of `stdx::byte_text`.
+    /// The text, in the form of `base::stdx::byte_text`.
     pub(super) fn read(&self, name: &str) -> Result<String, Failure> {
         read(&self.path(name))
     }

@@ -63,8 +63,7 @@ pub(in crate::deploy) fn is_ready(plan: &Plan, status: &Status) -> bool {
             .any(|shard| shard.name == group.name && shard.replicas.len() == group.replicas.len())
     };
     let has_map = |group: &GroupStatus| {
-        let mut servers = std::iter::once(&group.master).chain(&group.replicas);
-        servers.all(|server| has_map(&server.address, cluster.revision).unwrap_or(false))
+        group.servers().all(|server| has_map(&server.address, cluster.revision).unwrap_or(false))
     };
     let is_current = |address: Address| {
         let own = Client::connect_plain(&address, PROBE_TIMEOUT).and_then(|mut client| client.status());

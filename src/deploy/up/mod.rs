@@ -14,7 +14,6 @@ use super::durability::DurabilityOptions;
 use crate::base::model::drill::Scenario;
 use crate::base::model::status::Status;
 use crate::base::model::{Address, problems};
-use crate::client::output::render;
 use crate::client::sentinel::client::Client;
 use crate::client::{Failure, print};
 use crate::deploy::local_fleet::plan::{ClusterSpec, FleetSpec, Node, Plan};
@@ -383,7 +382,7 @@ impl Running<'_> {
         let all_data = self.plan.groups().all(|(name, ports)| {
             let Some(group) = status.groups.iter().find(|group| group.name == name) else { return false };
             group.replicas.len() + 1 == ports.len()
-                && render::instances(group).all(|instance| instance.reachable && !instance.sdown)
+                && group.servers().all(|instance| instance.reachable && !instance.sdown)
                 && group.replicas.iter().all(|replica| replica.link_up == Some(true))
         });
         let all_peers = status.peers.iter().all(|peer| peer.connected || peer.id == status.node);

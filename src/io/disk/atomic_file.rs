@@ -1,5 +1,6 @@
 //! Atomic replacement of a small file. A reader sees the old or the new contents, even after a power failure.
 
+use super::pending_file::{PendingFile, directory_of, sync_directory_of, with_suffix};
 #[doc(hidden)]
 pub use crate::io::disk::compat::in_atomic_file::*;
 use std::fs::{self, File};
@@ -55,19 +56,15 @@ fn replace_with(
     mode: u32,
     set_metadata: impl Fn(&File) -> io::Result<()>,
 ) -> Replaced {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(temporary_suffix);
-    let temporary = Path::new(&temporary);
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     // Opened before anything changes, because the process may be out of file descriptors.
-    let directory = File::open(parent.unwrap_or(Path::new(".")))?;
-    let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(temporary)?;
-    let written = set_metadata(&file).and_then(|()| file.write_all(bytes)).and_then(|()| file.sync_all());
-    if let Err(error) = written.and_then(|()| fs::rename(temporary, path)) {
-        // The partial file may contain secrets.
-        let _ = fs::remove_file(temporary);
-        return Err(error);
-    }
+    let directory = File::open(directory_of(path))?;
+    let (mut file, mut pending) = PendingFile::create(
+        with_suffix(path, temporary_suffix),
+        File::options().write(true).create(true).truncate(true).mode(mode),
+    )?;
+    set_metadata(&file)?;
+    file.write_all(bytes)?;
+    pending.publish(&file, path)?;
     Ok(directory.sync_all())
 }
 
@@ -77,8 +74,7 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         result => result?,
     }
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+    sync_directory_of(path)
 }
 
 /// Returns the file's contents, or `None` if it does not exist. Fails if it is larger than `bytes_max`.

@@ -9,6 +9,7 @@ pub(crate) mod damaged;
 pub mod divergent;
 pub(crate) mod installation_file;
 pub(crate) mod map_file;
+pub(crate) mod pending_file;
 pub(crate) mod position_file;
 pub mod raft_log;
 mod role_file;

@@ -1,8 +1,9 @@
 //! Writes an RDB snapshot to a temporary file, syncs it, and renames it into place. A reader always sees a
 //! complete file, old or new.
 
+use super::pending_file::{PendingFile, sync_directory_of, with_suffix};
 use rustix::fs::{Advice, fadvise};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
@@ -16,19 +17,20 @@ const WRITEBACK_BYTES: usize = 1 << 20;
 pub struct SnapshotFile {
     file: File,
     unsynced: usize,
-    temporary: PathBuf,
+    pending: PendingFile,
     path: PathBuf,
 }
 
 impl SnapshotFile {
     /// Starts a new snapshot for `path`. Only one may be in progress per directory.
     pub fn create(path: &Path) -> io::Result<Self> {
-        let mut temporary = path.as_os_str().to_owned();
-        temporary.push(".part");
-        let temporary = PathBuf::from(temporary);
         // As in Redis, the umask controls read access: backups may run as another user in the group.
-        let file = File::create(&temporary)?;
-        Ok(SnapshotFile { file, unsynced: 0, temporary, path: path.to_owned() })
+        let (file, mut pending) = PendingFile::create(
+            with_suffix(path, ".part"),
+            File::options().write(true).create(true).truncate(true),
+        )?;
+        pending.keep_on_drop();
+        Ok(SnapshotFile { file, unsynced: 0, pending, path: path.to_owned() })
     }
 
     pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -48,21 +50,20 @@ impl SnapshotFile {
     }
 
     /// Syncs the file and durably renames it to its final name.
-    pub fn publish(self) -> io::Result<()> {
-        self.file.sync_all()?;
-        fs::rename(&self.temporary, &self.path)?;
-        let directory = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
+    pub fn publish(mut self) -> io::Result<()> {
+        self.pending.publish(&self.file, &self.path)?;
+        sync_directory_of(&self.path)
     }
 
-    pub fn abandon(self) {
-        let _ = fs::remove_file(&self.temporary);
+    pub fn abandon(mut self) {
+        let _ = self.pending.remove();
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     #[test]
     fn final_path_always_holds_a_complete_snapshot() {

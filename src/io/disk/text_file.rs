@@ -1,7 +1,7 @@
 //! Reads a text file at a user-supplied path. The size limit keeps a wrong path, such as a dump or a device,
 //! from exhausting memory.
 //!
-//! The text is in the form of `stdx::byte_text`: its parser decides where bytes that are not UTF-8 may occur.
+//! The text is in the form of `base::stdx::byte_text`: its parser decides where bytes that are not UTF-8 may occur.
 
 use crate::base::config::limits;
 use crate::base::stdx::byte_text;

@@ -1,6 +1,6 @@
 //! The blocking RESP client, for the command line, verifications and MIGRATE.
 //!
-//! It uses socket timeouts, so its callers need no async runtime. As with `net::client`, a connection must not be
+//! It uses socket timeouts, so its callers need no async runtime. As with `io::net::client`, a connection must not be
 //! reused after an error, or a reply could be matched to the wrong request.
 
 use super::client::{ClientError, REPLY_BYTES_MAX, take_reply};

@@ -2,7 +2,7 @@
 
 #![allow(deprecated)]
 
-#[deprecated = "moved to `net::cooperative_yield`"]
+#[deprecated = "moved to `io::net::cooperative_yield`"]
 pub mod courtesy {
     pub use crate::io::net::cooperative_yield::{Yielder as Courtesy, lower_priority};
 }

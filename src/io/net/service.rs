@@ -1,5 +1,5 @@
 //! The interface between the data server's connections and its engine. A sentinel has few clients and serves
-//! them in its own loop, see `served`.
+//! them in its own loop, see `sentinel_clients`.
 
 use crate::base::resp::{Batch, Limits};
 use crate::base::session::outbox::Hold;

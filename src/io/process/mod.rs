@@ -12,7 +12,7 @@ pub mod shutdown;
 pub mod systemd;
 pub(crate) mod timer;
 
-/// Defined in `net`, so that `lock` does not depend on the daemons.
+/// Defined in `io::net`, so that `lock` does not depend on this module.
 pub mod clock {
     pub use crate::io::net::clock::{mono, now, wall_micros};
 }

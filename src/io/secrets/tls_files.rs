@@ -1,4 +1,4 @@
-//! Loads certificates, keys and CAs from files into `net::tls` acceptors and connectors, and reloads them on
+//! Loads certificates, keys and CAs from files into `io::net::tls` acceptors and connectors, and reloads them on
 //! request.
 
 use crate::base::config::tls::{AuthClients, ClientFiles, ServerFiles, VerifyName};

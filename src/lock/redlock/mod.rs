@@ -9,7 +9,7 @@
 //! ```
 //! use std::time::Duration;
 //! use vedette::redlock::{Action, Answer, Input, Lock, Plan, Request};
-//! use vedette::stdx::time::Instant;
+//! use vedette::base::stdx::time::Instant;
 //!
 //! // One server, to keep the example short; use three or five in production.
 //! let plan = Plan::new(1, Duration::from_secs(30)).unwrap();
@@ -17,7 +17,7 @@
 //! let (mut lock, actions) = Lock::acquire(plan, "0f3b", 1, now);
 //! let Action::Ask { server: 0, id, request: Request::Acquire { .. }, .. } = &actions[0] else { panic!() };
 //!
-//! // The caller sends the requests (`redlock::wire` builds the commands) and passes in the replies.
+//! // The caller sends the requests (`lock::redlock::wire` builds the commands) and passes in the replies.
 //! let granted = Answer::Granted { uptime: Duration::from_secs(3600) };
 //! let actions = lock.handle(now, Input::Answered { server: 0, id: *id, answer: granted });
 //! let Action::Ask { id, request: Request::ReadFence, .. } = &actions[0] else { panic!() };

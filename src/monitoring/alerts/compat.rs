@@ -2,7 +2,7 @@
 
 #![allow(deprecated)]
 
-#[deprecated = "moved to `alerts::destination_guard`"]
+#[deprecated = "moved to `monitoring::alerts::destination_guard`"]
 pub mod reach {
     pub use crate::monitoring::alerts::destination_guard::Host;
 }

@@ -139,12 +139,14 @@ pub(crate) fn with_host_names(
     let Ok((group, Some(requested))) = group_and_address(status, question) else {
         return handler(status, question);
     };
-    let members = || std::iter::once(&group.master).chain(&group.replicas);
-    let ip =
-        requested.host.parse::<IpAddr>().ok().filter(|_| members().all(|member| member.address != requested));
+    let ip = requested
+        .host
+        .parse::<IpAddr>()
+        .ok()
+        .filter(|_| group.servers().all(|member| member.address != requested));
     let Some(ip) = ip else { return handler(status, question) };
     let named =
-        || members().filter(|member| member.address.port == requested.port && !member.address.is_ip());
+        || group.servers().filter(|member| member.address.port == requested.port && !member.address.is_ip());
     let mut matching: Vec<_> =
         named().filter(|member| resolved(&member.address.host).contains(&ip)).collect();
     if matching.len() > 1 {

@@ -1,4 +1,4 @@
-//! Serializes the snapshot as one line of JSON, with the field names of `model::status`.
+//! Serializes the snapshot as one line of JSON, with the field names of `base::model::status`.
 
 use crate::base::model::status::Status;
 

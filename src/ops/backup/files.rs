@@ -1,6 +1,7 @@
 //! The input, the output and temporary files. All files that are created have mode 0600.
 
 use crate::client::Failure;
+use crate::io::disk::pending_file::{PendingFile, directory_of, sync_directory_of};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, IsTerminal, Read, Seek, Write};
 use std::os::fd::AsFd;
@@ -28,16 +29,15 @@ impl TemporaryOptions {
     }
 }
 
-fn create_temporary(directory: &Path) -> io::Result<(File, PathBuf)> {
+fn create_temporary(directory: &Path) -> io::Result<(File, PendingFile)> {
     let path = directory.join(format!(".vedette-backup-{:016x}.tmp", fastrand::u64(..)));
-    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
-    Ok((file, path))
+    PendingFile::create(path, File::options().read(true).write(true).create_new(true).mode(0o600))
 }
 
 /// A file without a name, which disappears however the process ends.
 fn create_spool(directory: &Path) -> io::Result<File> {
-    let (file, path) = create_temporary(directory)?;
-    fs::remove_file(path).map(|()| file)
+    let (file, mut temporary) = create_temporary(directory)?;
+    temporary.remove().map(|()| file)
 }
 
 pub(crate) struct Input {
@@ -110,16 +110,9 @@ pub(crate) struct Output {
 }
 
 struct Pending {
-    temporary: PathBuf,
+    temporary: PendingFile,
     target: PathBuf,
-    directory: PathBuf,
     may_replace: bool,
-}
-
-impl Drop for Pending {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.temporary);
-    }
 }
 
 impl Output {
@@ -139,10 +132,8 @@ impl Output {
             _ => {
                 // A symbolic link is kept, and the file that it leads to is replaced.
                 let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-                let parent = target.parent().filter(|parent| !parent.as_os_str().is_empty());
-                let directory = parent.unwrap_or(Path::new(".")).to_owned();
-                let (file, temporary) = create_temporary(&directory).map_err(unwritable)?;
-                (file, Some(Pending { temporary, target, directory, may_replace }))
+                let (file, temporary) = create_temporary(directory_of(&target)).map_err(unwritable)?;
+                (file, Some(Pending { temporary, target, may_replace }))
             }
         };
         if file.is_terminal() {
@@ -160,7 +151,7 @@ impl Output {
     /// A temporary file, by default beside the output if that is a file.
     pub(crate) fn create_spool(&self, options: &TemporaryOptions) -> Result<File, String> {
         let beside = self.pending.as_ref().filter(|_| options.temp_dir.is_none());
-        let directory = beside.map_or_else(|| options.directory(), |it| it.directory.clone());
+        let directory = beside.map_or_else(|| options.directory(), |it| directory_of(&it.target).to_owned());
         create_spool(&directory).map_err(|error| {
             format!(
                 "cannot create a temporary file in {}: {error}; give another --temp-dir",
@@ -181,22 +172,12 @@ impl Output {
             ErrorKind::AlreadyExists => Failure::new(exists(&self.name)),
             _ => Failure::new(format!("cannot write {}: {error}", self.name)),
         };
-        if self.file.metadata().map_err(failed)?.is_file() {
-            self.file.sync_all().map_err(failed)?;
-        }
-        let Some(Pending { temporary, target, directory, may_replace }) = &self.pending else {
-            return Ok(());
+        let Some(Pending { mut temporary, target, may_replace }) = self.pending else {
+            let is_file = self.file.metadata().map_err(failed)?.is_file();
+            return if is_file { self.file.sync_all().map_err(failed) } else { Ok(()) };
         };
-        // Unlike a rename, a link fails if another process has created the file meanwhile.
-        if *may_replace || fs::hard_link(temporary, target).is_err() {
-            // Some file systems have no hard links.
-            if !may_replace && fs::symlink_metadata(target).is_ok() {
-                return Err(failed(ErrorKind::AlreadyExists.into()));
-            }
-            fs::rename(temporary, target).map_err(failed)?;
-        }
-        let _ = fs::remove_file(temporary);
-        File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)
+        let publish = if may_replace { PendingFile::publish } else { PendingFile::publish_new };
+        publish(&mut temporary, &self.file, &target).and_then(|()| sync_directory_of(&target)).map_err(failed)
     }
 }
 

@@ -1,4 +1,4 @@
-//! `vedette backup` and `vedette restore`. The formats and their verification are in `crate::data::backup`.
+//! `vedette backup`. The formats and their verification are in `crate::data::backup`.
 
 pub(super) mod create;
 pub(crate) mod files;

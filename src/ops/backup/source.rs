@@ -69,8 +69,9 @@ impl Source {
     pub(crate) fn open(shard: &Shard, address: &Address, access: &Arc<Access>) -> Result<Self, Problem> {
         let mut master = Connection::new(&shard.group.master.address, access);
         let info = info(&mut master)?;
+        let replication = info.replication();
         // Without a lease, another master may already have acknowledged later writes.
-        if info.text("role") != "master" || info.text("vedette_vouched") == "no" {
+        if !replication.is_master || info.text("vedette_vouched") == "no" {
             return Err(Problem::Transient(format!("the master {} does not accept writes", master.address)));
         }
         Ok(Source {
@@ -79,8 +80,8 @@ impl Source {
             map_version: map_version(&info),
             shared: None,
             master,
-            replid: info.text("master_replid").to_owned(),
-            offset: info.number("master_repl_offset"),
+            replid: replication.replid,
+            offset: replication.master_offset,
             is_synchronous: !info.text("vedette_commit_state").is_empty(),
             access: access.clone(),
         })
@@ -137,9 +138,9 @@ impl Source {
     ) -> Result<(), Problem> {
         let (mut applied, mut since) = (0, Instant::now());
         while !is_cancelled() {
-            let info = info(replica)?;
-            let offset = info.number("slave_repl_offset");
-            if info.text("master_link_status") != "up" || info.text("master_replid") != self.replid {
+            let replication = info(replica)?.replication();
+            let offset = replication.replica_offset;
+            if !replication.is_replicating(&self.replid) {
                 let master = &self.master.address;
                 return Err(Problem::Transient(format!("{} does not replicate from {master}", self.address)));
             } else if offset >= self.offset {
@@ -173,7 +174,7 @@ impl Source {
         let began = Instant::now();
         while !is_cancelled() {
             let address = &self.master.address;
-            if master.text("vedette_role") != "master" || master.text("master_replid") != replid {
+            if master.text("vedette_role") != "master" || master.replication().replid != replid {
                 return Err(Problem::Transient(format!("{address} is no longer the master")));
             }
             if master.text("vedette_commit_pending") != "1"
@@ -199,7 +200,7 @@ impl Source {
         let is_current = match replid == self.replid {
             true => offset >= self.offset,
             // A master takes a new replication ID when it creates its backlog.
-            false => self.address == self.master.address && master.text("role") == "master",
+            false => self.address == self.master.address && master.replication().is_master,
         };
         if !is_current {
             return Err(Problem::Transient(format!(

@@ -2,6 +2,6 @@
 //! `wait_for_moves` wait for its effects.
 
 pub(crate) mod change;
-pub(crate) mod progress;
+mod progress;
 pub(crate) mod submit;
 mod wait;

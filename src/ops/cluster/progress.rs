@@ -2,19 +2,16 @@
 
 use crate::base::model::cluster::status::{MoveState, MoveStatus};
 use crate::client::output::cluster::{move_state, move_title};
-use indicatif::{ProgressBar, ProgressStyle};
+use crate::client::progress::{LOG_INTERVAL, Progress};
 use std::collections::BTreeMap;
-use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-/// Without a terminal, a running copy is reported this often.
-const REPORT_EVERY: Duration = Duration::from_secs(5);
 const REPORT_WAIT_AFTER: Duration = Duration::from_secs(1);
 /// Steps of the bar per slot, so that it also advances within a single slot.
 const STEPS_PER_SLOT: u64 = 100;
 
-pub(crate) struct Progress {
-    bar: Option<ProgressBar>,
+pub(crate) struct MoveProgress {
+    bar: Progress,
     /// The last reported step of each move.
     reported: BTreeMap<u64, (MoveState, u32, Option<String>)>,
     last_line: Instant,
@@ -22,18 +19,20 @@ pub(crate) struct Progress {
     last_running: Instant,
 }
 
-impl Progress {
+impl MoveProgress {
     pub(crate) fn new(moves: &[MoveStatus]) -> Self {
-        let bar = std::io::stderr().is_terminal().then(|| {
-            let style = ProgressStyle::with_template("{bar:20} {percent:>3}%  {elapsed}  {wide_msg}");
-            ProgressBar::new(moves.iter().map(steps).sum())
-                .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
-        });
-        Progress { bar, reported: BTreeMap::new(), last_line: Instant::now(), last_running: Instant::now() }
+        let total: u64 = moves.iter().map(steps).sum();
+        let bar = Progress::with_template("{bar:20} {percent:>3}%  {elapsed}  {wide_msg}", Some(total));
+        MoveProgress {
+            bar,
+            reported: BTreeMap::new(),
+            last_line: Instant::now(),
+            last_running: Instant::now(),
+        }
     }
 
     pub(crate) fn update(&mut self, moves: &[MoveStatus]) {
-        let is_due = self.bar.is_none() && self.last_line.elapsed() >= REPORT_EVERY;
+        let is_due = !self.bar.is_visible() && self.last_line.elapsed() >= LOG_INTERVAL;
         let is_running = |entry: &MoveStatus| matches!(entry.state, MoveState::Copying | MoveState::Handover);
         if moves.iter().any(is_running) {
             self.last_running = Instant::now();
@@ -44,44 +43,22 @@ impl Progress {
             let is_notable = match entry.state {
                 // A short wait before the first attempt is normal, and so is waiting for another move.
                 MoveState::Queued => entry.reason.is_some() && (entry.attempts > 0 || is_stalled),
-                MoveState::Copying | MoveState::Handover => self.bar.is_none(),
+                MoveState::Copying | MoveState::Handover => !self.bar.is_visible(),
                 MoveState::Committed | MoveState::Failed | MoveState::Cancelled => true,
             };
             let is_new = is_notable && self.reported.insert(entry.id, step.clone()) != Some(step);
             if is_new || (is_due && entry.state == MoveState::Copying) {
-                self.print(&format!("{}: {}", move_title(entry), move_state(entry)));
+                self.last_line = Instant::now();
+                self.bar.note(&format!("{}: {}", move_title(entry), move_state(entry)));
             }
         }
-        if let Some(bar) = &self.bar {
-            let open = || moves.iter().filter(|entry| entry.state.is_open());
-            let current = open().find(|entry| is_running(entry)).or_else(|| open().next());
-            if let Some(entry) = current {
-                bar.set_message(format!("move {}: {}", entry.id, move_state(entry)));
-            }
-            bar.set_position(moves.iter().map(steps_done).sum());
+        let open = || moves.iter().filter(|entry| entry.state.is_open());
+        let current = open().find(|entry| is_running(entry)).or_else(|| open().next());
+        if let Some(entry) = current {
+            self.bar.set_message(format!("move {}: {}", entry.id, move_state(entry)));
         }
+        self.bar.set_position(moves.iter().map(steps_done).sum());
     }
-
-    fn print(&mut self, line: &str) {
-        self.last_line = Instant::now();
-        match &self.bar {
-            Some(bar) => bar.suspend(|| note(line)),
-            None => note(line),
-        }
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        if let Some(bar) = &self.bar {
-            bar.finish_and_clear();
-        }
-    }
-}
-
-/// Prints a line to stderr. Progress output is best effort, so write errors are ignored.
-pub(crate) fn note(line: &str) {
-    let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 fn steps(entry: &MoveStatus) -> u64 {

@@ -1,7 +1,7 @@
 //! Waits for the effects of a committed change: moves end, shards serve, and servers receive the map.
 
 use super::change::find_shard;
-use super::progress::Progress;
+use super::progress::MoveProgress;
 use crate::base::model::cluster::status::{ClusterStatus, MoveState, MoveStatus};
 use crate::base::model::status::Status;
 use crate::client::Failure;
@@ -63,7 +63,7 @@ impl FleetClient {
         name: &str,
         moves: &mut [MoveStatus],
     ) -> Result<ClusterStatus, Failure> {
-        let mut progress = Progress::new(moves);
+        let mut progress = MoveProgress::new(moves);
         let since = Instant::now();
         loop {
             let cluster = self.cluster(name).map_err(|failure| self.moves_continue(name, failure))?;

@@ -70,8 +70,7 @@ impl Sentinels {
             if shards.iter().any(|shard| shard.name == group.name) {
                 return Err(format!("a group named '{}' already exists; choose another --name", group.name));
             }
-            let mut members =
-                std::iter::once(&group.master).chain(&group.replicas).map(|member| &member.address);
+            let mut members = group.servers().map(|member| &member.address);
             if let Some(address) = members.find(|address| shards.iter().any(|shard| shard.contains(address)))
             {
                 return Err(format!(

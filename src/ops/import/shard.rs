@@ -56,9 +56,9 @@ impl NewServer {
             format!("belongs to the group '{}'; use another server", info.text("vedette_group"))
         } else if report.is_some_and(|report| report.cluster_id.is_some()) {
             "has the slot map of a cluster; restart it in an empty directory".to_owned()
-        } else if info.text("role") != "master" {
+        } else if !info.replication().is_master {
             "is a replica; if its data is not needed, send it REPLICAOF NO ONE and FLUSHALL".to_owned()
-        } else if info.number("connected_slaves") > 0 {
+        } else if info.replication().connected_replicas > 0 {
             "has replicas; send them REPLICAOF NO ONE".to_owned()
         } else if info.number("loading") > 0 {
             "is loading data; use an empty server".to_owned()
@@ -229,16 +229,13 @@ impl NewShard {
                 server.follow(&master)?;
             }
             let info = server.replication_info()?;
-            // Offsets are comparable only under the same replication ID.
-            let is_up = info.text("master_link_status") == "up"
-                && info.text("master_replid") == old.info.text("master_replid");
+            let (own, source) = (info.replication(), old.info.replication());
             let is_rewriting =
                 info.number("aof_rewrite_in_progress") + info.number("aof_rewrite_scheduled") > 0;
-            if !is_up {
-                let is_copying =
-                    info.number("master_sync_in_progress") > 0 || upstream_info.has_syncing_replica();
+            if !own.is_replicating(&source.replid) {
+                let is_copying = own.is_syncing || upstream_info.has_syncing_replica();
                 pending = Some(match is_copying {
-                    true => Replication::Copying { bytes: info.number("master_sync_read_bytes") },
+                    true => Replication::Copying { bytes: own.sync_read_bytes },
                     false => Replication::Down(server.address().clone()),
                 });
                 if index == 0 {
@@ -247,8 +244,7 @@ impl NewShard {
             } else if is_rewriting || !server.save_once(&info)? {
                 pending.get_or_insert(Replication::Copying { bytes: 0 });
             }
-            lag = lag
-                .max(old.info.number("master_repl_offset").saturating_sub(info.number("slave_repl_offset")));
+            lag = lag.max(source.master_offset.saturating_sub(own.replica_offset));
             keys.push((server.address().clone(), info.keys()));
             if index == 0 {
                 upstream_info = info;

@@ -65,8 +65,8 @@ impl From<SourceError> for String {
 impl SourceState {
     /// The master and its live replicas.
     pub(super) fn nodes_of<'a>(&'a self, master: &'a OldMaster) -> impl Iterator<Item = &'a Address> {
-        let id = master.info.text("master_replid");
-        self.replication_ids.iter().filter(move |(_, own)| *own == id).map(|(address, _)| address)
+        let id = master.info.replication().replid;
+        self.replication_ids.iter().filter(move |(_, own)| **own == id).map(|(address, _)| address)
     }
 
     /// Whether the same processes have the same roles and slots.
@@ -117,7 +117,7 @@ impl Source {
             let (address, (view, info)) = answer?;
             let Some(node) = live.get(&address) else { continue };
             let is_expected_node = view.iter().any(|own| own.is_myself && own.id == node.id);
-            let has_expected_role = node.slots.is_empty() || info.text("role") == "master";
+            let has_expected_role = node.slots.is_empty() || info.replication().is_master;
             if !is_expected_node || !has_expected_role || owners(&view) != owners(&listed) {
                 return Err(SourceError::Transient(format!(
                     "the old nodes {} and {address} disagree about the cluster; see redis-cli --cluster check",
@@ -125,7 +125,7 @@ impl Source {
                 )));
             }
             state.run_ids.insert(address.clone(), info.text("run_id").to_owned());
-            state.replication_ids.insert(address.clone(), info.text("master_replid").to_owned());
+            state.replication_ids.insert(address.clone(), info.replication().replid);
             if !node.slots.is_empty() {
                 state.masters.push(OldMaster { address, slots: node.slots.clone(), info });
             }

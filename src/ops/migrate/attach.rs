@@ -47,7 +47,7 @@ pub(super) fn until_in_sync(
         let (mut keys, mut received) = (0, 0);
         for server in servers.iter_mut() {
             let info = attach(server, &status, operator).map_err(Failure::new)?;
-            (keys, received) = (keys.max(info.keys()), received + info.number("master_sync_read_bytes"));
+            (keys, received) = (keys.max(info.keys()), received + info.replication().sync_read_bytes);
             let address = &server.address;
             match stage(&info, &status) {
                 Stage::InSync(member) => members.push(member),
@@ -101,9 +101,8 @@ fn attach(server: &mut Connection, status: &GroupStatus, operator: &Operator) ->
             "{address} needs {used} bytes for the data, but its maxmemory is {limit}; raise it"
         ));
     }
-    let follows = info.text("master_host") == master.host && info.text("master_port") == port;
     let is_managed = replica_with_run_id(status, info.text("run_id")).is_some();
-    if !follows && !is_managed && info.text("vedette_role") == "unsupervised" {
+    if !info.follows(master) && !is_managed && info.text("vedette_role") == "unsupervised" {
         server.call(&["REPLICAOF", &master.host, &port])?;
         operator.note(&format!("{address} replicates from {master}"));
     }
@@ -111,13 +110,14 @@ fn attach(server: &mut Connection, status: &GroupStatus, operator: &Operator) ->
 }
 
 fn stage(info: &NodeInfo, status: &GroupStatus) -> Stage {
-    if info.number("master_sync_in_progress") + info.number("aof_rewrite_in_progress") > 0 {
+    let replication = info.replication();
+    if replication.is_syncing || info.number("aof_rewrite_in_progress") > 0 {
         return Stage::Copying;
     }
-    if info.text("master_link_status") != "up" {
+    if !replication.is_link_up {
         return Stage::Unlinked;
     }
-    let lag = status.master.offset.unwrap_or(0).saturating_sub(info.number("slave_repl_offset"));
+    let lag = status.master.offset.unwrap_or(0).saturating_sub(replication.replica_offset);
     match replica_with_run_id(status, info.text("run_id")) {
         Some(member) if is_following(member, &status.master.address) && lag <= LAG_MAX => {
             Stage::InSync(member.address.clone())

@@ -86,18 +86,16 @@ fn why_unusable(
     is_member: bool,
     status: &GroupStatus,
 ) -> Result<Option<String>, String> {
-    let master = &status.master.address;
-    let follows_master =
-        info.text("master_host") == master.host && info.number("master_port") == u64::from(master.port);
+    let replication = info.replication();
     Ok(Some(if info.text("vedette_version").is_empty() {
         "is not a Vedette server; start one with `vedette server`".to_owned()
     } else if info.number("cluster_enabled") > 0 {
         "is in cluster mode; restart it with `cluster-enabled no`".to_owned()
-    } else if is_member || follows_master {
+    } else if is_member || info.follows(&status.master.address) {
         return Ok(None);
     } else if info.text("vedette_role") != "unsupervised" {
         format!("belongs to the group '{}'; use a server with an empty directory", info.text("vedette_group"))
-    } else if info.text("role") != "master" || info.number("connected_slaves") > 0 {
+    } else if !replication.is_master || replication.connected_replicas > 0 {
         "replicates with other servers; use an unused server".to_owned()
     } else if info.keys() > 0 || info.number("loading") > 0 {
         "is not empty, and the sync would replace its data; use an empty server".to_owned()
@@ -165,8 +163,7 @@ impl Findings {
         status: &GroupStatus,
         old: &OldMaster,
     ) -> Result<(), String> {
-        for server in std::iter::once(&status.master).chain(&status.replicas).filter(|server| !server.bundled)
-        {
+        for server in status.servers().filter(|server| !server.bundled) {
             match server.reachable {
                 true => self.check_master_password(old, &mut group.connect(&server.address))?,
                 false => self.warnings.push(format!("the old server {} does not answer", server.address)),

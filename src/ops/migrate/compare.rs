@@ -6,6 +6,7 @@
 
 use crate::client::data::connection::Connection;
 use crate::client::data::reader::{self, Item, Reader};
+use crate::client::data::replication::ReplicationInfo;
 use crate::client::data::scan::KeyScan;
 use crate::client::operator::Operator;
 use std::collections::BTreeMap;
@@ -124,7 +125,7 @@ impl Comparison {
     fn compare(&mut self, items: &[Item]) -> Result<(), String> {
         let offset = self.wait_for_replica()?;
         let (ours, theirs) = (self.master.digests(items)?, self.replica.digests(items)?);
-        let is_conclusive = self.master_position()?.1 == offset;
+        let is_conclusive = self.master_state()?.master_offset == offset;
         for ((item, ours), theirs) in items.iter().zip(ours).zip(theirs) {
             if ours.is_some() && ours == theirs {
                 self.unequal.remove(item);
@@ -135,26 +136,23 @@ impl Comparison {
         Ok(())
     }
 
-    /// The master's replication ID and offset.
-    fn master_position(&mut self) -> Result<(String, u64), String> {
+    fn master_state(&mut self) -> Result<ReplicationInfo, String> {
         let master = self.master.connection();
-        let info = master.info_section("replication")?;
-        if info.text("role") != "master" {
+        let state = master.replication()?;
+        if !state.is_master {
             return Err(format!("{} stopped being the master during the comparison", master.address));
         }
-        Ok((info.text("master_replid").to_owned(), info.number("master_repl_offset")))
+        Ok(state)
     }
 
     /// Returns the master's offset, once the replica has reached it.
     fn wait_for_replica(&mut self) -> Result<u64, String> {
-        let ((replication_id, offset), began) = (self.master_position()?, Instant::now());
+        let (master, began) = (self.master_state()?, Instant::now());
         let replica = self.replica.connection();
-        while began.elapsed() < CATCH_UP_TIMEOUT {
-            let info = replica.info_section("replication")?;
-            if info.text("master_replid") == replication_id && info.number("slave_repl_offset") >= offset {
-                return Ok(offset);
-            }
-            std::thread::sleep(Duration::from_millis(1));
+        if replica
+            .wait_for_offset(&master, Duration::from_millis(1), || began.elapsed() >= CATCH_UP_TIMEOUT)?
+        {
+            return Ok(master.master_offset);
         }
         Err(format!("{} no longer keeps up with the master; see its log", replica.address))
     }

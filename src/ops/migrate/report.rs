@@ -78,7 +78,7 @@ impl Report {
             true => ("master", true),
             false => ("replica", is_following(server, &status.master.address)),
         };
-        let servers = std::iter::once(&status.master).chain(&status.replicas).map(|server| {
+        let servers = status.servers().map(|server| {
             let (role, in_sync) = describe(server);
             Server { address: &server.address, bundled: server.bundled, role, in_sync }
         });

@@ -73,7 +73,7 @@ fn stop(group: &mut Group, server: &InstanceStatus) -> Result<(), Failure> {
     let mut connection = group.connect(address);
     if server.reachable {
         // The status may be older than a failover.
-        if connection.info().map_err(Failure::new)?.text("role") == "master" {
+        if connection.info().map_err(Failure::new)?.replication().is_master {
             return Err(Failure::new(format!("{address} is a master now; see vedette status")));
         }
         // Maintenance keeps the server from being promoted, and its end from raising an alert.

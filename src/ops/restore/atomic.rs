@@ -196,19 +196,10 @@ impl Restore<'_> {
 
     /// Counts the replicas that reach an offset which the master had after the switch.
     fn count_replicas(&self, shard: &Shard, master: &NodeInfo, began: Instant) -> usize {
-        let has_data = |mut replica: Connection| {
-            while let Ok(info) = replica.info_section("replication") {
-                if info.text("master_replid") == master.text("master_replid")
-                    && info.number("slave_repl_offset") >= master.number("master_repl_offset")
-                {
-                    return true;
-                } else if began.elapsed() > CONFIRM_TIMEOUT || self.interrupt.is_set() {
-                    break;
-                }
-                std::thread::sleep(POLL);
-            }
-            false
-        };
+        let master = master.replication();
+        let should_stop = || began.elapsed() > CONFIRM_TIMEOUT || self.interrupt.is_set();
+        let has_data =
+            |mut replica: Connection| replica.wait_for_offset(&master, POLL, should_stop).unwrap_or(false);
         let replicas = shard.replicas_in_sync().into_iter();
         replicas.filter(|replica| has_data(Connection::new(&replica.address, &self.job.access))).count()
     }

@@ -64,7 +64,7 @@ impl Findings<'_> {
         }
         let mut master = Connection::new(&group.master.address, &job.access);
         let info = master.info()?;
-        if info.text("role") != "master" {
+        if !info.replication().is_master {
             return Err(format!("{} is no longer the master of {}; try again", master.address, group.name));
         }
         self.check_server(&mut master, is_cluster)?;

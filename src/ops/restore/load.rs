@@ -280,7 +280,7 @@ impl<'a> Load<'a> {
     fn check_master(&mut self, index: usize) -> Result<NodeInfo, String> {
         let (group, info) = (&self.dataset.shards[index].group, self.writers[index].link()?.info()?);
         match info.number("evicted_keys").saturating_sub(self.evicted_keys[index]) {
-            _ if info.text("role") != "master" => Err(format!("{} had a failover", group.name)),
+            _ if !info.replication().is_master => Err(format!("{} had a failover", group.name)),
             0 => Ok(info),
             evicted => Err(format!("{} evicted {evicted} keys; raise its maxmemory", group.master.address)),
         }

@@ -113,7 +113,8 @@ fn attempt(
     let connect = |address: &Address| Connection::new(address, &plan.access);
     let mut master = connect(&group.master.address);
     let info = master.info()?;
-    let replid = info.text("master_replid");
+    let replication = info.replication();
+    let replid = replication.replid.as_str();
     master_offset(&mut master, replid)?;
     let mut progress = |activity: &str, keys: u64| {
         context.progress(&format!(
@@ -191,22 +192,22 @@ pub(crate) fn has_checksums(info: &NodeInfo) -> bool {
 
 /// Fails unless the server is a master with this replication ID.
 pub(crate) fn master_offset(master: &mut Connection, replid: &str) -> Result<Offset, RequestError> {
-    let info = master.info_section("replication")?;
-    if info.text("role") != "master" || info.text("master_replid") != replid {
+    let state = master.replication()?;
+    if !state.is_master || state.replid != replid {
         return Err(format!("{} is no longer the master, or has restarted", master.address).into());
     }
-    Ok(info.number("master_repl_offset"))
+    Ok(state.master_offset)
 }
 
 /// Fails unless the server is a connected replica with this replication ID.
 pub(crate) fn replica_offset(replica: &mut Connection, replid: &str) -> Result<Offset, RequestError> {
-    let info = replica.info_section("replication")?;
-    if info.text("master_link_status") != "up" || info.text("master_replid") != replid {
+    let state = replica.replication()?;
+    if !state.is_replicating(replid) {
         return Err(
             format!("{} is not replicating from the master; see vedette status", replica.address).into()
         );
     }
-    Ok(info.number("slave_repl_offset"))
+    Ok(state.replica_offset)
 }
 
 /// Whether the replica has applied the stream up to `offset`, which the master reported at `since`.

@@ -1,4 +1,4 @@
-//! Plans and merges that real shards rarely produce. `tests/proxy/cluster.rs` has the usual ones.
+//! Plans and merges that real shards rarely produce. `tests/real_processes/proxy/cluster.rs` has the usual ones.
 
 use super::*;
 use crate::base::model::cluster::key_slot;

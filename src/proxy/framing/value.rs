@@ -1,4 +1,4 @@
-//! Reads the parts of a complete frame in place. Unlike `resp::Reply`, the parts keep their exact encoding.
+//! Reads the parts of a complete frame in place. Unlike `base::resp::Reply`, the parts keep their exact encoding.
 
 use super::reply::{ReplyFramer, parse_header};
 use crate::base::stdx::number::parse_i64;

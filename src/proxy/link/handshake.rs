@@ -2,6 +2,7 @@
 
 use super::Link;
 use super::connection::Stage;
+use super::outage::Cause;
 use super::session::Session;
 use crate::base::resp::proxy::{
     AddressTrust, AttachReply, Credentials, Request as Command, SessionReply, SessionToken,
@@ -45,7 +46,9 @@ impl Link {
                 self.await_login(count - 1);
                 Ok(())
             }
-            Stage::CheckingRole if is_replica(reply) => self.fail(cx, b"the server is not the master"),
+            Stage::CheckingRole if is_replica(reply) => {
+                self.fail(cx, Cause::Local("the server is not the master"))
+            }
             Stage::CheckingRole => {
                 self.await_stored_replies(0);
                 Ok(())
@@ -74,7 +77,7 @@ impl Link {
             Some(AttachReply::Attached(attached)) => {
                 let group = if cx.topology.is_cluster() { &self.name } else { &cx.shared.settings.name };
                 if !group.is_empty() && attached.is_other_group(group, None) {
-                    return self.fail(cx, b"the server belongs to another group");
+                    return self.fail(cx, Cause::Local("the server belongs to another group"));
                 }
                 cx.shared.add(
                     Counter::RejectedServerLogins,
@@ -101,7 +104,7 @@ impl Link {
                 self.connection.stage = Stage::Probing;
             }
             Some(AttachReply::Denied) => return self.on_denied(cx, reply),
-            None => return self.fail(cx, b"the server sent an unexpected reply"),
+            None => return self.fail(cx, Cause::Local("the server sent an unexpected reply")),
         }
         Ok(())
     }
@@ -123,7 +126,7 @@ impl Link {
     /// against `maxclients`.
     fn on_denied(&mut self, cx: &mut Context, error: &[u8]) -> Outcome {
         if cx.requires_login.is_some() {
-            return self.fail(cx, error);
+            return self.fail(cx, Cause::Reply(error));
         }
         cx.replies.push_message(error);
         Err(CloseReason::Denied)
@@ -133,7 +136,7 @@ impl Link {
     /// is not kept, because it may repeat a password.
     fn on_rejected(&mut self, cx: &mut Context, reason: CloseReason) -> Outcome {
         self.rejection = Some(reason);
-        self.fail(cx, reason.explanation().as_bytes())
+        self.fail(cx, Cause::Local(reason.explanation()))
     }
 
     fn log_in(&mut self, cx: &mut Context, requires_login: bool) {
@@ -196,7 +199,7 @@ impl Link {
             }
             Some(SessionReply::Ended) => return Err(CloseReason::Killed),
             _ if is_no_auth(reply) => return self.on_rejected(cx, CloseReason::LoginRefused),
-            _ => return self.fail(cx, reply),
+            _ => return self.fail(cx, Cause::Reply(reply)),
         };
         self.await_stored_replies(stored);
         Ok(())
@@ -212,7 +215,7 @@ impl Link {
             if is_no_auth(reply) {
                 cx.requires_login = Some(true);
             }
-            self.note_failure(cx, reply);
+            self.note_failure(cx, Cause::Reply(reply));
         }
     }
 

@@ -11,12 +11,23 @@ const WRONG_PASSWORDS_MAX: u8 = 6;
 const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(500);
 const CAUSE_BYTES_MAX: usize = 200;
 
+/// Why an attempt to use the master failed.
+#[derive(Clone, Copy)]
+pub(super) enum Cause<'a> {
+    /// The server's error reply, with or without its leading `-`.
+    Reply(&'a [u8]),
+    /// The proxy's own description.
+    Local(&'a str),
+}
+
 #[derive(Default)]
 pub(super) struct Outage {
     since: Option<Instant>,
     /// The first and last failure since the topology changed.
     failures: Option<(Instant, Instant)>,
     cause: Option<String>,
+    /// The last failure was a MOVED reply.
+    is_redirected: bool,
     restarts: u8,
     wrong_passwords: u8,
     /// The number of epochs in which a master neither answered nor refused the requests, and the last of them.
@@ -48,10 +59,15 @@ impl Outage {
         self.since = Some(self.begin(since).min(since));
     }
 
-    pub(super) fn note_failure(&mut self, now: Instant, cause: &[u8]) {
+    pub(super) fn note_failure(&mut self, now: Instant, cause: Cause<'_>) {
         self.begin(now);
         self.failures = Some((self.failures.map_or(now, |(first, _)| first), now));
-        let text = cause.strip_prefix(b"-").unwrap_or(cause).iter().take(CAUSE_BYTES_MAX);
+        let (text, is_reply) = match cause {
+            Cause::Reply(reply) => (reply.strip_prefix(b"-").unwrap_or(reply), true),
+            Cause::Local(text) => (text.as_bytes(), false),
+        };
+        self.is_redirected = is_reply && text.starts_with(b"MOVED");
+        let text = text.iter().take(CAUSE_BYTES_MAX);
         self.cause =
             Some(text.take_while(|byte| matches!(byte, b' '..=b'~')).map(|&byte| char::from(byte)).collect());
     }
@@ -92,6 +108,10 @@ impl Outage {
 
     pub(super) fn has_lasted(&self, now: Instant, duration: Duration) -> bool {
         self.since.is_some_and(|since| now >= since + duration)
+    }
+
+    pub(super) fn is_redirected(&self) -> bool {
+        self.is_redirected
     }
 
     pub(super) fn cause(&self) -> Option<&str> {

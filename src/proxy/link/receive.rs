@@ -1,6 +1,7 @@
 //! Splits what a server sends into replies, messages and notices, and matches the replies to requests.
 
 use super::connection::Stage;
+use super::outage::Cause;
 use super::{Link, UnconfirmedWrites};
 use crate::base::resp::Protocol;
 use crate::base::resp::proxy::Notice;
@@ -49,7 +50,10 @@ impl Link {
                 }
                 Ok(None) => return Ok(used + self.stream(cx, rest)),
                 Err(_) if self.connection.stage == Stage::Attaching => {
-                    self.fail(cx, b"the server does not speak RESP; it may require --server-tls")?;
+                    self.fail(
+                        cx,
+                        Cause::Local("the server does not speak RESP; it may require --server-tls"),
+                    )?;
                 }
                 Err(_) => return Err(CloseReason::BadReply),
             }
@@ -149,7 +153,7 @@ impl Link {
                     cx.answer_push_request(&reply);
                 }
             }
-            Handled::Refused => self.note_failure(cx, frame),
+            Handled::Refused => self.note_failure(cx, Cause::Reply(frame)),
         }
         Ok(true)
     }
@@ -168,7 +172,7 @@ impl Link {
         if !self.connection.is_attached && self.must_repeat(&request, reply, is_error)? {
             if self.queue.refused().is_empty() {
                 cx.shared.add(Counter::Refusals, 1);
-                self.note_failure(cx, reply);
+                self.note_failure(cx, Cause::Reply(reply));
                 self.refused_by.clone_from(&self.connection.address);
             }
             self.queue.push_refused(request);

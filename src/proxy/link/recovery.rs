@@ -1,6 +1,7 @@
 //! When a link connects, disconnects and gives up, and what each means for its requests.
 
 use super::connection::{Connection, Stage};
+use super::outage::Cause;
 use super::{Link, UnconfirmedWrites};
 use crate::base::resp::proxy::Request as Command;
 use crate::base::stdx::time::{Duration, Instant};
@@ -76,7 +77,7 @@ impl Link {
         if self.connection.stage == Stage::Connecting
             && self.is_due(cx.now, self.connection.started_at + CONNECT_TIMEOUT)
         {
-            return self.fail(cx, b"the master does not answer");
+            return self.fail(cx, Cause::Local("the master does not answer"));
         }
         Ok(())
     }
@@ -95,7 +96,7 @@ impl Link {
         let blocks_rerouting =
             is_rerouting && self.queue.effect_in_doubt() == Effect::None && self.check_recoverable().is_ok();
         if blocks_rerouting || self.is_due(cx.now, since + cx.wait()) {
-            self.fail(cx, b"the master is down")?;
+            self.fail(cx, Cause::Local("the master is down"))?;
             self.outage.backdate(since);
             cx.needs_another_pass = true;
         }
@@ -108,8 +109,7 @@ impl Link {
         self.connection.has_backlog |=
             waiting_bytes >= BACKLOG_BYTES && self.connection.stage == Stage::Ready;
         // An asynchronous successor cannot prove that a write did not run before its slot moved away.
-        let needs_refusal = (is_rerouting
-            || self.outage.cause().is_some_and(|cause| cause.starts_with("MOVED")))
+        let needs_refusal = (is_rerouting || self.outage.is_redirected())
             && self.connection.stage == Stage::Ready
             && self.session.as_ref().is_some_and(|session| !session.is_sync());
         self.check_recoverable().is_err()
@@ -136,17 +136,17 @@ impl Link {
         if self.connection.has_protocol_error {
             return Err(CloseReason::ProtocolError);
         }
-        self.fail(cx, b"the connection to the master failed")
+        self.fail(cx, Cause::Local("the connection to the master failed"))
     }
 
     /// Drops the connection, and pauses before the next.
-    pub(super) fn fail(&mut self, cx: &mut Context, cause: &[u8]) -> Outcome {
+    pub(super) fn fail(&mut self, cx: &mut Context, cause: Cause<'_>) -> Outcome {
         self.disconnect(cx)?;
         self.note_failure(cx, cause);
         Ok(())
     }
 
-    pub(super) fn note_failure(&mut self, cx: &mut Context, cause: &[u8]) {
+    pub(super) fn note_failure(&mut self, cx: &mut Context, cause: Cause<'_>) {
         // Before the first refusal, the time may have gone into a slow request.
         if self.connection.stage == Stage::Ready && self.outage.cause().is_none() {
             self.outage.restart(cx.now);
@@ -219,7 +219,7 @@ impl Link {
                 self.connection.stage = Stage::Ready;
                 self.queue.take_back(cx, 0);
             }
-            _ => return self.fail(cx, error),
+            _ => return self.fail(cx, Cause::Reply(error)),
         }
         // A demoted master soon closes the connection. A write that was sent again would then be in doubt, and could
         // not follow its slot to another shard. On a new connection, RESUME finds out when a master is back.
@@ -228,13 +228,13 @@ impl Link {
             && self.session.as_ref().is_some_and(|session| !session.is_sync())
             && error.starts_with(b"READONLY")
         {
-            return self.fail(cx, error);
+            return self.fail(cx, Cause::Reply(error));
         }
         cx.pushes.on_refused(&mut self.connection.pushes);
         Command::Continue.encode(self.connection.output.tail());
         self.connection.end_generation(cx);
         self.end_blocking(cx);
-        self.note_failure(cx, error);
+        self.note_failure(cx, Cause::Reply(error));
         Ok(())
     }
 

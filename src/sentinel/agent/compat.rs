@@ -2,7 +2,7 @@
 
 #![allow(deprecated)]
 
-#[deprecated = "moved to `agent::problem`"]
+#[deprecated = "moved to `sentinel::agent::problem`"]
 pub mod trouble {
     pub use crate::sentinel::agent::problem::LinkProblem as Trouble;
 }

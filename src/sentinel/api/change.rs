@@ -7,8 +7,12 @@ use crate::base::config::limits::NAME_BYTES_MAX;
 use crate::base::config::validate::is_group_name;
 use crate::base::model::Address;
 use crate::base::model::verify::VerifyReport;
+use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::glob;
+use crate::base::stdx::time::Wall;
 use crate::sentinel::fleet::command::Command;
+use crate::sentinel::fleet::command::archive::ArchiveCommand;
+use crate::sentinel::fleet::command::failover_args::FailoverRequest;
 use crate::sentinel::ledger::settings::group::{SettingError, Settings};
 
 pub(super) fn monitor(call: &mut Call<'_, '_>) -> Outcome {
@@ -137,6 +141,59 @@ fn canonical(option: &str) -> String {
 fn value_of(args: &[&[u8]]) -> Option<String> {
     let args: Option<Vec<&str>> = args.iter().map(|word| std::str::from_utf8(word).ok()).collect();
     Some(args?.join(" "))
+}
+
+pub(super) const FAILOVER_HELP: &[&str] = &[
+    "FAILOVER <master-name> [COORDINATED] [TO <host>:<port>] [TIMEOUT <ms>] [AT <time>] [FORCE]",
+    "    Switch masters without losing writes. AT schedules it; FORCE accepts data loss.",
+    "FAILOVER <master-name> SCHEDULED | CANCEL",
+    "    Show or cancel the scheduled switchover.",
+];
+
+pub(super) fn failover(call: &mut Call<'_, '_>) -> Outcome {
+    let wish = match FailoverRequest::parse(&call.argv[3..]) {
+        Ok(wish) => wish,
+        Err(error) => return call.error(&error),
+    };
+    let Some(index) = call.known_group() else { return Outcome::Replied };
+    if wish != FailoverRequest::Scheduled {
+        return match known_name(call) {
+            Some(name) => submit(Command::Failover { name, wish }),
+            None => Outcome::Replied,
+        };
+    }
+    let scheduled = call.facts.groups[index].scheduled.as_ref();
+    let mut fields = Vec::new();
+    if let Some(scheduled) = scheduled {
+        fields.extend(["at".to_owned(), rfc3339(Wall(scheduled.at_ms))]);
+        if let Some(to) = &scheduled.target {
+            fields.extend(["to".to_owned(), to.to_string()]);
+        }
+        if scheduled.timeout_ms != 0 {
+            fields.extend(["timeout".to_owned(), scheduled.timeout_ms.to_string()]);
+        }
+    }
+    call.reply.array(fields.len());
+    for word in &fields {
+        call.reply.bulk(word.as_bytes());
+    }
+    Outcome::Replied
+}
+
+pub(super) const ARCHIVE_HELP: &[&str] = &[
+    "ARCHIVE FORGET <name> [<destination>]",
+    "    Stop expecting an archive of this group or cluster.",
+    "ARCHIVE REPORT <name> <destination> <archiver> <role> [<option> <value> ...]",
+    "    Record the progress of vedette archive run, and return ACTIVE or STANDBY.",
+];
+
+pub(super) fn archive(call: &mut Call<'_, '_>) -> Outcome {
+    let args: Option<Vec<&str>> = call.argv[2..].iter().map(|word| std::str::from_utf8(word).ok()).collect();
+    let Some(args) = args else { return call.error("ERR the arguments are not valid UTF-8") };
+    match ArchiveCommand::parse(&args) {
+        Ok(command) => submit(Command::Archive(command)),
+        Err(error) => call.error(&error),
+    }
 }
 
 pub(super) fn submit(command: Command) -> Outcome {

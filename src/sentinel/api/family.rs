@@ -3,8 +3,8 @@
 
 use super::facts::ApiSnapshot;
 use super::{
-    Outcome, archive, change, cluster, debug, drill, failover, groups, incidents, peers, policy, quoted,
-    restore, scripts, settings, shared_state, vouch, webhooks,
+    Outcome, change, cluster, debug, drill, groups, peers, policy, quoted, restore, settings, shared_state,
+    webhooks,
 };
 use crate::base::resp::Writer;
 use crate::base::resp::command::acl;
@@ -84,6 +84,42 @@ fn status(_: &mut Call<'_, '_>) -> Outcome {
     Outcome::Status
 }
 
+fn incidents(call: &mut Call<'_, '_>) -> Outcome {
+    match call.argv.get(2..) {
+        Some([]) | None => Outcome::Incidents { group: None },
+        Some([_]) => match call.known_group() {
+            Some(index) => Outcome::Incidents { group: Some(call.facts.groups[index].name.clone()) },
+            None => Outcome::Replied,
+        },
+        Some(_) => call.error("ERR wrong number of arguments for 'sentinel|incidents' command"),
+    }
+}
+
+fn incident(call: &mut Call<'_, '_>) -> Outcome {
+    Outcome::Incident { id: quoted(call.argv[2]) }
+}
+
+/// Lists running and queued scripts in the reply format of Redis Sentinel.
+fn pending_scripts(call: &mut Call<'_, '_>) -> Outcome {
+    let scripts = &call.facts.scripts;
+    call.reply.array(scripts.len());
+    for script in scripts {
+        call.reply.map(5);
+        call.reply.bulk(b"argv");
+        call.reply.array(script.argv.len());
+        script.argv.iter().for_each(|word| call.reply.bulk(word.as_bytes()));
+        call.reply.bulk(b"flags");
+        call.reply.bulk(if script.running() { b"running" } else { b"scheduled" });
+        call.reply.bulk(b"pid");
+        call.reply.bulk_integer(script.pid.map_or(0, i64::from));
+        call.reply.bulk(if script.running() { b"run-time" } else { b"run-delay" });
+        call.reply.bulk_integer(script.time_ms as i64);
+        call.reply.bulk(b"retry-num");
+        call.reply.bulk_integer(i64::from(script.retries));
+    }
+    Outcome::Replied
+}
+
 fn help(call: &mut Call<'_, '_>) -> Outcome {
     let lines: Vec<&str> = TABLE.iter().flat_map(|row| row.help).copied().collect();
     call.reply.array(lines.len() + 1);
@@ -141,7 +177,7 @@ const TABLE: &[Row] = &[
             "    Acknowledge a group's failovers (with *, the fleet-wide hold) so that failovers resume.",
         ],
     ),
-    row(&["ARCHIVE"], AtLeast(4), Admin, archive::archive, archive::HELP),
+    row(&["ARCHIVE"], AtLeast(4), Admin, change::archive, change::ARCHIVE_HELP),
     row(
         &["CKQUORUM"],
         Exactly(3),
@@ -204,7 +240,7 @@ const TABLE: &[Row] = &[
             "    Show which replica would be promoted, why the others would not, and any holds (JSON).",
         ],
     ),
-    row(&["FAILOVER"], AtLeast(3), Admin, failover::failover, failover::HELP),
+    row(&["FAILOVER"], AtLeast(3), Admin, change::failover, change::FAILOVER_HELP),
     row(
         &["FLUSHCONFIG"],
         Exactly(2),
@@ -223,7 +259,7 @@ const TABLE: &[Row] = &[
         &["INCIDENTS"],
         AtLeast(2),
         Open,
-        incidents::incidents,
+        incidents,
         &[
             "INCIDENTS [<master-name>]",
             "    Return the records of recent failovers, newest first, as JSON; identical on all sentinels.",
@@ -233,7 +269,7 @@ const TABLE: &[Row] = &[
         &["INCIDENT"],
         Exactly(3),
         Open,
-        incidents::incident,
+        incident,
         &["INCIDENT <id>", "    Return one record as JSON: steps, evidence, offsets, what was lost."],
     ),
     row(
@@ -286,7 +322,7 @@ const TABLE: &[Row] = &[
         &["PENDING-SCRIPTS"],
         Exactly(2),
         Admin,
-        scripts::pending_scripts,
+        pending_scripts,
         &[
             "PENDING-SCRIPTS",
             "    List waiting and running hook scripts. A follower lists the replicated queue.",
@@ -411,7 +447,7 @@ const TABLE: &[Row] = &[
         change::verified,
         &["VERIFIED <master-name> <report>", "    Record the result of vedette verify."],
     ),
-    row(&["VOUCH"], Exactly(5), Open, vouch::vouch, vouch::HELP),
+    row(&["VOUCH"], Exactly(5), Open, groups::vouch, groups::VOUCH_HELP),
     row(
         &["STATUS"],
         Exactly(2),

@@ -8,7 +8,6 @@
 //! Replies are built from [`ApiSnapshot`] alone, without sockets, sessions or Raft. Commands that change state are
 //! only validated here; the leader executes them.
 
-mod archive;
 pub mod change;
 mod cluster;
 mod commands;
@@ -19,25 +18,21 @@ mod drill;
 mod durability;
 pub(crate) mod explain;
 pub mod facts;
-mod failover;
 pub mod family;
 pub mod general;
 mod groups;
-mod incidents;
 pub mod info;
 pub mod instance;
 pub mod peers;
 pub mod policy;
 mod process;
 mod restore;
-mod scripts;
 pub mod settings;
 mod shared_state;
 mod slow_master;
 pub(crate) mod snapshot;
 pub(crate) mod state_view;
 pub(crate) mod status;
-mod vouch;
 pub mod webhooks;
 
 pub use cluster::ClusterQuery;

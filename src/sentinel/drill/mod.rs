@@ -1,8 +1,8 @@
 //! Failover drills on a live fleet: admission, mutual exclusion and results.
 //!
 //! The log holds the lease (one drill at a time in the whole fleet), the scorecards, and the last due time
-//! handled for each schedule. The leader runs the drill, and its daemon runs the canary. Scoring (`drill`)
-//! and I/O happen elsewhere.
+//! handled for each schedule. The leader runs the drill, and its daemon runs the canary. Scoring
+//! (`ops::drill::scoring`) and I/O happen elsewhere.
 
 mod coordinator;
 mod interlocks;

@@ -3,7 +3,6 @@
 //!
 //! `apply` is the only writer and the only source of events, whose IDs are consecutive.
 
-mod abort;
 mod address_swap;
 mod admissions;
 mod alerts;

@@ -1,4 +1,4 @@
-//! Keeps the open problems of this sentinel up to date. The rules are in `model::problems`.
+//! Keeps the open problems of this sentinel up to date. The rules are in `base::model::problems`.
 
 use super::Sentinel;
 use crate::base::model::Address;

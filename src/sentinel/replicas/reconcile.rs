@@ -32,6 +32,22 @@ fn new_stages(committed: Option<Stage>, follows_master: bool, done: bool) -> imp
         .map(|(stage, _)| stage)
 }
 
+fn lacks_group_settings(view: &GroupView, info: &InstanceInfo) -> bool {
+    let lacks_id = info.bundled.as_ref().is_some_and(|b| b.takes_group_id && b.group_id.is_none());
+    let down_after_ms = info.bundled.as_ref().and_then(|b| b.down_after_ms);
+    let outdated = down_after_ms.is_some_and(|ms| ms != view.group.settings.down_after_ms);
+    outdated || (lacks_id && view.group.id.is_some())
+}
+
+/// Until the group has an id, a server that stores one cannot be told from that of another group.
+fn may_belong_to_other_group(view: &GroupView, info: &InstanceInfo) -> bool {
+    view.group.id.is_none()
+        && info.bundled.as_ref().is_some_and(|b| b.group_id.is_some())
+        && view
+            .master_info()
+            .is_some_and(|master| info.fork(view.group, master).is_some_and(|(_, shared)| shared == 0))
+}
+
 /// Makes every other server of the group a replica of the committed master.
 #[derive(Debug, Default)]
 pub(crate) struct Reconciler {
@@ -101,11 +117,7 @@ impl Reconciler {
             }
             if follows_master {
                 // Repeating the command gives the replica the group id and the current down-after.
-                let lacks_id =
-                    info.bundled.as_ref().is_some_and(|b| b.takes_group_id && b.group_id.is_none());
-                let down_after_ms = info.bundled.as_ref().and_then(|b| b.down_after_ms);
-                let outdated = down_after_ms.is_some_and(|ms| ms != view.group.settings.down_after_ms);
-                if outdated || (lacks_id && view.group.id.is_some()) {
+                if lacks_group_settings(view, info) {
                     corrections.send(view, out, address, follow_request(view, address, info));
                 }
                 self.corrected.remove(address);
@@ -120,12 +132,7 @@ impl Reconciler {
                 switched.is_none() && view.in_maintenance(address) && !info.awaiting() && !info.is_frozen();
             // Its data is unknown until it has loaded, and a stock server would be wiped.
             let unread = info.loading && info.bundled.is_none();
-            // Until the group has an id, a server that stores one cannot be told from that of another group.
-            let is_unclassified = view.group.id.is_none()
-                && info.bundled.as_ref().is_some_and(|b| b.group_id.is_some())
-                && view.master_info().is_some_and(|master| {
-                    info.fork(view.group, master).is_some_and(|(_, shared)| shared == 0)
-                });
+            let is_unclassified = may_belong_to_other_group(view, info);
             if in_maintenance || unread || is_unclassified || foreign || protected.contains(address) {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! CONFIG: reads and changes the entries of `config::server::DIRECTIVES`. A change to several directives is
+//! CONFIG: reads and changes the entries of `base::config::server::DIRECTIVES`. A change to several directives is
 //! atomic.
 
 use crate::base::config::server::{DIRECTIVES, Reader, ServerConfig, directives};

@@ -1,4 +1,4 @@
-//! CONFIG REWRITE: determines the effective configuration to persist. `config::server::rewrite` edits the
+//! CONFIG REWRITE: determines the effective configuration to persist. `base::config::server::rewrite` edits the
 //! text, and the `ConfigApplier` replaces the file.
 
 use super::config::ConfigApplier;

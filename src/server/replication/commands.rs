@@ -1,7 +1,7 @@
 //! REPLCONF, PSYNC, SYNC, REPLICAOF, ROLE, WAIT.
 
 use super::handshake::{CLUSTER_NODE_CAPABILITY, RDB_VERSION_CAPABILITY};
-use super::replica::{Phase, WithoutKeys};
+use super::replica::{Phase, Replica, WithoutKeys};
 use super::snapshot_channel::ChannelProtocol;
 use super::stream::Resume;
 use super::{Replicator, Role, Settings};
@@ -41,6 +41,23 @@ pub(crate) enum Resync {
     Full,
     WithoutKeys(WithoutKeys),
     Ignored,
+}
+
+fn add_capability(cx: &Context, replica: &mut Replica, value: &[u8]) {
+    replica.is_archiver |= value == ARCHIVER_CAPABILITY.as_bytes();
+    replica.takes_eof_mark |= value.eq_ignore_ascii_case(b"eof");
+    replica.takes_new_id |= value.eq_ignore_ascii_case(b"psync2");
+    replica.takes_restore_marker |= value == super::restore_marker::CAPABILITY.as_bytes();
+    replica.takes_records |= value == super::records::CAPABILITY.as_bytes();
+    let named = ChannelProtocol::enabled(cx.config.stock.channels)
+        .find(|protocol| value.eq_ignore_ascii_case(protocol.capability().as_bytes()));
+    replica.channel_options.protocol = replica.channel_options.protocol.or(named);
+    if let Some(id) = value.strip_prefix(CLUSTER_NODE_CAPABILITY.as_bytes()) {
+        replica.cluster_node_id = Some(text(id));
+    }
+    if let Some(version) = value.strip_prefix(RDB_VERSION_CAPABILITY.as_bytes()) {
+        replica.rdb_version_max = text(version).parse().ok();
+    }
 }
 
 fn session_id(word: &[u8]) -> Result<SessionId, CommandError> {
@@ -113,25 +130,7 @@ impl Replicator {
             let (option, value) = (pair[0].to_ascii_lowercase(), pair[1]);
             match option.as_slice() {
                 b"ack" => {
-                    let offset = parse_i64(value).and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0);
-                    let limit = self.state.settings.limit;
-                    self.state.replicas.acknowledge(
-                        session.id,
-                        now.mono,
-                        offset,
-                        &self.state.freshness,
-                        &limit,
-                    );
-                    if let [fack, synced] = argv.get(3..5).unwrap_or_default()
-                        && fack.eq_ignore_ascii_case(b"fack")
-                        && let Some(synced) = parse_i64(synced).and_then(|synced| u64::try_from(synced).ok())
-                    {
-                        self.state.replicas.synced(session.id, synced);
-                    }
-                    self.state.refresh_gate();
-                    if cx.gate.is_vouched(now.mono) {
-                        self.state.replicas.confirm_under_lease(session.id);
-                    }
+                    self.record_ack(cx, session, now, value, argv);
                     return Ok(true);
                 }
                 b"getack" => return Ok(false),
@@ -156,21 +155,8 @@ impl Replicator {
                     replica.address.host = text(value);
                 }
                 b"capa" => {
-                    replica.is_archiver |= value == ARCHIVER_CAPABILITY.as_bytes();
-                    replica.takes_eof_mark |= value.eq_ignore_ascii_case(b"eof");
-                    replica.takes_new_id |= value.eq_ignore_ascii_case(b"psync2");
-                    replica.takes_restore_marker |= value == super::restore_marker::CAPABILITY.as_bytes();
-                    replica.takes_records |= value == super::records::CAPABILITY.as_bytes();
+                    add_capability(cx, replica, value);
                     self.master.sends_records |= replica.takes_records;
-                    let named = ChannelProtocol::enabled(cx.config.stock.channels)
-                        .find(|protocol| value.eq_ignore_ascii_case(protocol.capability().as_bytes()));
-                    replica.channel_options.protocol = replica.channel_options.protocol.or(named);
-                    if let Some(id) = value.strip_prefix(CLUSTER_NODE_CAPABILITY.as_bytes()) {
-                        replica.cluster_node_id = Some(text(id));
-                    }
-                    if let Some(version) = value.strip_prefix(RDB_VERSION_CAPABILITY.as_bytes()) {
-                        replica.rdb_version_max = text(version).parse().ok();
-                    }
                 }
                 b"version" => replica.version = text(value),
                 b"vedette-epoch" => {
@@ -228,6 +214,23 @@ impl Replicator {
         }
         out.ok();
         Ok(false)
+    }
+
+    /// REPLCONF ACK, with an optional FACK. `value` is the acknowledged offset.
+    fn record_ack(&mut self, cx: &Context, session: &Session, now: Now, value: &[u8], argv: &[&[u8]]) {
+        let offset = parse_i64(value).and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0);
+        let limit = self.state.settings.limit;
+        self.state.replicas.acknowledge(session.id, now.mono, offset, &self.state.freshness, &limit);
+        if let [fack, synced] = argv.get(3..5).unwrap_or_default()
+            && fack.eq_ignore_ascii_case(b"fack")
+            && let Some(synced) = parse_i64(synced).and_then(|synced| u64::try_from(synced).ok())
+        {
+            self.state.replicas.synced(session.id, synced);
+        }
+        self.state.refresh_gate();
+        if cx.gate.is_vouched(now.mono) {
+            self.state.replicas.confirm_under_lease(session.id);
+        }
     }
 
     pub(crate) fn replicaof(

@@ -96,10 +96,6 @@ fn watch_storage_id(shared: &Arc<Shared>) -> Receiver<Option<String>> {
     receiver
 }
 
-fn servers(group: &GroupStatus) -> impl Iterator<Item = &InstanceStatus> {
-    std::iter::once(&group.master).chain(&group.replicas)
-}
-
 /// `known` caches the fleet's id and the id of its group.
 fn discover(
     shared: &Shared,
@@ -124,7 +120,7 @@ fn discover(
             }
         };
         let members = Members {
-            addresses: servers(group).map(|server| server.address.clone()).collect(),
+            addresses: group.servers().map(|server| server.address.clone()).collect(),
             master_run_id: group.master.run_id.clone().filter(|_| group.why_not_served().is_none()),
         };
         let shard = group.name.clone();

@@ -92,24 +92,24 @@ impl Probe {
         let is_stopping = !self.supports_archivers
             && !self.connection.info_section("server")?.text("shutdown_in_milliseconds").is_empty();
         let info = self.connection.info_section("replication")?;
-        let is_master = info.text("role") == "master";
+        let replication = info.replication();
         // A stock master counts every reader of its stream for min-replicas-to-write, and waits for it at shutdown.
         let would_count = !self.supports_archivers && !info.text("min_slaves_good_slaves").is_empty();
-        let replid = ReplId::parse(info.text("master_replid"))
+        let replid = ReplId::parse(&replication.replid)
             .ok_or_else(|| format!("{} reports no replication ID", self.connection.address))?;
         // INFO counts these two offsets from 1.
         let offset = |field| info.number(field).checked_sub(1);
         Ok(ServerState {
             run_id: self.run_id.clone(),
-            is_master,
+            is_master: replication.is_master,
             replid,
             parent: ReplId::parse(info.text("master_replid2")).zip(offset("second_repl_offset")),
-            offset: info.number("master_repl_offset"),
+            offset: replication.master_offset,
             backlog_start: offset("repl_backlog_first_byte_offset"),
             backlog_size: info.number("repl_backlog_size"),
-            can_serve: match is_master {
+            can_serve: match replication.is_master {
                 true => !would_count && !is_stopping,
-                false => info.text("master_link_status") == "up",
+                false => replication.is_link_up,
             },
             has_timestamps: self.supports_archivers,
         })

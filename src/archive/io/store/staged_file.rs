@@ -3,23 +3,22 @@
 //! It starts without a name, so a killed process leaves nothing behind. Network file systems lack that feature.
 //! There it starts as a hidden file, whose lock shows that its writer is alive.
 
-use rustix::fs::{AtFlags, CWD, Mode, OFlags};
+use crate::io::disk::pending_file::{DESCRIPTORS, PendingFile};
+use rustix::fs::{Mode, OFlags};
 use std::fs::{self, DirBuilder, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufWriter, ErrorKind, Write};
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 const PREFIX: &str = ".partial-";
-const DESCRIPTORS: &str = "/proc/self/fd";
 /// One large fsync at the end would stall a server's AOF on the same disk.
 const UNSYNCED_BYTES_MAX: usize = 16 << 20;
 
 pub(super) struct StagedFile {
+    /// Dropped first, so that the hidden file is still locked when it is removed.
+    pending: PendingFile,
     file: BufWriter<File>,
-    hidden_path: PathBuf,
-    has_hidden_path: bool,
     unsynced_bytes: usize,
 }
 
@@ -29,22 +28,22 @@ impl StagedFile {
         let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
         match rustix::fs::open(root, flags, Mode::RUSR | Mode::WUSR) {
             Ok(file) if Path::new(DESCRIPTORS).exists() => {
-                Ok(Self::new(file.into(), hidden_path(root), false))
+                Ok(Self::new(file.into(), PendingFile::unnamed(hidden_path(root))))
             }
             _ => Self::create_hidden(root),
         }
     }
 
     pub(super) fn create_hidden(root: &Path) -> io::Result<StagedFile> {
-        let path = hidden_path(root);
-        let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
-        Ok(Self::new(file, path, true))
+        let (file, pending) =
+            PendingFile::create(hidden_path(root), File::options().write(true).create_new(true).mode(0o600))?;
+        Ok(Self::new(file, pending))
     }
 
-    fn new(file: File, hidden_path: PathBuf, has_hidden_path: bool) -> StagedFile {
+    fn new(file: File, pending: PendingFile) -> StagedFile {
         // Where locking fails, it also fails in `remove_abandoned`, which then keeps the file.
         let _ = file.try_lock();
-        StagedFile { file: BufWriter::new(file), hidden_path, has_hidden_path, unsynced_bytes: 0 }
+        StagedFile { pending, file: BufWriter::new(file), unsynced_bytes: 0 }
     }
 
     pub(super) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -71,24 +70,9 @@ impl StagedFile {
     }
 
     fn rename(&mut self, path: &Path) -> io::Result<()> {
-        // Linking to `path` directly could not replace an existing file.
-        if !self.has_hidden_path {
-            let descriptor = format!("{DESCRIPTORS}/{}", self.file.get_ref().as_raw_fd());
-            rustix::fs::linkat(CWD, descriptor, CWD, &self.hidden_path, AtFlags::SYMLINK_FOLLOW)?;
-            self.has_hidden_path = true;
-        }
-        fs::rename(&self.hidden_path, path)?;
-        self.has_hidden_path = false;
+        self.pending.rename(self.file.get_ref(), path)?;
         // The link count is part of the file's own metadata.
         self.file.get_ref().sync_all()
-    }
-}
-
-impl Drop for StagedFile {
-    fn drop(&mut self) {
-        if self.has_hidden_path {
-            let _ = fs::remove_file(&self.hidden_path);
-        }
     }
 }
 

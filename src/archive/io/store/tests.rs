@@ -1,4 +1,4 @@
-//! URLs, the directory store and encryption. `tests/archive/s3.rs` tests S3 against a real server.
+//! URLs, the directory store and encryption. `tests/real_processes/archive/s3.rs` tests S3 against a real server.
 
 use super::staged_file::StagedFile;
 use super::*;

@@ -17,7 +17,7 @@ struct Membership {
     #[serde(default)]
     join: Vec<Address>,
     bootstrap_expect: Option<usize>,
-    #[serde(default, with = "crate::config::yes_no")]
+    #[serde(default, with = "crate::base::config::yes_no")]
     observe: bool,
 }
 

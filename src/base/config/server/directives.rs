@@ -98,7 +98,7 @@ impl Directive {
         HIDDEN.contains(&self.name)
     }
 
-    /// Calls the setter with arguments in the form of `stdx::byte_text`. Only secrets are decoded again
+    /// Calls the setter with arguments in the form of `base::stdx::byte_text`. Only secrets are decoded again
     /// before use, so a path or a name that is not UTF-8 is refused.
     pub(crate) fn apply(&self, config: &mut ServerConfig, args: &[String]) -> Result<(), String> {
         if !is_secret(self.name.as_bytes()) && !args.iter().all(|word| byte_text::is_plain(word)) {

@@ -15,7 +15,7 @@ pub struct ClusterStatus {
     pub serving: bool,
     /// Every reachable server in cluster mode has this revision of the map.
     pub converged: bool,
-    #[serde(deserialize_with = "crate::model::reply::or_default")]
+    #[serde(deserialize_with = "crate::base::model::reply::or_default")]
     pub rebalance: RebalanceMode,
     /// Limit on each move, in bytes per second. 0 means no limit.
     pub move_rate: u64,
@@ -67,7 +67,7 @@ pub struct MoveStatus {
     pub slots: SlotSet,
     pub source: String,
     pub target: String,
-    #[serde(deserialize_with = "crate::model::reply::move_state")]
+    #[serde(deserialize_with = "crate::base::model::reply::move_state")]
     pub state: MoveState,
     /// Attempts begun so far.
     pub attempts: u32,

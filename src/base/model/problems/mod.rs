@@ -57,7 +57,7 @@ pub struct Problem {
     pub key: String,
     /// A stable name from the catalogue.
     pub kind: String,
-    #[serde(deserialize_with = "crate::model::reply::or_default")]
+    #[serde(deserialize_with = "crate::base::model::reply::or_default")]
     pub severity: Severity,
     /// A warning that was lowered to a notice because it is expected, as during maintenance. It pages nobody, but
     /// `vedette status` still fails, because scripts use that to wait for full protection.

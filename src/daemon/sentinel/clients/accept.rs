@@ -1,5 +1,5 @@
 //! Accepts connections and distinguishes clients from peers by the first byte. The loop reads all further
-//! client input (`net::served`).
+//! client input (`io::net::sentinel_clients`).
 
 use crate::io::net::listener::keep_alive;
 use crate::io::net::pending::PendingConnections;

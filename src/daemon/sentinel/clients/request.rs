@@ -100,7 +100,19 @@ impl Request<'_> {
             self.requests.push(ClientRequest::Submit { session: self.session.id, command: rest.next()? });
             return Some(Waiting::Sequence { rest, log_level: changes.log_level });
         }
-        match api::execute(facts, argv, &mut reply) {
+        let outcome = api::execute(facts, argv, &mut reply);
+        self.handle_outcome(outcome, argv, &mut reply, source)
+    }
+
+    /// Does what the API leaves to its caller, because it needs more than the snapshot.
+    fn handle_outcome(
+        &mut self,
+        outcome: Outcome,
+        argv: &[&[u8]],
+        reply: &mut Writer<'_>,
+        source: &mut dyn Source,
+    ) -> Option<Waiting> {
+        match outcome {
             Outcome::Replied => None,
             Outcome::Close => {
                 self.session.close = true;

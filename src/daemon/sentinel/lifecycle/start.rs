@@ -122,23 +122,7 @@ pub(crate) async fn start(
     let voters = Voters::default();
     voters.update(&core);
     let (peer_sender, peer_events) = mpsc::channel(PEER_QUEUE);
-    let links = peer_link::LinkSettings {
-        identity: peer_link::PeerIdentity {
-            cluster: core.ledger().cluster_name(),
-            id: config.id,
-            uuid: node.uuid,
-            run_id: incarnation,
-            address: core.announced(),
-            log_version: LOG_VERSION,
-        },
-        secret: peer_secret,
-        way: peer_transport,
-        peers: core.reach(),
-        // Needed even if a Raft log exists, because all member addresses in it may be stale.
-        join: config.join.clone(),
-        statement: bootstrap::statement(&core),
-        check: voters.check(),
-    };
+    let links = link_settings(&config, &core, &voters, node.uuid, incarnation, peer_secret, peer_transport);
     crate::daemon::sentinel::recover::ask_if_superseded(&links, &peer_sender);
     let peers = PeerLinks::start(links, peer_sender);
     let (action_sender, asks) = mpsc::channel(http::ACTION_REQUESTS_MAX);
@@ -160,14 +144,7 @@ pub(crate) async fn start(
         started.map_err(|error| Fatal::Failed(format!("cannot start the HTTP thread: {error}")))?;
     }
     info!(logger, "sentinel starts"; "id" => config.id, "run_id" => &run_id);
-    let mut clients = Clients::new(config.protected_mode, secrets.requirepass.as_ref(), descriptors.clients);
-    clients
-        .load_users(secrets.users.as_ref(), &config.users, secrets.requirepass.as_ref())
-        .map_err(|why| Fatal::Unfit(format!("users: {why}")))?;
-    if let Some(why) = &secrets.requirepass_extra.incomplete {
-        warn!(logger, "{}; ignoring that line", why);
-    }
-    clients.set_extra_passwords(&secrets.requirepass_extra.passwords);
+    let clients = configure_clients(&config, &secrets, descriptors.clients, &logger)?;
     let cache = Cache::new(
         tls_context.ways.names.clone(),
         tls_context.certificates.clone(),
@@ -228,6 +205,51 @@ pub(crate) async fn start(
         disk_failure_announced: false,
     };
     Ok(Some((shell, first)))
+}
+
+fn link_settings(
+    config: &SentinelConfig,
+    core: &Sentinel,
+    voters: &Voters,
+    uuid: String,
+    incarnation: String,
+    secret: peer_link::Secret,
+    transport: PeerTransport,
+) -> peer_link::LinkSettings {
+    peer_link::LinkSettings {
+        identity: peer_link::PeerIdentity {
+            cluster: core.ledger().cluster_name(),
+            id: config.id,
+            uuid,
+            run_id: incarnation,
+            address: core.announced(),
+            log_version: LOG_VERSION,
+        },
+        secret,
+        way: transport,
+        peers: core.reach(),
+        // Needed even if a Raft log exists, because all member addresses in it may be stale.
+        join: config.join.clone(),
+        statement: bootstrap::statement(core),
+        check: voters.check(),
+    }
+}
+
+fn configure_clients(
+    config: &SentinelConfig,
+    secrets: &Secrets,
+    clients_max: usize,
+    logger: &Logger,
+) -> Result<Clients, Fatal> {
+    let mut clients = Clients::new(config.protected_mode, secrets.requirepass.as_ref(), clients_max);
+    clients
+        .load_users(secrets.users.as_ref(), &config.users, secrets.requirepass.as_ref())
+        .map_err(|why| Fatal::Unfit(format!("users: {why}")))?;
+    if let Some(why) = &secrets.requirepass_extra.incomplete {
+        warn!(logger, "{}; ignoring that line", why);
+    }
+    clients.set_extra_passwords(&secrets.requirepass_extra.passwords);
+    Ok(clients)
 }
 
 /// Starts accepting clients and peers.

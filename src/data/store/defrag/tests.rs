@@ -1,5 +1,5 @@
-//! A scan reaches every allocation in bounded steps and changes nothing. `tests/server/resident_memory.rs` checks
-//! the effect on the allocator.
+//! A scan reaches every allocation in bounded steps and changes nothing.
+//! `tests/real_processes/server/resident_memory.rs` checks the effect on the allocator.
 
 use super::*;
 use crate::data::store::checksum::Checksum;

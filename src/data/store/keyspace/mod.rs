@@ -111,7 +111,7 @@ pub struct Keyspace {
     seed: HashSeed,
     scan_tag: u16,
     /// The encoded state records of the snapshot that this data came from, until the server takes them. The released
-    /// type `rdb::Loaded` has no field for them.
+    /// type `data::rdb::Loaded` has no field for them.
     pub(crate) loaded_records: Vec<Vec<u8>>,
     /// Set in cluster mode.
     slot_counts: Option<SlotCounts>,

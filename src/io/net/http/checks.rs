@@ -1,5 +1,5 @@
 //! Health checks for load balancers. They wait for an election, match host names with IP addresses, and
-//! say in a header whether the answer is certain. The answers themselves come from `observe::health`.
+//! say in a header whether the answer is certain. The answers themselves come from `monitoring::status::health`.
 
 use super::Live;
 use super::routes::{Parameters, Shared, answer};

@@ -1,7 +1,7 @@
-//! The sentinel's HTTP server: accepts and limits connections, and passes queries to `observe`. [`HttpAuth`]
-//! controls who may view and act.
+//! The sentinel's HTTP server: accepts and limits connections, and passes queries to `monitoring::status`.
+//! [`HttpAuth`] controls who may view and act.
 //!
-//! The publisher sends a snapshot at least once per second. A snapshot older than `observe::STALE_AFTER_MS`
+//! The publisher sends a snapshot at least once per second. A snapshot older than `monitoring::status::STALE_AFTER_MS`
 //! is marked as not fresh, so a sentinel whose loop is blocked does not report old state as current.
 
 pub mod access;

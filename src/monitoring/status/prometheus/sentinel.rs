@@ -29,8 +29,8 @@ pub(super) fn raft_commits(m: &Metrics, status: &Status) -> Result<(), prometheu
 pub(super) fn probes(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     let all = || {
         status.groups.iter().flat_map(|group| {
-            std::iter::once(&group.master)
-                .chain(&group.replicas)
+            group
+                .servers()
                 .map(move |instance| ([group.name.clone(), instance.address.to_string()], instance))
         })
     };

@@ -59,8 +59,7 @@ const FIGURES: &[Figure] = &[
 
 fn servers(status: &Status) -> impl Iterator<Item = ([String; 2], &InstanceStatus)> {
     status.groups.iter().flat_map(|group| {
-        let all = std::iter::once(&group.master).chain(&group.replicas);
-        all.map(move |server| ([group.name.clone(), server.address.to_string()], server))
+        group.servers().map(move |server| ([group.name.clone(), server.address.to_string()], server))
     })
 }
 

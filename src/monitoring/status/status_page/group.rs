@@ -121,12 +121,11 @@ impl<'a> Groups<'a> {
 
 /// The figures in a group's line.
 fn brief(group: &GroupStatus, size: Option<String>, with_master: bool) -> String {
-    let servers = std::iter::once(&group.master).chain(&group.replicas);
     let mut parts = Vec::from_iter(size);
     parts.push(format!("{}/{} in sync", overview::replicas_in_sync(group), group.replicas.len()));
     if with_master {
         parts.push(format!("master {}", group.master.address));
-        parts.extend(servers.map(overview::version).collect::<BTreeSet<_>>());
+        parts.extend(group.servers().map(overview::version).collect::<BTreeSet<_>>());
     }
     parts.join(" \u{b7} ")
 }

@@ -32,8 +32,7 @@ pub(super) fn notes(group: &GroupStatus) -> Vec<Element> {
     if let Some(pause) = &policy.paused {
         notes.push(paused("In maintenance: no automatic failover", pause));
     }
-    let instances = std::iter::once(&group.master).chain(&group.replicas);
-    notes.extend(instances.filter_map(|instance| {
+    notes.extend(group.servers().filter_map(|instance| {
         let pause = instance.paused.as_ref()?;
         Some(paused(&format!("{} is in maintenance", instance.address), pause))
     }));

@@ -184,8 +184,7 @@ impl<'a> Drill<'a> {
         keys: Keys,
     ) -> Self {
         let master = &group.master.address;
-        let replicas = group.replicas.iter().map(|replica| &replica.address);
-        let servers: Vec<Address> = std::iter::once(master).chain(replicas).cloned().collect();
+        let servers: Vec<Address> = group.servers().map(|server| server.address.clone()).collect();
         let record = Record {
             id: plan.id,
             name: plan.name.clone(),

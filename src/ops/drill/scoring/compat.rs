@@ -2,7 +2,7 @@
 
 #![allow(deprecated)]
 
-#[deprecated = "moved to `drill::evaluate`"]
+#[deprecated = "moved to `ops::drill::scoring::evaluate`"]
 pub mod judge {
     pub use crate::ops::drill::scoring::evaluate::evaluate as judge;
 }

@@ -112,7 +112,7 @@ impl Verifier {
         let mut last_active = Instant::now();
         while let Err(reason) = replica_offset(&mut replica, &group.replid) {
             master_offset(&mut master, &group.replid)?;
-            let is_loading = replica.info().is_ok_and(|info| info.number("master_sync_in_progress") > 0);
+            let is_loading = replica.info().is_ok_and(|info| info.replication().is_syncing);
             if is_loading || master.info_section("replication")?.has_syncing_replica() {
                 last_active = Instant::now();
             } else if last_active.elapsed() > STALL_MAX {

@@ -6,10 +6,10 @@
 use super::Command;
 use super::failover_args::FailoverRequest;
 use crate::base::config::limits::NAME_BYTES_MAX;
-use crate::base::model::Address;
 use crate::base::model::event::EventKind;
 use crate::base::model::message::Message;
 use crate::base::model::upgrade::{HOLD_TIMER, RAISE_LEVEL};
+use crate::base::model::{Address, NodeId};
 use crate::base::stdx::glob;
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::settings::group::{SWITCHOVER_WHEN_SLOW, Settings, is_durability_key};
@@ -20,75 +20,15 @@ const OPTIONS_MAX: usize = 64;
 impl Command {
     /// Returns the decisions to commit, or the error reply. An empty list means success.
     pub fn decisions(&self, ledger: &Ledger) -> Result<Vec<Decision>, String> {
-        let unknown = || "ERR No such master with that name".to_owned();
         match self {
             Command::Policy(command) => command.decisions(ledger),
-            Command::Monitor { name, address, quorum } => {
-                let fits = (1..=NAME_BYTES_MAX).contains(&name.len());
-                if !fits || !name.bytes().all(|b| b.is_ascii_graphic()) {
-                    return Err(format!(
-                        "ERR Invalid master name: use 1 to {NAME_BYTES_MAX} printable characters without spaces"
-                    ));
-                }
-                if *quorum == 0 {
-                    return Err("ERR Quorum must be 1 or greater.".to_owned());
-                }
-                let allow_hostname =
-                    ledger.fleet.resolve_hostnames.unwrap_or(true) && !looks_like_ipv4(&address.host);
-                if !allow_hostname && address.host.parse::<std::net::IpAddr>().is_err() {
-                    return Err("ERR Invalid IP address or hostname specified".to_owned());
-                }
-                if let Some(known) = ledger.group(name) {
-                    let same = known.master == *address && known.settings.quorum == *quorum;
-                    return if same { Ok(Vec::new()) } else { Err("ERR Duplicate master name.".to_owned()) };
-                }
-                if let Some(other) = ledger.group_of(address) {
-                    return Err(format!("ERR {address} already belongs to the group '{}'", other.name));
-                }
-                if let Some(why) = ledger.capacity_error() {
-                    return Err(format!("ERR {why}"));
-                }
-                Ok(vec![Decision::Monitor {
-                    group: name.clone(),
-                    address: address.clone(),
-                    settings: Settings {
-                        down_after_ms: ledger.fleet.default_down_after_ms,
-                        failover_timeout_ms: ledger.fleet.default_failover_timeout_ms,
-                        ..Settings::with_quorum(*quorum)
-                    },
-                    configured: false,
-                }])
-            }
-            Command::Set { name, options } => {
-                let group = ledger.group(name).ok_or_else(unknown)?;
-                if options.len() > OPTIONS_MAX {
-                    return Err(format!("ERR No more than {OPTIONS_MAX} options at once; split the command"));
-                }
-                let mut trial = group.settings.clone();
-                for (name, value) in options {
-                    trial.set(name, value).map_err(|error| format!("ERR {error}"))?;
-                }
-                // Automation sends the same command to every sentinel, so a repeat must not create a log
-                // entry. Setting the quorum that a recovery has lowered makes it permanent, so that is a change.
-                let sets_quorum = options.iter().any(|(name, _)| name.eq_ignore_ascii_case("quorum"));
-                if trial == group.settings && (!sets_quorum || trial.quorum == group.configured_quorum()) {
-                    return Ok(Vec::new());
-                }
-                let mut options = options.clone();
-                if ledger.feature_level() < DURABILITY_LEVEL && !trial.uses_durability() {
-                    // The defaults already apply, and older sentinels do not know these keys.
-                    options.retain(|(name, _)| !is_durability_key(name));
-                }
-                if ledger.feature_level() < LAST_COPY_LEVEL && trial.switchover_when_slow {
-                    options.retain(|(name, _)| !name.eq_ignore_ascii_case(SWITCHOVER_WHEN_SLOW));
-                }
-                Ok(vec![Decision::Set { group: name.clone(), options }])
-            }
+            Command::Monitor { name, address, quorum } => monitor(ledger, name, address, *quorum),
+            Command::Set { name, options } => set_group_options(ledger, name, options),
             Command::Remove { name } => {
                 if ledger.was_removed(name) {
                     return Ok(Vec::new());
                 }
-                let group = ledger.group(name).ok_or_else(unknown)?;
+                let group = known_group(ledger, name)?;
                 if let Some(error) = group.removal_error() {
                     return Err(error);
                 }
@@ -97,42 +37,11 @@ impl Command {
                 }
                 Ok(vec![Decision::Remove { group: name.clone() }])
             }
-            Command::Failover { name, wish } => failover(ledger.group(name).ok_or_else(unknown)?, wish),
-            Command::Configure { options } => {
-                let mut trial = ledger.fleet.clone();
-                for (name, value) in options {
-                    trial
-                        .set(name, value)
-                        .ok_or_else(|| format!("ERR Invalid value '{value}' for '{name}'"))?;
-                }
-                if trial == ledger.fleet {
-                    return Ok(Vec::new());
-                }
-                if ledger.fleet.holds_feature_level() && !trial.holds_feature_level() {
-                    return Err(format!(
-                        "ERR '{HOLD_TIMER}' cannot change while the feature level is held; {RAISE_LEVEL}"
-                    ));
-                }
-                Ok(vec![Decision::Configure { options: options.clone() }])
-            }
+            Command::Failover { name, wish } => failover(known_group(ledger, name)?, wish),
+            Command::Configure { options } => set_fleet_options(ledger, options),
             Command::ConfirmUpgrade => Err("ERR upgrades are confirmed by the leader".to_owned()),
             Command::Own { node, options, address } => {
-                let known = ledger.own.get(node).cloned().unwrap_or_default();
-                let mut trial = known.clone();
-                for (name, value) in options {
-                    trial.set(name, value).ok_or_else(|| format!("ERR Invalid value for '{name}'"))?;
-                }
-                if trial == known {
-                    return Ok(Vec::new());
-                }
-                let taken = |at: &Address| {
-                    ledger.voters.iter().any(|(id, voter)| id != node && voter.address.as_ref() == Some(at))
-                };
-                if let Some(at) = address.as_ref().filter(|at| taken(at)) {
-                    return Err(format!("ERR another sentinel is announced at {at}"));
-                }
-                let (node, options, address) = (*node, options.clone(), address.clone());
-                Ok(vec![Decision::Own { node, options, address }])
+                set_own_options(ledger, *node, options, address.as_ref())
             }
             Command::Webhook { name, wish } => {
                 Ok(vec![Decision::Webhook { name: name.clone(), wish: *wish }])
@@ -145,32 +54,10 @@ impl Command {
             }
             Command::Shared(command) => command.decisions(ledger),
             Command::Peer(command) => command.decisions(ledger),
-            Command::Forget { name, replica } => {
-                let group = ledger.group(name).ok_or_else(unknown)?;
-                if *replica == group.master {
-                    return Err(format!("ERR {replica} is the master of '{name}'; switch over first"));
-                }
-                // Only while a master is reported there, so that repeating a FORGET does not end the watch.
-                if group.retired.running().any(|(address, _)| address == replica) {
-                    let (group, address) = (name.clone(), replica.clone());
-                    return Ok(vec![Decision::Retired { group, address, change: RetiredChange::Unwatch }]);
-                }
-                if !group.replicas.contains(replica) {
-                    return Err(
-                        Message::NoSuchReplica { address: &replica.to_string(), group: name }.to_string()
-                    );
-                }
-                let lost = group
-                    .unheard
-                    .contains(replica)
-                    .then(|| Decision::ReplicaLost { group: name.clone(), replica: replica.clone() });
-                // `Reset` also handles a replica that returns while the entry is being committed.
-                let reset = Decision::Reset { group: name.clone(), forget: vec![replica.clone()] };
-                Ok(lost.into_iter().chain([reset]).collect())
-            }
+            Command::Forget { name, replica } => forget_replica(ledger, name, replica),
             Command::Archive(command) => command.decisions(ledger),
             Command::Verified { name, report } => {
-                let group = ledger.group(name).ok_or_else(unknown)?;
+                let group = known_group(ledger, name)?;
                 if ledger.feature_level() < LAST_COPY_LEVEL {
                     return Err(format!("ERR verifications cannot be recorded yet; {RAISE_LEVEL}"));
                 }
@@ -180,7 +67,7 @@ impl Command {
                 Ok(vec![Decision::Verified { group: name.clone(), report: report.clone() }])
             }
             Command::Retire { name, address } => {
-                let group = ledger.group(name).ok_or_else(unknown)?.name.clone();
+                let group = known_group(ledger, name)?.name.clone();
                 if ledger.feature_level() < LAST_COPY_LEVEL {
                     return Err(format!("ERR retired addresses cannot be watched yet; {RAISE_LEVEL}"));
                 }
@@ -212,6 +99,137 @@ impl Command {
                 .collect()),
         }
     }
+}
+
+fn known_group<'a>(ledger: &'a Ledger, name: &str) -> Result<&'a Group, String> {
+    ledger.group(name).ok_or_else(|| "ERR No such master with that name".to_owned())
+}
+
+fn monitor(ledger: &Ledger, name: &str, address: &Address, quorum: usize) -> Result<Vec<Decision>, String> {
+    let fits = (1..=NAME_BYTES_MAX).contains(&name.len());
+    if !fits || !name.bytes().all(|b| b.is_ascii_graphic()) {
+        return Err(format!(
+            "ERR Invalid master name: use 1 to {NAME_BYTES_MAX} printable characters without spaces"
+        ));
+    }
+    if quorum == 0 {
+        return Err("ERR Quorum must be 1 or greater.".to_owned());
+    }
+    let allow_hostname = ledger.fleet.resolve_hostnames.unwrap_or(true) && !looks_like_ipv4(&address.host);
+    if !allow_hostname && address.host.parse::<std::net::IpAddr>().is_err() {
+        return Err("ERR Invalid IP address or hostname specified".to_owned());
+    }
+    if let Some(known) = ledger.group(name) {
+        let same = known.master == *address && known.settings.quorum == quorum;
+        return if same { Ok(Vec::new()) } else { Err("ERR Duplicate master name.".to_owned()) };
+    }
+    if let Some(other) = ledger.group_of(address) {
+        return Err(format!("ERR {address} already belongs to the group '{}'", other.name));
+    }
+    if let Some(why) = ledger.capacity_error() {
+        return Err(format!("ERR {why}"));
+    }
+    Ok(vec![Decision::Monitor {
+        group: name.to_owned(),
+        address: address.clone(),
+        settings: Settings {
+            down_after_ms: ledger.fleet.default_down_after_ms,
+            failover_timeout_ms: ledger.fleet.default_failover_timeout_ms,
+            ..Settings::with_quorum(quorum)
+        },
+        configured: false,
+    }])
+}
+
+fn set_group_options(
+    ledger: &Ledger,
+    name: &str,
+    options: &[(String, String)],
+) -> Result<Vec<Decision>, String> {
+    let group = known_group(ledger, name)?;
+    if options.len() > OPTIONS_MAX {
+        return Err(format!("ERR No more than {OPTIONS_MAX} options at once; split the command"));
+    }
+    let mut trial = group.settings.clone();
+    for (name, value) in options {
+        trial.set(name, value).map_err(|error| format!("ERR {error}"))?;
+    }
+    // Automation sends the same command to every sentinel, so a repeat must not create a log
+    // entry. Setting the quorum that a recovery has lowered makes it permanent, so that is a change.
+    let sets_quorum = options.iter().any(|(name, _)| name.eq_ignore_ascii_case("quorum"));
+    if trial == group.settings && (!sets_quorum || trial.quorum == group.configured_quorum()) {
+        return Ok(Vec::new());
+    }
+    let mut options = options.to_vec();
+    if ledger.feature_level() < DURABILITY_LEVEL && !trial.uses_durability() {
+        // The defaults already apply, and older sentinels do not know these keys.
+        options.retain(|(name, _)| !is_durability_key(name));
+    }
+    if ledger.feature_level() < LAST_COPY_LEVEL && trial.switchover_when_slow {
+        options.retain(|(name, _)| !name.eq_ignore_ascii_case(SWITCHOVER_WHEN_SLOW));
+    }
+    Ok(vec![Decision::Set { group: name.to_owned(), options }])
+}
+
+fn set_fleet_options(ledger: &Ledger, options: &[(String, String)]) -> Result<Vec<Decision>, String> {
+    let mut trial = ledger.fleet.clone();
+    for (name, value) in options {
+        trial.set(name, value).ok_or_else(|| format!("ERR Invalid value '{value}' for '{name}'"))?;
+    }
+    if trial == ledger.fleet {
+        return Ok(Vec::new());
+    }
+    if ledger.fleet.holds_feature_level() && !trial.holds_feature_level() {
+        return Err(format!(
+            "ERR '{HOLD_TIMER}' cannot change while the feature level is held; {RAISE_LEVEL}"
+        ));
+    }
+    Ok(vec![Decision::Configure { options: options.to_vec() }])
+}
+
+fn set_own_options(
+    ledger: &Ledger,
+    node: NodeId,
+    options: &[(String, String)],
+    address: Option<&Address>,
+) -> Result<Vec<Decision>, String> {
+    let known = ledger.own.get(&node).cloned().unwrap_or_default();
+    let mut trial = known.clone();
+    for (name, value) in options {
+        trial.set(name, value).ok_or_else(|| format!("ERR Invalid value for '{name}'"))?;
+    }
+    if trial == known {
+        return Ok(Vec::new());
+    }
+    let taken = |at: &Address| {
+        ledger.voters.iter().any(|(id, voter)| *id != node && voter.address.as_ref() == Some(at))
+    };
+    if let Some(at) = address.filter(|at| taken(at)) {
+        return Err(format!("ERR another sentinel is announced at {at}"));
+    }
+    Ok(vec![Decision::Own { node, options: options.to_vec(), address: address.cloned() }])
+}
+
+fn forget_replica(ledger: &Ledger, name: &str, replica: &Address) -> Result<Vec<Decision>, String> {
+    let group = known_group(ledger, name)?;
+    if *replica == group.master {
+        return Err(format!("ERR {replica} is the master of '{name}'; switch over first"));
+    }
+    // Only while a master is reported there, so that repeating a FORGET does not end the watch.
+    if group.retired.running().any(|(address, _)| address == replica) {
+        let (group, address) = (name.to_owned(), replica.clone());
+        return Ok(vec![Decision::Retired { group, address, change: RetiredChange::Unwatch }]);
+    }
+    if !group.replicas.contains(replica) {
+        return Err(Message::NoSuchReplica { address: &replica.to_string(), group: name }.to_string());
+    }
+    let lost = group
+        .unheard
+        .contains(replica)
+        .then(|| Decision::ReplicaLost { group: name.to_owned(), replica: replica.clone() });
+    // `Reset` also handles a replica that returns while the entry is being committed.
+    let reset = Decision::Reset { group: name.to_owned(), forget: vec![replica.clone()] };
+    Ok(lost.into_iter().chain([reset]).collect())
 }
 
 /// Whether the host has four numeric parts, and so is meant as an IPv4 address rather than a hostname.

@@ -134,9 +134,9 @@ fn job_error(ledger: &Ledger, job: &Job) -> Option<String> {
             }
             let is_non_voter = ledger.admissions.non_voters.contains(id);
             if membership.used.contains(id) && !is_non_voter {
-                return Some(format!(
-                    "the id {id} was used before, and ids are never reused; the next free one is {next}"
-                ));
+                return Some(
+                    Message::IdUsedBefore { id: &id.to_string(), next: &next.to_string() }.to_string(),
+                );
             }
             let mut others =
                 membership.members.iter().filter(|(other, _)| *other != id && Some(**other) != *replaces);

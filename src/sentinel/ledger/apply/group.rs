@@ -1,13 +1,12 @@
 //! Applies decisions about one group and emits their events.
 
 use crate::base::model::event::EventKind;
-use crate::base::model::{Address, Epoch};
-use crate::sentinel::ledger::decision::{Cause, Decision};
+use crate::base::model::{Address, Epoch, ReplId, RunId};
+use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::group::ANCESTORS_MAX;
 use crate::sentinel::ledger::settings::group::required_level;
-use crate::sentinel::ledger::{Ancestor, Failover, Group, IDENTITY_LEVEL, Phase, StandBy, SyncSet};
-use std::collections::BTreeMap;
+use crate::sentinel::ledger::{Ancestor, Failover, Group, IDENTITY_LEVEL, SyncSet};
 
 impl Group {
     pub(crate) fn apply_decision(&mut self, epoch: Epoch, decision: &Decision, writer: &mut EventWriter<'_>) {
@@ -47,24 +46,7 @@ impl Group {
             Decision::Verified { report, .. } => self.apply_verified(report, writer),
             Decision::Forget { replica, since_ms, .. } => self.forget_gone(replica, *since_ms, writer),
             Decision::Identity { epoch, run_id, history, bundled, before, .. } => {
-                // A published master may change its replication ID while replicas are still being
-                // reconfigured.
-                if self.failover.as_ref().is_none_or(Failover::switched) && self.epoch == *epoch {
-                    match before {
-                        _ if self.history.as_ref() == Some(history) => {}
-                        Some(before) => {
-                            self.ancestors.push_front(before.clone());
-                            self.ancestors.truncate(ANCESTORS_MAX);
-                            let branches = self.branches.iter_mut();
-                            branches.for_each(|branch| branch.up_to = branch.up_to.min(before.up_to));
-                        }
-                        None => self.detach_replication_ids(),
-                    }
-                    self.run_id = Some(run_id.clone());
-                    self.history = Some(history.clone());
-                    self.bundled = *bundled;
-                    self.confirm = false;
-                }
+                self.record_identity(*epoch, run_id, history, *bundled, before.as_ref())
             }
             Decision::Relocate { to, .. } => self.relocate(epoch, to, writer),
             Decision::Observe { epoch: of, observation, .. } => {
@@ -82,36 +64,7 @@ impl Group {
             Decision::Flag { instance, kind, text, reason, .. } => {
                 self.flag(instance, *kind, text, reason.as_deref(), writer);
             }
-            Decision::SyncSet { epoch, version, quorum, members, durability, degraded, .. } => {
-                let next = self.sync_set().version + 1;
-                if self.failover.as_ref().is_none_or(Failover::switched)
-                    && self.epoch == *epoch
-                    && *version == next
-                    // The operator may have forbidden it since it was proposed.
-                    && !(*degraded && self.settings.when_degraded.is_refuse())
-                {
-                    self.unheard.retain(|address| !members.contains_key(address));
-                    let set = SyncSet {
-                        version: next,
-                        quorum: *quorum,
-                        members: members.clone(),
-                        durability: *durability,
-                        degraded: *degraded,
-                    };
-                    let names: Vec<String> = set.members.keys().map(Address::to_string).collect();
-                    let quorum_before = self.sync_set().quorum;
-                    self.sets.push(set);
-                    let extra = format!("#version {next} members {} quorum {quorum}", names.len());
-                    let event = writer.master(EventKind::SyncSet, self, &self.master, &extra);
-                    detail(event, "members", names.join(","));
-                    detail(event, "quorum", quorum);
-                    if writer.level >= IDENTITY_LEVEL {
-                        self.note_members_present();
-                        self.policy.check_recovery(members);
-                        self.warn_of_raised_quorum(quorum_before, writer);
-                    }
-                }
-            }
+            Decision::SyncSet { .. } => self.add_sync_set(decision, writer),
             Decision::GroupId { id, .. } => {
                 self.id.get_or_insert_with(|| id.clone());
             }
@@ -135,55 +88,13 @@ impl Group {
                 let newest = self.sync_set().version;
                 self.sets.retain(|set| set.version >= (*version).min(newest));
             }
-            Decision::Begin { after, cause, target, timeout_ms, .. } => {
-                if self.failover.is_some() || self.last_epoch != *after || epoch <= self.last_epoch {
-                    return;
-                }
-                self.last_epoch = epoch;
-                self.policy.handover = None;
-                self.failover = Some(Failover {
-                    epoch,
-                    cause: *cause,
-                    target: target.clone(),
-                    timeout_ms: *timeout_ms,
-                    standby: None,
-                    started_ms: writer.at_ms,
-                    phase: Phase::Begun,
-                    old_master: self.master.clone(),
-                    successor: None,
-                    successor_run: None,
-                    offset: 0,
-                    apart: false,
-                    uncounted: false,
-                    retry: self
-                        .forced_retry
-                        .take()
-                        .filter(|retry| *cause == Cause::Forced && retry.target == *target),
-                    equals: BTreeMap::new(),
-                    stages: BTreeMap::new(),
-                });
-                writer.emit(EventKind::NewEpoch, self, None, epoch.to_string());
-                let event = writer.master(EventKind::TryFailover, self, &self.master, "");
-                detail(event, "cause", self.cause_name(*cause));
-                if let Some(slow) = self.slow_switchover() {
-                    detail(event, "reason", &slow.evidence);
-                }
-                let vote = format!("{} {epoch}", writer.leader);
-                writer.emit(EventKind::VoteForLeader, self, None, vote);
-                writer.master(EventKind::ElectedLeader, self, &self.master, "");
-                writer.master(EventKind::SelectReplica, self, &self.master, "");
-            }
+            Decision::Begin { .. } => self.apply_begin(epoch, decision, writer),
             Decision::Manage { .. }
             | Decision::Unmanage { .. }
             | Decision::Schedule { .. }
             | Decision::Unschedule { .. } => self.apply_plan(decision, writer),
             Decision::StandBy { epoch, successor, run_id, .. } => {
-                let known = self.replicas.contains(successor);
-                if let Some(failover) =
-                    self.open(*epoch, Phase::Begun).filter(|f| known && f.standby.is_none())
-                {
-                    failover.standby = Some(StandBy { address: successor.clone(), run_id: run_id.clone() });
-                }
+                self.apply_standby(*epoch, successor, run_id)
             }
             Decision::Refused { reason, .. } => {
                 if self.failover.is_none() && self.refused.as_ref() != Some(reason) {
@@ -196,104 +107,13 @@ impl Group {
                 let master_epoch = (!untouched).then_some(epoch);
                 self.abort(epoch, master_epoch, *of, *kind, reason, writer);
             }
-            Decision::Promote {
-                epoch,
-                successor,
-                run_id,
-                offset,
-                equals,
-                offsets,
-                risk,
-                branch,
-                apart,
-                ..
-            } => {
-                if !self.replicas.contains(successor) {
-                    return;
-                }
-                let Some(failover) = self.open(*epoch, Phase::Begun) else { return };
-                if failover.standby.as_ref().is_some_and(|standby| standby.address != *successor) {
-                    return;
-                }
-                failover.phase = Phase::Promoted;
-                failover.successor = Some(successor.clone());
-                failover.successor_run = Some(run_id.clone());
-                failover.offset = *offset;
-                failover.apart = *apart;
-                failover.equals.clone_from(equals);
-                if let Some(history) = branch {
-                    self.branches.push_front(Ancestor::new(history.clone(), *offset));
-                    self.branches.truncate(ANCESTORS_MAX);
-                }
-                if risk.is_some() {
-                    let is_frozen =
-                        |at: &Address| at == successor || offsets.iter().any(|(frozen, _)| frozen == at);
-                    self.unheard = self.instances().filter(|at| !is_frozen(at)).cloned().collect();
-                }
-                let offsets: Vec<String> = offsets.iter().map(|(a, o)| format!("{a}={o}")).collect();
-                let event = writer.replica(EventKind::SelectedReplica, self, successor, "");
-                detail(event, "offsets", offsets.join(","));
-                if let Some(risk) = risk {
-                    let event = writer.master(EventKind::DataLossRisk, self, &self.master, "");
-                    detail(event, "data_loss_risk", "true");
-                    detail(event, "reason", risk);
-                    detail(event, "offsets", offsets.join(","));
-                }
-                writer.replica(EventKind::SendReplicaOfNoOne, self, successor, "");
-                writer.replica(EventKind::WaitPromotion, self, successor, "");
-            }
+            Decision::Promote { .. } => self.apply_promote(decision, writer),
             Decision::Switch { epoch, run_id, history, bundled, .. } => {
                 self.switch(*epoch, run_id, history, *bundled, writer);
             }
-            Decision::Repoint { epoch, stages, .. } => {
-                for (replica, stage) in stages {
-                    let known = self.replicas.contains(replica);
-                    let Some(failover) = self.open(*epoch, Phase::Switched) else { return };
-                    if !known || failover.stages.get(replica).is_some_and(|old| old >= stage) {
-                        continue;
-                    }
-                    failover.stages.insert(replica.clone(), *stage);
-                    let kind = match stage {
-                        crate::sentinel::ledger::decision::Stage::Sent => EventKind::ReconfSent,
-                        crate::sentinel::ledger::decision::Stage::InProgress => EventKind::ReconfInProgress,
-                        crate::sentinel::ledger::decision::Stage::Done => EventKind::ReconfDone,
-                    };
-                    writer.replica(kind, self, replica, "");
-                }
-            }
-            Decision::End { epoch, timeout, .. } => {
-                if self.open(*epoch, Phase::Switched).is_none() {
-                    return;
-                }
-                let Some(done) = self.failover.take() else { return };
-                if *timeout {
-                    writer.master(EventKind::FailoverEndTimeout, self, &done.old_master, "");
-                }
-                writer.master(EventKind::FailoverEnd, self, &done.old_master, "");
-            }
-            Decision::Reconfirm { epoch: of, run_id, reason, lost, risk, .. } => {
-                let ours = self.failover.as_ref().is_some_and(|f| f.epoch == *of && f.phase == Phase::Begun);
-                if !ours || epoch <= self.last_epoch {
-                    return;
-                }
-                self.failover = None;
-                self.advance_master_epoch(epoch);
-                self.run_id = Some(run_id.clone());
-                self.master_modified = false;
-                // Replicas may have restarted too: each is admitted again once it caught up.
-                self.restart_sets(BTreeMap::new(), writer.level);
-                let event = writer.master(EventKind::Reconfirmed, self, &self.master, "");
-                detail(event, "reason", reason);
-                if let Some(lost) = lost {
-                    detail(event, "lost_bytes", lost);
-                }
-                if let Some(risk) = risk {
-                    let event = writer.master(EventKind::DataLossRisk, self, &self.master, "");
-                    detail(event, "data_loss_risk", "true");
-                    detail(event, "kept", "true");
-                    detail(event, "reason", risk);
-                }
-            }
+            Decision::Repoint { epoch, stages, .. } => self.apply_repoint(*epoch, stages, writer),
+            Decision::End { epoch, timeout, .. } => self.apply_end(*epoch, *timeout, writer),
+            Decision::Reconfirm { .. } => self.apply_reconfirm(epoch, decision, writer),
             // Only the incident records read these.
             Decision::Evidence { .. } | Decision::Copies { .. } => {}
             // Applied by `Ledger`, not by the group.
@@ -322,6 +142,68 @@ impl Group {
             | Decision::Shared { .. }
             | Decision::Archive(_)
             | Decision::Drill(_) => {}
+        }
+    }
+
+    fn record_identity(
+        &mut self,
+        epoch: Epoch,
+        run_id: &RunId,
+        history: &ReplId,
+        bundled: bool,
+        before: Option<&Ancestor>,
+    ) {
+        // A published master may change its replication ID while replicas are still being
+        // reconfigured.
+        if self.failover.as_ref().is_none_or(Failover::switched) && self.epoch == epoch {
+            match before {
+                _ if self.history.as_ref() == Some(history) => {}
+                Some(before) => {
+                    self.ancestors.push_front(before.clone());
+                    self.ancestors.truncate(ANCESTORS_MAX);
+                    let branches = self.branches.iter_mut();
+                    branches.for_each(|branch| branch.up_to = branch.up_to.min(before.up_to));
+                }
+                None => self.detach_replication_ids(),
+            }
+            self.run_id = Some(run_id.clone());
+            self.history = Some(history.clone());
+            self.bundled = bundled;
+            self.confirm = false;
+        }
+    }
+
+    fn add_sync_set(&mut self, decision: &Decision, writer: &mut EventWriter<'_>) {
+        let Decision::SyncSet { epoch, version, quorum, members, durability, degraded, .. } = decision else {
+            return;
+        };
+        let next = self.sync_set().version + 1;
+        if self.failover.as_ref().is_none_or(Failover::switched)
+            && self.epoch == *epoch
+            && *version == next
+            // The operator may have forbidden it since it was proposed.
+            && !(*degraded && self.settings.when_degraded.is_refuse())
+        {
+            self.unheard.retain(|address| !members.contains_key(address));
+            let set = SyncSet {
+                version: next,
+                quorum: *quorum,
+                members: members.clone(),
+                durability: *durability,
+                degraded: *degraded,
+            };
+            let names: Vec<String> = set.members.keys().map(Address::to_string).collect();
+            let quorum_before = self.sync_set().quorum;
+            self.sets.push(set);
+            let extra = format!("#version {next} members {} quorum {quorum}", names.len());
+            let event = writer.master(EventKind::SyncSet, self, &self.master, &extra);
+            detail(event, "members", names.join(","));
+            detail(event, "quorum", quorum);
+            if writer.level >= IDENTITY_LEVEL {
+                self.note_members_present();
+                self.policy.check_recovery(members);
+                self.warn_of_raised_quorum(quorum_before, writer);
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! Applies committed decisions. Applying never fails: a decision whose precondition does not hold is a no-op.
 //! Event texts and order match Redis Sentinel.
 
+mod failover;
 mod group;
 pub(crate) mod policy;
 
@@ -9,7 +10,7 @@ use super::events::{EventWriter, detail};
 use super::settings::group::Settings;
 use super::{EVENTS_MAX, Group, Ledger, REPLICAS_MAX, Voter, groups_max};
 use crate::base::model::event::{Event, EventKind, Subject};
-use crate::base::model::{Address, Epoch};
+use crate::base::model::{Address, Epoch, NodeId};
 use std::collections::BTreeMap;
 
 impl Ledger {
@@ -53,20 +54,7 @@ impl Ledger {
         let epoch = self.epoch_at(index);
         match decision {
             Decision::Lead { node, uuid, run_id, cluster_id } => {
-                if self.cluster_id.is_empty() {
-                    self.cluster_id.clone_from(cluster_id);
-                }
-                self.leader = Some(*node);
-                let address = self.voters.get(node).and_then(|voter| voter.address.clone());
-                let voter = Voter { uuid: uuid.clone(), run_id: run_id.clone(), address };
-                match self.voters.get_mut(node) {
-                    Some(known) if known.uuid == voter.uuid => *known = voter,
-                    // The ID is bound to another data directory. `check_binding` stops the later process.
-                    Some(_) => {}
-                    None => {
-                        self.voters.insert(*node, voter);
-                    }
-                }
+                self.record_leader(*node, uuid, run_id, cluster_id)
             }
             Decision::FeatureLevel { level } => {
                 self.raise_feature_level(*level);
@@ -78,48 +66,10 @@ impl Ledger {
             }
             Decision::Silence { node, silent_ms } => self.record_silence(*node, *silent_ms, writer),
             Decision::Sentinel { node, uuid, run_id, address } => {
-                // A proposal made before the member's removal must not bring it back.
-                let members = &self.membership.members;
-                if !members.is_empty() && !members.contains_key(node) {
-                    return;
-                }
-                if self.voters.get(node).is_some_and(|known| known.uuid != *uuid) {
-                    return;
-                }
-                let voter =
-                    Voter { uuid: uuid.clone(), run_id: run_id.clone(), address: Some(address.clone()) };
-                let known = self.voters.insert(*node, voter);
-                self.move_member(*node, address, run_id, writer);
-                if known.is_none_or(|known| known.address.is_none()) {
-                    for group in self.groups.values() {
-                        let subject =
-                            Subject::Sentinel { run_id, address, group: &group.name, master: &group.master };
-                        writer.emit(EventKind::Sentinel, group, Some(address), subject.to_string());
-                    }
-                }
+                self.record_voter(*node, uuid, run_id, address, writer)
             }
             Decision::Monitor { group, address, settings, configured } => {
-                if *configured {
-                    self.configured.insert(group.clone());
-                    let level = self.feature_level();
-                    if let Some(known) = self.groups.get_mut(group) {
-                        known.note_overridden_mode(settings.durability, level);
-                    }
-                }
-                let taken = self.group_of(address).is_some() || self.groups.contains_key(group);
-                if !taken && self.groups.len() < groups_max(self.feature_level()) {
-                    self.unwatch_retired(address, writer);
-                    let new_group = Group::new(group, address, settings, epoch);
-                    let extra = format!("quorum {}", settings.quorum);
-                    writer.master(EventKind::Monitor, &new_group, address, &extra);
-                    for voter in self.voters.values() {
-                        let Some(at) = &voter.address else { continue };
-                        let (run_id, group) = (&voter.run_id, &new_group.name);
-                        let subject = Subject::Sentinel { run_id, address: at, group, master: address };
-                        writer.emit(EventKind::Sentinel, &new_group, Some(at), subject.to_string());
-                    }
-                    self.groups.insert(group.clone(), new_group);
-                }
+                self.add_group(epoch, group, address, settings, *configured, writer)
             }
             // Removing the group during a failover would leave its replicas frozen and without a master.
             Decision::Remove { group } if self.groups.get(group).is_some_and(Group::failing_over) => {}
@@ -131,20 +81,7 @@ impl Ledger {
                 }
             }
             Decision::EpochFloor { group, above, displaced } => {
-                self.epoch_base = self.epoch_base.max(above.saturating_sub(index).saturating_add(1));
-                let epoch = self.epoch_at(index);
-                if let Some(group) = self.groups.get_mut(group)
-                    && group.failover.is_none()
-                    && epoch > group.last_epoch
-                {
-                    group.advance_master_epoch(epoch);
-                    if *displaced {
-                        group.forget_master(writer.level);
-                    } else if group.run_id.is_some() {
-                        // Other replicas may have counted for WAIT in the meantime.
-                        group.restart_sets(BTreeMap::new(), writer.level);
-                    }
-                }
+                self.raise_epoch_floor(index, group, *above, *displaced, writer.level)
             }
             Decision::Own { node, options, address } => {
                 self.set_own(*node, options, address.as_ref(), writer)
@@ -167,24 +104,7 @@ impl Ledger {
                 }
             }
             Decision::Policy(decision) => self.apply_policy(decision, writer),
-            Decision::Webhooks { cursors, dropped, dead, replayed, disabled } => {
-                for (name, cursor) in cursors {
-                    let known = self.webhooks.entry(name.clone()).or_default();
-                    *known = (*known).max(*cursor);
-                }
-                self.record_deliveries(dropped, dead, replayed);
-                for (name, count) in dropped {
-                    let event = writer.fleet(EventKind::WebhookDropped, format!("{name} {count}"));
-                    detail(event, "webhook", name);
-                    detail(event, "events", count);
-                }
-                for (name, reason) in disabled {
-                    if self.disable_webhook(name, reason) {
-                        let event = writer.fleet(EventKind::WebhookDisabled, name.clone());
-                        detail(event, "reason", reason);
-                    }
-                }
-            }
+            Decision::Webhooks { .. } => self.apply_webhook_progress(decision, writer),
             Decision::Webhook { name, wish } => match wish {
                 WebhookRequest::Test => drop(writer.fleet(EventKind::WebhookTest, name.clone())),
                 WebhookRequest::Replay { from } => self.replay_webhook(name, *from),
@@ -207,18 +127,7 @@ impl Ledger {
             Decision::SwapAddresses { group, from, other_group, to } => {
                 self.swap_addresses(epoch, (group, from), (other_group, to), writer)
             }
-            Decision::AddReplica { group, address } => {
-                if self.group_of(address).is_some() {
-                    return;
-                }
-                self.unwatch_retired(address, writer);
-                if let Some(group) = self.groups.get_mut(group)
-                    && group.replicas.len() < REPLICAS_MAX
-                {
-                    group.replicas.insert(address.clone());
-                    writer.replica(EventKind::Replica, group, address, "");
-                }
-            }
+            Decision::AddReplica { group, address } => self.add_replica(group, address, writer),
             Decision::Returned { group, epoch, instance, divergent_bytes, saved_as, .. } => {
                 let is_awaited = self.incidents.awaits(group, *epoch, instance);
                 if let Some(group) = self.groups.get(group).filter(|_| is_awaited) {
@@ -260,6 +169,134 @@ impl Ledger {
             | Decision::Observe { group, .. }
             | Decision::Reconfirm { group, .. } => {
                 self.apply_to_group(group, epoch, decision, writer);
+            }
+        }
+    }
+
+    fn record_leader(&mut self, node: NodeId, uuid: &str, run_id: &str, cluster_id: &str) {
+        if self.cluster_id.is_empty() {
+            cluster_id.clone_into(&mut self.cluster_id);
+        }
+        self.leader = Some(node);
+        let address = self.voters.get(&node).and_then(|voter| voter.address.clone());
+        let voter = Voter { uuid: uuid.to_owned(), run_id: run_id.to_owned(), address };
+        match self.voters.get_mut(&node) {
+            Some(known) if known.uuid == voter.uuid => *known = voter,
+            // The ID is bound to another data directory. `check_binding` stops the later process.
+            Some(_) => {}
+            None => {
+                self.voters.insert(node, voter);
+            }
+        }
+    }
+
+    fn record_voter(
+        &mut self,
+        node: NodeId,
+        uuid: &str,
+        run_id: &str,
+        address: &Address,
+        writer: &mut EventWriter<'_>,
+    ) {
+        // A proposal made before the member's removal must not bring it back.
+        let members = &self.membership.members;
+        if !members.is_empty() && !members.contains_key(&node) {
+            return;
+        }
+        if self.voters.get(&node).is_some_and(|known| known.uuid != uuid) {
+            return;
+        }
+        let voter =
+            Voter { uuid: uuid.to_owned(), run_id: run_id.to_owned(), address: Some(address.clone()) };
+        let known = self.voters.insert(node, voter);
+        self.move_member(node, address, run_id, writer);
+        if known.is_none_or(|known| known.address.is_none()) {
+            for group in self.groups.values() {
+                let subject =
+                    Subject::Sentinel { run_id, address, group: &group.name, master: &group.master };
+                writer.emit(EventKind::Sentinel, group, Some(address), subject.to_string());
+            }
+        }
+    }
+
+    fn add_group(
+        &mut self,
+        epoch: Epoch,
+        group: &str,
+        address: &Address,
+        settings: &Settings,
+        configured: bool,
+        writer: &mut EventWriter<'_>,
+    ) {
+        if configured {
+            self.configured.insert(group.to_owned());
+            let level = self.feature_level();
+            if let Some(known) = self.groups.get_mut(group) {
+                known.note_overridden_mode(settings.durability, level);
+            }
+        }
+        let taken = self.group_of(address).is_some() || self.groups.contains_key(group);
+        if !taken && self.groups.len() < groups_max(self.feature_level()) {
+            self.unwatch_retired(address, writer);
+            let new_group = Group::new(group, address, settings, epoch);
+            let extra = format!("quorum {}", settings.quorum);
+            writer.master(EventKind::Monitor, &new_group, address, &extra);
+            for voter in self.voters.values() {
+                let Some(at) = &voter.address else { continue };
+                let (run_id, group) = (&voter.run_id, &new_group.name);
+                let subject = Subject::Sentinel { run_id, address: at, group, master: address };
+                writer.emit(EventKind::Sentinel, &new_group, Some(at), subject.to_string());
+            }
+            self.groups.insert(group.to_owned(), new_group);
+        }
+    }
+
+    fn add_replica(&mut self, group: &str, address: &Address, writer: &mut EventWriter<'_>) {
+        if self.group_of(address).is_some() {
+            return;
+        }
+        self.unwatch_retired(address, writer);
+        if let Some(group) = self.groups.get_mut(group)
+            && group.replicas.len() < REPLICAS_MAX
+        {
+            group.replicas.insert(address.clone());
+            writer.replica(EventKind::Replica, group, address, "");
+        }
+    }
+
+    fn raise_epoch_floor(&mut self, index: u64, group: &str, above: Epoch, displaced: bool, level: u16) {
+        self.epoch_base = self.epoch_base.max(above.saturating_sub(index).saturating_add(1));
+        let epoch = self.epoch_at(index);
+        if let Some(group) = self.groups.get_mut(group)
+            && group.failover.is_none()
+            && epoch > group.last_epoch
+        {
+            group.advance_master_epoch(epoch);
+            if displaced {
+                group.forget_master(level);
+            } else if group.run_id.is_some() {
+                // Other replicas may have counted for WAIT in the meantime.
+                group.restart_sets(BTreeMap::new(), level);
+            }
+        }
+    }
+
+    fn apply_webhook_progress(&mut self, decision: &Decision, writer: &mut EventWriter<'_>) {
+        let Decision::Webhooks { cursors, dropped, dead, replayed, disabled } = decision else { return };
+        for (name, cursor) in cursors {
+            let known = self.webhooks.entry(name.clone()).or_default();
+            *known = (*known).max(*cursor);
+        }
+        self.record_deliveries(dropped, dead, replayed);
+        for (name, count) in dropped {
+            let event = writer.fleet(EventKind::WebhookDropped, format!("{name} {count}"));
+            detail(event, "webhook", name);
+            detail(event, "events", count);
+        }
+        for (name, reason) in disabled {
+            if self.disable_webhook(name, reason) {
+                let event = writer.fleet(EventKind::WebhookDisabled, name.clone());
+                detail(event, "reason", reason);
             }
         }
     }

@@ -238,7 +238,7 @@ impl Cluster {
         let slots = &self.map.shard(shard).ok_or_else(|| no_such_shard(name, shard))?.slots;
         if self.map.shards.len() == 1 {
             return require(force, || {
-                format!("ERR '{shard}' is the only shard of '{name}'; add FORCE to remove it and the cluster")
+                Message::OnlyShard { shard, cluster: name, force: "FORCE" }.to_string()
             });
         }
         if let Some(open) = self.open_moves.iter().find(|open| open.involves(shard)) {

@@ -33,7 +33,7 @@ pub struct Settings {
     #[serde(default)]
     pub policy: Policy,
     /// `min-replicas-to-write` of a stock master follows the sync set.
-    #[serde(default = "crate::config::sentinel::defaults::yes")]
+    #[serde(default = "crate::base::config::sentinel::defaults::yes")]
     pub manage_min_replicas: bool,
     /// Commands that are renamed on this group's servers.
     #[serde(default)]
@@ -47,8 +47,8 @@ pub struct Settings {
     #[serde(default, skip_serializing_if = "WhenDegraded::is_refuse")]
     pub when_degraded: WhenDegraded,
     #[serde(
-        default = "crate::config::sentinel::defaults::yes",
-        skip_serializing_if = "crate::config::sentinel::defaults::is_yes"
+        default = "crate::base::config::sentinel::defaults::yes",
+        skip_serializing_if = "crate::base::config::sentinel::defaults::is_yes"
     )]
     pub switchover_when_slow: bool,
 }

@@ -82,6 +82,22 @@ pub(crate) struct HelloSender<'a> {
     pub run_id: &'a str,
 }
 
+impl HelloSender<'_> {
+    fn message(&self, group: &Group) -> String {
+        format!(
+            "{},{},{},{},{},{},{},{}",
+            self.address.host,
+            self.address.port,
+            self.run_id,
+            group.last_epoch,
+            group.name,
+            group.master.host,
+            group.master.port,
+            group.epoch
+        )
+    }
+}
+
 impl Monitor {
     /// Sends the probes that are due for one instance, and schedules the next. `urgency_of` takes a group name.
     /// `hello_sender` returns `None` while this sentinel's state may be stale.
@@ -130,19 +146,7 @@ impl Monitor {
             && !instance.retired;
         // Redis Sentinel trusts the highest epoch it hears, so a hello from a stale sentinel could point it
         // at an old master.
-        let hello = hello_due.then(&hello_sender).flatten().map(|sender| {
-            format!(
-                "{},{},{},{},{},{},{},{}",
-                sender.address.host,
-                sender.address.port,
-                sender.run_id,
-                group.last_epoch,
-                group.name,
-                group.master.host,
-                group.master.port,
-                group.epoch
-            )
-        });
+        let hello = hello_due.then(&hello_sender).flatten().map(|sender| sender.message(group));
         let next_request = &mut self.next_request;
         let Some(instance) = self.registry.get_mut(address) else { return };
         if std::mem::replace(&mut instance.is_probed_rarely, rarely) && !rarely {
@@ -213,29 +217,39 @@ impl Monitor {
                     }
                 }
                 let limit = reply_timeout(down_after, instance) + grace;
-                let oldest = instance.asked.front().map(|asked| asked.at + limit);
-                match oldest {
-                    Some(at) if at <= now && !instance.hanging_up => {
-                        instance.hanging_up = true;
-                        instance.probe.timeouts += 1;
-                        actions.push(Action::Hangup { instance: address.clone() });
-                        now + limit
-                    }
-                    // Already hung up, but the shell has not reported the link down yet.
-                    Some(at) if at <= now => now + limit,
-                    oldest => [
-                        instance.next_info,
-                        instance.next_ping,
-                        instance.next_hello.max(now + HELLO_RETRY.max(pace_min)),
-                    ]
-                    .into_iter()
-                    .chain(oldest)
-                    .min()
-                    .unwrap_or(now + limit),
-                }
+                check_reply_timeout(instance, address, now, limit, pace_min, actions)
             }
         };
         let next = next.max(now + Duration::from_millis(1));
         self.schedule.set(&Timer::Instance(address.clone()), next);
+    }
+}
+
+/// Closes the link if its oldest request has had no reply for `limit`. Returns when to probe again.
+fn check_reply_timeout(
+    instance: &mut Instance,
+    address: &Address,
+    now: Instant,
+    limit: Duration,
+    pace_min: Duration,
+    actions: &mut Vec<Action>,
+) -> Instant {
+    let oldest = instance.asked.front().map(|asked| asked.at + limit);
+    match oldest {
+        Some(at) if at <= now && !instance.hanging_up => {
+            instance.hanging_up = true;
+            instance.probe.timeouts += 1;
+            actions.push(Action::Hangup { instance: address.clone() });
+            now + limit
+        }
+        // Already hung up, but the shell has not reported the link down yet.
+        Some(at) if at <= now => now + limit,
+        oldest => {
+            [instance.next_info, instance.next_ping, instance.next_hello.max(now + HELLO_RETRY.max(pace_min))]
+                .into_iter()
+                .chain(oldest)
+                .min()
+                .unwrap_or(now + limit)
+        }
     }
 }

@@ -5,7 +5,6 @@
 //! |---|---|
 //! | `ownership` | the verdict on one address, as the registry keeps it |
 //! | `classify` | the rules that reach the verdict |
-//! | `other_fleet` | sentinels of another fleet among a server's clients |
 //! | `aliases` | one server under a host name and an IP address |
 //! | `duplicates` | two live processes with one node uuid |
 //! | `misplaced` | a server of the fleet at the address or host name of another |
@@ -24,7 +23,6 @@ pub(crate) mod group_id;
 mod lineage;
 pub(crate) mod misplaced;
 pub(crate) mod naming;
-mod other_fleet;
 mod ownership;
 pub(crate) mod records;
 
@@ -41,7 +39,7 @@ use crate::base::stdx::time::Instant;
 use crate::sentinel::Action;
 use crate::sentinel::ledger::Ledger;
 use ownership::Verdict;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Monitor {
     /// Classifies every address of a group from the latest INFO. Must run before anything reads that INFO.
@@ -119,11 +117,40 @@ impl Monitor {
         // listed, because every live member has connected to this server by then.
         let repeated = self.registry.get(address).is_some_and(|known| known.ownership.foreign().is_some());
         let unaccounted =
-            |peer: &&Peer| !peer.connected || (repeated && !other_fleet::lists(clients, &peer.run_id));
+            |peer: &&Peer| !peer.connected || (repeated && !lists_sentinel(clients, &peer.run_id));
         let unknown_members = peers.values().filter(unaccounted).count();
-        let others = other_fleet::count(clients, &ours);
+        let others = count_other_sentinels(clients, &ours);
         if let Some(instance) = self.registry.get_mut(address) {
             instance.ownership.note_other_fleet(now, others > unknown_members);
         }
+    }
+}
+
+/// How many different sentinels are connected whose run id is not among `ours`. Vedette and Redis Sentinel
+/// both name a connection `sentinel-<first 8 characters of the run id>-<purpose>`, so CLIENT LIST shows them at
+/// once; their hello messages would take up to 10 seconds to arrive.
+fn count_other_sentinels(client_list: &str, ours: &[&str]) -> usize {
+    let names = client_list.split_ascii_whitespace().filter_map(|field| field.strip_prefix("name=sentinel-"));
+    let prefixes = names.filter_map(|name| name.strip_suffix("-cmd")).filter(|prefix| prefix.len() == 8);
+    let others = prefixes.filter(|prefix| !ours.iter().any(|run_id| run_id.starts_with(prefix)));
+    others.collect::<BTreeSet<_>>().len()
+}
+
+/// Whether the sentinel with this run id is connected.
+fn lists_sentinel(client_list: &str, run_id: &str) -> bool {
+    run_id.get(..8).is_some_and(|prefix| client_list.contains(&format!("name=sentinel-{prefix}-cmd")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counts_each_unknown_sentinel_once() {
+        let list = "id=1 name=sentinel-aaaaaaaa-cmd age=1\nid=2 name=sentinel-bbbbbbbb-cmd age=1\n\
+                    id=3 name=sentinel-bbbbbbbb-cmd age=0\nid=4 name=sentinel-exporter age=9\nid=5 name= age=2\n";
+        assert_eq!(count_other_sentinels(list, &["aaaaaaaa0123"]), 1);
+        assert_eq!(count_other_sentinels(list, &["aaaaaaaa0123", "bbbbbbbb0123"]), 0);
+        assert_eq!(count_other_sentinels("", &[]), 0);
     }
 }
