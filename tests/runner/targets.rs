@@ -44,12 +44,7 @@ impl Target {
         let source = match self {
             Target::Doc => DOC_TESTS.to_owned(),
             Target::Unit => module_source(Path::new("src")),
-            _ => {
-                let module = |name: &str| module_source(&Path::new("tests").join(name));
-                let root = module(self.cargo_name());
-                let suites = root.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'));
-                suites.map(module).collect::<String>() + &root
-            }
+            _ => module_source(&Path::new("tests").join(self.cargo_name())),
         };
         names.iter().any(|name| name.split(':').all(|part| source.contains(part)))
     }

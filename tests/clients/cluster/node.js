@@ -1,5 +1,5 @@
 // A Node.js library in cluster mode. Arguments: ioredis, node-redis or bullmq, and a server's port.
-// `tests/cluster/clients.rs` describes the dialogue.
+// `tests/real_processes/cluster/clients.rs` describes the dialogue.
 'use strict';
 const readline = require('readline');
 const { setTimeout: sleep } = require('timers/promises');

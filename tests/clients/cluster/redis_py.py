@@ -1,4 +1,4 @@
-"""redis-py in cluster mode. Argument: a server's port. `tests/cluster/clients.rs` describes the dialogue."""
+"""redis-py in cluster mode. Argument: a server's port. `tests/real_processes/cluster/clients.rs` describes the dialogue."""
 
 import json
 import select

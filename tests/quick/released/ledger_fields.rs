@@ -1,0 +1,42 @@
+//! Optional ledger fields that feature level 8 added to existing records.
+
+use vedette::sentinel::ledger::Ledger;
+use vedette::sentinel::ledger::decision::Entry;
+
+/// The value of `field` in the snapshot after each entry, or "" where it is omitted.
+fn stored_values(entries: &str, field: &str) -> Vec<String> {
+    let (mut ledger, mut values) = (Ledger::default(), Vec::new());
+    for (index, line) in (1..).zip(entries.lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        ledger.apply(index, &entry);
+        let snapshot = String::from_utf8(ledger.encode()).unwrap();
+        assert_eq!(Ledger::decode(snapshot.as_bytes()).unwrap(), ledger);
+        let rest = snapshot.split_once(&format!("\"{field}\":")).map_or("", |(_, rest)| rest);
+        values.push(rest.split([',', '}']).next().unwrap().trim_matches('"').to_owned());
+    }
+    values
+}
+
+/// An operator lowers `sync` to `async`, and then the group is imported from a file with `sync-disk`.
+#[test]
+fn an_overridden_durability_is_stored_only_from_feature_level_8() {
+    let entries = include_str!("../../released/level-8/overridden-durability.bin");
+    assert_eq!(stored_values(entries, "overridden_durability"), ["", "", "sync", "sync-disk"]);
+    let earlier = entries.replace(r#""level":8"#, r#""level":7"#);
+    assert_eq!(stored_values(&earlier, "overridden_durability"), [""; 4]);
+}
+
+#[test]
+fn duplicate_node_records_keep_their_bytes_and_their_effect() {
+    let values = stored_values(include_str!("../../released/level-8/duplicate-node.bin"), "duplicate");
+    assert_eq!(values, ["", "", "", &"2".repeat(40), ""]);
+}
+
+#[test]
+fn chained_replica_records_keep_their_bytes_and_their_effect() {
+    assert_eq!(
+        stored_values(include_str!("../../released/level-8/chained-replica.bin"), "chained"),
+        ["", "", "", "true", ""]
+    );
+}

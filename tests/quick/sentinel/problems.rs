@@ -1,0 +1,217 @@
+//! The list of problems: its rules, its tracker, its commands and its entries in the manual.
+
+use super::world::World;
+use std::fs;
+use std::path::Path;
+use vedette::base::model::Address;
+use vedette::base::model::problems::catalogue::{CONDITIONS, KINDS};
+use vedette::base::model::problems::{self, Problem, Severity};
+use vedette::base::model::server_fault::LoginFault;
+use vedette::base::model::status::Status;
+use vedette::cli::check_command_line;
+
+fn kinds() -> impl Iterator<Item = &'static str> {
+    KINDS.iter().map(|kind| kind.name).chain(CONDITIONS.iter().copied())
+}
+
+fn read(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
+}
+
+/// Every story calls this after each step.
+pub(super) fn assert_well_formed(problem: &Problem) {
+    assert!(kinds().any(|kind| kind == problem.kind), "not in the catalogue: {problem:?}");
+    assert!(problem.evidence.ends_with('.') && problem.remedy.ends_with('.'), "{problem:?}");
+    assert!(!problem.evidence.contains("`vedette failover"), "a remedy is in the evidence: {problem:?}");
+    for command in &problem.commands {
+        assert_eq!(check_command_line(command), Ok(()), "{problem:?}");
+    }
+}
+
+fn started(replicas: u16) -> World {
+    let mut world = World::new(3, replicas, true, "safe", 1, 0);
+    world.run(5000);
+    world
+}
+
+fn alerting(world: &World, sentinel: u64) -> Vec<Problem> {
+    world.sentinels[&sentinel].open_problems().filter(|it| it.is_unhealthy()).cloned().collect()
+}
+
+fn keys(problems: &[Problem]) -> Vec<&str> {
+    problems.iter().filter(|it| it.is_unhealthy()).map(|it| it.key.as_str()).collect()
+}
+
+/// A status without the list, as an earlier release sends it.
+fn snapshot(world: &World) -> Status {
+    Status { fresh: true, groups: vec![world.group_status()], ..Status::default() }
+}
+
+fn at(port: u16) -> Address {
+    Address::new("127.0.0.1", port)
+}
+
+#[test]
+fn every_kind_has_an_entry_in_the_troubleshooting_page() {
+    let page = read("docs/troubleshooting.md");
+    let missing = Vec::from_iter(kinds().filter(|kind| !page.contains(&format!("`{kind}`"))));
+    assert!(missing.is_empty(), "{missing:?}");
+    let status = started(0).sentinels[&1].status(vedette::base::stdx::time::Now::at_millis(0));
+    for situation in status.situations.iter().filter(|name| **name != "ok") {
+        assert!(kinds().any(|kind| kind == *situation), "{situation} is not in the catalogue");
+    }
+}
+
+/// Reads the source, because no scenario produces every remedy.
+#[test]
+fn every_command_in_a_remedy_parses() {
+    let rules = ["archive", "catalogue", "cluster", "fleet", "group", "login", "replicas"]
+        .map(|name| format!("base/model/problems/{name}"));
+    let others = ["api/conditions", "api/slow_master", "failover/unknown_master"]
+        .map(|name| format!("sentinel/{name}"));
+    let example = |word| match word {
+        "HOST:PORT" | "{address}" | "{master}" | "{other}" | "{replicas}" => "10.0.0.1:6379",
+        "{url}" => "s3://bucket",
+        "{assignment}" => "mode safe",
+        _ if str::starts_with(word, '{') => "1",
+        _ => word,
+    };
+    let source: String = rules.iter().chain(&others).map(|file| read(&format!("src/{file}.rs"))).collect();
+    let quoted = source.split('`').filter(|text| text.starts_with("vedette ") && text.split(' ').count() > 2);
+    let lines = Vec::from_iter(quoted.map(|text| {
+        Vec::from_iter(text.split_whitespace().filter(|word| *word != "\\").map(example)).join(" ")
+    }));
+    assert!(lines.len() > 30, "{lines:?}");
+    for line in lines {
+        assert_eq!(check_command_line(&line), Ok(()), "{line}");
+    }
+}
+
+#[test]
+fn one_outage_is_one_problem_with_one_start() {
+    let mut world = started(2);
+    world.kill(&at(6381));
+    world.run(3000);
+    for sentinel in 1..=3 {
+        assert_eq!(keys(&alerting(&world, sentinel)), ["replica-away/m/127.0.0.1:6381"]);
+    }
+    world.vanish(&at(6380));
+    world.vanish(&at(6379));
+    world.run(900);
+    let early = alerting(&world, world.leader());
+    assert_eq!(keys(&early), ["master-suspect/m"]);
+    world.run(10_000);
+    let late = alerting(&world, world.leader());
+    assert_eq!(keys(&late), ["failover-refused/m"]);
+    assert_eq!((late[0].severity, late[0].since_ms), (Severity::Critical, early[0].since_ms));
+    assert!(late[0].remedy.starts_with("Start 127.0.0.1:"), "{late:?}");
+}
+
+#[test]
+fn both_sides_of_a_partition_report_it_until_it_ends() {
+    let mut world = started(2);
+    let alone = world.leader();
+    world.isolate(alone);
+    world.run(7000);
+    assert_eq!(keys(&alerting(&world, alone)), ["no-majority"]);
+    assert_eq!(keys(&alerting(&world, alone % 3 + 1)), [format!("sentinel-down/{alone}")]);
+    world.heal_partitions();
+    world.run(4000);
+    assert!((1..=3).all(|sentinel| alerting(&world, sentinel).is_empty()));
+    let revision = world.sentinels[&1].problems_revision();
+    world.run(10_000);
+    assert_eq!(world.sentinels[&1].problems_revision(), revision);
+}
+
+#[test]
+fn deliberate_choices_keep_the_exit_status_and_page_nobody() {
+    let mut world = started(2);
+    world.kill(&at(6381));
+    world.run(3000);
+    let mut paused = snapshot(&world);
+    paused.groups[0].policy.paused = Some(Default::default());
+    for status in [paused, snapshot(&started(0))] {
+        assert!(keys(&problems::of(&status)).is_empty() && !problems::is_healthy(&status));
+    }
+}
+
+#[test]
+fn wait_for_a_possible_successor_names_the_safe_remedy_first() {
+    let mut status = snapshot(&started(2));
+    status.groups[0].situation = "master-wrong-role".into();
+    status.groups[0].summary =
+        "127.0.0.1:6380 does not answer, and earlier sentinels may have promoted it in place of \
+                                127.0.0.1:6379; start it, or take the loss with `vedette failover m --force`."
+            .into();
+    let problem = &problems::of(&status)[0];
+    assert_eq!(problem.remedy, "Start it, or take the loss with `vedette failover m --force`.");
+    assert_eq!(problem.commands, ["vedette failover m --force"]);
+    assert_eq!(problem.servers, [at(6379), at(6380)]);
+}
+
+#[test]
+fn each_refusal_of_new_clients_has_its_own_remedy() {
+    let healthy = snapshot(&started(1));
+    for (fault, master_key, advice) in [
+        (LoginFault::CredentialsRefused, "master-refuses-us/m", "vedette config set m auth-user"),
+        (LoginFault::ProtectedMode, "master-refuses-us/m", "protected-mode no"),
+        (LoginFault::MaxClients, "max-clients/m", "raise maxclients"),
+    ] {
+        let assert_only = |status: &Status, key: &str, severity: Severity| {
+            let found = problems::of(status);
+            assert_eq!(keys(&found), [key]);
+            assert_well_formed(&found[0]);
+            assert_eq!(found[0].severity, severity);
+            assert!(found[0].remedy.contains(advice) && !found[0].remedy.contains("network to"), "{found:?}");
+        };
+        let mut status = healthy.clone();
+        status.groups[0].master.login_fault = Some(fault);
+        assert_only(&status, master_key, Severity::Critical);
+        status.groups[0].situation = "master-refuses-us".into();
+        assert_only(&status, "master-refuses-us/m", Severity::Critical);
+
+        let mut status = healthy.clone();
+        let group = &mut status.groups[0];
+        (group.replicas[0].login_fault, group.replicas[0].reachable) = (Some(fault), false);
+        group.situation = "replica-away".into();
+        group.summary = "The master is up, but 127.0.0.1:6380 rejects connections.".into();
+        assert_only(&status, "replica-away/m/127.0.0.1:6380", Severity::Warning);
+        status.groups[0].situation = "none-in-sync".into();
+        assert_only(&status, "none-in-sync/m", Severity::Warning);
+    }
+}
+
+#[test]
+fn login_fault_of_a_later_release_is_no_problem() {
+    let mut status = snapshot(&started(1));
+    status.groups[0].master.login_fault = serde_json::from_str("\"later\"").unwrap();
+    assert_eq!(status.groups[0].master.login_fault, Some(LoginFault::Unknown));
+    assert!(keys(&problems::of(&status)).is_empty());
+}
+
+#[test]
+fn cluster_problems_yield_to_the_outage_of_a_shard() {
+    let mut status = snapshot(&started(0));
+    let slots = vedette::base::model::cluster::SlotSet::all();
+    status.time_ms = 61_000;
+    status.clusters = serde_json::from_value(serde_json::json!([{
+        "name": "c",
+        "shards": [{
+            "name": "m", "slots": slots, "weight": 1, "master": at(6379), "replicas": [], "serving": false,
+            "colocated": false,
+        }],
+        "moves": [{
+            "id": 7, "slots": slots, "source": "m", "target": "n", "state": "queued", "attempts": 0, "keys_sent": 0,
+            "keys_total": 0, "bytes_sent": 0, "queued_ms": 0,
+        }],
+    }]))
+    .unwrap();
+    assert_eq!(keys(&problems::of(&status)), ["shard-not-serving/c", "move-stuck/c"]);
+    status.groups[0].situation = "failover-refused".into();
+    status.groups[0].master.sdown = true;
+    assert_eq!(keys(&problems::of(&status)), ["shard-lost/m"]);
+    assert_eq!(problems::of(&status)[0].commands, ["vedette cluster abandon-shard c m"]);
+    status.groups[0].abandoned = true;
+    status.clusters[0].shards.clear();
+    assert_eq!(keys(&problems::of(&status)), ["cluster-not-created/c"]);
+}
