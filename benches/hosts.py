@@ -14,9 +14,8 @@ import tempfile
 import threading
 from pathlib import Path
 
-from programs import VEDETTE
-
 import resp
+from programs import VEDETTE
 
 GROUP = "mymaster"
 DATA_PORT, SENTINEL_PORT, PAGER_PORT = 6379, 26379, 8000
