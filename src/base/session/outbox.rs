@@ -296,7 +296,7 @@ impl Outbox {
         self.len() == 0
     }
 
-    /// Appends about [`DRAIN_BYTES`] at most to `out`, because a producer may wait for the copy while holding
+    /// Appends about `DRAIN_BYTES` at most to `out`, because a producer may wait for the copy while holding
     /// the engine lock. The rest stays pending and may start in the middle of a message.
     pub fn drain(&self, out: &mut Vec<u8>) -> Drained {
         self.drain_up_to(DRAIN_BYTES, out)
