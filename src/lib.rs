@@ -12,6 +12,7 @@
 //! released paths keep compiling. `docs/internals/architecture.md` describes them.
 
 pub mod lock;
+#[doc(inline)]
 pub use lock::redlock;
 
 mod client;
