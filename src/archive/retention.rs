@@ -80,7 +80,8 @@ impl Retention {
     pub(crate) fn finish(self) -> Expired {
         let Retention { ages, builder, mut kept } = self;
         let shard = builder.finish();
-        let last = shard.segments().max_by_key(|segment| segment.time_ms());
+        // A segment without marks does not show the slots.
+        let last = shard.segments().filter(|it| it.has_marks()).max_by_key(|segment| segment.time_ms());
         let was_removed = shard.path.is_cluster
             && kept.0.is_empty()
             && last.is_some_and(|last| !last.has_slots && ages.is_old(last));

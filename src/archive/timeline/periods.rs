@@ -63,8 +63,10 @@ impl Shard {
 
     /// Whether it had slots in the last segment before this time, and in the first one after it.
     pub(super) fn has_slots_around(&self, unix_ms: u64) -> [bool; 2] {
-        let before = self.segments().filter(|it| it.time_ms() < unix_ms).max_by_key(|it| it.time_ms());
-        let after = self.segments().filter(|it| it.time_ms() >= unix_ms).min_by_key(|it| it.time_ms());
+        // A new master records segments without marks until it knows its slots.
+        let marked = || self.segments().filter(|it| it.has_marks());
+        let before = marked().filter(|it| it.time_ms() < unix_ms).max_by_key(|it| it.time_ms());
+        let after = marked().filter(|it| it.time_ms() >= unix_ms).min_by_key(|it| it.time_ms());
         [before, after].map(|segment| segment.is_some_and(|segment| segment.has_slots))
     }
 

@@ -268,6 +268,17 @@ fn the_position_before_a_flush_takes_an_idle_shard_from_the_end_of_its_archive()
 }
 
 #[test]
+fn a_segment_without_marks_does_not_make_a_shard_look_drained() {
+    let mut objects = slot_move(2000);
+    objects.segment(2, &[(9000, 9000), (9100, 9100)]);
+    let ObjectKind::Segment(segment) = &mut objects.all[4].0.kind else { panic!("not a segment") };
+    (segment.from_ms, segment.to_ms, segment.has_slots) = (0, 0, false);
+    assert_eq!(objects.timeline().shards[1].has_slots_around(9500), [true, false]);
+    objects.all.drain(..2);
+    assert_eq!(objects.expired(1000, 100_000), []);
+}
+
+#[test]
 fn a_master_with_an_unknown_parent_follows_a_restart() {
     let mut objects = Objects::default();
     objects.snapshot(1, 1000, 0);

@@ -14,7 +14,7 @@ const SAMPLE_MS: usize = 410;
 
 struct Answer {
     values: Values,
-    /// Whether every shard had a mark shortly before its time.
+    /// Whether every shard had marks shortly before and after its time.
     is_marked: bool,
     /// The installation to name if several have this time.
     installation: String,
@@ -41,9 +41,8 @@ fn is_marked(world: &World, time_ms: u64) -> bool {
     let mut shards = BTreeMap::new();
     for (name, content) in world.store.objects.values() {
         let Content::Segment(segment) = content else { continue };
-        let mark = segment.header.marks.iter().rfind(|mark| mark.time_ms <= time_ms);
-        let is_near =
-            segment.name.to_ms >= time_ms && mark.is_some_and(|mark| time_ms - mark.time_ms <= 1000);
+        let mut pairs = segment.header.marks.windows(2).map(|pair| pair[0].time_ms..pair[1].time_ms);
+        let is_near = pairs.any(|times| times.contains(&time_ms) && times.end - times.start <= 200);
         *shards.entry(&name.shard.shard).or_insert(false) |= is_near;
     }
     shards.values().all(|is_near| *is_near)
@@ -57,11 +56,8 @@ fn compare(world: &World, answers: &mut Answers, is_complete: bool) -> Result<us
         // An archive cannot distinguish an outage from a time that a clock skipped. If the clock then shows that
         // time, the state from then is the better answer.
         let is_repeated = world.clock_returns.iter().any(|times| times.contains(&time_ms));
-        let stored = world.store.objects.values().next_back().map(|(name, _)| name.shard.id.clone());
-        let installation = match answers.get(&time_ms) {
-            Some(first) => first.installation.clone(),
-            None => world.installation_at(time_ms).min(stored.unwrap_or_default()),
-        };
+        let known = answers.get(&time_ms).map(|first| first.installation.clone());
+        let installation = known.unwrap_or_else(|| world.installation_at(time_ms));
         let result = restore(world, &timelines, Target::Time(time_ms), &installation);
         match (answers.get(&time_ms), result) {
             (Some(first), _) if is_repeated && !first.is_marked => {}
@@ -71,6 +67,12 @@ fn compare(world: &World, answers: &mut Answers, is_complete: bool) -> Result<us
                 return Err(format!("{at} ms gave {first:?}, but at {now} ms it gives {result:?}"));
             }
             (None, Ok(values)) if world.has_stored_everything() => {
+                let gives_them = |id: &String| {
+                    restore(world, &super::timelines(world, Some(id)), Target::Time(time_ms), id)
+                        == Ok(values)
+                };
+                let ids = objects_by_shard(world).into_keys().map(|path| path.id);
+                let installation = ids.rev().find(gives_them).unwrap_or(installation);
                 answers
                     .insert(time_ms, Answer { values, is_marked: is_marked(world, time_ms), installation });
             }
