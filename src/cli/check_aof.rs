@@ -1,5 +1,6 @@
 //! `vedette check-aof`: checks an append-only file offline, and cuts it before its first fault on request.
 
+use crate::base::stdx::text::shell_line;
 use crate::client::{Failure, confirm, print_result};
 use crate::io::disk::aof::Folder;
 use crate::io::disk::aof::check::check;
@@ -18,7 +19,7 @@ pub(super) struct CheckAofOptions {
     #[arg(long)]
     fix: bool,
     /// Do not ask for confirmation
-    #[arg(long, requires = "fix")]
+    #[arg(long, short, requires = "fix")]
     yes: bool,
     /// Print the result as JSON
     #[arg(long)]
@@ -89,12 +90,16 @@ impl Report {
         if let Some(fault) = &self.fault {
             lines.push(fault.clone());
             lines.push(match (self.discarded_bytes, &self.original) {
-                (Some(lost), Some(original)) => format!("Discarded the last {lost} of {bytes} bytes. The original files are in {original}."),
-                (Some(lost), None) => format!(
-                    "To discard the last {lost} of {bytes} bytes, stop the server and run `vedette check-aof --fix {}`.",
-                    path.display()
+                (Some(lost), Some(original)) => format!(
+                    "Discarded the last {lost} of {bytes} bytes. The original files are in {original}."
                 ),
-                (None, _) => "Cutting the file does not help. Remove the cause, or restore a good copy.".to_owned(),
+                (Some(lost), None) => format!(
+                    "To discard the last {lost} of {bytes} bytes, stop the server and run `{}`.",
+                    shell_line(["vedette", "check-aof", "--fix", &path.display().to_string()])
+                ),
+                (None, _) => {
+                    "Cutting the file does not help. Remove the cause, or restore a good copy.".to_owned()
+                }
             });
         }
         if self.checksum_mismatch {

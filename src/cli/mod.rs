@@ -10,6 +10,8 @@ mod archive;
 mod check_aof;
 mod cluster;
 mod config;
+#[cfg(test)]
+mod conventions;
 mod daemons;
 mod help;
 mod inspect;
@@ -87,6 +89,8 @@ enum Command {
     Recover(daemons::recover::RecoverOptions),
     /// Summarize the fleet, then list its problems, groups and sentinels; exit status 1 if it is unhealthy
     Status {
+        /// Show only this group or cluster
+        name: Option<String>,
         #[command(flatten)]
         to: SentinelOptions,
         /// Print the full status as JSON
@@ -109,7 +113,8 @@ enum Command {
     /// Move a live group from Redis or Valkey onto Vedette's data servers, with a way back
     ///
     /// With --servers it checks compatibility, attaches the new servers as replicas, compares the data and switches over
-    /// without losing writes. The old servers then follow the new master until --confirm or --rollback.
+    /// without losing writes. The old servers then follow the new master until `migrate confirm` or
+    /// `migrate rollback`.
     Migrate(Box<migrate::MigrateOptions>),
     /// Take a verified snapshot of a group or cluster from its replicas, or verify a backup
     ///
@@ -137,7 +142,7 @@ enum Command {
     },
     /// List recent failovers, newest first: time, old and new master, outage and data loss
     Incidents {
-        /// List only the failovers of this group
+        /// List only the failovers of this group or cluster
         name: Option<String>,
         #[command(flatten)]
         to: SentinelOptions,
@@ -157,15 +162,15 @@ enum Command {
     },
     /// Show which replica would be promoted if the master failed now, why, and what would block the failover
     Explain {
-        /// Group name, for example `mymaster`
-        name: String,
+        /// A group, or a cluster for all its shards [default: the only one]
+        name: Option<String>,
         #[command(flatten)]
         to: SentinelOptions,
         /// Print the explanation as JSON
         #[arg(long)]
         json: bool,
     },
-    /// Start maintenance of a group or replica: no automatic failover and no reconfiguration
+    /// Start maintenance of a group, cluster or replica: no automatic failover and no reconfiguration
     Pause(admin::policy::PauseOptions),
     /// End maintenance
     Resume(admin::policy::ResumeOptions),
@@ -204,6 +209,9 @@ enum Command {
     /// Probe a server, sentinel or proxy on this machine; exit status 0 if it is healthy, otherwise 1
     Health(daemons::health::HealthOptions),
     /// Serve a group or cluster at one address, for clients without Sentinel or cluster support
+    ///
+    /// By default it is a relay for one group, and a failover closes the connections. With --mode transparent, as in
+    /// `vedette up --proxy`, connections stay open and it also serves a cluster.
     Proxy(daemons::proxy::ProxyOptions),
     /// Convert a Redis sentinel.conf to a sentinel.yaml, and report what was left out
     Import {
@@ -233,10 +241,8 @@ enum Command {
     #[command(hide = true)]
     Kubernetes(Box<kubernetes::KubernetesOptions>),
     /// Print shell completions
-    #[command(hide = true)]
     Completions { shell: clap_complete::Shell },
     /// Print the manual page (roff)
-    #[command(hide = true)]
     Man {
         /// Instead, write the pages of vedette and of every subcommand to this directory
         #[arg(long, value_name = "DIR")]
@@ -259,9 +265,11 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Parses a `vedette ...` line without running it. Tests use this on the commands that remedies print.
+/// Parses a `vedette ...` line, split as a shell splits it, without running it.
+/// Tests use this on the commands that remedies print.
 pub fn check_command_line(line: &str) -> Result<(), String> {
-    Cli::try_parse_from(line.split_whitespace()).map(drop).map_err(|error| error.to_string())
+    let words = shlex::split(line).ok_or("the line ends inside a quotation or after a backslash")?;
+    Cli::try_parse_from(words).map(drop).map_err(|error| error.to_string())
 }
 
 fn run(cli: Cli) -> Result<(), Failure> {
@@ -287,7 +295,9 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Group(options) => admin::group::run(&options),
         Command::Replica { action } => admin::replica::run(&action),
         Command::Recover(options) => daemons::recover::run(&options),
-        Command::Status { to, json, verbose } => inspect::status::run(&to, json, verbose),
+        Command::Status { name, to, json, verbose } => {
+            inspect::status::run(&to, name.as_deref(), json, verbose)
+        }
         Command::Watch { to, json } => inspect::watch::run(&to, json),
         Command::Failover(options) => failover::run(&options),
         Command::Migrate(options) => migrate::run(&options),
@@ -298,7 +308,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Cluster { to, action } => cluster::run(&to, action),
         Command::Incidents { name, to, json } => inspect::incidents::list(&to, name.as_deref(), json),
         Command::Incident { id, to, json } => inspect::incidents::show(&to, &id, json),
-        Command::Explain { name, to, json } => inspect::explain::run(&to, &name, json),
+        Command::Explain { name, to, json } => inspect::explain::run(&to, name.as_deref(), json),
         Command::Pause(options) => admin::policy::pause(&options),
         Command::Resume(options) => admin::policy::resume(&options),
         Command::Acknowledge(options) => admin::policy::acknowledge(&options),
@@ -335,51 +345,5 @@ fn exit_with_parent(parent: i32) -> Result<(), Failure> {
         Ok(())
     } else {
         Err(Failure::new(format!("the parent process {parent} is gone; not starting")))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_command_line_is_well_formed() {
-        Cli::command().debug_assert();
-    }
-
-    /// Long-running processes, a probe whose result is its exit status, and a wrapper of other commands.
-    const WITHOUT_JSON: [&str; 7] = ["server", "sentinel", "agent", "proxy", "archive run", "health", "lock"];
-
-    #[test]
-    fn every_operator_command_takes_json() {
-        fn collect_missing(command: &clap::Command, path: &str, missing: &mut Vec<String>) {
-            let has_json = command.get_arguments().any(|arg| arg.get_long() == Some("json"));
-            if !command.has_subcommands() && !has_json {
-                missing.push(path.to_owned());
-            }
-            for child in command.get_subcommands() {
-                let name = child.get_name();
-                let path = format!("{path} {name}");
-                let is_exempt = name == "help" || WITHOUT_JSON.contains(&path.trim_start_matches("vedette "));
-                if !child.is_hide_set() && !is_exempt {
-                    collect_missing(child, &path, missing);
-                }
-            }
-        }
-        let mut cli = Cli::command();
-        // Propagates global flags to the subcommands.
-        cli.build();
-        let mut missing = Vec::new();
-        collect_missing(&cli, "vedette", &mut missing);
-        assert!(missing.is_empty(), "no --json: {missing:?}");
-    }
-
-    #[test]
-    fn sentinel_flag_works_before_and_after_subcommand() {
-        for args in ["webhooks list -s 10.0.0.1:1 --tls", "webhooks -s 10.0.0.1:1 --tls list"] {
-            let cli = Cli::try_parse_from(["vedette"].into_iter().chain(args.split(' '))).unwrap();
-            let Command::Webhooks { to, .. } = cli.command else { panic!("{args}") };
-            assert_eq!(to.resolve().unwrap().current().to_string(), "10.0.0.1:1", "{args}");
-        }
     }
 }

@@ -1,10 +1,11 @@
 //! The group or cluster that a command names, as the sentinels see it. A group counts as one shard with all slots.
 
+use crate::base::model::Address;
 use crate::base::model::cluster::SlotSet;
 use crate::base::model::cluster::status::ClusterStatus;
 use crate::base::model::restore::RestoreStatus;
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
-use crate::client::Failure;
+use crate::client::{Failure, print_result};
 
 pub(crate) struct Dataset {
     pub(crate) name: String,
@@ -20,35 +21,14 @@ pub(crate) struct Shard {
 impl Dataset {
     /// Without a name, finds the only group or cluster.
     pub(crate) fn find(status: &Status, name: Option<&str>) -> Result<Self, Failure> {
-        let cluster_of = |group: &str| {
-            status.clusters.iter().find(|cluster| cluster.shards.iter().any(|shard| shard.name == group))
-        };
-        let groups =
-            status.groups.iter().map(|group| group.name.as_str()).filter(|name| cluster_of(name).is_none());
-        let names: Vec<&str> =
-            status.clusters.iter().map(|cluster| cluster.name.as_str()).chain(groups).collect();
-        let name = match (name, names.as_slice()) {
-            (Some(name), _) => name,
-            (None, [only]) => *only,
-            (None, []) => return Err(Failure::usage("the sentinels monitor no group")),
-            (None, _) => {
-                let names = names.join(", ");
-                return Err(Failure::usage(format!(
-                    "there are several groups or clusters; name one of: {names}"
-                )));
-            }
-        };
-        if !names.contains(&name) {
-            return Err(Failure::usage(match cluster_of(name) {
-                Some(cluster) => format!("{name} is a shard; name its cluster, {}", cluster.name),
-                None if names.is_empty() => "the sentinels monitor no group".to_owned(),
-                None => format!("no group or cluster is named '{name}'; name one of: {}", names.join(", ")),
-            }));
+        let name = resolve_name(status, name)?;
+        let cluster = status.clusters.iter().find(|cluster| cluster.name == name);
+        if let (None, Some(owner)) = (cluster, cluster_of(status, name)) {
+            return Err(Failure::usage(format!("{name} is a shard; name its cluster, {}", owner.name)));
         }
         let shard = |name: &str, slots: SlotSet| {
             find_group(status, name).map(|group| Shard { group: group.clone(), slots })
         };
-        let cluster = status.clusters.iter().find(|cluster| cluster.name == name);
         let shards = match cluster {
             Some(cluster) => {
                 cluster.shards.iter().map(|it| shard(&it.name, it.slots.clone())).collect::<Result<_, _>>()?
@@ -91,6 +71,96 @@ impl Shard {
             None => Ok(()),
         }
     }
+}
+
+/// The groups on which a command acts one by one.
+pub(crate) struct Selection {
+    /// The group or cluster.
+    pub(crate) name: String,
+    /// Never empty.
+    pub(crate) groups: Vec<String>,
+    is_cluster: bool,
+}
+
+impl Selection {
+    /// `status` is `None` for a user who may not read it, and who must then name a group. Of a cluster, `server`
+    /// selects the shard that has it.
+    pub(crate) fn find(
+        status: Option<&Status>,
+        name: Option<&str>,
+        server: Option<&Address>,
+    ) -> Result<Self, Failure> {
+        let one = |name: &str| Selection { name: name.into(), groups: vec![name.into()], is_cluster: false };
+        let Some(status) = status else {
+            return name
+                .map(one)
+                .ok_or_else(|| Failure::usage("this user may not list the groups; name one"));
+        };
+        let (groups, name) = (groups_named(status, name)?, resolve_name(status, name)?);
+        match (groups.as_slice(), server) {
+            ([], _) => Err(Failure::new(format!("the cluster {name} is not created yet"))),
+            ([group], _) if group.name == name => Ok(one(name)),
+            (shards, Some(server)) => {
+                let shard = shards.iter().find(|shard| shard.servers().any(|it| it.address == *server));
+                let unknown = || Failure::usage(format!("{server} is not a server of {name}"));
+                shard.map(|shard| one(&shard.name)).ok_or_else(unknown)
+            }
+            (shards, None) => {
+                let groups = shards.iter().map(|shard| shard.name.clone()).collect();
+                Ok(Selection { name: name.to_owned(), groups, is_cluster: true })
+            }
+        }
+    }
+
+    /// Prints one result per group. The JSON of a cluster is an array, even if it has only one shard.
+    pub(crate) fn print<T: serde::Serialize>(
+        &self,
+        json: bool,
+        results: &[T],
+        text: &str,
+    ) -> Result<(), Failure> {
+        match results {
+            [result] if !self.is_cluster => print_result(json, result, text),
+            _ => print_result(json, &results, text),
+        }
+    }
+}
+
+/// The groups that NAME stands for: one group or shard, or all shards of a cluster. Without a name, those of the
+/// only group or cluster. A name that both a group and a cluster have means the group.
+pub(crate) fn groups_named<'a>(
+    status: &'a Status,
+    name: Option<&str>,
+) -> Result<Vec<&'a GroupStatus>, Failure> {
+    if let Some(group) = status.groups.iter().find(|group| Some(group.name.as_str()) == name) {
+        return Ok(vec![group]);
+    }
+    let name = resolve_name(status, name)?;
+    match status.clusters.iter().find(|cluster| cluster.name == name) {
+        Some(cluster) => cluster.shards.iter().map(|shard| find_group(status, &shard.name)).collect(),
+        None => Ok(vec![find_group(status, name)?]),
+    }
+}
+
+/// Checks that `name` is a group, shard or cluster. Without a name, returns that of the only group or cluster.
+pub(crate) fn resolve_name<'a>(status: &'a Status, name: Option<&'a str>) -> Result<&'a str, Failure> {
+    let groups = status.groups.iter().map(|group| group.name.as_str());
+    let groups = groups.filter(|name| cluster_of(status, name).is_none());
+    let names: Vec<&str> =
+        status.clusters.iter().map(|cluster| cluster.name.as_str()).chain(groups).collect();
+    let known = names.join(", ");
+    let problem = match (name, names.as_slice()) {
+        (Some(name), _) if names.contains(&name) || cluster_of(status, name).is_some() => return Ok(name),
+        (None, [only]) => return Ok(*only),
+        (_, []) => "the sentinels monitor no group".to_owned(),
+        (None, _) => format!("there are several groups or clusters; name one of: {known}"),
+        (Some(name), _) => format!("no group or cluster is named '{name}'; name one of: {known}"),
+    };
+    Err(Failure::usage(problem))
+}
+
+pub(crate) fn cluster_of<'a>(status: &'a Status, shard: &str) -> Option<&'a ClusterStatus> {
+    status.clusters.iter().find(|cluster| cluster.shards.iter().any(|it| it.name == shard))
 }
 
 pub(crate) fn find_group<'a>(status: &'a Status, name: &str) -> Result<&'a GroupStatus, Failure> {

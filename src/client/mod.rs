@@ -5,6 +5,7 @@ pub(crate) mod data;
 pub(crate) mod dataset;
 pub(crate) mod duration;
 mod failure;
+pub(crate) mod flags;
 pub(crate) mod fleet;
 pub(crate) mod interrupt;
 pub(crate) mod operator;

@@ -107,7 +107,7 @@ impl Comparison {
             self.errors.iter().map(|error| format!("One file was not compared: {error}")).collect();
         for File { label, report, .. } in &self.files {
             if report.invalid {
-                notes.extend(report.warning_about(label));
+                notes.extend(report.fault_of(label).map(|fault| format!("{fault}. {}", report.next_step())));
             } else if !report.restart_keys.is_empty() {
                 notes.push(format!(
                     "Restart sentinel {} to use these per-sentinel settings of its edited file: {}",

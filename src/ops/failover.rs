@@ -1,4 +1,4 @@
-//! `vedette failover NAME`: requests a switchover, waits until it ends and prints the outcome in one line.
+//! `vedette failover`: requests a switchover, waits until it ends and prints the outcome in one line.
 
 use crate::base::model::Address;
 use crate::base::model::condition::UNMODIFIED_MASTER;
@@ -7,17 +7,17 @@ use crate::base::model::message::Message;
 use crate::base::model::status::{GroupStatus, Status};
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
-use crate::client::dataset::find_group;
+use crate::client::dataset::{Selection, find_group};
+use crate::client::fleet::{FleetClient, list};
+use crate::client::interrupt::Interrupt;
 use crate::client::output::events::{self, EventCursor};
 use crate::client::output::summary::{self, Naming};
-use crate::client::sentinel::client::Client;
 use crate::client::sentinel::options::Target;
-use crate::client::{Failure, SentinelOptions, print, print_result};
+use crate::client::{Failure, SentinelOptions, duration, print, print_result};
 use serde_json::json;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-const POLL: Duration = Duration::from_millis(100);
 /// If the master is down, an attempt that was aborted in favour of a new one is retried within this time.
 const RETRY_GRACE: Duration = Duration::from_secs(2);
 /// With FORCE, an abort that was already in flight may be reported first, and reaching the servers takes
@@ -29,8 +29,8 @@ const FOLLOW_SECONDS: u64 = 180;
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct FailoverOptions {
-    /// Group name, for example `mymaster`
-    name: String,
+    /// A group, or a shard of a cluster [default: the only group]
+    name: Option<String>,
     #[command(flatten)]
     sentinel: SentinelOptions,
     #[command(flatten)]
@@ -43,10 +43,10 @@ pub(crate) struct FailoverOptions {
 #[derive(clap::Args, Clone, Debug, Default)]
 struct Request {
     /// The replica to promote; by default the best one is chosen
-    #[arg(long = "to", value_name = "HOST:PORT")]
+    #[arg(long = "to", visible_alias = "server", value_name = "HOST:PORT")]
     successor: Option<Address>,
-    /// Roll back if writes stay paused for this long; 10 to 60000 [default: 2000]
-    #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(10..=60_000))]
+    /// Roll back if writes stay paused for this long, from 10ms to 60s; a plain number is milliseconds [default: 2s]
+    #[arg(long, value_name = "DURATION", value_parser = duration::millis(10..=60_000))]
     timeout: Option<u64>,
     /// Schedule the switchover for this time: Unix seconds, or for example 2030-11-22T03:00:00Z
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "force")]
@@ -61,7 +61,8 @@ struct Request {
     #[arg(long)]
     force: bool,
     /// Stop waiting after this long (the failover itself continues)
-    #[arg(long, default_value_t = FOLLOW_SECONDS, value_name = "SECONDS")]
+    #[arg(long, default_value_t = FOLLOW_SECONDS, value_name = "DURATION")]
+    #[arg(value_parser = duration::seconds(0..=u64::MAX))]
     follow: u64,
     /// Also print the raw events while waiting
     #[arg(long, short)]
@@ -75,7 +76,8 @@ const UNKNOWN_MASTER: &str = "master-wrong-role";
 type Output = (String, serde_json::Value);
 
 pub(crate) fn run(options: &FailoverOptions) -> Result<(), Failure> {
-    let (text, result) = execute(options.sentinel.resolve()?, &options.name, &options.request)?;
+    let mut session = FleetClient::open(&options.sentinel, None, Interrupt::default())?;
+    let (text, result) = execute(&mut session, options.name.as_deref(), &options.request)?;
     print_result(options.json, &result, text)
 }
 
@@ -83,13 +85,20 @@ pub(crate) fn run(options: &FailoverOptions) -> Result<(), Failure> {
 pub(crate) fn switch_over(target: &Target, name: &str, successor: &Address) -> Result<String, Failure> {
     let request =
         Request { successor: Some(successor.clone()), follow: FOLLOW_SECONDS, ..Request::default() };
-    Ok(execute(target.clone(), name, &request)?.0)
+    Ok(execute(&mut FleetClient::new(target.clone()), Some(name), &request)?.0)
 }
 
-fn execute(mut target: Target, name: &str, options: &Request) -> Result<Output, Failure> {
-    let mut client = Client::connect_any(&target)?;
-    let before = client.status()?;
-    target.learn_peers(&before);
+fn execute(session: &mut FleetClient, name: Option<&str>, options: &Request) -> Result<Output, Failure> {
+    let before = if options.scheduled { session.status_once()? } else { session.status()? };
+    let selection = Selection::find(Some(&before), name, None)?;
+    let [name] = selection.groups.as_slice() else {
+        return Err(Failure::usage(format!(
+            "{} is a cluster, and each shard fails over separately; name one of: {}",
+            selection.name,
+            list(selection.groups.iter().map(String::as_str))
+        )));
+    };
+    let name = name.as_str();
     let group = find_group(&before, name)?;
     if options.scheduled {
         return Ok((
@@ -98,7 +107,7 @@ fn execute(mut target: Target, name: &str, options: &Request) -> Result<Output, 
         ));
     }
     if options.cancel {
-        client.call(&["SENTINEL", "FAILOVER", name, "CANCEL"])?;
+        session.request_once(&["SENTINEL", "FAILOVER", name, "CANCEL"])?;
         return Ok((
             format!("{name}: cancelled {}\n", scheduled(group)),
             json!({ "group": name, "cancelled_ms": group.scheduled_ms }),
@@ -124,13 +133,14 @@ fn execute(mut target: Target, name: &str, options: &Request) -> Result<Output, 
     }
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     // A switchover that started and was rolled back is reported below, with its reason.
-    if let Some(error) = client.call_raw_slow(&args)?.error()
-        && !matches!(Message::parse(error), Some(Message::FailoverAborted { .. }))
+    if let Err(failure) = session.request_once(&args)
+        && !matches!(session.last_refusal(), Some(Message::FailoverAborted { .. }))
     {
-        return Err(client.error_reply(error, &args));
+        return Err(failure);
     }
     if let Some(at) = &options.at {
-        let text = format!("{name}: scheduled; cancel it with: vedette failover {name} --cancel\n");
+        let cancel = session.command(&["failover", name, "--cancel"]);
+        let text = format!("{name}: scheduled; cancel it with: {cancel}\n");
         return Ok((text, json!({ "group": name, "scheduled_ms": unix_ms(at) })));
     }
     let timeout = Duration::from_secs(options.follow);
@@ -141,7 +151,9 @@ fn execute(mut target: Target, name: &str, options: &Request) -> Result<Output, 
     let mut aborted: Option<(Instant, String)> = None;
     loop {
         // Retry on errors: the failover is in the Raft log and does not depend on this sentinel.
-        if let Ok(status) = client.status() {
+        if let Ok(status) = session.status_once()
+            && status.raft_applied >= before.raft_applied
+        {
             for event in cursor.take_new(&status).into_iter().filter(|event| event.group == name) {
                 if options.verbose {
                     print(events::line(event) + "\n")?;
@@ -179,22 +191,20 @@ fn execute(mut target: Target, name: &str, options: &Request) -> Result<Output, 
                 notified = true;
                 let _ = writeln!(
                     std::io::stderr(),
-                    "{name}: {} is the master; waiting for the replicas to follow it (see vedette status)",
-                    group.master.address
+                    "{name}: {} is the master; waiting for the replicas to follow it (see {})",
+                    group.master.address,
+                    session.command(&["status"])
                 );
             }
-        } else if let Ok(again) = Client::connect_any(&target) {
-            client = again;
         }
         if started.elapsed() > timeout {
             return Err(Failure::new(format!(
-                "{name}: not finished after {} s; the failover continues, follow it with: vedette watch \
-                 --sentinel {}",
+                "{name}: not finished after {} s; the failover continues, follow it with: {}",
                 timeout.as_secs(),
-                client.address()
+                session.command(&["watch"])
             )));
         }
-        std::thread::sleep(POLL);
+        session.pause(started)?;
     }
 }
 

@@ -18,6 +18,9 @@ fn a_wrong_command_line_ends_with_status_2() {
         &["up", "--sentinels", "0"],
         &["failover", "m", "--at", "tomorrow"],
         &["failover", "m", "--timeout", "0"],
+        &["failover", "--timeout", "2m"],
+        &["replica", "forget", "m"],
+        &["cluster", "drain-shard"],
         &["pause", "m", "--for", "100000d"],
         &[],
     ] {
@@ -171,6 +174,32 @@ fn help_groups_the_commands_by_task() {
         {
             assert!(help.contains(section), "{flag} lacks {section:?}:\n{help}");
         }
+        assert!(help.contains("\n  completions ") && help.contains("\n  man "), "{help}");
         assert!(!help.contains('\x1b'), "escape codes in a pipe:\n{help}");
     }
+}
+
+#[test]
+fn health_and_lock_report_a_failure_as_json() {
+    let holder = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+    holder.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+    let refusing = holder.local_addr().unwrap().as_socket().unwrap().to_string();
+
+    let health = vedette(&["health", "--timeout", "5s", "proxy", &refusing, "--json"]);
+    let report: serde_json::Value = serde_json::from_slice(&health.stdout).unwrap();
+    assert_eq!((health.status.code(), report["healthy"].as_bool()), (Some(1), Some(false)));
+
+    let lock = vedette(&["lock", "x", "-n", "--json", "--group", "a", "--sentinel", &refusing, "--", "true"]);
+    let report: serde_json::Value = serde_json::from_str(stderr_text(&lock).lines().last().unwrap()).unwrap();
+    assert_eq!((lock.status.code(), report["acquired"].as_bool()), (Some(69), Some(false)));
+    assert!(lock.stdout.is_empty() && report["exit_status"] == 69, "{report}");
+}
+
+#[test]
+fn an_archive_may_be_named_by_a_path() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().to_str().unwrap();
+    let by_url = vedette(&["archive", "list", &format!("file://{path}"), "--name", "m"]);
+    assert_eq!(vedette(&["archive", "list", path, "--archive-name", "m"]), by_url);
+    assert!(stderr_text(&vedette(&["archive", "list", "s3:/bucket"])).contains("s3://BUCKET/PREFIX"));
 }

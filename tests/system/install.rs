@@ -239,7 +239,7 @@ fn renewed_certificates_pass_strict_verification_under_the_first_ca() {
     workspace.succeed(&["init", "--hosts", HOSTS, "--tls"]);
     let before = workspace.files();
     let summary =
-        workspace.json(&["certs", "--hosts", HOSTS, "--days", "10", "--alt-name", "db2.example=10.0.0.2"]);
+        workspace.json(&["certs", "--hosts", HOSTS, "--days", "10d", "--alt-name", "db2.example=10.0.0.2"]);
     assert_eq!(summary["ca_created"], false);
     for (path, text) in workspace.files() {
         let is_renewed = path.ends_with("host.crt") || path.ends_with("host.key");
@@ -375,7 +375,8 @@ fn an_archive_that_could_not_work_is_refused() {
     let workspace = Workspace::new();
     fs::write(workspace.0.path().join("profile"), "\n[default]\n").unwrap();
     for (flags, reason) in [
-        ("/mnt/archive", "expected s3://"),
+        ("mnt/archive", "expected s3://"),
+        ("/tmp/archive", "cannot use /tmp"),
         ("s3://id:key@b", "expected s3://"),
         ("file:///", "expected s3://"),
         ("file:///mnt/../tmp", "expected s3://"),

@@ -19,8 +19,17 @@ impl TypedValueParser for LocationParser {
 
     fn parse_ref(&self, command: &Command, _: Option<&Arg>, value: &OsStr) -> Result<Location, clap::Error> {
         let text = value.to_str().ok_or_else(|| "the archive URL is not valid UTF-8".to_owned());
-        text.and_then(str::parse)
+        text.and_then(url_or_path)
             .map_err(|message| command.clone().error(ErrorKind::ValueValidation, message))
+    }
+}
+
+fn url_or_path(text: &str) -> Result<Location, String> {
+    // A mistyped URL such as `s3:/bucket` must not become a local directory.
+    let has_scheme = text.split('/').next().is_some_and(|first| first.contains(':'));
+    match std::path::absolute(text) {
+        Ok(path) if !has_scheme => format!("file://{}", path.display()).parse(),
+        _ => text.parse(),
     }
 }
 

@@ -3,6 +3,9 @@
 use chrono::{DateTime, Utc};
 use croner::Cron;
 
+/// Checks start at this fixed time, so that their result does not depend on the day on which the file is read.
+pub(super) const REFERENCE_MIDNIGHT_MS: u64 = 1_767_225_600_000;
+
 /// The next scheduled time after `after_ms`. Both are milliseconds since the Unix epoch.
 pub(crate) fn next_after(schedule: &str, after_ms: u64) -> Option<u64> {
     let cron: Cron = schedule.parse().ok()?;
@@ -17,8 +20,7 @@ pub(super) fn check(schedule: &str) -> Result<(), String> {
             "'{schedule}' is not a valid cron schedule ({error}); for example, \"0 3 * * 2\" is Tuesdays at \
              03:00 UTC"
         )),
-        // A fixed start time keeps the result independent of the day on which the file is read.
-        Ok(_) if next_after(schedule, 1_767_225_600_000).is_none() => {
+        Ok(_) if next_after(schedule, REFERENCE_MIDNIGHT_MS).is_none() => {
             Err(format!("'{schedule}' never matches a date; correct its day or month"))
         }
         Ok(_) => Ok(()),

@@ -55,6 +55,18 @@ impl DrillConfig {
     pub fn window_allows(&self, at_ms: u64) -> bool {
         self.window.as_deref().is_none_or(|text| Window::parse(text).is_some_and(|w| w.contains(at_ms)))
     }
+
+    /// Whether any scheduled time is inside the window. A schedule has the same times on each of its days, so the
+    /// first day decides.
+    pub(super) fn is_ever_in_window(&self) -> bool {
+        let day = |at_ms: u64| at_ms / 60_000 / u64::from(MINUTES_PER_DAY);
+        let Some(first) = self.next_after(super::cron::REFERENCE_MIDNIGHT_MS - 1000) else { return false };
+        let in_later_minute = |at_ms: &u64| self.next_after(at_ms / 60_000 * 60_000 + 59_000);
+        std::iter::successors(Some(first), in_later_minute)
+            .take(MINUTES_PER_DAY as usize)
+            .take_while(|at_ms| day(*at_ms) == day(first))
+            .any(|at_ms| self.window_allows(at_ms))
+    }
 }
 
 /// A range of the day in UTC minutes. It wraps past midnight if `to` is less than `from`.
@@ -166,6 +178,16 @@ mod tests {
         assert!(!night.window_allows(22 * hour) && !night.window_allows(4 * hour));
         assert!(drill().window_allows(2 * hour) && !drill().window_allows(5 * hour));
         assert!(DrillConfig { window: None, ..drill() }.window_allows(7));
+    }
+
+    #[test]
+    fn a_schedule_needs_one_time_inside_the_window() {
+        for (schedule, runs) in
+            [("0 3 * * 2", true), ("0 * * * *", true), ("0 5,14 * * *", false), ("* * 0-1 29 2 *", false)]
+        {
+            let drill = DrillConfig { schedule: schedule.into(), ..drill() };
+            assert_eq!(drill.is_ever_in_window(), runs, "{schedule}");
+        }
     }
 
     #[test]

@@ -88,9 +88,7 @@ impl Policy {
         if self.zones.len() > ZONES_MAX {
             errors.push(("zones", format!("no more than {ZONES_MAX} servers can be given a zone")));
         }
-        if let Some(wanted) = &self.prefer_zone
-            && !self.zones.values().any(|zone| zone == wanted)
-        {
+        if let Some(wanted) = self.unknown_preferred_zone() {
             errors.push((
                 "prefer-zone",
                 format!(
@@ -99,6 +97,11 @@ impl Policy {
             ));
         }
         errors
+    }
+
+    /// The preferred zone, if no server is in it.
+    pub(crate) fn unknown_preferred_zone(&self) -> Option<&str> {
+        self.prefer_zone.as_deref().filter(|wanted| self.zones.values().all(|zone| zone.as_str() != *wanted))
     }
 
     /// The zone of a server, if it was given one.

@@ -291,3 +291,19 @@ fn yes_and_true_are_both_understood() {
         assert_eq!(parse(&text).unwrap().protected_mode, value);
     }
 }
+
+#[test]
+fn keys_without_effect_are_reported() {
+    let text = format!(
+        "{MINIMAL}webhooks:
+  - {{ name: a, url: \"http://127.0.0.1:9/\", groups: [\"my*\", mymastr] }}
+drills:
+  - {{ name: b, group: mymaster, scenario: kill, schedule: \"0 14 * * 2\", window: \"02:00-05:00\" }}
+  - {{ name: c, group: other, scenario: kill, schedule: \"0 3 * * 2\", window: \"02:00-05:00\" }}
+"
+    );
+    let found = crate::base::config::validate::ineffective_keys(&parse(&text).unwrap());
+    let keys = Vec::from_iter(found.iter().map(|finding| finding.key.as_str()));
+    assert_eq!(keys, ["webhooks[0].groups[1]", "drills[0].schedule", "drills[1].group"]);
+    assert!(found[0].message.contains("this file has: mymaster"), "{}", found[0].message);
+}

@@ -7,6 +7,7 @@ use super::sentinel::{MasterConfig, SentinelConfig};
 use super::{limits, webhook};
 use crate::base::model::installation;
 use crate::base::model::upgrade::FIRST_LEVEL;
+use crate::base::stdx::glob;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns all validation errors, in file order.
@@ -124,6 +125,38 @@ pub fn warnings(config: &SentinelConfig) -> Vec<String> {
         }
     }
     warnings
+}
+
+/// Returns the valid keys that have no effect as they are written.
+pub(crate) fn ineffective_keys(config: &SentinelConfig) -> Vec<ConfigError> {
+    let groups = config.masters.iter().map(|master| master.name.as_str());
+    let names = Vec::from_iter(groups.chain(config.clusters.iter().map(|cluster| cluster.name.as_str())));
+    let known = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+    let remedy = format!("correct it, unless the group is added at run time (this file has: {known})");
+    let mut found = Vec::new();
+    for (index, webhook) in config.webhooks.iter().enumerate() {
+        for (at, pattern) in webhook.groups.iter().enumerate() {
+            // Events of the whole fleet have an empty group name.
+            if !names.iter().chain(&[""]).any(|name| glob::matches(pattern.as_bytes(), name.as_bytes())) {
+                let message = format!("'{pattern}' matches no group, so it selects no event; {remedy}");
+                found.push(ConfigError::key(format!("webhooks[{index}].groups[{at}]"), message));
+            }
+        }
+    }
+    for (index, drill) in config.drills.iter().enumerate() {
+        if !names.contains(&drill.group.as_str()) {
+            let message = format!("no group is named '{}', so the drill cannot run; {remedy}", drill.group);
+            found.push(ConfigError::key(format!("drills[{index}].group"), message));
+        }
+        if let Some(window) = drill.window.as_ref().filter(|_| !drill.is_ever_in_window()) {
+            let message = format!(
+                "every scheduled time is outside the window {window}, so the drill never runs; change the \
+                 schedule or the window, which are both in UTC"
+            );
+            found.push(ConfigError::key(format!("drills[{index}].schedule"), message));
+        }
+    }
+    found
 }
 
 /// A group's name: the characters that Redis Sentinel allows, and short enough to be a label.
@@ -301,11 +334,16 @@ fn check_master(key: &str, master: &MasterConfig, voters: usize, errors: &mut Ve
             format!("{} can never be reached with {voters} sentinels in peers; lower it", master.quorum),
         );
     }
-    between(&mut refuse, "down-after-milliseconds", master.down_after_milliseconds, 10, DAY_MS);
-    between(&mut refuse, "crash-grace-milliseconds", master.crash_grace_milliseconds, 0, DAY_MS);
-    between(&mut refuse, "failover-timeout", master.failover_timeout, 100, DAY_MS);
-    let reboot = master.master_reboot_down_after_period;
-    between(&mut refuse, "master-reboot-down-after-period", reboot, 0, DAY_MS);
+    for (field, ms) in [
+        ("down-after-milliseconds", master.down_after_milliseconds),
+        ("crash-grace-milliseconds", master.crash_grace_milliseconds),
+        ("failover-timeout", master.failover_timeout),
+        ("master-reboot-down-after-period", master.master_reboot_down_after_period),
+    ] {
+        if let Err(message) = check_group_time(field, ms) {
+            refuse(field, message);
+        }
+    }
     if master.parallel_syncs == 0 {
         refuse("parallel-syncs", "0 would never reconfigure a replica; give 1 or more".to_owned());
     }
@@ -332,9 +370,28 @@ fn check_master(key: &str, master: &MasterConfig, voters: usize, errors: &mut Ve
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
+/// Checks a timeout of a group, from the file or the command line. Other keys pass. `SENTINEL SET` accepts lower
+/// values, as Redis Sentinel does.
+pub(crate) fn check_group_time(key: &str, ms: u64) -> Result<(), String> {
+    let min = match key {
+        "down-after-milliseconds" => 10,
+        "failover-timeout" => 100,
+        "crash-grace-milliseconds" | "master-reboot-down-after-period" => 0,
+        _ => return Ok(()),
+    };
+    check_range(ms, min, DAY_MS)
+}
+
+fn check_range(ms: u64, min: u64, max: u64) -> Result<(), String> {
+    match (min..=max).contains(&ms) {
+        true => Ok(()),
+        false => Err(format!("{ms} is out of range; give milliseconds from {min} to {max}")),
+    }
+}
+
 fn between(refuse: &mut impl FnMut(&str, String), field: &str, value: u64, min: u64, max: u64) {
-    if !(min..=max).contains(&value) {
-        refuse(field, format!("{value} is out of range; give milliseconds from {min} to {max}"));
+    if let Err(message) = check_range(value, min, max) {
+        refuse(field, message);
     }
 }
 

@@ -161,8 +161,13 @@ impl Filter {
         if self.heartbeat.is_some() {
             return false;
         }
+        let is_no_majority = event.detail("problem") == Some(NO_MAJORITY);
+        // Its start is never committed, so a committed end is a precaution for receivers that keep alerts open.
+        if is_no_majority && event.id != 0 && !self.needs_resolve {
+            return false;
+        }
         // A lost majority affects every group.
-        let its_group = self.includes_group(&event.group) || event.detail("problem") == Some(NO_MAJORITY);
+        let its_group = self.includes_group(&event.group) || is_no_majority;
         // A webhook for all groups has just received the same event for another group.
         let duplicate = self.groups.is_empty() && event.detail("same_as").is_some();
         let asked_for = if self.is_chat && self.is_default() {

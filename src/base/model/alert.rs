@@ -3,12 +3,15 @@
 use super::Address;
 use super::event::{Event, EventKind};
 use super::event_pairs::id::OpenProblems;
-use super::problems::{Problem, Severity};
+use super::problems::{Problem, ProblemKind, Severity};
 use crate::base::stdx::time::{Instant, Now};
 use serde::{Deserialize, Serialize};
 
 /// The key and kind of the one problem that cannot be committed.
 pub(crate) const NO_MAJORITY: &str = "no-majority";
+/// Details of the event that ends a failover: its summary, and `drill` or `planned` if it was intended.
+pub(crate) const OUTCOME: &str = "outcome";
+pub(crate) const OCCASION: &str = "occasion";
 // Alerts are part of the Raft snapshot, which has a size limit.
 const EVIDENCE_BYTES: usize = 400;
 const REMEDY_BYTES: usize = 800;
@@ -58,8 +61,10 @@ impl Alert {
         }
     }
 
-    /// For an alert that concerns no group.
+    /// For an alert that concerns no group, and has the usual remedy of its kind.
     pub(crate) fn fleet_problem(&self) -> Problem {
+        let subject = self.key.split_once('/').map_or("", |(_, subject)| subject);
+        let steps = ProblemKind::named(&self.kind).map(|kind| kind.steps(subject));
         let problem = Problem {
             key: self.key.clone(),
             kind: self.kind.clone(),
@@ -67,7 +72,7 @@ impl Alert {
             evidence: self.evidence.clone(),
             ..Problem::default()
         };
-        problem.with_remedy(&self.remedy)
+        problem.with_steps(steps.unwrap_or_default())
     }
 
     /// An alert about the whole fleet, without texts.
@@ -142,7 +147,7 @@ fn shorten(text: &str, bytes_max: usize) -> String {
 #[derive(Clone, Debug)]
 pub(crate) struct LocalAlert {
     pub event: Event,
-    /// It may be a repetition, which only receivers with dedup keys can ignore.
+    /// It repeats the start of an alert, which only receivers with dedup keys can ignore.
     pub pagers_only: bool,
 }
 

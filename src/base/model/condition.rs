@@ -1,6 +1,7 @@
 //! A condition of a guarantee that a group does not meet.
 
 use super::Address;
+use super::remedy::Step;
 use serde::{Deserialize, Serialize};
 
 /// The condition that names the servers that a verification found different.
@@ -25,6 +26,15 @@ pub struct MissingCondition {
     pub servers: Vec<Address>,
     pub problem: String,
     pub remedy: String,
+    /// The values behind `remedy`. Only within the sentinel.
+    #[serde(skip)]
+    pub(crate) steps: Vec<Step>,
     /// The group is unhealthy because of it. Otherwise it is a warning.
     pub critical: bool,
+}
+
+impl MissingCondition {
+    pub(crate) fn with_steps(self, steps: Vec<Step>) -> Self {
+        MissingCondition { remedy: Vec::from_iter(steps.iter().map(Step::clause)).join("; "), steps, ..self }
+    }
 }

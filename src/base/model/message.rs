@@ -75,7 +75,6 @@ messages! {
     DrillFaultRefused { master, reply } = "the master would not crash or hang for a drill"
         " ('planned' works without that); {master} replies: {reply}";
     DurabilityNotInForce { mode, reason } = "durability {mode} is not in force" ": {reason}";
-    ReplicaCannotSave = "cannot save to its disk" "";
     StateFileFailed { reason } = "ERR cannot write the state file" ": {reason}";
 
     // Only older servers send these two.
@@ -87,7 +86,6 @@ messages! {
     CannotPauseMaster { address, group } = "ERR {address} is the master; pause "
         "the whole group, or move the master away first with vedette failover {group}";
     TimeHasPassed { time, now } = "ERR {time} is over, it is " "{now}; omit AT to start the switchover now";
-    MasterIsReplica { master, details } = "{master} should be the master " "{details}";
 }
 
 impl Message<'_> {

@@ -24,6 +24,7 @@ pub mod explain;
 pub(crate) mod fsync_stats;
 pub mod ids;
 pub mod incident;
+pub(crate) mod incident_summary;
 pub mod info;
 #[doc(hidden)]
 pub mod installation;
@@ -36,8 +37,9 @@ pub mod policy;
 #[doc(hidden)]
 pub mod problems;
 pub(crate) mod recovery;
-pub(crate) mod reply;
 #[doc(hidden)]
+pub mod remedy;
+pub(crate) mod reply;
 pub mod restore;
 pub(crate) mod rotation;
 pub mod safeguard;

@@ -75,9 +75,19 @@ pub struct CommandStats {
     pub total: Option<u64>,
     /// The server's own estimate, from its last few seconds.
     pub per_second: Option<u64>,
+    /// The same without supervision and replication heartbeats. Only a bundled server reports it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) client_per_second: Option<u64>,
     pub errors_total: Option<u64>,
     pub hits_total: Option<u64>,
     pub misses_total: Option<u64>,
+}
+
+impl CommandStats {
+    /// Commands per second: those of clients if known, or else all.
+    pub(crate) fn shown_rate(&self) -> Option<u64> {
+        self.client_per_second.or(self.per_second)
+    }
 }
 
 /// Sums over all databases.
@@ -134,6 +144,7 @@ impl ServerStats {
                 "proxy_reply_bytes" => clients.proxy_reply_bytes = number(),
                 "total_commands_processed" => commands.total = number(),
                 "instantaneous_ops_per_sec" => commands.per_second = number(),
+                "instantaneous_client_ops_per_sec" => commands.client_per_second = number(),
                 "total_error_replies" => commands.errors_total = number(),
                 "keyspace_hits" => commands.hits_total = number(),
                 "keyspace_misses" => commands.misses_total = number(),

@@ -1,6 +1,7 @@
 //! The replicated settings as text, and how a configuration file differs from them. Contains no passwords.
 
 use super::{Address, NodeId};
+use crate::base::stdx::text::shell_word;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +10,8 @@ pub(crate) const RENAME_COMMAND: &str = "rename-command";
 /// The key of the difference for a group that is in the file but is not monitored.
 const ADDRESS: &str = "address";
 const KEYS_NAMED_MAX: usize = 6;
+pub(crate) const SENTINELS_DIFFER_REMEDY: &str = "Only the leader's settings apply. Make the sentinels' files equal, \
+                                                  and restart each sentinel whose file you change.";
 
 /// Values by key, in the form in which they are set.
 pub type Values = BTreeMap<String, String>;
@@ -62,6 +65,33 @@ pub struct FileReport {
     pub truncated: bool,
     /// Per-sentinel keys that were edited after the sentinel started.
     pub restart_keys: Vec<String>,
+}
+
+/// A kind of setting that each sentinel takes from its own file, and that applies only while it leads.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum LocalSetting {
+    Webhook,
+    Hook,
+    Script,
+    Drill,
+    Verify,
+}
+
+/// A setting that the connected sentinels do not all have with the same definition.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SentinelDifference {
+    pub setting: LocalSetting,
+    /// Such as `pager`, `pre-failover` or `mymaster notification-script`.
+    pub name: String,
+    /// The sentinels that have the setting, grouped by its definition.
+    pub variants: Vec<Vec<NodeId>>,
+    /// The sentinels that lack it.
+    pub missing: Vec<NodeId>,
 }
 
 /// The reply to SENTINEL SETTINGS.
@@ -153,6 +183,43 @@ impl Difference {
     }
 }
 
+impl LocalSetting {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            LocalSetting::Webhook => "webhook",
+            LocalSetting::Hook => "hook",
+            LocalSetting::Script => "script",
+            LocalSetting::Drill => "drill",
+            LocalSetting::Verify => "verify schedule",
+        }
+    }
+}
+
+impl SentinelDifference {
+    /// Such as `The webhook pager is missing on sentinel 3.`
+    pub(crate) fn sentence(&self) -> String {
+        let sentinels = |ids: &Vec<NodeId>| {
+            let noun = if ids.len() == 1 { "sentinel" } else { "sentinels" };
+            format!("{noun} {}", ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", "))
+        };
+        let mut findings = Vec::new();
+        if self.variants.len() > 1 {
+            let variants: Vec<String> = self.variants.iter().map(sentinels).collect();
+            findings.push(format!("differs between {}", variants.join(" and ")));
+        }
+        if !self.missing.is_empty() {
+            findings.push(format!("is missing on {}", sentinels(&self.missing)));
+        }
+        format!("The {} {} {}.", self.setting.name(), self.name, findings.join(", and "))
+    }
+
+    /// A line for each difference, and one for the remedy. Empty without differences.
+    pub(crate) fn lines<'a>(differences: impl IntoIterator<Item = &'a Self>) -> String {
+        let text: String = differences.into_iter().map(|difference| difference.sentence() + "\n").collect();
+        if text.is_empty() { text } else { format!("{text}{SENTINELS_DIFFER_REMEDY}\n") }
+    }
+}
+
 impl FileReport {
     /// Such as `/etc/vedette/sentinel-1.yaml of sentinel 1`.
     pub(crate) fn label(&self) -> String {
@@ -162,26 +229,27 @@ impl FileReport {
 
     /// The warning of `vedette status` and the status page, if there is reason for one.
     pub fn warning(&self) -> Option<String> {
-        self.warning_about(&self.label())
+        Some(format!("{}. {}", self.fault_of(&self.label())?, self.next_step()))
     }
 
-    /// Like [`Self::warning`], for several files that differ in the same way.
-    pub(crate) fn warning_about(&self, files: &str) -> Option<String> {
+    pub(crate) fn next_step(&self) -> String {
+        match self.invalid {
+            true => format!("See the errors with: vedette check {}", shell_word(&self.path)),
+            false => "Compare them with: vedette config diff".to_owned(),
+        }
+    }
+
+    /// What is wrong with `files`, which are all like this one.
+    pub(crate) fn fault_of(&self, files: &str) -> Option<String> {
         if self.invalid {
-            return Some(format!(
-                "A restart would fail with {files}. See the errors with: vedette check FILE"
-            ));
+            return Some(format!("A restart would fail with {files}"));
         }
         let mut keys: Vec<String> =
             self.differences.iter().take(KEYS_NAMED_MAX).map(Difference::label).collect();
         if self.truncated || self.differences.len() > KEYS_NAMED_MAX {
             keys.push("and more".to_owned());
         }
-        (!keys.is_empty()).then(|| {
-            format!(
-                "The replicated settings differ from {files}: {}. Compare them with: vedette config diff",
-                keys.join(", ")
-            )
-        })
+        (!keys.is_empty())
+            .then(|| format!("The replicated settings differ from {files}: {}", keys.join(", ")))
     }
 }

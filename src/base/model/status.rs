@@ -12,9 +12,10 @@ use crate::base::model::event::{Event, EventKind};
 use crate::base::model::incident::Incident;
 use crate::base::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
 use crate::base::model::problems::Problem;
+use crate::base::model::remedy::{ClusterWarning, Diagnosis};
 use crate::base::model::server_fault::{LoginFault, ServerFault};
 use crate::base::model::server_stats::ServerStats;
-use crate::base::model::settings::FileReport;
+use crate::base::model::settings::{FileReport, SentinelDifference};
 use crate::base::model::{Address, Epoch, NodeId, Offset, reply};
 use crate::base::stdx::tally;
 use serde::{Deserialize, Serialize, Serializer};
@@ -83,12 +84,21 @@ pub struct Status {
     pub drills: DrillsStatus,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clusters: Vec<ClusterStatus>,
+    /// The file that this sentinel was started with. Only within the sentinel.
+    #[serde(skip)]
+    pub config_path: Option<String>,
+    /// The values behind the `warnings` of each cluster. Only within the sentinel.
+    #[serde(skip)]
+    pub cluster_warnings: BTreeMap<String, Vec<ClusterWarning>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "reply::known_items")]
     pub archives: Vec<ArchiveStatus>,
     /// How configuration files compare with the replicated settings. A sentinel reports its own file, and
     /// `vedette status` adds those of the other sentinels that it was given.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub config_files: Vec<FileReport>,
+    /// The webhooks, hooks and schedules that differ between this sentinel and its connected peers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "reply::known_items")]
+    pub sentinel_differences: Vec<SentinelDifference>,
     /// Newest first. Only the newest [`INCIDENTS_WRITTEN`] are serialized.
     #[serde(default, serialize_with = "newest", deserialize_with = "reply::incidents")]
     pub incidents: Vec<Arc<Incident>>,
@@ -211,6 +221,9 @@ pub struct GroupStatus {
     pub restore: Option<super::restore::RestoreStatus>,
     #[serde(default, skip_serializing_if = "Differences::is_empty")]
     pub differences: Differences,
+    /// Only within the sentinel, which sends the problems that follow from it.
+    #[serde(skip)]
+    pub diagnosis: Option<Diagnosis>,
 }
 
 impl GroupStatus {

@@ -21,9 +21,16 @@ pub(crate) fn one_line(text: &str) -> Cow<'_, str> {
 
 /// Quotes the text if a shell would not read it as one literal word.
 pub(crate) fn shell_word(text: &str) -> String {
-    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/:._-".contains(&byte)) {
+    if !text.is_empty()
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/:._-,=@+%".contains(&byte))
+    {
         text.to_owned()
     } else {
         format!("'{}'", text.replace('\'', r"'\''"))
     }
+}
+
+/// The words as one line that a shell splits into the same words.
+pub(crate) fn shell_line<Word: AsRef<str>>(words: impl IntoIterator<Item = Word>) -> String {
+    Vec::from_iter(words.into_iter().map(|word| shell_word(word.as_ref()))).join(" ")
 }

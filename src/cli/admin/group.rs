@@ -3,15 +3,15 @@
 use crate::base::config::validate::is_group_name;
 use crate::base::model::Address;
 use crate::base::model::settings::Scope;
-use crate::base::model::status::{GroupStatus, Status};
+use crate::base::model::status::GroupStatus;
 use crate::base::stdx::tally;
 use crate::cli::config::change::{self, Assignment};
-use crate::client::dataset::find_group;
+use crate::client::dataset::{cluster_of, find_group};
 use crate::client::fleet::FleetClient;
 use crate::client::interrupt::Interrupt;
 use crate::client::output::{render, summary};
 use crate::client::sentinel::client::Client;
-use crate::client::{Failure, SentinelOptions, confirm, print_result};
+use crate::client::{Failure, SentinelOptions, confirm, duration, print_result};
 use crate::deploy::comparison::Comparison;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -66,7 +66,7 @@ struct AddOptions {
     #[arg(long)]
     no_wait: bool,
     /// Stop waiting for the master after this long; the group stays
-    #[arg(long, default_value_t = 15, value_name = "SECONDS")]
+    #[arg(long, default_value_t = 15, value_name = "DURATION", value_parser = duration::seconds(0..=u64::MAX))]
     timeout: u64,
 }
 
@@ -93,7 +93,7 @@ fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
             format!("{} of {} in sync", group.sync_set.len(), group.replicas.len()),
             group.quorum.to_string(),
             overview.state(&group.name).to_owned(),
-            cluster_of(&status, &group.name).unwrap_or("-").to_owned(),
+            cluster_of(&status, &group.name).map_or("-", |cluster| cluster.name.as_str()).to_owned(),
         ]);
     }
     let text = match status.groups.is_empty() {
@@ -103,12 +103,6 @@ fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
     print_result(json, &status.groups, text)
 }
 
-fn cluster_of<'a>(status: &'a Status, group: &str) -> Option<&'a str> {
-    let cluster =
-        status.clusters.iter().find(|cluster| cluster.shards.iter().any(|shard| shard.name == group));
-    cluster.map(|cluster| cluster.name.as_str())
-}
-
 fn add(to: &SentinelOptions, options: &AddOptions, json: bool) -> Result<(), Failure> {
     let AddOptions { name, address, .. } = options;
     let assignments = assignments(options)?;
@@ -116,6 +110,7 @@ fn add(to: &SentinelOptions, options: &AddOptions, json: bool) -> Result<(), Fai
     let status = session.status()?;
     let voters = 1 + status.peers.iter().filter(|peer| peer.id != status.node && !peer.learner).count();
     change::check_quorum(&assignments, voters)?;
+    change::check_zones(&assignments, None)?;
     let is_new = match find_group(&status, name) {
         // Repeating the command is not an error, even after a failover.
         Ok(group) if group.servers().any(|server| server.address == *address) => false,
@@ -130,10 +125,10 @@ fn add(to: &SentinelOptions, options: &AddOptions, json: bool) -> Result<(), Fai
         change::monitor(&mut session, name, address, &quorum.to_string())?;
         session.poll(APPLY_TIMEOUT, |status| find_group(status, name).is_ok())?;
     }
+    let undo = to.command(&["group", "remove", name]);
     change::commit(&mut session, Scope::Group, name, &assignments).map_err(|failure| {
         Failure::new(format!(
-            "{name} is monitored, but its settings did not take effect: {}. Repeat the command, or run: vedette \
-             group remove {name}",
+            "{name} is monitored, but its settings did not take effect: {}. Repeat the command, or run: {undo}",
             failure.message
         ))
     })?;
@@ -143,7 +138,7 @@ fn add(to: &SentinelOptions, options: &AddOptions, json: bool) -> Result<(), Fai
         session.poll(limit, |status| find_group(status, name).is_ok_and(has_working_master))?;
     let group = find_group(&status, name)?;
     if !is_seen && !options.no_wait {
-        return Err(Failure::new(not_seen(group, options.timeout)));
+        return Err(Failure::new(not_seen(group, options.timeout, &undo)));
     }
     let verb = if is_new { "added" } else { "already monitored" };
     let mut text =
@@ -177,7 +172,7 @@ fn has_working_master(group: &GroupStatus) -> bool {
         && !matches!(situation, "unknown" | "confirming")
 }
 
-fn not_seen(group: &GroupStatus, seconds: u64) -> String {
+fn not_seen(group: &GroupStatus, seconds: u64, undo: &str) -> String {
     let GroupStatus { name, master, summary, .. } = group;
     let reason = match group.situation.as_str() {
         "master-refuses-us" => {
@@ -193,7 +188,7 @@ fn not_seen(group: &GroupStatus, seconds: u64) -> String {
     };
     format!(
         "{name} is monitored, but {} is not a working master after {seconds} s.\n{reason}\nThe sentinels keep \
-         trying. To give up, run: vedette group remove {name}",
+         trying. To give up, run: {undo}",
         master.address
     )
 }
@@ -203,9 +198,11 @@ fn remove(to: &SentinelOptions, name: &str, is_confirmed: bool, json: bool) -> R
     let status = session.status()?;
     let group = find_group(&status, name)?;
     if let Some(cluster) = cluster_of(&status, name) {
+        let cluster = cluster.name.as_str();
+        let [drain, remove] =
+            ["drain-shard", "remove-shard"].map(|action| to.command(&["cluster", action, cluster, name]));
         return Err(Failure::new(format!(
-            "{name} is a shard of {cluster}; first run vedette cluster drain-shard {cluster} {name}, then vedette \
-             cluster remove-shard {cluster} {name}"
+            "{name} is a shard of {cluster}; first run:\n  {drain}\n  {remove}"
         )));
     }
     let servers: Vec<String> = group.servers().map(|server| server.address.to_string()).collect();

@@ -1,21 +1,16 @@
 //! `vedette peer`: lists and changes fleet membership. A change is requested once, then polled until it
 //! completes.
 
-use crate::base::model::message::Message;
 use crate::base::model::{Address, NodeId};
-use crate::client::sentinel::client::Client;
+use crate::client::fleet::FleetClient;
+use crate::client::interrupt::Interrupt;
 use crate::client::sentinel::peers::{Peer, peers};
-use crate::client::{Failure, SentinelOptions, print, print_result};
+use crate::client::{Failure, SentinelOptions, duration, print, print_result};
 use clap::Subcommand;
 use std::time::{Duration, Instant};
 
 /// Delays the hint, because the new sentinel may be starting right now.
 const HINT_AFTER: Duration = Duration::from_secs(3);
-const POLL: Duration = Duration::from_millis(200);
-/// Longer than a leader election takes.
-const ELECTION_WAIT: Duration = Duration::from_secs(20);
-/// Delays the retry notice, because most elections finish sooner.
-const NOTICE_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Subcommand)]
 pub(in crate::cli) enum PeerAction {
@@ -68,7 +63,7 @@ pub(in crate::cli) struct ChangeOptions {
     #[arg(long)]
     no_wait: bool,
     /// Stop waiting after this long (the change itself continues)
-    #[arg(long, default_value_t = 120, value_name = "SECONDS")]
+    #[arg(long, default_value_t = 120, value_name = "DURATION", value_parser = duration::seconds(0..=u64::MAX))]
     timeout: u64,
     /// Print the resulting membership as JSON
     #[arg(long)]
@@ -90,58 +85,37 @@ pub(in crate::cli) fn run(action: &PeerAction) -> Result<(), Failure> {
             vec![(*old, false), (*new, true)],
         ),
     };
-    let mut client = Client::connect(&options.to)?;
+    let mut session = FleetClient::open(&options.to, None, Interrupt::default())?;
     let mut request = vec!["SENTINEL", "PEER"];
     request.extend(args.iter().map(String::as_str));
-    request_change(&mut client, options, &request)?;
-    if options.no_wait {
-        if options.json {
-            return print_peers(peers(&mut client)?, &mut client, true);
-        }
-        return print("accepted; follow it with: vedette peer list\n");
-    }
-    follow(client, options, &wanted)
-}
-
-/// Sends the request and retries during a leader election, which is likely right after a sentinel died. The
-/// request is idempotent.
-fn request_change(client: &mut Client, options: &ChangeOptions, request: &[&str]) -> Result<(), Failure> {
-    let started = Instant::now();
-    let mut notified = false;
-    loop {
-        let reply = client.call_raw(request)?;
-        let Some(error) = reply.error() else { return Ok(()) };
-        let failure = client.error_reply(error, request);
-        let is_transient = matches!(Message::parse(error), Some(Message::NoLeader | Message::OutcomeUnknown));
-        if !is_transient || started.elapsed() > ELECTION_WAIT {
-            return Err(failure);
-        }
-        if started.elapsed() > NOTICE_AFTER && !std::mem::replace(&mut notified, true) {
-            let (why, left) = (&failure.message, (ELECTION_WAIT - started.elapsed()).as_secs());
-            eprintln!("{why}; retrying for {left} s, Ctrl-C cancels");
-        }
-        std::thread::sleep(POLL);
-        if let Ok(again) = Client::connect(&options.to) {
-            *client = again;
-        }
+    session.request(&request)?;
+    match (options.no_wait, options.json) {
+        (false, _) => follow(&mut session, options, &wanted),
+        (true, true) => print_peers(session.with_client(peers)?, &mut session, true),
+        (true, false) => print(format!("accepted; follow it with: {}\n", session.command(&["peer", "list"]))),
     }
 }
 
 /// Polls until each added sentinel is a voter and each removed one is gone.
-fn follow(mut client: Client, options: &ChangeOptions, wanted: &[(NodeId, bool)]) -> Result<(), Failure> {
+fn follow(
+    session: &mut FleetClient,
+    options: &ChangeOptions,
+    wanted: &[(NodeId, bool)],
+) -> Result<(), Failure> {
     let started = Instant::now();
     let mut shown = String::new();
     let mut hinted = false;
+    let undo = |id: NodeId| options.to.command(&["peer", "remove", &id.to_string()]);
     loop {
-        // Reconnect on errors: the queried sentinel may fail briefly, or be the one that is removed.
-        if let Ok(peers) = peers(&mut client) {
+        // Errors are ignored: the queried sentinel may fail briefly, or be the one that is removed.
+        if let Ok(peers) = session.with_client(peers) {
             let state = |id: NodeId| peers.iter().find(|peer| peer.id == id).map(|peer| peer.state.as_str());
             let done = |(id, stays): &(NodeId, bool)| match stays {
                 true => state(*id) == Some("voter"),
                 false => state(*id).is_none(),
             };
             if wanted.iter().all(done) {
-                return print_peers(peers, &mut client, options.json);
+                return print_peers(peers, session, options.json);
             }
             let describe =
                 |(id, _): &(NodeId, bool)| format!("{id}: {}", state(*id).unwrap_or("not a member"));
@@ -158,34 +132,41 @@ fn follow(mut client: Client, options: &ChangeOptions, wanted: &[(NodeId, bool)]
             {
                 hinted = true;
                 eprintln!(
-                    "sentinel {} is not connected yet: start it at {} with --join and the address of a sentinel of this fleet; \
-                     Ctrl-C ends only this command, and vedette peer remove {} undoes the addition",
-                    peer.id, peer.address, peer.id
+                    "sentinel {} is not connected yet: start it at {} with --join {}; Ctrl-C ends only this \
+                     command, and this undoes the addition: {}",
+                    peer.id,
+                    peer.address,
+                    peers.iter().find(|peer| peer.leader).map_or(session.address(), |leader| &leader.address),
+                    undo(peer.id)
                 );
             }
-        } else if let Ok(again) = Client::connect(&options.to) {
-            client = again;
         }
         if started.elapsed() > Duration::from_secs(options.timeout) {
+            let advice = wanted.iter().find(|(_, stays)| *stays).map(|(id, _)| {
+                format!(
+                    ". Check that the new sentinel was started with --join and that its address is correct. Undo \
+                     the addition with: {}",
+                    undo(*id)
+                )
+            });
             return Err(Failure::new(format!(
-                "not finished after {} s ({shown}); the change continues. Check that the new sentinel was \
-                 started with --join and that its address is correct. Undo an addition with: vedette peer \
-                 remove ID",
-                options.timeout
+                "not finished after {} s ({shown}); the change continues{}",
+                options.timeout,
+                advice.unwrap_or_default()
             )));
         }
-        std::thread::sleep(POLL);
+        session.pause(started)?;
     }
 }
 
 fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
-    let mut client = Client::connect(to)?;
-    print_peers(peers(&mut client)?, &mut client, json)
+    let mut session = FleetClient::open(to, None, Interrupt::default())?;
+    print_peers(session.with_client(peers)?, &mut session, json)
 }
 
-fn print_peers(mut peers: Vec<Peer>, client: &mut Client, json: bool) -> Result<(), Failure> {
+fn print_peers(mut peers: Vec<Peer>, session: &mut FleetClient, json: bool) -> Result<(), Failure> {
     // A user may be allowed to list the peers but not to read the status.
-    if let Ok(status) = client.status() {
+    if let Ok(status) = session.status_once() {
         for peer in &mut peers {
             peer.version = status.sentinel_version(peer.id).map(str::to_owned);
         }

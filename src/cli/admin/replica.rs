@@ -3,10 +3,10 @@
 
 use crate::base::model::Address;
 use crate::base::model::status::Status;
-use crate::client::dataset::find_group;
+use crate::client::dataset::{Selection, find_group};
 use crate::client::fleet::{FleetClient, Sent};
 use crate::client::interrupt::Interrupt;
-use crate::client::{Failure, SentinelOptions, print_result};
+use crate::client::{Failure, SentinelOptions, duration, print_result};
 use std::time::{Duration, Instant};
 
 /// How long a follower may take to apply a committed entry.
@@ -16,14 +16,15 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(clap::Subcommand)]
 pub(in crate::cli) enum ReplicaAction {
     /// Remove a replica that was stopped for good from its group
+    #[command(override_usage = "vedette replica forget [OPTIONS] [NAME] <HOST:PORT>")]
     Forget {
-        /// Group name, for example `mymaster`
-        group: String,
+        /// The replica's group or cluster [default: the only one]
+        name: Option<String>,
         /// Address of the replica, as vedette status shows it
         #[arg(value_name = "HOST:PORT")]
-        address: Address,
+        address: Option<Address>,
         /// How long to wait for the replica to leave the sync set
-        #[arg(long, default_value_t = 90, value_name = "SECONDS")]
+        #[arg(long, default_value_t = 90, value_name = "DURATION", value_parser = duration::seconds(0..=u64::MAX))]
         timeout: u64,
         /// Print the result as JSON
         #[arg(long)]
@@ -34,13 +35,19 @@ pub(in crate::cli) enum ReplicaAction {
 }
 
 pub(in crate::cli) fn run(action: &ReplicaAction) -> Result<(), Failure> {
-    let ReplicaAction::Forget { group, address, timeout, json, to } = action;
+    let ReplicaAction::Forget { name, address, timeout, json, to } = action;
+    // A single word is the address. clap's `allow_missing_positional` would refuse a flag between the two words.
+    let (name, address) = match address {
+        Some(address) => (name.as_deref(), Some(address.clone())),
+        None => (None, name.as_deref().and_then(|word| word.parse().ok())),
+    };
+    let address = &address.ok_or_else(|| Failure::usage("give the address of the replica as HOST:PORT"))?;
     let mut session = FleetClient::open(to, None, Interrupt::default())?;
     let status = session.status()?;
+    let group = &Selection::find(Some(&status), name, Some(address))?.name;
     if find_group(&status, group)?.master.address == *address {
-        return Err(Failure::usage(format!(
-            "{address} is the master of {group}; first run: vedette failover {group}"
-        )));
+        let failover = session.command(&["failover", group]);
+        return Err(Failure::usage(format!("{address} is the master of {group}; first run: {failover}")));
     }
     let is_gone = |status: &Status| {
         find_group(status, group)

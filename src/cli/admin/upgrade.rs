@@ -3,15 +3,15 @@
 //! `hold` and `status` also work while the sentinels still run an earlier release.
 
 use crate::base::model::status::Status;
-use crate::base::model::upgrade::{FIRST_LEVEL, HOLD_TIMER, HOLD_TIMER_MS, NEWEST_LEVEL, RAISE_LEVEL};
+use crate::base::model::upgrade::{FIRST_LEVEL, HOLD_TIMER, HOLD_TIMER_MS, NEWEST_LEVEL};
 use crate::base::model::{Address, NodeId};
 use crate::base::resp::Reply;
-use crate::client::fleet::{FleetClient, Sent};
+use crate::client::fleet::FleetClient;
 use crate::client::interrupt::Interrupt;
 use crate::client::output::render;
 use crate::client::{Failure, SentinelOptions, print_result};
 use serde::Serialize;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The version of both releases that have no `SENTINEL UPGRADE`.
 const LEGACY_VERSION: &str = "0.1.0";
@@ -77,7 +77,7 @@ pub(in crate::cli) fn run(options: &UpgradeOptions) -> Result<(), Failure> {
         }
     };
     let table = if matches!(options.action, Action::Status) { report.table() } else { String::new() };
-    print_result(options.json, &report, report.summary() + &table)
+    print_result(options.json, &report, report.summary(&session) + &table)
 }
 
 fn hold(session: &mut FleetClient) -> Result<Report, Failure> {
@@ -92,27 +92,22 @@ fn hold(session: &mut FleetClient) -> Result<Report, Failure> {
     if report.feature_level > level_of(&before) {
         return Err(Failure::new(format!(
             "the feature level rose to {} before the hold took effect, so this upgrade cannot be undone; end the \
-             hold with `vedette upgrade confirm`",
-            report.feature_level
+             hold with `{}`",
+            report.feature_level,
+            session.command(&["upgrade", "confirm"])
         )));
     }
     Ok(report)
 }
 
 fn wait_until_applied(session: &mut FleetClient, held: bool) -> Result<Report, Failure> {
-    let since = Instant::now();
-    loop {
-        let report = Report::fetch(session)?;
-        if report.held == held {
-            return Ok(report);
-        }
-        if since.elapsed() > APPLY_TIMEOUT {
-            return Err(Failure::new(format!(
-                "the change was committed, but the sentinel at {} does not show it; see `vedette upgrade status`",
-                session.address()
-            )));
-        }
-        session.pause(since)?;
+    match session.poll_with(APPLY_TIMEOUT, Report::fetch, |report| report.held == held)? {
+        (report, true) => Ok(report),
+        (_, false) => Err(Failure::new(format!(
+            "the change was committed, but the sentinel at {} does not show it; see `{}`",
+            session.address(),
+            session.command(&["upgrade", "status"])
+        ))),
     }
 }
 
@@ -123,10 +118,7 @@ fn level_of(status: &Status) -> u16 {
 
 /// An earlier release stores a hold without reporting it in its status.
 fn has_hold_timer(session: &mut FleetClient) -> Result<bool, Failure> {
-    let timers = match session.send(&["SENTINEL", "DEBUG"].map(str::to_owned)) {
-        Sent::Accepted(reply) => reply,
-        Sent::Retry(failure) | Sent::Unknown(failure) | Sent::Refused(failure) => return Err(failure),
-    };
+    let timers = session.call(&["SENTINEL", "DEBUG"])?;
     let words: Vec<&str> = timers.as_array().unwrap_or_default().iter().filter_map(Reply::as_str).collect();
     Ok(words
         .windows(2)
@@ -175,20 +167,21 @@ impl Report {
         })
     }
 
-    fn summary(&self) -> String {
+    fn summary(&self, session: &FleetClient) -> String {
+        let [hold, confirm] = ["hold", "confirm"].map(|action| session.command(&["upgrade", action]));
         let Report { feature_level: level, supported_level: supported, .. } = self;
         match (self.held, level < supported) {
             (true, true) => format!(
                 "The feature level is held at {level}, so the upgrade can be undone.\n\
-                 To raise it to {supported} for good, {RAISE_LEVEL}.\n"
+                 To raise it to {supported} for good, upgrade every sentinel, then run `{confirm}`.\n"
             ),
             (true, false) => format!(
                 "The feature level is held at {level}, so the next upgrade can be undone. Releases with a lower \
-                 level can no longer run.\nTo end the hold, run `vedette upgrade confirm`.\n"
+                 level can no longer run.\nTo end the hold, run `{confirm}`.\n"
             ),
             (false, true) => format!(
                 "The feature level is {level}. It rises to {supported} as soon as every sentinel is upgraded.\n\
-                 To be able to downgrade after that, first run `vedette upgrade hold`.\n"
+                 To be able to downgrade after that, first run `{hold}`.\n"
             ),
             (false, false) => {
                 format!(

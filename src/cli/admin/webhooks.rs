@@ -2,16 +2,18 @@
 
 use crate::base::model::NodeId;
 use crate::base::model::event::EventKind;
+use crate::base::model::settings::{LocalSetting, SentinelDifference};
 use crate::base::model::status::{Status, WebhookStatus};
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
+use crate::client::fleet::FleetClient;
+use crate::client::interrupt::Interrupt;
 use crate::client::output::render;
 use crate::client::sentinel::client::Client;
-use crate::client::{Failure, SentinelOptions, print, print_json, print_result};
+use crate::client::{Failure, SentinelOptions, duration, print, print_json, print_result};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
-const POLL: Duration = Duration::from_millis(100);
 /// Delays the progress notice, because most deliveries finish sooner.
 const NOTICE_AFTER: Duration = Duration::from_secs(2);
 
@@ -28,7 +30,7 @@ pub(in crate::cli) enum WebhookAction {
         /// Webhook name
         name: String,
         /// Stop waiting after this long
-        #[arg(long, default_value_t = 30, value_name = "SECONDS")]
+        #[arg(long, default_value_t = 30, value_name = "DURATION", value_parser = duration::seconds(0..=u64::MAX))]
         timeout: u64,
         /// Print the result as JSON
         #[arg(long)]
@@ -64,16 +66,17 @@ pub(in crate::cli) enum WebhookAction {
 }
 
 pub(in crate::cli) fn run(options: &SentinelOptions, action: &WebhookAction) -> Result<(), Failure> {
-    let mut client = Client::connect(options)?;
+    let status = || Client::connect(options)?.status();
+    let open = || FleetClient::open(options, None, Interrupt::default());
     match action {
-        WebhookAction::List { json: true } => print_json(&client.status()?.webhooks),
-        WebhookAction::List { json: false } => list(&client.status()?),
-        WebhookAction::Dead { name, json } => dead(&client.status()?, name.as_deref(), *json),
+        WebhookAction::List { json: true } => print_json(&status()?.webhooks),
+        WebhookAction::List { json: false } => list(options, &status()?),
+        WebhookAction::Dead { name, json } => dead(&status()?, name.as_deref(), *json),
         WebhookAction::Test { name, timeout, json } => {
-            test(&mut client, name, Duration::from_secs(*timeout), *json)
+            test(&mut open()?, name, Duration::from_secs(*timeout), *json)
         }
         WebhookAction::Enable { name, json } => {
-            client.call(&["SENTINEL", "WEBHOOKS", "ENABLE", name])?;
+            open()?.request(&["SENTINEL", "WEBHOOKS", "ENABLE", name])?;
             print_result(
                 *json,
                 &json!({ "webhook": name, "enabled": true }),
@@ -81,14 +84,15 @@ pub(in crate::cli) fn run(options: &SentinelOptions, action: &WebhookAction) -> 
             )
         }
         WebhookAction::Replay { name, from, json } => {
-            let before = find(&client.status()?, name)?.pending;
+            let mut session = open()?;
+            let before = find(&session.status()?, name)?.pending;
             let from = from.map(|id| id.to_string());
             let mut args = vec!["SENTINEL", "WEBHOOKS", "REPLAY", name];
             if let Some(id) = &from {
                 args.extend(["FROM", id]);
             }
-            client.call(&args)?;
-            let after = find(&client.status()?, name)?.pending;
+            session.request_once(&args)?;
+            let after = find(&session.status()?, name)?.pending;
             let queued = after.saturating_sub(before);
             let text = format!("{name}: {queued} events queued again, {after} pending in total\n");
             print_result(*json, &json!({ "webhook": name, "queued": queued, "pending": after }), text)
@@ -107,9 +111,11 @@ fn find<'a>(status: &'a Status, name: &str) -> Result<&'a WebhookStatus, Failure
     })
 }
 
-fn list(status: &Status) -> Result<(), Failure> {
+fn list(options: &SentinelOptions, status: &Status) -> Result<(), Failure> {
+    let differences = status.sentinel_differences.iter().filter(|it| it.setting == LocalSetting::Webhook);
+    let differences = SentinelDifference::lines(differences);
     if status.webhooks.is_empty() {
-        return print("no webhooks are configured; add them to sentinel.yaml\n");
+        return print(format!("no webhooks are configured; add them to sentinel.yaml\n{differences}"));
     }
     let mut table = render::table(&["NAME", "FORMAT", "STATE", "PENDING", "FAILED", "LAST EVENT"]);
     for webhook in &status.webhooks {
@@ -124,12 +130,12 @@ fn list(status: &Status) -> Result<(), Failure> {
     }
     let mut text = table.to_string();
     text.push('\n');
-    if let Some(leader) = deliverer(status) {
-        let at = status.peers.iter().find(|peer| peer.id == leader);
-        let at = at.map_or_else(|| "HOST:PORT".to_owned(), |peer| peer.address.to_string());
+    text.push_str(&differences);
+    if let Some(leader) = status.peers.iter().find(|peer| Some(peer.id) == deliverer(status)) {
         text.push_str(&format!(
-            "sentinel {leader} is the leader and delivers webhooks; to see its errors, run: vedette \
-             webhooks list --sentinel {at}\n"
+            "sentinel {} is the leader and delivers webhooks; to see its errors, run: {}\n",
+            leader.id,
+            options.command_at(&leader.address, &["webhooks", "list"])
         ));
     }
     print(text)
@@ -171,15 +177,15 @@ fn dead(status: &Status, name: Option<&str>, json: bool) -> Result<(), Failure> 
 
 /// The test event takes the normal path, so it also exercises the Raft log, the delivering sentinel and
 /// ordering.
-fn test(client: &mut Client, name: &str, timeout: Duration, json: bool) -> Result<(), Failure> {
-    let before = client.status()?;
+fn test(session: &mut FleetClient, name: &str, timeout: Duration, json: bool) -> Result<(), Failure> {
+    let before = session.status()?;
     find(&before, name)?;
     let known = before.events.last().map_or(0, |event| event.id);
-    client.call(&["SENTINEL", "WEBHOOKS", "TEST", name])?;
+    session.request_once(&["SENTINEL", "WEBHOOKS", "TEST", name])?;
     let started = Instant::now();
     let mut notified = false;
     loop {
-        let status = client.status()?;
+        let status = session.status()?;
         let webhook = find(&status, name)?;
         if started.elapsed() > NOTICE_AFTER && !std::mem::replace(&mut notified, true) {
             let (state, left) =
@@ -213,7 +219,7 @@ fn test(client: &mut Client, name: &str, timeout: Duration, json: bool) -> Resul
                 webhook.pending,
             )));
         }
-        std::thread::sleep(POLL);
+        session.pause(started)?;
     }
 }
 

@@ -8,9 +8,8 @@ use crate::base::resp::{RedisError, Reply};
 use crate::cli::small_heap;
 use crate::client::data::access::ServerAccessOptions;
 use crate::client::dataset::Dataset;
+use crate::client::fleet::FleetClient;
 use crate::client::interrupt::Interrupt;
-use crate::client::sentinel::client::Client;
-use crate::client::sentinel::options::Target;
 use crate::client::sentinel::read_password;
 use crate::client::{Failure, SentinelOptions, duration, print};
 use crate::deploy::config_files::flags::ProcessOptions;
@@ -27,7 +26,7 @@ const UPLOAD_PERIODS: RangeInclusive<Duration> = Duration::from_millis(800)..=Du
 pub(crate) struct RunOptions {
     /// Name of a group or cluster
     name: String,
-    /// Where to store the archive: s3://BUCKET/PREFIX or file:///PATH
+    /// Where to store the archive: s3://BUCKET/PREFIX, file:///PATH or the path of a directory
     #[arg(long, value_name = "URL", value_parser = LocationParser)]
     to: Location,
     /// Time between snapshots; a restore replays the writes since the last one
@@ -92,14 +91,14 @@ pub(crate) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), 
     let target = options.sentinel.resolve()?;
     // The archiver waits for its sentinels, which would hide a wrong path.
     target.password_file.as_deref().map(read_password).transpose()?;
+    let mut sentinels = FleetClient::new(target);
     // A service manager, a container or `vedette up` may start the archiver before its cluster is created.
     if !(Notifier::from_environment().is_heard() || std::process::id() == 1 || process.parent.is_some()) {
-        check_name(&target, &options.name)?;
+        check_name(&mut sentinels, &options.name)?;
     }
     let interrupt = Interrupt::listen()?;
     let level = process.log_level.unwrap_or(LogLevel(slog::Level::Info));
     let (logger, _guard) = logging::start(process.log_format, level);
-    let sentinels = AnySentinel { options: options.sentinel.clone(), target, client: None };
     archiver::run(settings, sentinels, &logger, || interrupt.is_set()).map_err(|error| {
         slog::crit!(logger, "{error}");
         Failure::silent(1)
@@ -107,8 +106,8 @@ pub(crate) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), 
 }
 
 /// Fails only if a working fleet does not know the name.
-fn check_name(target: &Target, name: &str) -> Result<(), Failure> {
-    match Client::connect_any(target).and_then(|mut client| client.status()) {
+fn check_name(session: &mut FleetClient, name: &str) -> Result<(), Failure> {
+    match session.status_once() {
         Ok(status) if status.fresh && !status.groups.is_empty() => {
             Dataset::find(&status, Some(name)).map(drop)
         }
@@ -120,10 +119,10 @@ pub(crate) fn forget(options: &ForgetOptions) -> Result<(), Failure> {
     let destination = options.to.as_ref().map(archiver::destination);
     let mut args = vec!["SENTINEL", "ARCHIVE", "FORGET", &options.name];
     args.extend(destination.as_deref());
-    let target = options.sentinel.resolve()?;
+    let mut session = FleetClient::open(&options.sentinel, None, Interrupt::default())?;
     // The name is checked last, because an archive can outlast its group.
-    if let Err(failure) = Client::connect_any(&target)?.call(&args) {
-        return check_name(&target, &options.name).and(Err(failure));
+    if let Err(failure) = session.request_once(&args) {
+        return check_name(&mut session, &options.name).and(Err(failure));
     }
     if options.json {
         return print(format!(
@@ -138,40 +137,11 @@ pub(crate) fn forget(options: &ForgetOptions) -> Result<(), Failure> {
     ))
 }
 
-struct AnySentinel {
-    options: SentinelOptions,
-    target: Target,
-    client: Option<Client>,
-}
-
-impl AnySentinel {
-    fn with_client<T>(&mut self, work: impl FnOnce(&mut Client) -> Result<T, Failure>) -> Result<T, String> {
-        // `vedette rotate` changes cli.yaml when it turns on TLS or a password.
-        if self.client.is_none()
-            && let Ok(mut target) = self.options.resolve()
-        {
-            std::mem::swap(&mut target.sentinels, &mut self.target.sentinels);
-            self.target = target;
-        }
-        let connected = self.client.take().map_or_else(|| Client::connect_any(&self.target), Ok);
-        let mut client = connected.map_err(|failure| failure.message)?;
-        self.target.set_current(client.address());
-        let result = work(&mut client).map_err(|failure| failure.message);
-        match result {
-            Ok(_) => self.client = Some(client),
-            Err(_) => self.target.advance(),
-        }
-        result
-    }
-}
-
-impl Sentinels for AnySentinel {
+impl Sentinels for FleetClient {
     fn find(&mut self, name: &str) -> Result<(Status, Vec<GroupStatus>), String> {
-        let status = self.with_client(Client::status)?;
-        self.target.learn_peers(&status);
+        let status = self.status_once().map_err(|failure| failure.message)?;
         if !status.fresh {
             // It may name a master that has been replaced.
-            self.client = None;
             return Err("no sentinel with quorum contact answers".to_owned());
         }
         let dataset = Dataset::find(&status, Some(name)).map_err(|failure| failure.message)?;
@@ -188,7 +158,7 @@ impl Sentinels for AnySentinel {
             })
         };
         // The loss of one sentinel must not make a standby active.
-        match attempt().or_else(|_| attempt())? {
+        match attempt().or_else(|_| attempt()).map_err(|failure| failure.message)? {
             Reply::Error(error) => Err(error),
             reply => Ok(reply),
         }

@@ -7,11 +7,11 @@ use crate::client::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct SourceOptions {
-    /// The archive: s3://bucket/prefix or file:///path
+    /// The archive: s3://BUCKET/PREFIX, file:///PATH or the path of a directory
     #[arg(value_name = "URL", value_parser = LocationParser)]
     url: Location,
     /// The group or cluster, if the archive holds several
-    #[arg(long)]
+    #[arg(long, visible_alias = "archive-name")]
     name: Option<String>,
     #[command(flatten)]
     identity: IdentityOptions,

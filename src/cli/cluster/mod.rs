@@ -6,8 +6,9 @@ mod status;
 use crate::base::model::cluster::status::RebalanceMode;
 use crate::base::model::cluster::{BadSlots, SlotSet};
 use crate::cli::config;
+use crate::client::fleet::{FleetClient, list};
 use crate::client::interrupt::Interrupt;
-use crate::client::{Failure, SentinelOptions};
+use crate::client::{Failure, SentinelOptions, duration};
 use crate::ops::cluster::change::Change;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ pub(super) enum ClusterAction {
     /// Create a cluster from monitored groups, each of which becomes a shard
     Create {
         /// Name of the new cluster
+        #[arg(value_name = "NAME")]
         cluster: String,
         /// The groups; the slots are split evenly unless every group has them, as in shard-1=0-8191
         #[arg(required = true, value_name = "GROUP[=SLOTS]", value_parser = shard_and_slots)]
@@ -35,17 +37,17 @@ pub(super) enum ClusterAction {
     /// Show shards, slots, moves and warnings; exit status 1 if a shard is unhealthy
     Status {
         /// Show only this cluster
+        #[arg(value_name = "NAME")]
         cluster: Option<String>,
         /// Print JSON: one object for a named cluster, otherwise an array
         #[arg(long)]
         json: bool,
     },
     /// Add a monitored, empty group as a shard
+    #[command(override_usage = "vedette cluster add-shard [OPTIONS] [NAME] <SHARD>")]
     AddShard {
-        /// Cluster name, for example `mycluster`
-        cluster: String,
-        /// The group to add
-        shard: String,
+        #[command(flatten)]
+        shard: ShardName,
         /// Its share of the slots, relative to the other shards [default: 100]
         #[arg(long, value_name = "N")]
         weight: Option<u32>,
@@ -56,20 +58,18 @@ pub(super) enum ClusterAction {
         options: WaitOptions,
     },
     /// Move all slots of a shard to the other shards, and set its weight to 0
+    #[command(override_usage = "vedette cluster drain-shard [OPTIONS] [NAME] <SHARD>")]
     DrainShard {
-        /// Cluster name, for example `mycluster`
-        cluster: String,
-        /// The shard to drain
-        shard: String,
+        #[command(flatten)]
+        shard: ShardName,
         #[command(flatten)]
         options: WaitOptions,
     },
     /// Remove a shard that has no slots; its group stays monitored
+    #[command(override_usage = "vedette cluster remove-shard [OPTIONS] [NAME] <SHARD>")]
     RemoveShard {
-        /// Cluster name, for example `mycluster`
-        cluster: String,
-        /// The shard to remove
-        shard: String,
+        #[command(flatten)]
+        shard: ShardName,
         /// Remove the only shard, and with it the cluster
         #[arg(long)]
         force: bool,
@@ -83,23 +83,25 @@ pub(super) enum ClusterAction {
     /// monitored, so a server that returns redirects its clients and keeps its data.
     AbandonShard {
         /// Cluster name, for example `mycluster`
+        #[arg(value_name = "NAME")]
         cluster: String,
         /// The lost shard
         shard: String,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
         /// Print the outcome as JSON
         #[arg(long)]
         json: bool,
         /// Stop waiting after this long
-        #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(long, value_name = "DURATION", value_parser = duration::seconds(1..=u64::MAX))]
         timeout: Option<u64>,
     },
     /// Move slots to a shard; exit status 0 once the shard owns all of them
     Move {
-        /// Cluster name, for example `mycluster`
-        cluster: String,
+        /// The cluster [default: the only one]
+        #[arg(value_name = "NAME")]
+        cluster: Option<String>,
         /// The slots, for example 0-999 or 0-99,200
         #[arg(long, value_name = "RANGES", value_parser = slots)]
         slots: SlotSet,
@@ -111,8 +113,9 @@ pub(super) enum ClusterAction {
     },
     /// Move as few slots as possible so that each shard's share matches its weight
     Rebalance {
-        /// Cluster name, for example `mycluster`
-        cluster: String,
+        /// The cluster [default: the only one]
+        #[arg(value_name = "NAME")]
+        cluster: Option<String>,
         /// New weights; the other shards keep theirs
         #[arg(value_name = "SHARD=WEIGHT", value_parser = shard_and_weight)]
         weights: Vec<(String, u32)>,
@@ -121,9 +124,10 @@ pub(super) enum ClusterAction {
     },
     /// Cancel moves that are not committed yet; their slots stay with the source
     Cancel {
-        /// Cluster name, for example `mycluster`
-        cluster: String,
-        /// A move ID from `vedette cluster status` [default: all open moves]
+        /// The cluster [default: the only one]
+        #[arg(value_name = "NAME")]
+        cluster: Option<String>,
+        /// A move ID from `vedette cluster status`; it needs NAME [default: all open moves]
         #[arg(value_name = "MOVE")]
         id: Option<u64>,
         #[command(flatten)]
@@ -134,6 +138,7 @@ pub(super) enum ClusterAction {
     /// `durability async|sync|sync-disk` and `when-degraded refuse|continue` apply to every shard.
     Set {
         /// Cluster name, for example `mycluster`
+        #[arg(value_name = "NAME")]
         cluster: String,
         /// The setting to change
         setting: Setting,
@@ -142,6 +147,25 @@ pub(super) enum ClusterAction {
         #[command(flatten)]
         options: WaitOptions,
     },
+}
+
+/// `[NAME] SHARD`. Both are optional for clap, whose `allow_missing_positional` would refuse a flag between them.
+#[derive(clap::Args, Clone, Debug)]
+pub(super) struct ShardName {
+    /// The cluster [default: the only one]
+    name: Option<String>,
+    /// The shard's group
+    shard: Option<String>,
+}
+
+impl ShardName {
+    fn split(self) -> Result<(Option<String>, String), Failure> {
+        match (self.name, self.shard) {
+            (cluster, Some(shard)) => Ok((cluster, shard)),
+            (Some(shard), None) => Ok((None, shard)),
+            (None, None) => Err(Failure::usage("the name of the shard is missing")),
+        }
+    }
 }
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
@@ -165,7 +189,7 @@ pub(super) struct WaitOptions {
     #[arg(long)]
     no_wait: bool,
     /// Stop waiting after this long; the moves continue [default: wait until they end]
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds(1..=u64::MAX))]
     timeout: Option<u64>,
 }
 
@@ -174,15 +198,18 @@ pub(super) fn run(to: &SentinelOptions, action: ClusterAction) -> Result<(), Fai
         ClusterAction::Status { cluster, json } => return status::run(to, cluster.as_deref(), json),
         ClusterAction::Import(options) => return crate::ops::import::run(to, &options),
         ClusterAction::Create { cluster, shards, rebalance, options } => {
-            (cluster, Change::Create { shards, rebalance }, options)
+            (Some(cluster), Change::Create { shards, rebalance }, options)
         }
-        ClusterAction::AddShard { cluster, shard, weight, if_absent, options } => {
+        ClusterAction::AddShard { shard, weight, if_absent, options } => {
+            let (cluster, shard) = shard.split()?;
             (cluster, Change::AddShard { shard, weight, if_absent }, options)
         }
-        ClusterAction::DrainShard { cluster, shard, options } => {
+        ClusterAction::DrainShard { shard, options } => {
+            let (cluster, shard) = shard.split()?;
             (cluster, Change::DrainShard { shard }, options)
         }
-        ClusterAction::RemoveShard { cluster, shard, force, options } => {
+        ClusterAction::RemoveShard { shard, force, options } => {
+            let (cluster, shard) = shard.split()?;
             (cluster, Change::RemoveShard { shard, force }, options)
         }
         ClusterAction::AbandonShard { cluster, shard, yes, json, timeout } => {
@@ -193,7 +220,7 @@ pub(super) fn run(to: &SentinelOptions, action: ClusterAction) -> Result<(), Fai
                 )?;
             }
             (
-                cluster,
+                Some(cluster),
                 Change::AbandonShard { shard },
                 WaitOptions { dry_run: false, json, no_wait: false, timeout },
             )
@@ -201,7 +228,11 @@ pub(super) fn run(to: &SentinelOptions, action: ClusterAction) -> Result<(), Fai
         ClusterAction::Move { cluster, slots, target, options } => {
             (cluster, Change::Move { slots, target }, options)
         }
-        ClusterAction::Rebalance { cluster, weights, options } => {
+        ClusterAction::Rebalance { mut cluster, mut weights, options } => {
+            // No name contains `=`, so such a first word is a weight.
+            if let Some(word) = cluster.take_if(|word| word.contains('=')) {
+                weights.insert(0, shard_and_weight(&word).map_err(Failure::usage)?);
+            }
             (cluster, Change::Rebalance { weights }, options)
         }
         ClusterAction::Cancel { cluster, id, options } => (cluster, Change::Cancel { id }, options),
@@ -218,10 +249,23 @@ pub(super) fn run(to: &SentinelOptions, action: ClusterAction) -> Result<(), Fai
             };
             let change =
                 change.map_err(|error| Failure::usage(format!("invalid value '{value}': {error}")))?;
-            (cluster, change, options)
+            (Some(cluster), change, options)
         }
     };
-    run::run(to, &cluster, &change, &options)
+    let mut session = FleetClient::open(to, options.timeout.map(Duration::from_secs), Interrupt::listen()?)?;
+    let cluster = cluster.map_or_else(|| only_cluster(&mut session), Ok)?;
+    run::run(&mut session, &cluster, &change, &options)
+}
+
+fn only_cluster(session: &mut FleetClient) -> Result<String, Failure> {
+    match session.status()?.clusters.as_slice() {
+        [only] => Ok(only.name.clone()),
+        [] => Err(Failure::usage("there is no cluster yet; see vedette cluster create --help")),
+        several => {
+            let names = list(several.iter().map(|cluster| cluster.name.as_str()));
+            Err(Failure::usage(format!("there are several clusters; name one of: {names}")))
+        }
+    }
 }
 
 /// Runs `vedette config set` with the cluster, the key and the value, because it waits for the shards' groups.
@@ -229,11 +273,7 @@ fn set_on_shards(to: &SentinelOptions, words: [String; 3], options: &WaitOptions
     if options.dry_run || options.no_wait {
         return Err(Failure::usage(format!("--dry-run and --no-wait do not apply to {}", words[1])));
     }
-    let mut session = crate::client::fleet::FleetClient::open(
-        to,
-        options.timeout.map(Duration::from_secs),
-        Interrupt::listen()?,
-    )?;
+    let mut session = FleetClient::open(to, options.timeout.map(Duration::from_secs), Interrupt::listen()?)?;
     config::set::run(&mut session, &words, Some(config::set::NamedScope::Cluster), None, false, options.json)
 }
 

@@ -3,16 +3,14 @@
 use super::WaitOptions;
 use crate::base::model::cluster::status::{ClusterStatus, MoveState, MoveStatus, Plan, RebalanceMode};
 use crate::client::fleet::FleetClient;
-use crate::client::interrupt::Interrupt;
 use crate::client::output::cluster::{self as render, move_state, move_title};
 use crate::client::output::summary::counted;
 use crate::client::output::wrap;
 use crate::client::progress::note;
-use crate::client::{Failure, SentinelOptions, print, print_json};
+use crate::client::{Failure, print, print_json};
 use crate::ops::cluster::change::{Change, find_shard, mode_name, open_moves, slots_of};
 use crate::ops::cluster::submit::Submitted;
 use serde::Serialize;
-use std::time::Duration;
 
 /// The output with `--json`.
 #[derive(Serialize)]
@@ -24,12 +22,11 @@ struct Outcome {
 }
 
 pub(crate) fn run(
-    to: &SentinelOptions,
+    session: &mut FleetClient,
     name: &str,
     change: &Change,
     options: &WaitOptions,
 ) -> Result<(), Failure> {
-    let mut session = FleetClient::open(to, options.timeout.map(Duration::from_secs), Interrupt::listen()?)?;
     if options.dry_run {
         let plan = session.dry_run(name, change)?;
         if options.json {
@@ -46,18 +43,18 @@ pub(crate) fn run(
             return print(format!("{name}: {shard} is already a shard\n"));
         }
     }
-    let (submitted, moves) = submit(&mut session, name, change)?;
+    let (submitted, moves) = submit(session, name, change)?;
     render::warnings(&submitted.plan.warnings).lines().for_each(note);
     let mut outcome = Outcome { cluster: submitted.after, moves };
     let mut result = Ok(());
     if !options.no_wait {
-        outcome.cluster = wait(&mut session, name, change, outcome.cluster, &mut outcome.moves)?;
+        outcome.cluster = wait(session, name, change, outcome.cluster, &mut outcome.moves)?;
         result = check_goal(change, &outcome);
         outcome.cluster = outcome.cluster.map(|cluster| session.wait_until_converged(cluster));
     }
     let printed = match result {
         _ if options.json => print_json(&outcome),
-        Ok(()) => print(wrap::to_terminal(describe(name, change, &outcome))),
+        Ok(()) => print(describe(session, name, change, &outcome)),
         Err(_) => Ok(()),
     };
     result.and(printed)
@@ -150,7 +147,7 @@ fn check_goal(change: &Change, outcome: &Outcome) -> Result<(), Failure> {
     }
 }
 
-fn describe(name: &str, change: &Change, outcome: &Outcome) -> String {
+fn describe(session: &FleetClient, name: &str, change: &Change, outcome: &Outcome) -> String {
     let Some(cluster) = &outcome.cluster else {
         return format!("{name}: removed with its last shard; the group keeps its data\n");
     };
@@ -165,16 +162,19 @@ fn describe(name: &str, change: &Change, outcome: &Outcome) -> String {
             format!("added {shard}; it gets its slots when the open moves have ended")
         }
         Change::AddShard { shard, .. } if moves.is_empty() => {
-            format!("added {shard} without slots; give it its share with: vedette cluster rebalance {name}")
+            let rebalance = session.command(&["cluster", "rebalance", name]);
+            format!("added {shard} without slots; give it its share with: {rebalance}")
         }
         Change::AddShard { shard, .. } => format!("added {shard}; {moved}"),
         Change::DrainShard { shard } if is_running => format!("draining {shard}; {moved}"),
         Change::DrainShard { shard } => {
-            format!("{shard} has no slots; remove it with: vedette cluster remove-shard {name} {shard}")
+            let remove = session.command(&["cluster", "remove-shard", name, shard]);
+            format!("{shard} has no slots; remove it with: {remove}")
         }
         Change::RemoveShard { shard, .. } => format!("removed {shard}; its group is still monitored"),
         Change::AbandonShard { shard } => format!(
-            "abandoned {shard} and its keys; once its servers cannot return, run: vedette group remove {shard}"
+            "abandoned {shard} and its keys; once its servers cannot return, run: {}",
+            session.command(&["group", "remove", shard])
         ),
         Change::Move { target, .. } if is_running => format!("{moved} to {target}"),
         Change::Move { slots, target } => format!("{target} owns slots {}", render::ranges(slots)),
@@ -184,11 +184,12 @@ fn describe(name: &str, change: &Change, outcome: &Outcome) -> String {
         Change::SetRebalance(mode) => format!("rebalance is {}", mode_name(*mode)),
         Change::SetMoveRate(rate) => format!("move-rate is {}", render::rate(*rate)),
     };
-    let mut text = format!("{name}: {line}\n");
+    let mut text = String::new();
     if is_running || matches!(change, Change::Cancel { .. }) {
         text.extend(moves.iter().map(|entry| format!("  {}: {}\n", move_title(entry), move_state(entry))));
     } else if matches!(change, Change::Create { .. } | Change::AbandonShard { .. }) || !moves.is_empty() {
         text.push_str(&render::slot_table(cluster));
     }
-    text
+    // The first line is not wrapped, because it may end in a command.
+    format!("{name}: {line}\n{}", wrap::to_terminal(text))
 }

@@ -39,7 +39,9 @@ pub(crate) fn run(to: &SentinelOptions, name: Option<&str>, json: bool) -> Resul
     match clusters.as_slice() {
         [cluster] if json && name.is_some() => print_json(&report(cluster, &status))?,
         _ if json => print_json(&Vec::from_iter(clusters.iter().map(|cluster| report(cluster, &status))))?,
-        [] if status.fresh => print("There is no cluster yet; create one with: vedette cluster create\n")?,
+        [] if status.fresh => {
+            print("There is no cluster yet; to create one, see: vedette cluster create --help\n")?
+        }
         [] => print(summary::fleet(&status) + "\n")?,
         _ => {
             let texts: Vec<String> =

@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The group or cluster
-    name: String,
+    /// The group or cluster [default: the only one]
+    name: Option<String>,
     /// The server whose users all servers get
     #[arg(long, value_name = "HOST:PORT")]
     from: Address,
@@ -22,7 +22,7 @@ pub(crate) struct Options {
     #[arg(long)]
     dry_run: bool,
     /// Delete the users that only other servers have, without asking
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
     access: ServerAccessOptions,
@@ -34,11 +34,13 @@ pub(crate) fn run(
     to: &SentinelOptions,
     json: bool,
 ) -> Result<(), Failure> {
-    let Options { name, from, dry_run, .. } = options;
-    let dataset = data::find(session, name)?;
+    let Options { from, dry_run, .. } = options;
+    let dataset = data::find(session, options.name.as_deref())?;
+    let name = &dataset.name;
     let groups = || dataset.shards.iter().map(|shard| &shard.group);
     let Some(group) = groups().find(|group| group.servers().any(|server| server.address == *from)) else {
-        return Err(unchanged(format!("{from} is not a server of {name}; vedette status lists them")));
+        let status = session.command(&["status"]);
+        return Err(unchanged(format!("{from} is not a server of {name}; `{status}` lists them")));
     };
     let access = options.access.load(to)?;
     let mut source = Connection::new(from, &access);

@@ -39,7 +39,7 @@ pub(crate) fn run(session: &mut FleetClient, file: Option<&Path>, options: &Opti
     let mut comparison = Comparison::fetch(session.target())?;
     let mut report = Report { dry_run: options.dry_run, notes: comparison.notes(), ..Report::default() };
     comparison = comparison.with_local(local.as_ref());
-    let wanted = agreed_values(&comparison)?;
+    let wanted = agreed_values(session, &comparison)?;
     let mut settings = comparison.settings;
 
     for (name, group) in
@@ -98,7 +98,8 @@ pub(crate) fn run(session: &mut FleetClient, file: Option<&Path>, options: &Opti
     }
     for name in wanted.clusters.keys().filter(|name| !settings.replicated.clusters.contains_key(*name)) {
         report.notes.push(format!(
-            "The cluster {name} does not exist yet; see vedette cluster status and vedette cluster create."
+            "The cluster {name} does not exist yet; see `{}`, and create it with vedette cluster create.",
+            session.command(&["cluster", "status"])
         ));
     }
     print_result(options.json, &report, text(&report))?;
@@ -106,7 +107,7 @@ pub(crate) fn run(session: &mut FleetClient, file: Option<&Path>, options: &Opti
 }
 
 /// The values of the files. While an edit has reached only some of them, it is not clear which one is meant.
-fn agreed_values(comparison: &Comparison) -> Result<SettingValues, Failure> {
+fn agreed_values(session: &FleetClient, comparison: &Comparison) -> Result<SettingValues, Failure> {
     const REMEDY: &str = "or name the file to apply. Nothing was changed";
     if let Some(files) = comparison.labels(|file| file.report.invalid) {
         return Err(Failure::new(format!(
@@ -120,8 +121,9 @@ fn agreed_values(comparison: &Comparison) -> Result<SettingValues, Failure> {
     };
     match comparison.labels(disagrees) {
         Some(others) => Err(Failure::new(format!(
-            "{} does not agree with {others}; make the same edit in all files (see vedette config diff), {REMEDY}",
-            first.label
+            "{} does not agree with {others}; make the same edit in all files (see `{}`), {REMEDY}",
+            first.label,
+            session.command(&["config", "diff"])
         ))),
         None => Ok(first.values.clone()),
     }
@@ -141,7 +143,7 @@ fn assignments(
         let master = local.and_then(|config| config.masters.iter().find(|master| master.name == *name));
         if master.is_none() && !file.is_empty() {
             return Err(Failure::new(
-                "sentinels do not reveal the names in rename-commands; run: vedette config apply FILE",
+                "sentinels do not reveal the names in rename-commands; repeat the command with the path of the file",
             ));
         }
         let wanted = || master.into_iter().flat_map(|master| &master.rename_commands);

@@ -1,17 +1,28 @@
 //! Validates and commits changes of replicated settings. Each of these commands is safe to repeat.
 
+use crate::base::config::policy::{Policy, zones_from_text};
+use crate::base::config::validate::check_group_time;
 use crate::base::model::Address;
-use crate::base::model::settings::{RENAME_COMMAND, Scope};
-use crate::client::Failure;
-use crate::client::fleet::FleetClient;
+use crate::base::model::settings::{RENAME_COMMAND, Scope, Values};
+use crate::client::fleet::{FleetClient, list};
 use crate::client::sentinel::read_password;
+use crate::client::{Failure, duration};
 use crate::daemon::sentinel::{check_group_setting, group_setting_keys};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 pub(crate) const FLEET_KEYS: [&str; 2] = ["blast-radius-percent", "resolve-hostnames"];
 pub(crate) const CLUSTER_KEYS: [&str; 4] = ["rebalance", "move-rate", DURABILITY, "when-degraded"];
 pub(crate) const DURABILITY: &str = "durability";
 pub(crate) const AUTH_PASS: &str = "auth-pass";
+const MILLISECOND_KEYS: [&str; 6] = [
+    "down-after-milliseconds",
+    "crash-grace-milliseconds",
+    "failover-timeout",
+    "failovers-window",
+    "master-reboot-down-after-period",
+    "forget-replicas-after",
+];
 /// A sentinel accepts 64 options in one command.
 const OPTIONS_PER_COMMAND: usize = 60;
 
@@ -43,14 +54,39 @@ pub(crate) fn or_none(value: &str) -> &str {
     if value.is_empty() { "(none)" } else { value }
 }
 
-/// Checks a group setting from the command line. Errors do not repeat the value, which may be a secret.
-pub(in crate::cli) fn group_assignment(key: &str, value: &str) -> Result<Assignment, Failure> {
-    let key = match key.to_ascii_lowercase().as_str() {
+/// The name under which the sentinels store a setting.
+pub(super) fn canonical_key(key: &str) -> String {
+    match key.to_ascii_lowercase().as_str() {
         "primary-reboot-down-after-period" => "master-reboot-down-after-period".to_owned(),
         "rename-commands" => RENAME_COMMAND.to_owned(),
         other => other.to_owned(),
-    };
-    let problem = match (key.as_str(), check_group_setting(&key, value)) {
+    }
+}
+
+/// Converts a time with a unit to the unit of its setting, and checks the file's range. Other values are unchanged.
+fn plain_value(key: &str, value: &str) -> Result<String, String> {
+    let has_unit = value.ends_with(char::is_alphabetic);
+    let time = duration::parse(value).filter(|_| has_unit);
+    if MILLISECOND_KEYS.contains(&key) {
+        let ms = time.and_then(|time| u64::try_from(time.as_nanos().div_ceil(1_000_000)).ok());
+        let ms = ms
+            .or(value.parse().ok())
+            .ok_or("expected milliseconds, or a duration such as 500ms, 5s or 2m")?;
+        return check_group_time(key, ms).map(|()| ms.to_string());
+    }
+    Ok(match time {
+        // Rounding up would allow more loss than was asked for.
+        Some(time) if key == "max-loss-seconds" => time.as_secs().to_string(),
+        _ => value.to_owned(),
+    })
+}
+
+/// Checks a group setting from the command line. Errors do not repeat a value that may be a secret.
+pub(in crate::cli) fn group_assignment(key: &str, value: &str) -> Result<Assignment, Failure> {
+    let key = canonical_key(key);
+    let value =
+        plain_value(&key, value).map_err(|why| Failure::usage(format!("invalid value for {key}: {why}")))?;
+    let problem = match (key.as_str(), check_group_setting(&key, &value)) {
         (AUTH_PASS, _) if !value.is_empty() => {
             "a password is never taken from the command line; use --auth-pass-file FILE".to_owned()
         }
@@ -58,13 +94,13 @@ pub(in crate::cli) fn group_assignment(key: &str, value: &str) -> Result<Assignm
             "rename-command takes the command and its new name as one argument, such as \"CONFIG b840fc02\""
                 .to_owned()
         }
-        (_, Ok(())) => return Ok((key, value.to_owned())),
+        (_, Ok(())) => return Ok((key, value)),
         (_, Err(Some(expected))) => format!("invalid value for {key}: expected {expected}"),
         ("address", _) => {
             "the address of a master changes only by a failover; see vedette failover".to_owned()
         }
         _ if FLEET_KEYS.contains(&key.as_str()) => {
-            format!("{key} applies to the whole fleet; use: vedette config set {key} VALUE")
+            format!("{key} applies to the whole fleet; set it with a vedette config set that names no group")
         }
         _ => not_replicated(&key),
     };
@@ -101,6 +137,31 @@ pub(in crate::cli) fn check_quorum(assignments: &[Assignment], voters: usize) ->
     }
 }
 
+/// Refuses a change of the zones after which no server is in the preferred one, as the file does. `current` has the
+/// settings of an existing group.
+pub(in crate::cli) fn check_zones(
+    assignments: &[Assignment],
+    current: Option<&Values>,
+) -> Result<(), Failure> {
+    let assigned = |key: &str| assignments.iter().rfind(|(other, _)| other == key).map(|(_, value)| value);
+    if assigned("zones").or(assigned("prefer-zone")).is_none() {
+        return Ok(());
+    }
+    let value = |key: &str| assigned(key).or(current.and_then(|values| values.get(key))).cloned();
+    let policy = Policy {
+        prefer_zone: value("prefer-zone").filter(|zone| !zone.is_empty()),
+        zones: value("zones").and_then(|text| zones_from_text(&text)).unwrap_or_default(),
+        ..Policy::default()
+    };
+    let Some(wanted) = policy.unknown_preferred_zone() else { return Ok(()) };
+    let known = BTreeSet::from_iter(policy.zones.values().map(String::as_str));
+    Err(Failure::usage(format!(
+        "no server is in the preferred zone '{wanted}' (zones: {}); change prefer-zone, or add \
+         HOST:PORT={wanted} to the setting zones in the same command",
+        list(known.into_iter())
+    )))
+}
+
 pub(in crate::cli) fn monitor(
     session: &mut FleetClient,
     name: &str,
@@ -130,7 +191,51 @@ pub(in crate::cli) fn commit(
                 _ => command.push(value),
             }
         }
-        session.request(&command)?;
+        // The reply to a change of durability waits until the mode is in force.
+        match chunk.iter().any(|(key, _)| key == DURABILITY) {
+            true => session.request_slow(&command)?,
+            false => session.request(&command)?,
+        }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_take_units_and_have_the_ranges_of_the_file() {
+        for (key, value, stored) in [
+            ("down-after-milliseconds", "5s", "5000"),
+            ("down-after-milliseconds", "10", "10"),
+            ("forget-replicas-after", "1d", "86400000"),
+            ("max-loss-seconds", "2m", "120"),
+            ("max-loss-seconds", "off", "off"),
+            ("prefer-zone", "1d", "1d"),
+        ] {
+            assert_eq!(group_assignment(key, value).unwrap().1, stored, "{key} {value}");
+        }
+        for (key, value, expected) in [
+            ("down-after-milliseconds", "5", "from 10 to 86400000"),
+            ("down-after-milliseconds", "1.5", "such as 500ms"),
+            ("failover-timeout", "50ms", "from 100 to 86400000"),
+            ("failovers-window", "8d", "from 1000 to 604800000"),
+        ] {
+            let message = group_assignment(key, value).unwrap_err().message;
+            assert!(message.contains(expected), "{message}");
+        }
+    }
+
+    #[test]
+    fn the_preferred_zone_must_have_a_server() {
+        let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+        let current = Values::from([pair("zones", "a:1=east,b:1=west"), pair("prefer-zone", "east")]);
+        let check = |assignments: &[Assignment]| check_zones(assignments, Some(&current));
+        assert!(check(&[pair("prefer-zone", "west")]).is_ok());
+        assert!(check(&[pair("prefer-zone", "north"), pair("zones", "a:1=north")]).is_ok());
+        assert!(check(&[pair("prefer-zone", ""), pair("zones", "")]).is_ok());
+        assert!(check(&[pair("zones", "b:1=west")]).is_err());
+        assert!(check(&[pair("prefer-zone", "north")]).unwrap_err().message.contains("(zones: east, west)"));
+    }
 }

@@ -1,8 +1,8 @@
 //! `vedette config set`, `unset` and `show` for the settings that the data servers of a group or cluster share.
 
-use super::change::{CLUSTER_KEYS, Change, FLEET_KEYS};
+use super::change::{CLUSTER_KEYS, Change, FLEET_KEYS, canonical_key};
 use super::eviction::{self, MemorySettings};
-use super::set::NamedScope;
+use super::set::{NamedScope, Pair};
 use crate::base::config::server::{directives, group_settings};
 use crate::base::model::Address;
 use crate::base::model::differences::Unapplied;
@@ -10,7 +10,7 @@ use crate::base::model::settings::Scope;
 use crate::base::model::shared_state::SharedStatus;
 use crate::base::model::status::{InstanceStatus, Status};
 use crate::base::stdx::text::one_line;
-use crate::client::dataset::Dataset;
+use crate::client::dataset::{Dataset, resolve_name};
 use crate::client::fleet::{FleetClient, Sent, list, refuse_observers};
 use crate::client::output::render;
 use crate::client::sentinel::client::Client;
@@ -30,28 +30,33 @@ pub(crate) fn is_data_key(key: &str) -> bool {
     !is_sentinel_key(key) && directives::find(key).is_some()
 }
 
-fn is_sentinel_key(key: &str) -> bool {
-    group_setting_keys().chain(CLUSTER_KEYS).chain(FLEET_KEYS).any(|known| known.eq_ignore_ascii_case(key))
+pub(super) fn is_sentinel_key(key: &str) -> bool {
+    let key = canonical_key(key);
+    group_setting_keys().chain(CLUSTER_KEYS).chain(FLEET_KEYS).any(|known| known == key)
 }
 
-/// `words` are keys and values.
-pub(crate) fn set(
+/// Whether the first word of a command is a key, so that the name was left out. A name takes precedence.
+pub(super) fn is_key_and_no_name(status: &Status, word: &str) -> bool {
+    resolve_name(status, Some(word)).is_err() && (is_sentinel_key(word) || is_data_key(word))
+}
+
+pub(super) fn set(
     session: &mut FleetClient,
     name: &str,
-    words: &[String],
+    pairs: &[Pair<'_>],
     scope: Option<NamedScope>,
     yes: bool,
     json: bool,
 ) -> Result<(), Failure> {
     let mut values = Values::new();
-    for pair in words.chunks_exact(2) {
-        if is_sentinel_key(&pair[0]) {
-            return Err(needs_own_command(&pair[0]));
+    for &(key, value) in pairs {
+        if is_sentinel_key(key) {
+            return Err(needs_own_command(key));
         }
-        let (key, value) = group_settings::validate(&pair[0], &pair[1]).map_err(unchanged)?;
+        let (key, value) = group_settings::validate(key, value).map_err(unchanged)?;
         values.insert(key, Some(value));
     }
-    let dataset = find(session, name)?;
+    let dataset = find(session, Some(name))?;
     match (scope, scope_of(&dataset)) {
         (Some(NamedScope::Group), Scope::Cluster) => {
             Err(unchanged(format!("for data settings, '{name}' is the cluster")))
@@ -67,21 +72,30 @@ pub(crate) fn set(
     }
 }
 
+/// `words` are keys, after an optional name.
 pub(crate) fn unset(
     session: &mut FleetClient,
-    name: &str,
-    keys: &[String],
+    words: &[String],
     yes: bool,
     json: bool,
 ) -> Result<(), Failure> {
+    let status = session.status()?;
+    let (name, keys) = match words {
+        [name, keys @ ..] if !keys.is_empty() && !is_key_and_no_name(&status, name) => {
+            (Some(name.as_str()), keys)
+        }
+        keys => (None, keys),
+    };
+    let apply = session.command(&["config", "apply"]);
     let entry = |key: &String| match is_sentinel_key(key) {
         true => Err(unchanged(format!(
-            "{key} is a setting of the sentinels; vedette config apply restores their files' values"
+            "{key} is a setting of the sentinels; `{apply}` restores their files' values"
         ))),
         false => group_settings::find(key).map(|row| (row.name, None)).map_err(unchanged),
     };
     let values = keys.iter().map(entry).collect::<Result<Values, _>>()?;
     let dataset = find(session, name)?;
+    let name = dataset.name.as_str();
     if !yes {
         eviction::check_unset(name, &fetch(session, name, |_| true)?.settings, |key| {
             values.contains_key(key)
@@ -101,10 +115,10 @@ pub(crate) fn unchanged(reason: impl std::fmt::Display) -> Failure {
     Failure::usage(format!("{reason}. Nothing was changed"))
 }
 
-pub(crate) fn find(session: &mut FleetClient, name: &str) -> Result<Dataset, Failure> {
+pub(crate) fn find(session: &mut FleetClient, name: Option<&str>) -> Result<Dataset, Failure> {
     let status = session.status()?;
     refuse_observers(&status)?;
-    Dataset::find(&status, Some(name))
+    Dataset::find(&status, name)
 }
 
 fn scope_of(dataset: &Dataset) -> Scope {
@@ -155,7 +169,10 @@ fn commit(session: &mut FleetClient, dataset: &Dataset, values: &Values, json: b
     match failed.first() {
         None => Ok(()),
         Some(Unapplied { server, reason, .. }) => Err(committed(Failure::new(format!(
-            "{server} has not applied it: {reason}. Remove that cause, set another value, or use vedette config unset"
+            "{server} has not applied it: {reason}. Remove that cause, set another value, or run: {}",
+            session.command(&Vec::from_iter(
+                ["config", "unset", name].into_iter().chain(values.keys().copied())
+            ))
         )))),
     }
 }
@@ -237,7 +254,8 @@ fn await_servers(
                 return Ok((unapplied, checked.map(|server| server.address.clone()).collect()));
             }
             false if is_late => {
-                return Err(Failure::new("the sentinels do not show it yet; see vedette status"));
+                let status = session.command(&["status"]);
+                return Err(Failure::new(format!("the sentinels do not show it yet; see {status}")));
             }
             _ => session.pause(since)?,
         }

@@ -6,6 +6,7 @@ pub(crate) mod change;
 mod data;
 mod durability;
 mod eviction;
+mod get;
 pub(in crate::cli) mod set;
 mod show;
 
@@ -41,14 +42,24 @@ enum Action {
         #[arg(value_name = "FILE")]
         file: Option<PathBuf>,
     },
+    /// Print the value of a replicated setting, or all values of a group or cluster
+    Get {
+        /// The group or cluster [default: the only one]
+        name: Option<String>,
+        /// A setting such as quorum or maxmemory [default: all, each after its key]
+        key: Option<String>,
+    },
     /// Change replicated settings of a group, a cluster or the fleet
     ///
     /// A setting of the data servers, such as maxmemory, applies to all present and future servers of the group or
     /// cluster, and overrides their files.
-    #[command(override_usage = "vedette config set [OPTIONS] [GROUP | CLUSTER] KEY VALUE [KEY VALUE ...]")]
+    #[command(override_usage = "vedette config set [OPTIONS] [NAME] KEY VALUE [KEY VALUE ...]")]
     Set {
-        /// The group or cluster (omitted for settings of the fleet), then keys and values
-        #[arg(required = true, value_name = "WORD", allow_negative_numbers = true)]
+        /// The group or cluster; omit it for settings of the fleet [default: the only one]
+        #[arg(required_unless_present = "auth_pass_file", allow_negative_numbers = true)]
+        name: Option<String>,
+        /// KEY VALUE or KEY=VALUE. The times of a group take units, such as 5s
+        #[arg(value_name = "SETTING", allow_negative_numbers = true)]
         words: Vec<String>,
         /// Also store the password in this file as the group's password for its data servers
         #[arg(long, value_name = "FILE")]
@@ -61,14 +72,16 @@ enum Action {
         yes: bool,
     },
     /// Stop sharing settings of the data servers, so that each server's own file applies again
+    #[command(override_usage = "vedette config unset [OPTIONS] [NAME] KEY [KEY ...]")]
     Unset {
-        /// The group or cluster
-        name: String,
+        /// The group or cluster [default: the only one]
+        #[arg(required_unless_present = "keys")]
+        name: Option<String>,
         /// Settings such as maxmemory
-        #[arg(required = true, value_name = "KEY")]
+        #[arg(value_name = "KEY")]
         keys: Vec<String>,
         /// Do not ask if the servers' own values may evict keys
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Give all bundled servers of a group or cluster the ACL users of one of them
@@ -91,13 +104,16 @@ enum Action {
 
 pub(in crate::cli) fn run(ConfigOptions { action, json, to }: &ConfigOptions) -> Result<(), Failure> {
     let session = &mut FleetClient::open(to, None, Interrupt::default())?;
+    // If the name is left out, clap puts the first key in its place.
+    let joined = |name: &Option<String>, rest: &[String]| Vec::from_iter(name.iter().chain(rest).cloned());
     match action {
         Action::Show { name, file } => show::show(session, name.as_deref(), file.as_deref(), *json),
         Action::Diff { file } => show::diff(session, file.as_deref(), *json),
-        Action::Set { words, auth_pass_file, scope, yes } => {
-            set::run(session, words, *scope, auth_pass_file.as_deref(), *yes, *json)
+        Action::Get { name, key } => get::run(session, name.as_deref(), key.as_deref(), *json),
+        Action::Set { name, words, auth_pass_file, scope, yes } => {
+            set::run(session, &joined(name, words), *scope, auth_pass_file.as_deref(), *yes, *json)
         }
-        Action::Unset { name, keys, yes } => data::unset(session, name, keys, *yes, *json),
+        Action::Unset { name, keys, yes } => data::unset(session, &joined(name, keys), *yes, *json),
         Action::Adopt(options) => adopt::run(session, options, to, *json),
         Action::Apply { file, dry_run, restore_removed } => {
             let options =

@@ -5,6 +5,7 @@ use super::data;
 use crate::base::config::clusters::parse_rate;
 use crate::base::config::server::group_settings;
 use crate::base::model::settings::{Difference, Scope, SettingValues, displayed};
+use crate::client::dataset::resolve_name;
 use crate::client::fleet::{FleetClient, list};
 use crate::client::{Failure, print_result};
 use crate::daemon::sentinel::group_setting_keys;
@@ -25,16 +26,21 @@ pub(in crate::cli) fn run(
     yes: bool,
     json: bool,
 ) -> Result<(), Failure> {
-    if let [name, pairs @ ..] = words
-        && pairs.len() % 2 == 0
-        && pairs.iter().step_by(2).any(|key| data::is_data_key(key))
+    let (name, pairs) = split_words(words).ok_or_else(incomplete)?;
+    let needs_name = pairs.is_empty() || pairs.iter().any(|(key, _)| is_named_key(key));
+    let name = match name {
+        None if needs_name => Some(resolve_name(&session.status()?, None)?.to_owned()),
+        name => name.map(str::to_owned),
+    };
+    if let Some(name) = &name
+        && pairs.iter().any(|(key, _)| data::is_data_key(key))
     {
         return match password_file {
             Some(_) => Err(data::needs_own_command("--auth-pass-file")),
-            None => data::set(session, name, pairs, named_scope, yes, json),
+            None => data::set(session, name, &pairs, named_scope, yes, json),
         };
     }
-    let (mut scope, name, mut assignments) = parse(words, named_scope)?;
+    let (mut scope, name, mut assignments) = parse(name.as_deref(), &pairs, named_scope)?;
     match password_file {
         Some(file) if scope == Scope::Group => assignments.push(change::password_assignment(file)?),
         Some(_) => return Err(Failure::usage("--auth-pass-file applies only to a group")),
@@ -59,9 +65,14 @@ pub(in crate::cli) fn run(
         let known = before.replicated.sections().filter(|(other, ..)| *other == scope);
         let kind = if scope == Scope::Group { "group" } else { "cluster" };
         let known = list(known.map(|(_, name, _)| name));
-        return Err(Failure::usage(format!("no {kind} is named '{name}' ({kind}s: {known})")));
+        return Err(Failure::usage(if before.replicated.clusters.contains_key(name) {
+            format!("{name} is a cluster, and each shard has its own value; name one of the groups: {known}")
+        } else {
+            format!("no {kind} is named '{name}' ({kind}s: {known})")
+        }));
     }
     change::check_quorum(&assignments, before.voters)?;
+    change::check_zones(&assignments, before.replicated.of(scope, name))?;
     change::commit(session, scope, name, &assignments)?;
 
     let value = |settings: &SettingValues, key: &str| {
@@ -91,13 +102,15 @@ pub(in crate::cli) fn run(
     let mut text: String = changes.iter().map(Change::line).collect();
     if let Some(files) = after.labels(differs) {
         text.push_str(&format!(
-            "This now differs from {files}.\nMake the same change there, or vedette config apply will undo it. \
-             No restart is needed.\n"
+            "This now differs from {files}.\nMake the same change there, or `{}` will undo it. \
+             No restart is needed.\n",
+            session.command(&["config", "apply"])
         ));
     }
     if password_file.is_some() {
         text.push_str(&format!(
-            "The stored password overrides auth-pass-file. To remove it: vedette config set {name} auth-pass \"\"\n"
+            "The stored password overrides auth-pass-file. To remove it: {}\n",
+            session.command(&["config", "set", name, change::AUTH_PASS, ""])
         ));
     }
     let files: Vec<_> = after.files.iter().filter(|file| differs(file)).map(|file| &file.report).collect();
@@ -112,23 +125,57 @@ pub(in crate::cli) fn run(
     }
 }
 
-/// An odd number of words starts with a name. It is taken as a group unless a key exists only for clusters.
-fn parse(
-    words: &[String],
+/// A key and its value, as they were typed.
+pub(super) type Pair<'a> = (&'a str, &'a str);
+
+/// Splits `[NAME] KEY VALUE...`, in which each pair may also be one word, `KEY=VALUE`.
+fn split_words(words: &[String]) -> Option<(Option<&str>, Vec<Pair<'_>>)> {
+    // An odd number of words starts with a name even if that is also a key, such as a group named `timeout`.
+    if let [name, rest @ ..] = words
+        && !name.contains('=')
+        && (words.len() % 2 == 1 || !is_replicated(name))
+        && let Some(pairs) = split_pairs(rest)
+    {
+        return Some((Some(name.as_str()), pairs));
+    }
+    Some((None, split_pairs(words)?))
+}
+
+fn split_pairs(words: &[String]) -> Option<Vec<Pair<'_>>> {
+    let mut words = words.iter().map(String::as_str);
+    let mut pairs = Vec::new();
+    while let Some(word) = words.next() {
+        pairs.push(word.split_once('=').or_else(|| Some((word, words.next()?)))?);
+    }
+    Some(pairs)
+}
+
+fn is_replicated(key: &str) -> bool {
+    data::is_sentinel_key(key) || group_settings::find(key).is_ok()
+}
+
+/// Whether the setting belongs to a group or cluster, and not to the fleet.
+fn is_named_key(key: &str) -> bool {
+    is_replicated(key) && !FLEET_KEYS.contains(&change::canonical_key(key).as_str())
+}
+
+/// The name is taken as a group unless a key exists only for clusters.
+fn parse<'a>(
+    name: Option<&'a str>,
+    pairs: &[Pair<'_>],
     named_scope: Option<NamedScope>,
-) -> Result<(Scope, &str, Vec<Assignment>), Failure> {
-    let (name, rest) = words.split_at(words.len() % 2);
-    let pairs = rest.chunks_exact(2).map(|pair| (pair[0].to_ascii_lowercase(), pair[1].as_str()));
+) -> Result<(Scope, &'a str, Vec<Assignment>), Failure> {
+    let pairs = pairs.iter().map(|&(key, value)| (key.to_ascii_lowercase(), value));
     let is_cluster_only =
         |key: &str| CLUSTER_KEYS.contains(&key) && group_setting_keys().all(|known| known != key);
     let is_cluster = match named_scope {
         Some(scope) => matches!(scope, NamedScope::Cluster),
         None => pairs.clone().any(|(key, _)| is_cluster_only(&key)),
     };
-    let (scope, name) = match name.first() {
+    let (scope, name) = match name {
         None => (Scope::Fleet, ""),
-        Some(name) if is_cluster => (Scope::Cluster, name.as_str()),
-        Some(name) => (Scope::Group, name.as_str()),
+        Some(name) if is_cluster => (Scope::Cluster, name),
+        Some(name) => (Scope::Group, name),
     };
     let assignments = pairs.map(|(key, value)| match scope {
         Scope::Group => change::group_assignment(&key, value),
@@ -156,10 +203,6 @@ fn other_assignment(scope: Scope, key: String, value: &str) -> Result<Assignment
             return change::group_assignment(&key, value);
         }
         (_, key) => {
-            let is_replicated = |key: &str| {
-                let mut keys = group_setting_keys().chain(CLUSTER_KEYS).chain(FLEET_KEYS);
-                keys.any(|known| known == key) || group_settings::find(key).is_ok()
-            };
             let is_misplaced = is_replicated(key) || is_replicated(value);
             return Err(if is_misplaced {
                 incomplete()
@@ -176,4 +219,26 @@ fn incomplete() -> Failure {
     Failure::usage(
         "give the group or cluster, then each of its keys with a value, as in: vedette config set mymaster quorum 2",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_is_optional_and_a_pair_may_be_one_word() {
+        for (line, name, pairs) in [
+            ("shop quorum 2", Some("shop"), vec![("quorum", "2")]),
+            ("shop maxmemory=2gb", Some("shop"), vec![("maxmemory", "2gb")]),
+            ("shop", Some("shop"), vec![]),
+            ("timeout zones a:1=east", Some("timeout"), vec![("zones", "a:1=east")]),
+            ("maxmemory 2gb", None, vec![("maxmemory", "2gb")]),
+            ("zones a:1=east", None, vec![("zones", "a:1=east")]),
+            ("zones=a:1=east prefer-zone=", None, vec![("zones", "a:1=east"), ("prefer-zone", "")]),
+        ] {
+            let words = Vec::from_iter(line.split(' ').map(str::to_owned));
+            assert_eq!(split_words(&words), Some((name, pairs)), "{line}");
+        }
+        assert_eq!(split_words(&["quorum=2".to_owned(), "mode".to_owned()]), None);
+    }
 }

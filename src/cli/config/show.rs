@@ -1,7 +1,7 @@
 //! `vedette config show` and `diff`: the replicated settings beside the configuration files.
 
 use super::change::or_none;
-use crate::base::model::settings::{Difference, FileReport, Scope, displayed};
+use crate::base::model::settings::{Difference, FileReport, Scope, SentinelDifference, displayed};
 use crate::client::fleet::FleetClient;
 use crate::client::output::render;
 use crate::client::{Failure, print_result};
@@ -27,9 +27,8 @@ pub(crate) fn show(
         replicated.groups.retain(|other, _| other == name);
         replicated.clusters.retain(|other, _| other == name);
         if replicated.groups.is_empty() && replicated.clusters.is_empty() {
-            return Err(Failure::usage(format!(
-                "no group or cluster is named '{name}'; see vedette group list"
-            )));
+            let list = session.command(&["group", "list"]);
+            return Err(Failure::usage(format!("no group or cluster is named '{name}'; see {list}")));
         }
         comparison.files.iter_mut().for_each(|file| file.report.differences.retain(|d| d.name == name));
     }
@@ -68,7 +67,7 @@ pub(crate) fn show(
     }
     let (shared, shared_text) = super::data::show(session, name)?;
     text.push_str(&shared_text);
-    text.push_str(&unmonitored(&comparison));
+    text.push_str(&unmonitored(&comparison, &apply_command(session, file)));
     text.push_str(&lines(&comparison.notes()));
     let result = serde_json::json!({
         "replicated": replicated,
@@ -80,13 +79,14 @@ pub(crate) fn show(
     print_result(json, &result, text)
 }
 
-pub(crate) fn diff(session: &FleetClient, file: Option<&Path>, json: bool) -> Result<(), Failure> {
+pub(crate) fn diff(session: &mut FleetClient, file: Option<&Path>, json: bool) -> Result<(), Failure> {
     let comparison = compare(session, file)?;
     let differences = by_difference(&comparison);
     let is_invalid = comparison.files.iter().any(|file| file.report.invalid);
     let mut text = String::new();
     let mut table = render::table(&["setting", "replicated", "file"]);
     let mut has_rows = false;
+    let apply = apply_command(session, file);
     for (difference, files) in &differences {
         if let Some(replicated) = &difference.replicated {
             let in_file = format!("{}{}", or_none(&difference.file), which(&comparison, files));
@@ -95,10 +95,9 @@ pub(crate) fn diff(session: &FleetClient, file: Option<&Path>, json: bool) -> Re
         }
     }
     if has_rows {
-        let argument = file.map(|file| format!(" {}", file.display())).unwrap_or_default();
         text.push_str(&format!(
             "{}\nThe replicated values are in force. To keep them, edit the file. To commit the file's values, \
-             run: vedette config apply{argument}\n",
+             run: {apply}\n",
             render::indent(&table)
         ));
     } else if let Some(files) =
@@ -106,11 +105,17 @@ pub(crate) fn diff(session: &FleetClient, file: Option<&Path>, json: bool) -> Re
     {
         text.push_str(&format!("The replicated settings match {files}.\n"));
     }
-    text.push_str(&unmonitored(&comparison));
+    text.push_str(&unmonitored(&comparison, &apply));
     text.push_str(&lines(&comparison.notes()));
-    let differs = is_invalid || !differences.is_empty();
-    let result =
-        serde_json::json!({ "differs": differs, "files": reports(&comparison), "errors": comparison.errors });
+    let between_sentinels = if file.is_some() { Vec::new() } else { session.status()?.sentinel_differences };
+    text.push_str(&SentinelDifference::lines(&between_sentinels));
+    let differs = is_invalid || !differences.is_empty() || !between_sentinels.is_empty();
+    let result = serde_json::json!({
+        "differs": differs,
+        "files": reports(&comparison),
+        "sentinel_differences": between_sentinels,
+        "errors": comparison.errors,
+    });
     print_result(json, &result, text)?;
     if differs { Err(Failure::silent(1)) } else { Ok(()) }
 }
@@ -138,7 +143,15 @@ fn which(comparison: &Comparison, sentinels: &[String]) -> String {
     }
 }
 
-fn unmonitored(comparison: &Comparison) -> String {
+/// The command that commits the values of the compared files.
+fn apply_command(session: &FleetClient, file: Option<&Path>) -> String {
+    match file {
+        Some(file) => session.command(&["config", "apply", &file.to_string_lossy()]),
+        None => session.command(&["config", "apply"]),
+    }
+}
+
+fn unmonitored(comparison: &Comparison, apply: &str) -> String {
     let differences = by_difference(comparison);
     let missing = differences.iter().filter(|(difference, _)| difference.replicated.is_none());
     let sentences = missing.map(|(Difference { name, .. }, files)| {
@@ -146,9 +159,11 @@ fn unmonitored(comparison: &Comparison) -> String {
         match comparison.settings.removed_groups.contains(name) {
             true => format!(
                 "The group {name} was removed, but is still in the file{which}. Delete it there, or run: \
-                 vedette config apply --restore-removed\n"
+                 {apply} --restore-removed\n"
             ),
-            false => format!("The group {name} is in the file{which}, but is not monitored. To add it, run: vedette config apply\n"),
+            false => format!(
+                "The group {name} is in the file{which}, but is not monitored. To add it, run: {apply}\n"
+            ),
         }
     });
     sentences.collect()

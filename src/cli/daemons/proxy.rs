@@ -5,14 +5,14 @@ use crate::base::config::tls::ServerFiles;
 use crate::base::config::tls_rules::TlsRules;
 use crate::base::model::Address;
 use crate::client::sentinel::read_password;
-use crate::client::{Failure, SentinelOptions};
+use crate::client::{Failure, SentinelOptions, duration};
 use crate::deploy::config_files::flags::ProcessOptions;
 use crate::io::process::logging::{self, LogLevel};
 use crate::proxy::io::transparent::{self, SecretFiles, Secrets};
 use crate::proxy::io::{Credentials, Settings, relay};
 use clap::builder::{BoolishValueParser, Resettable};
 use clap::{Arg, ArgGroup, Id, value_parser};
-use slog::{Level, crit};
+use slog::{Level, crit, info};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(in crate::cli) struct ProxyOptions {
     /// Address on which to accept clients
     #[arg(long, env = "VEDETTE_PROXY_LISTEN", value_name = "HOST:PORT")]
     listen: Address,
-    /// What clients notice of a failover
+    /// What clients notice of a failover; `vedette up --proxy` and `vedette init --proxy` use transparent
     #[arg(long, env = "VEDETTE_PROXY_MODE", value_enum, default_value_t = Mode::Relay)]
     mode: Mode,
     /// Refuse clients beyond this number
@@ -38,12 +38,12 @@ pub(in crate::cli) struct ProxyOptions {
     #[arg(value_parser = value_parser!(u32).range(1..=1_000_000))]
     max_connections: u32,
     /// How long a client waits for a master
-    #[arg(long, env = "VEDETTE_PROXY_WAIT", value_name = "SECONDS", default_value_t = 10)]
-    #[arg(value_parser = value_parser!(u64).range(1..=3600))]
+    #[arg(long, env = "VEDETTE_PROXY_WAIT", value_name = "DURATION", default_value_t = 10)]
+    #[arg(value_parser = duration::seconds(1..=3600))]
     wait: u64,
     /// How long requests in progress may take after SIGTERM
-    #[arg(long, env = "VEDETTE_PROXY_DRAIN", value_name = "SECONDS", default_value_t = 10)]
-    #[arg(value_parser = value_parser!(u64).range(0..=3600))]
+    #[arg(long, env = "VEDETTE_PROXY_DRAIN", value_name = "DURATION", default_value_t = 10)]
+    #[arg(value_parser = duration::seconds(0..=3600))]
     drain: u64,
     #[command(flatten, next_help_heading = "With --mode transparent")]
     transparent: TransparentOptions,
@@ -173,10 +173,20 @@ pub(in crate::cli) fn run(process: &ProcessOptions, options: &ProxyOptions) -> R
     let level = process.log_level.unwrap_or(LogLevel(Level::Info));
     let (logger, _guard) = logging::start(process.log_format, level);
     let ended = match options.mode {
-        Mode::Relay => relay::run(settings, &logger),
+        Mode::Relay => {
+            info!(
+                logger,
+                "relay mode: a failover closes client connections; --mode transparent keeps them open"
+            );
+            relay::run(settings, &logger)
+        }
         Mode::Transparent => {
             let files = options.transparent.secret_files(&options.to)?;
             let secrets = Secrets::load(files, &logger).map_err(Failure::usage)?;
+            info!(
+                logger,
+                "transparent mode: client connections outlast a failover; --mode relay only copies bytes"
+            );
             transparent::run(&settings, &options.transparent.options(), secrets, &logger)
         }
     };

@@ -4,6 +4,7 @@ use super::read_sentinel;
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::model::Address;
 use crate::base::stdx::calendar;
+use crate::base::stdx::text::shell_line;
 use crate::base::stdx::time::Wall;
 use crate::client::sentinel::defaults;
 use crate::client::{Failure, confirm, print, print_result};
@@ -130,11 +131,18 @@ fn connection_flags(config: &SentinelConfig) -> String {
     // cli.yaml supplies the password and the TLS files only for the addresses that it lists.
     let own = config.peers.iter().filter(|peer| peer.id == config.id).map(|peer| &peer.address);
     let listed = own.chain([&local]).find(|address| defaults::apply_to(address));
-    match listed {
-        Some(listed) => format!("--sentinel {listed}"),
-        None if config.port == 0 => format!("--sentinel {local} --tls --cacert FILE"),
-        None => format!("--sentinel {local}"),
+    if let Some(listed) = listed {
+        return shell_line(["--sentinel", &listed.to_string()]);
     }
+    let mut flags = vec!["--sentinel".to_owned(), local.to_string()];
+    if let Some(file) = &config.requirepass_file {
+        flags.extend(["--password-file".to_owned(), file.display().to_string()]);
+    }
+    if config.port == 0 {
+        let ca = config.tls_ca_cert_file.as_ref().map_or("FILE".into(), |file| file.display().to_string());
+        flags.extend(["--tls".to_owned(), "--cacert".to_owned(), ca]);
+    }
+    shell_line(flags)
 }
 
 fn next_steps(groups: &[GroupSummary], connect: &str) -> String {

@@ -1,27 +1,24 @@
-//! `vedette explain NAME`: what would happen if the master were lost now.
+//! `vedette explain`: what would happen if the master were lost now.
 
 use crate::base::model::explain::{CandidateExplanation, Explanation};
+use crate::client::dataset::Selection;
 use crate::client::output::{render, wrap};
 use crate::client::sentinel::client::Client;
-use crate::client::{Failure, SentinelOptions, print, print_json};
+use crate::client::{Failure, SentinelOptions};
 use crate::io::process::clock;
 
 pub(in crate::cli) fn fetch_explanation(client: &mut Client, name: &str) -> Result<Explanation, Failure> {
-    let reply = client.call(&["SENTINEL", "EXPLAIN", name])?;
-    serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map_err(|error| {
-        Failure::new(format!(
-            "the sentinel sent an explanation that this version cannot read ({error}); use the same \
-             vedette version as that sentinel"
-        ))
-    })
+    client.call_json(&["SENTINEL", "EXPLAIN", name], "an explanation")
 }
 
-pub(in crate::cli) fn run(options: &SentinelOptions, name: &str, json: bool) -> Result<(), Failure> {
-    let explanation = fetch_explanation(&mut Client::connect(options)?, name)?;
-    if json {
-        return print_json(&explanation);
-    }
-    print(wrap::to_terminal(text(&explanation, clock::now().wall.as_millis())))
+pub(in crate::cli) fn run(options: &SentinelOptions, name: Option<&str>, json: bool) -> Result<(), Failure> {
+    let mut client = Client::connect(options)?;
+    let selection = Selection::find(client.status_if_permitted()?.as_ref(), name, None)?;
+    let explanations = selection.groups.iter().map(|group| fetch_explanation(&mut client, group));
+    let explanations = explanations.collect::<Result<Vec<_>, _>>()?;
+    let now_ms = clock::now().wall.as_millis();
+    let texts = Vec::from_iter(explanations.iter().map(|explanation| text(explanation, now_ms)));
+    selection.print(json, &explanations, &wrap::to_terminal(texts.join("\n")))
 }
 
 fn text(explanation: &Explanation, now_ms: u64) -> String {

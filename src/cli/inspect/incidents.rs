@@ -5,21 +5,27 @@ use crate::base::model::incident::{Incident, LossReport, Outcome, SLOW_CAUSE, St
 use crate::base::model::reply::{IncidentReply, IncidentsReply};
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
+use crate::client::dataset::Selection;
 use crate::client::output::render::{indent, table};
 use crate::client::output::wrap;
 use crate::client::sentinel::client::Client;
 use crate::client::{Failure, SentinelOptions, print, print_json};
 
 pub(in crate::cli) fn list(options: &SentinelOptions, name: Option<&str>, json: bool) -> Result<(), Failure> {
+    let mut client = Client::connect(options)?;
+    let status = client.status_if_permitted()?;
+    let selection = name.map(|name| Selection::find(status.as_ref(), Some(name), None)).transpose()?;
+    let groups = selection.as_ref().map(|selection| selection.groups.as_slice());
     let mut args = vec!["SENTINEL", "INCIDENTS"];
-    args.extend(name);
-    let IncidentsReply(incidents) = fetch(options, &args)?;
+    if let Some([group]) = groups {
+        args.push(group);
+    }
+    let IncidentsReply(mut incidents) = client.call_json(&args, "a record")?;
+    incidents.retain(|incident| groups.is_none_or(|groups| groups.contains(&incident.group)));
     if json {
         return print_json(&incidents);
     }
-    if incidents.is_empty() {
-        return print("No failover has been recorded.\n");
-    }
+    let Some(newest) = incidents.first() else { return print("No failover has been recorded.\n") };
     let mut table = table(&["id", "when (UTC)", "cause", "master", "outcome", "outage", "data loss"]);
     for incident in &incidents {
         table.add_row([
@@ -32,24 +38,14 @@ pub(in crate::cli) fn list(options: &SentinelOptions, name: Option<&str>, json: 
             loss_summary(&incident.receipt),
         ]);
     }
-    print(wrap::to_terminal(format!("{}For a timeline, run: vedette incident ID\n", indent(&table))))
+    let command = options.command(&["incident", &newest.id]);
+    print(format!("{}For the timeline of the newest, run: {command}\n", wrap::to_terminal(indent(&table))))
 }
 
 pub(in crate::cli) fn show(options: &SentinelOptions, id: &str, json: bool) -> Result<(), Failure> {
-    let IncidentReply(incident) = fetch(options, &["SENTINEL", "INCIDENT", id])?;
+    let IncidentReply(incident) =
+        Client::connect(options)?.call_json(&["SENTINEL", "INCIDENT", id], "a record")?;
     if json { print_json(&incident) } else { print(wrap::to_terminal(timeline(&incident))) }
-}
-
-fn fetch<T: serde::de::DeserializeOwned>(options: &SentinelOptions, args: &[&str]) -> Result<T, Failure> {
-    let mut client = Client::connect(options)?;
-    let reply = client.call(args)?;
-    serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map_err(|error| {
-        Failure::new(format!(
-            "{} sent a record that this version cannot read ({error}); use the same vedette version as \
-             that sentinel",
-            client.address()
-        ))
-    })
 }
 
 fn format_utc(ms: u64) -> String {

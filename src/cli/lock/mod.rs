@@ -13,6 +13,7 @@ pub(super) mod child;
 
 use crate::base::model::Address;
 use crate::client::Failure;
+use crate::client::progress::note;
 use crate::client::sentinel::read_password;
 use crate::client::sentinel::transport::TlsOptions;
 use crate::io::net::dial::Dialer;
@@ -59,23 +60,23 @@ pub(super) struct LockOptions {
     sentinel: Vec<Address>,
     /// Time until the lock expires if this process or its machine stops responding; renewed every third of
     /// this time
-    #[arg(long, default_value = "30", value_name = "SECONDS", value_parser = seconds)]
+    #[arg(long, default_value = "30", value_name = "DURATION", value_parser = seconds)]
     ttl: Duration,
     /// Fail instead of waiting if another client holds the lock
     #[arg(short, long, visible_alias = "nb", conflicts_with = "wait")]
     nonblock: bool,
     /// Maximum time to wait for the lock; without -w or -n, wait indefinitely
-    #[arg(short, long, visible_alias = "timeout", value_name = "SECONDS", value_parser = seconds)]
+    #[arg(short, long, visible_alias = "timeout", value_name = "DURATION", value_parser = seconds)]
     wait: Option<Duration>,
     /// Exit status if another client holds the lock
     #[arg(short = 'E', long, default_value_t = 1, value_name = "STATUS")]
     conflict_exit_code: u8,
     /// Time between SIGTERM and SIGKILL when the lock is about to be lost [default: a sixth of the ttl]
-    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
     grace: Option<Duration>,
     /// Ignore servers with less uptime than this, because they may have lost a lock in a restart. Use the
     /// longest ttl of any client of this lock, or 0 if servers never lose data [default: the ttl]
-    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
     restart_guard: Option<Duration>,
     /// Number of replicas of each server that must have the key before the server counts [default: 0, or 1
     /// with --group]
@@ -84,6 +85,9 @@ pub(super) struct LockOptions {
     /// Report on stderr when the lock is acquired and released
     #[arg(short, long)]
     verbose: bool,
+    /// At the end, print the result as one line of JSON on stderr; stdout belongs to the command
+    #[arg(long)]
+    json: bool,
     /// File with the password of the servers
     #[arg(long, env = "VEDETTE_LOCK_PASSWORD_FILE", value_name = "FILE")]
     password_file: Option<PathBuf>,
@@ -102,8 +106,8 @@ pub(super) struct LockOptions {
 
 fn seconds(text: &str) -> Result<Duration, &'static str> {
     const YEAR: Duration = Duration::from_secs(366 * 24 * 3600);
-    let duration = crate::client::duration::parse(text).ok_or("expected seconds, for example 30 or 0.5")?;
-    if duration <= YEAR { Ok(duration) } else { Err("expected seconds from 0 to a year") }
+    let duration = crate::client::duration::parse(text).ok_or("expected a duration such as 30s or 500ms")?;
+    if duration <= YEAR { Ok(duration) } else { Err("it must be at most a year") }
 }
 
 impl LockOptions {
@@ -200,11 +204,34 @@ pub(super) fn run(options: &LockOptions) -> Result<(), Failure> {
     let plan = options.plan(access.places.len())?;
     // The parent-death signal fires when the spawning thread exits, so spawn from the main thread.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let status = runtime.block_on(hold(options, access, plan, &argv))?;
-    if status == 0 { Ok(()) } else { Err(Failure::silent(status)) }
+    let mut fence = None;
+    let ended = runtime.block_on(hold(options, access, plan, &argv, &mut fence));
+    let Failure { status, message } = ended.map_or_else(|failure| failure, Failure::silent);
+    if options.json {
+        let result = serde_json::json!({
+            "lock": options.name,
+            "acquired": fence.is_some(),
+            "fencing_token": fence,
+            "exit_status": status,
+            "error": (!message.is_empty()).then_some(&message),
+        });
+        note(&result.to_string());
+    }
+    match status {
+        0 => Ok(()),
+        _ if options.json => Err(Failure::silent(status)),
+        _ => Err(Failure { status, message }),
+    }
 }
 
-async fn hold(options: &LockOptions, access: Access, plan: Plan, argv: &[OsString]) -> Result<u8, Failure> {
+/// Returns the exit status. Sets `fence` to the fencing token once the lock is held.
+async fn hold(
+    options: &LockOptions,
+    access: Access,
+    plan: Plan,
+    argv: &[OsString],
+    fence: &mut Option<u64>,
+) -> Result<u8, Failure> {
     let mut signals = Signals::listen()?;
     if let Some(group) = access.unknown_group().await {
         return Err(Failure::usage(format!(
@@ -222,6 +249,7 @@ async fn hold(options: &LockOptions, access: Access, plan: Plan, argv: &[OsStrin
         keeper.release().await;
         return Err(lost(options, "before the command began"));
     };
+    *fence = Some(grant.fence);
     options.log_verbose(&format!("held, fencing token {}", grant.fence));
     let env = [
         ("VEDETTE_LOCK_NAME", options.name.clone()),

@@ -8,7 +8,6 @@ use crate::base::resp::{RedisError, Reply};
 use crate::base::stdx::number::read_f64;
 use crate::data::store::checksum::normalize_string;
 use std::collections::HashSet;
-use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 const STRING_PAGE_BYTES: usize = 64 * 1024;
@@ -16,23 +15,8 @@ const PAGE_ELEMENTS: usize = 128;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Item {
-    Key {
-        db: u32,
-        key: Vec<u8>,
-    },
-    /// Finds keys that only the replica has.
-    KeyCounts,
+    Key { db: u32, key: Vec<u8> },
     Functions,
-}
-
-impl fmt::Display for Item {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Item::Key { db, key } => write!(f, "the key '{}' in database {db}", key.escape_ascii()),
-            Item::KeyCounts => f.write_str("the number of keys"),
-            Item::Functions => f.write_str("the function libraries"),
-        }
-    }
 }
 
 /// The commands that the older of the two servers has.
@@ -88,9 +72,6 @@ impl Reader {
         for run in items.chunk_by(same_db) {
             match &run[0] {
                 Item::Key { db, .. } => digests.extend(self.key_digests(*db, run)?),
-                Item::KeyCounts => {
-                    digests.push(Some(hash_of(self.connection.info_section("keyspace")?.keys_by_db())));
-                }
                 Item::Functions => digests.push(Some(self.functions_digest()?)),
             }
         }

@@ -19,9 +19,6 @@ const GROUPS_SHOWN: usize = 20;
 pub(crate) const NO_GROUPS: &str =
     "No group is monitored yet; add one with: vedette group add NAME HOST:PORT";
 
-pub(crate) const INSTANCE_COLUMNS: [&str; 7] =
-    ["role", "address", "version", "state", "offset", "lag", "lease from"];
-
 /// The output of `vedette status`: a one-line summary, the problems, then the details. `verbose` lists all
 /// problems and groups, and adds the newest raw events.
 pub(crate) fn status(status: &Status, verbose: bool) -> String {
@@ -100,10 +97,10 @@ fn group_details(group: &GroupStatus, status: &Status, problems: &GroupProblems<
         .remaining_summary(group)
         .into_iter()
         .chain(durability_facts(&group.durability, status.time_ms));
-    for line in lines.chain(policy_lines(group)).chain(last_failover(group, status)) {
+    for line in lines.chain(zones(group)).chain(policy_lines(group)).chain(last_failover(group, status)) {
         text.push_str(&format!("  {line}\n"));
     }
-    let mut table = table(&INSTANCE_COLUMNS);
+    let mut table = table(&instance_columns(group));
     for instance in group.servers() {
         table.add_row(instance_row(group, instance));
     }
@@ -176,6 +173,19 @@ fn durability_facts(status: &DurabilityStatus, now_ms: u64) -> Vec<String> {
     lines
 }
 
+/// `Zones: east (a:6379, b:6379), west (c:6379)`. `None` if no server has one.
+fn zones(group: &GroupStatus) -> Option<String> {
+    let mut by_zone = BTreeMap::<&str, Vec<String>>::new();
+    for server in group.servers() {
+        if let Some(zone) = server.zone.as_deref() {
+            by_zone.entry(zone).or_default().push(server.address.to_string());
+        }
+    }
+    let zones =
+        Vec::from_iter(by_zone.iter().map(|(zone, servers)| format!("{zone} ({})", servers.join(", "))));
+    (!zones.is_empty()).then(|| format!("Zones: {}", zones.join(", ")))
+}
+
 /// Status lines about a group's maintenance, planned switchover and restore.
 fn policy_lines(group: &GroupStatus) -> Vec<String> {
     let mut lines = Vec::new();
@@ -209,7 +219,13 @@ pub(super) fn headline(group: &GroupStatus, problems: &GroupProblems<'_>) -> Str
     line
 }
 
-/// One cell per column of [`INSTANCE_COLUMNS`].
+/// The last column is blank for a stock master, which has no lease, and on a follower, which does not know it.
+pub(super) fn instance_columns(group: &GroupStatus) -> [&'static str; 7] {
+    let lease = if group.master.vouched() == Vouched::Unknown { "" } else { "lease from" };
+    ["role", "address", "version", "state", "offset", "lag", lease]
+}
+
+/// One cell per column of [`instance_columns`].
 pub(crate) fn instance_row(group: &GroupStatus, instance: &InstanceStatus) -> [String; 7] {
     let is_master = instance.address == group.master.address;
     [
@@ -218,12 +234,11 @@ pub(crate) fn instance_row(group: &GroupStatus, instance: &InstanceStatus) -> [S
         overview::version(instance),
         state(instance, is_master),
         instance.offset.map(|offset| offset.to_string()).unwrap_or_default(),
-        instance.lag_bytes.filter(|_| !is_master).map(usage::size).unwrap_or_default(),
+        overview::lag(group, instance).filter(|_| !is_master).map(usage::size).unwrap_or_default(),
         match instance.vouched() {
             Vouched::ByReplicas => "replicas".to_owned(),
             Vouched::ByLease { .. } => "sentinels".to_owned(),
             Vouched::ByNobody => "no lease".to_owned(),
-            Vouched::Unknown if is_master && instance.bundled => "ask leader".to_owned(),
             Vouched::Unknown => String::new(),
         },
     ]
@@ -353,6 +368,7 @@ pub(crate) mod tests {
                 lease_lost: false,
                 durability: Default::default(),
                 missing_conditions: Vec::new(),
+                diagnosis: None,
                 abandoned: false,
                 restore: None,
                 differences: Default::default(),
@@ -377,10 +393,36 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn zones_are_shown_if_any_is_set() {
+        let mut fleet = healthy();
+        assert!(!status(&fleet).contains("Zones"));
+        fleet.groups[0].master.zone = Some("west".into());
+        fleet.groups[0].replicas[0].zone = Some("east".into());
+        let text = status(&fleet);
+        assert!(text.contains("Zones: east (127.0.0.1:6379), west (127.0.0.1:6380)"), "{text}");
+    }
+
+    #[test]
+    fn an_idle_group_shows_no_commands_and_no_lag() {
+        let shown = |client_rate: u64, lag: u64| {
+            let mut stats = crate::monitoring::status::sample::stats();
+            stats.commands.client_per_second = Some(client_rate);
+            let mut fleet = healthy();
+            fleet.groups[0].master.stats = Some(stats.into());
+            fleet.groups[0].replicas[0].lag_bytes = Some(lag);
+            status(&fleet)
+        };
+        assert!(shown(0, 134).contains("commands/s 0") && !shown(0, 134).contains("134 B"));
+        assert!(shown(7, 134).contains("134 B"));
+        assert!(shown(0, 5120).contains("5.0 KiB"));
+    }
+
+    #[test]
     fn unknown_kind_and_lease_are_not_guessed() {
         let group = &healthy().groups[0];
         let on_follower = InstanceStatus { lease_ms: None, ..group.master.clone() };
-        assert_eq!(instance_row(group, &on_follower)[6], "ask leader");
+        assert_eq!(instance_row(group, &on_follower)[6], "");
+        assert_eq!(instance_columns(&GroupStatus { master: on_follower.clone(), ..group.clone() })[6], "");
         let without_info = InstanceStatus { bundled: false, offset: None, ..on_follower };
         assert_eq!(instance_row(group, &without_info)[2], "unknown");
     }

@@ -11,7 +11,7 @@ use crate::monitoring::status::overview::GroupProblems;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
-use ratatui::text::{Line, Span};
+use ratatui::text::Line;
 use ratatui::widgets::{Paragraph, Row, Table};
 use ratatui::{DefaultTerminal, Frame};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -119,10 +119,18 @@ pub(crate) fn draw(frame: &mut Frame, view: &View) {
     let process_rows =
         if view.processes.is_empty() || view.as_cluster { 0 } else { view.processes.len() + 2 };
     let hint = if view.hint.is_empty() { "q quits" } else { &view.hint };
+    let hint_lines = Vec::from_iter(hint.lines().flat_map(|text| wrapped(text, width, dim())));
+    let title_lines = title_lines(view, width);
     // Each part takes its rows before the next, so that a large fleet cannot displace the problems.
     let mut rows_left = height;
-    let wanted =
-        [2, hint.lines().count(), problem_lines.len(), cluster_lines.len(), group_rows, process_rows];
+    let wanted = [
+        title_lines.len().max(2),
+        hint_lines.len(),
+        problem_lines.len(),
+        cluster_lines.len(),
+        group_rows,
+        process_rows,
+    ];
     let [title, footer, listed, clusters, body, processes] = wanted.map(|rows| {
         let rows = u16::try_from(rows).unwrap_or(u16::MAX).min(rows_left);
         rows_left -= rows;
@@ -132,7 +140,7 @@ pub(crate) fn draw(frame: &mut Frame, view: &View) {
         Layout::vertical([title, listed, clusters, body, processes, Constraint::Fill(1), footer])
             .areas(frame.area());
 
-    draw_title(frame, title, view);
+    frame.render_widget(Paragraph::new(title_lines), title);
     frame.render_widget(Paragraph::new(problem_lines), listed);
     frame.render_widget(Paragraph::new(cluster_lines), clusters);
     if !view.as_cluster {
@@ -140,28 +148,30 @@ pub(crate) fn draw(frame: &mut Frame, view: &View) {
         draw_processes(frame, processes, &view.processes);
     }
     draw_events(frame, history, view);
-    frame.render_widget(Paragraph::new(hint).style(dim()), footer);
+    frame.render_widget(Paragraph::new(hint_lines), footer);
 }
 
-fn draw_title(frame: &mut Frame, area: Rect, view: &View) {
-    let mut spans = vec![
-        Span::styled("vedette ", Style::new().add_modifier(Modifier::BOLD)),
-        Span::raw(view.title.clone()),
-    ];
+fn wrapped(text: &str, width: u16, style: Style) -> Vec<Line<'static>> {
+    wrap::line(text, width.into()).into_iter().map(|row| Line::styled(row, style)).collect()
+}
+
+fn title_lines(view: &View, width: u16) -> Vec<Line<'static>> {
+    let mut lines =
+        wrapped(&format!("vedette {}", view.title), width, Style::new().add_modifier(Modifier::BOLD));
     if let Some(error) = &view.error {
-        spans.push(Span::styled(format!("  {error}"), Style::new().fg(Color::Red)));
+        lines.extend(wrapped(error, width, Style::new().fg(Color::Red)));
     }
-    let mut lines = vec![Line::from(spans)];
     if let Some(status) = &view.status {
         let sentinels = render::sentinels(status);
         let versions: BTreeSet<_> = sentinels.keys().filter_map(|id| status.sentinel_version(*id)).collect();
         let (versions, sentinels) = (Vec::from_iter(versions), Vec::from_iter(sentinels.into_values()));
-        lines.push(Line::styled(
-            format!("sentinels {}  {}", versions.join(", "), sentinels.join(", ")),
+        lines.extend(wrapped(
+            &format!("sentinels {}  {}", versions.join(", "), sentinels.join(", ")),
+            width,
             dim(),
         ));
     }
-    frame.render_widget(Paragraph::new(lines), area);
+    lines
 }
 
 /// A title, a header, the servers and a blank line. A synchronous group has a line for its durability too.
@@ -185,10 +195,11 @@ fn draw_groups(frame: &mut Frame, mut free: Rect, groups: &[&GroupStatus], by_gr
             Layout::vertical([Constraint::Length(rows_of(group)), Constraint::Fill(1)]).areas(free);
         free = below;
         let colour = problems::colour(by_group.severity(&group.name));
-        let header = Row::new(render::INSTANCE_COLUMNS).style(dim());
+        let columns = render::instance_columns(group);
+        let header = Row::new(columns).style(dim());
         let cells: Vec<[String; 7]> =
             group.servers().map(|instance| render::instance_row(group, instance)).collect();
-        let widths = widths(&render::INSTANCE_COLUMNS, &cells, area.width);
+        let widths = widths(&columns, &cells, area.width);
         let rows = group.servers().zip(cells).map(|(instance, cells)| {
             let style =
                 match (instance.sdown || !instance.reachable, instance.address == group.master.address) {
@@ -326,6 +337,16 @@ mod tests {
         for expected in
             ["127.0.0.1:6379", "127.0.0.1:6381", "up, not streaming, in sync", "sentinels", "q stops"]
         {
+            assert!(text.contains(expected), "{expected} is missing in:\n{text}");
+        }
+    }
+
+    #[test]
+    fn long_title_and_commands_are_not_cut() {
+        let title = format!("fleet in /{}/end  http://127.0.0.1:26380/", "long".repeat(22));
+        let hint = format!("/{}/vedette failover mymaster -s 127.0.0.1:31379", "long".repeat(12));
+        let text = render_to_string(&View { title, hint, ..fleet() }, 80, 30);
+        for expected in ["/end", "http://127.0.0.1:26380/", "127.0.0.1:26579", "127.0.0.1:31379"] {
             assert!(text.contains(expected), "{expected} is missing in:\n{text}");
         }
     }

@@ -9,12 +9,14 @@ use crate::base::model::status::Status;
 use crate::base::resp::{RedisError, Reply};
 use crate::client::{Failure, SentinelOptions};
 use crate::io::net::blocking::{BlockingClient, CallError};
+use serde::de::DeserializeOwned;
 use std::io::ErrorKind;
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(2);
 /// The limit for a reply that is slow to begin or to finish.
 const SLOW_DEADLINE: Duration = Duration::from_secs(10);
+const STATUS: &[&str] = &["SENTINEL", "STATUS"];
 const TRY_ANOTHER: &str = "; try another with --sentinel HOST:PORT";
 const START_IT: &str = "; start it, or choose another with --sentinel HOST:PORT";
 
@@ -141,15 +143,22 @@ impl Client {
 
     /// The fleet as this sentinel sees it.
     pub(crate) fn status(&mut self) -> Result<Status, Failure> {
-        let reply = self.call(&["SENTINEL", "STATUS"])?;
-        let bytes = reply.as_bytes().unwrap_or_default();
-        serde_json::from_slice(bytes).map_err(|error| {
-            Failure::new(format!(
-                "{} sent a status that this version cannot read ({error}); use the same vedette version as \
-                 that sentinel",
-                self.address
-            ))
-        })
+        self.call_json(STATUS, "a status")
+    }
+
+    /// `None` if the user may not read the status.
+    pub(crate) fn status_if_permitted(&mut self) -> Result<Option<Status>, Failure> {
+        match self.call_raw(STATUS)? {
+            Reply::Error(error) if RedisError::of(&error) == RedisError::NoPerm => Ok(None),
+            Reply::Error(error) => Err(self.error_reply(&error, STATUS)),
+            reply => parse_json(&self.address, &reply, "a status").map(Some),
+        }
+    }
+
+    /// Like `call`, for a reply in JSON. `what` names the reply in an error.
+    pub(crate) fn call_json<T: DeserializeOwned>(&mut self, args: &[&str], what: &str) -> Result<T, Failure> {
+        let reply = self.call(args)?;
+        parse_json(&self.address, &reply, what)
     }
 
     fn call_failure(&self, error: CallError) -> Failure {
@@ -189,6 +198,7 @@ impl Client {
     pub(crate) fn error_reply(&self, error: &str, args: &[&str]) -> Failure {
         let needs_password = format!("; give its password with --password-file FILE{}", self.defaults_note());
         let (kind, own) = (RedisError::of(error), Message::parse(error));
+        let is_sentinel_command = args.first() == Some(&"SENTINEL");
         let remedy = match kind {
             RedisError::Denied => {
                 return Failure::new(format!(
@@ -197,9 +207,22 @@ impl Client {
                     self.address
                 ));
             }
-            RedisError::UnknownSubcommand
-                if args.first() == Some(&"SENTINEL") && args.get(1) != Some(&"STATUS") =>
-            {
+            RedisError::UnknownCommand if is_sentinel_command => {
+                return Failure::new(format!(
+                    "{} is not a Vedette sentinel, but a data server or a proxy; name a sentinel with --sentinel \
+                     HOST:PORT (the default port is 26379)",
+                    self.address
+                ));
+            }
+            // Every release of Vedette has STATUS.
+            RedisError::UnknownSubcommand | RedisError::UnknownSentinelSubcommand if args == STATUS => {
+                return Failure::new(format!(
+                    "{} is not a Vedette sentinel, but a Redis or Valkey Sentinel; convert its sentinel.conf with \
+                     `vedette import`, or run `vedette sentinel --observe` beside it",
+                    self.address
+                ));
+            }
+            RedisError::UnknownSubcommand if is_sentinel_command => {
                 return Failure::new(format!(
                     "the sentinel at {} has no SENTINEL {} command; upgrade it to this version of vedette",
                     self.address,
@@ -237,4 +260,17 @@ impl Client {
             self.address
         ))
     }
+}
+
+pub(crate) fn parse_json<T: DeserializeOwned>(
+    sender: &Address,
+    reply: &Reply,
+    what: &str,
+) -> Result<T, Failure> {
+    serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map_err(|error| {
+        Failure::new(format!(
+            "{sender} sent {what} that this version cannot read ({error}); use the same vedette version as that \
+             sentinel"
+        ))
+    })
 }

@@ -7,6 +7,7 @@ use super::transport::TlsOptions;
 use crate::base::config::cli::CliConfig;
 use crate::base::model::Address;
 use crate::base::model::status::Status;
+use crate::base::stdx::text::shell_line;
 use crate::client::Failure;
 use std::path::PathBuf;
 
@@ -51,11 +52,35 @@ pub(crate) struct Target {
     pub(super) skipped_defaults: Option<String>,
     /// `sentinels` is the list in `cli.yaml`, which is not updated when hosts join or leave.
     is_from_file: bool,
+    options: Box<SentinelOptions>,
 }
 
 impl SentinelOptions {
     pub(crate) fn from_config(config: CliConfig) -> Self {
         SentinelOptions { config: Some(Box::new(config)), ..SentinelOptions::default() }
+    }
+
+    /// The flags with which another command reaches the same fleet.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let sentinels = Vec::from_iter(self.sentinel.iter().map(ToString::to_string)).join(",");
+        let values = [
+            ("--sentinel", Some(sentinels).filter(|list| !list.is_empty())),
+            ("--user", self.user.clone()),
+            ("--password-file", self.password_file.as_ref().map(|path| path.display().to_string())),
+        ];
+        let flags = values.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?]));
+        flags.flatten().chain(self.tls.arguments()).collect()
+    }
+
+    /// `vedette WORDS...` as a line that can be pasted, and that reaches the same fleet.
+    pub(crate) fn command(&self, words: &[&str]) -> String {
+        let arguments = self.arguments();
+        shell_line(["vedette"].iter().chain(words).copied().chain(arguments.iter().map(String::as_str)))
+    }
+
+    /// Like `command`, but for this one sentinel.
+    pub(crate) fn command_at(&self, sentinel: &Address, words: &[&str]) -> String {
+        SentinelOptions { sentinel: vec![sentinel.clone()], ..self.clone() }.command(words)
     }
 
     fn load_defaults(&self) -> Result<Defaults, Failure> {
@@ -73,6 +98,7 @@ impl SentinelOptions {
             tls: self.tls.clone(),
             skipped_defaults: None,
             is_from_file: false,
+            options: Box::new(self.clone()),
         };
         match self.load_defaults()? {
             Defaults::Absent => {}
@@ -117,6 +143,21 @@ impl Target {
 
     pub(crate) fn advance(&mut self) {
         self.sentinels.rotate_left(1);
+    }
+
+    /// Reads the login and the TLS settings again, because `vedette rotate` changes them in `cli.yaml`.
+    pub(crate) fn reload_credentials(&mut self) {
+        if let Ok(target) = self.options.resolve() {
+            *self = Target { sentinels: std::mem::take(&mut self.sentinels), ..target };
+        }
+    }
+
+    /// Like `SentinelOptions::command`, but names the sentinel in use if the given ones were left for another.
+    pub(crate) fn command(&self, words: &[&str]) -> String {
+        match self.options.resolve() {
+            Ok(given) if given.sentinels.contains(self.current()) => self.options.command(words),
+            _ => self.options.command_at(self.current(), words),
+        }
     }
 
     /// Replaces the list from `cli.yaml` with the current members. A list that reaches them under other addresses, as

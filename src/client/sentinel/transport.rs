@@ -36,6 +36,20 @@ pub(crate) struct TlsOptions {
 }
 
 impl TlsOptions {
+    /// The flags that give these options.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+        let values = [
+            ("--cacert", path(&self.cacert)),
+            ("--cert", path(&self.cert)),
+            ("--key", path(&self.key)),
+            ("--sni", self.sni.clone()),
+            ("--tls-verify-name", self.tls_verify_name.map(|mode| mode.name().to_owned())),
+        ];
+        let flags = values.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?]));
+        self.tls.then(|| "--tls".to_owned()).into_iter().chain(flags.flatten()).collect()
+    }
+
     /// Takes the options that flags and variables leave open from `cli.yaml`.
     pub(super) fn fill_from(&mut self, file: &CliConfig) -> Result<(), Failure> {
         // If the variable is set, clap has already applied it, and `VEDETTE_TLS=0` must win over the file.

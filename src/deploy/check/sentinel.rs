@@ -82,7 +82,9 @@ pub(super) fn check(input: &Input<'_>, report: &mut Report, logins: &mut Logins)
         }
     );
     files::check_dir(report, input.unit, "dir", &config.dir, true);
-    for warning in secret_warnings::of_sentinel(&config) {
+    for warning in
+        secret_warnings::of_sentinel(&config).into_iter().chain(validate::ineffective_keys(&config))
+    {
         report.warning(&warning.key, warning.message);
     }
     check_own_files(input.unit, &mut config, report);

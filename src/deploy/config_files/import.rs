@@ -6,6 +6,7 @@ use crate::base::config::ConfigError;
 use crate::base::config::limits::FILE_BYTES_MAX;
 use crate::base::config::sentinel_conf::{self, Import};
 use crate::base::stdx::byte_text;
+use crate::base::stdx::text::shell_word;
 use crate::client::{Failure, print_result};
 use crate::io::disk::text_file;
 use std::io::{Read, Write};
@@ -79,7 +80,11 @@ pub(crate) fn run(
     print_result(
         json,
         &result,
-        format!("{}: written; check it with: vedette check {}\n", out.display(), out.display()),
+        format!(
+            "{}: written; check it with: vedette check {}\n",
+            out.display(),
+            shell_word(&out.to_string_lossy())
+        ),
     )
 }
 

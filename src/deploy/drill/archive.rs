@@ -47,7 +47,7 @@ pub(crate) struct Args {
     #[arg(value_name = "URL", value_parser = LocationParser)]
     url: Location,
     /// The group or cluster, if the archive has several
-    #[arg(long)]
+    #[arg(long, visible_alias = "archive-name")]
     name: Option<String>,
     #[arg(long, value_name = "MOMENT", help = AT_HELP)]
     at: Option<At>,

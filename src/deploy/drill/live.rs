@@ -2,12 +2,15 @@
 //! scorecard is ready.
 
 use super::DrillOptions;
-use super::sentinels::Sentinels;
 use crate::base::model::drill::{Scenario, Scorecard};
+use crate::base::model::event::{Event, EventKind};
 use crate::base::model::message::Message;
 use crate::base::model::status::Status;
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
+use crate::client::dataset::groups_named;
+use crate::client::fleet::FleetClient;
+use crate::client::interrupt::Interrupt;
 use crate::client::output::events::{self, EventCursor};
 use crate::client::progress;
 use crate::client::sentinel::client::Client;
@@ -23,41 +26,39 @@ const DRILL_TIMEOUT: Duration = Duration::from_secs(16 * 60);
 const NO_REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 const BEGINS_WITHIN: Duration = Duration::from_secs(10);
 
-pub(super) fn run(options: &DrillOptions, scenarios: &[Scenario]) -> Result<Vec<Scorecard>, Failure> {
-    let mut sentinels = Sentinels::open(&options.to)?;
+pub(super) fn run(
+    options: &DrillOptions,
+    scenarios: &[Scenario],
+    name: Option<&str>,
+) -> Result<Vec<Scorecard>, Failure> {
+    let mut sentinels = FleetClient::open(&options.to, None, Interrupt::default())?;
     let status = sentinels.status()?;
-    let group = group(options, &status)?;
+    let group = group(&status, name)?;
     let mut cards = Vec::new();
     for scenario in scenarios {
         // Do a dry run first, so that the user is not asked to confirm a drill that would be refused.
         start(&mut sentinels, options, &group, *scenario, true)?;
-        if !options.yes {
+        if !options.live_only.yes {
             confirm(options, &status, &group, *scenario)?;
         }
         let before = sentinels.status()?;
         start(&mut sentinels, options, &group, *scenario, false)?;
-        cards.push(follow(&mut sentinels, &group, *scenario, &before)?);
+        cards.push(follow(&mut sentinels, options, &group, *scenario, &before)?);
     }
     Ok(cards)
 }
 
-/// The group given with `--group`, or the only group.
-fn group(options: &DrillOptions, status: &Status) -> Result<String, Failure> {
-    let known: Vec<&str> = status.groups.iter().map(|group| group.name.as_str()).collect();
-    match (&options.group, known.as_slice()) {
-        (Some(name), known) if known.contains(&name.as_str()) => Ok(name.clone()),
-        (None, [only]) => Ok((*only).to_owned()),
-        (None, _) => {
-            Err(Failure::usage(format!("name the group with --group; one of: {}", known.join(", "))))
-        }
-        (Some(name), _) => {
-            Err(Failure::usage(format!("no group is named '{name}'; one of: {}", known.join(", "))))
-        }
+/// The named group or shard, or the only one.
+fn group(status: &Status, name: Option<&str>) -> Result<String, Failure> {
+    let names = Vec::from_iter(groups_named(status, name)?.into_iter().map(|group| group.name.as_str()));
+    match names.as_slice() {
+        [only] => Ok((*only).to_owned()),
+        _ => Err(Failure::usage(format!("a drill runs on one shard; name one of: {}", names.join(", ")))),
     }
 }
 
 fn start(
-    sentinels: &mut Sentinels,
+    sentinels: &mut FleetClient,
     options: &DrillOptions,
     group: &str,
     scenario: Scenario,
@@ -68,10 +69,10 @@ fn start(
     if let Some(slo) = options.report.slo_gap_ms {
         args.extend(["SLO-GAP-MS".to_owned(), slo.to_string()]);
     }
-    if let Some(seconds) = options.cool_down {
+    if let Some(seconds) = options.live_only.cool_down {
         args.extend(["COOL-DOWN-SECONDS".to_owned(), seconds.to_string()]);
     }
-    if options.stay {
+    if options.live_only.stay {
         args.push("STAY".to_owned());
     }
     if dry_run {
@@ -117,24 +118,39 @@ fn confirm(options: &DrillOptions, status: &Status, group: &str, scenario: Scena
     }
 }
 
-/// Prints the group's events until the scorecard is ready. The drill is in the Raft log, so if the sentinel
+/// The progress line of an event, if it is one of the main steps.
+fn summary(event: &Event) -> Option<String> {
+    let text = match (event.kind, &event.instance) {
+        (EventKind::SwitchMaster, Some(master)) => format!("{master} is the master now"),
+        (EventKind::DrillStart, _) => format!("the drill on {} has begun", event.group),
+        (kind, _) if kind == EventKind::ODown || kind.ends_attempt() => {
+            kind.short_summary().unwrap_or(kind.row().summary).to_owned()
+        }
+        _ => return None,
+    };
+    Some(format!("{}  {text}", events::clock(event.at_ms)))
+}
+
+/// Prints the drill's progress until the scorecard is ready. The drill is in the Raft log, so if the sentinel
 /// dies, any other one can continue to report it.
 fn follow(
-    sentinels: &mut Sentinels,
+    sentinels: &mut FleetClient,
+    options: &DrillOptions,
     group: &str,
     scenario: Scenario,
     before: &Status,
 ) -> Result<Scorecard, Failure> {
+    let list_command = options.to.command(&["drill", "list"]);
     let mut cursor = EventCursor::from_now(before);
     let last = before.drills.results.last().map_or(0, |result| result.id);
     let began = Instant::now();
     let mut last_reply = began;
     let mut drill_id: Option<u64> = None;
     while began.elapsed() < DRILL_TIMEOUT {
-        match sentinels.status() {
+        match sentinels.status_once() {
             Err(failure) if last_reply.elapsed() > NO_REPLY_TIMEOUT => {
                 return Err(Failure::new(format!(
-                    "no sentinel has answered for {} s ({}); for the drill's result, run: vedette drill --list",
+                    "no sentinel has answered for {} s ({}); for the drill's result, run: {list_command}",
                     NO_REPLY_TIMEOUT.as_secs(),
                     failure.message
                 )));
@@ -143,7 +159,11 @@ fn follow(
             Ok(status) => {
                 last_reply = Instant::now();
                 for event in cursor.take_new(&status).into_iter().filter(|event| event.group == group) {
-                    progress::note(&events::line(event));
+                    let line =
+                        if options.live_only.verbose { Some(events::line(event)) } else { summary(event) };
+                    if let Some(line) = line {
+                        progress::note(&line);
+                    }
                 }
                 let drills = &status.drills;
                 let running = drills.running.iter().map(|run| (run.id, &run.group, run.scenario, &run.name));
@@ -163,15 +183,17 @@ fn follow(
             }
         }
         if drill_id.is_none() && last_reply.duration_since(began) > BEGINS_WITHIN {
-            return Err(Failure::new("the drill was committed but did not start; see: vedette drill --list"));
+            return Err(Failure::new(format!(
+                "the drill was committed but did not start; see: {list_command}"
+            )));
         }
         std::thread::sleep(POLL);
     }
-    Err(Failure::new("the drill did not end in time; see: vedette drill --list"))
+    Err(Failure::new(format!("the drill did not end in time; see: {list_command}")))
 }
 
 /// Returns `None` if this sentinel lacks the scorecard or is unreachable. The next call tries another one.
-fn report(sentinels: &mut Sentinels, id: u64) -> Result<Option<Scorecard>, Failure> {
+fn report(sentinels: &mut FleetClient, id: u64) -> Result<Option<Scorecard>, Failure> {
     let reply = sentinels.call(&["SENTINEL", "DRILL", "REPORT", &id.to_string()]);
     let Some(card) = reply.ok().and_then(|reply| reply.as_bytes().map(<[u8]>::to_vec)) else {
         return Ok(None);
@@ -181,7 +203,7 @@ fn report(sentinels: &mut Sentinels, id: u64) -> Result<Option<Scorecard>, Failu
         .map_err(|error| Failure::new(format!("the scorecard of drill {id} cannot be read: {error}")))
 }
 
-/// `vedette drill --list`.
+/// `vedette drill list`.
 pub(super) fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
     let drills = Client::connect(to)?.status()?.drills;
     if json {

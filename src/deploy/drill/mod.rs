@@ -11,11 +11,12 @@ mod live;
 mod progress;
 mod proxy;
 mod report;
-mod sentinels;
 
 use super::durability::DurabilityOptions;
 use crate::base::model::drill::{SCENARIOS, Scenario};
-use crate::client::{Failure, SentinelOptions};
+use crate::client::flags::{Flag, GivenFlags};
+use crate::client::progress::note;
+use crate::client::{Failure, SentinelOptions, duration};
 use crate::ops::drill::run::{DrillOutcome, MoveSide};
 use crate::ops::drill::scoring::exit_status;
 pub(super) use report::ReportOptions;
@@ -24,40 +25,104 @@ use std::path::PathBuf;
 /// The default size of a temporary cluster: the two sides of a move, and a shard that takes no part.
 pub(crate) const SHARDS: u8 = 3;
 
+const USAGE: &str = "vedette drill [OPTIONS] <SCENARIO>...
+       vedette drill [OPTIONS] <SCENARIO>... [NAME] --live
+       vedette drill list [OPTIONS]";
+
 /// Options of `vedette drill`.
 #[derive(clap::Args, Clone, Debug)]
-#[command(after_help = scenario_help())]
+#[command(override_usage = USAGE, after_help = scenario_help())]
 pub(crate) struct DrillOptions {
-    /// Scenarios to run, in order
-    #[arg(value_name = "SCENARIO", value_parser = scenario, required_unless_present_any = ["all", "list"])]
-    scenarios: Vec<Scenario>,
+    #[command(flatten)]
+    given: GivenFlags,
+    /// Scenarios to run, in order. With --live, NAME follows them: the group, optional if the fleet has only one
+    // clap allows no optional positional after a list, so `task` separates the name.
+    #[arg(value_name = "SCENARIO", required_unless_present_any = ["all", "list"])]
+    words: Vec<String>,
     /// Run every scenario, each on its own fleet
-    #[arg(long, conflicts_with_all = ["scenarios", "live"])]
+    #[arg(long, conflicts_with_all = ["words", "live"])]
     all: bool,
     /// Run on the live fleet of --sentinel instead of a temporary one (planned, hang, kill)
-    #[arg(long, conflicts_with_all = ["durability", "when_degraded", "proxy"])]
+    #[arg(long)]
     live: bool,
-    /// List past and scheduled drills of the fleet of --sentinel
-    #[arg(long, conflicts_with_all = ["scenarios", "all", "live"])]
+    /// The action `list`. List past and scheduled drills of the fleet of --sentinel
+    #[arg(long, conflicts_with_all = ["words", "all", "live"])]
     list: bool,
     #[command(flatten)]
     to: SentinelOptions,
-    /// With --live: the group to run the drill on
-    #[arg(long, value_name = "NAME", requires = "live")]
-    group: Option<String>,
-    /// Do not ask for the group's name before a live drill
-    #[arg(long, requires = "live")]
-    yes: bool,
-    /// With --live: minimum time since the last failover and the last drill
-    #[arg(long, value_name = "SECONDS", requires = "live")]
-    cool_down: Option<u64>,
-    /// With --live: keep the new master instead of switching back to the old one
-    #[arg(long, requires = "live")]
-    stay: bool,
+    #[command(flatten)]
+    live_only: LiveOptions,
     #[command(flatten)]
     fleet: FleetOptions,
     #[command(flatten)]
     report: ReportOptions,
+}
+
+#[derive(clap::Args, Clone, Debug)]
+struct LiveOptions {
+    /// With --live: the same as NAME, and the way to name a group that is named like a scenario
+    #[arg(long, value_name = "NAME")]
+    group: Option<String>,
+    /// With --live: do not ask for the group's name
+    #[arg(long, short)]
+    yes: bool,
+    /// With --live: minimum time since the last failover and the last drill
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds(0..=u64::from(u32::MAX)))]
+    cool_down: Option<u64>,
+    /// With --live: keep the new master instead of switching back to the old one
+    #[arg(long)]
+    stay: bool,
+    /// With --live: print every raw event of the group during the drill
+    #[arg(long, short)]
+    verbose: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Task<'a> {
+    List,
+    Temporary(Vec<Scenario>),
+    Live { scenarios: Vec<Scenario>, name: Option<&'a str> },
+}
+
+impl DrillOptions {
+    /// Refuses the flags of another mode, because a drill that ignored them would test something else than intended.
+    fn task(&self) -> Result<Task<'_>, Failure> {
+        let (for_live, for_temporary) = (self.given.of::<LiveOptions>(), self.given.of::<FleetOptions>());
+        if self.list || (self.words == ["list"] && !self.live) {
+            let reports = self.given.of::<ReportOptions>().into_iter().filter(|flag| flag.name != "--json");
+            let unused = for_live.into_iter().chain(for_temporary).chain(reports);
+            refuse(unused, "does not apply to the list of drills; drop it")?;
+            return Ok(Task::List);
+        }
+        if !self.live {
+            let unused = self.given.of::<SentinelOptions>().into_iter().chain(for_live);
+            refuse(unused, "applies only to a live fleet; add --live, or drop it to use a temporary fleet")?;
+            return Ok(Task::Temporary(match self.all {
+                true => SCENARIOS.iter().map(|row| row.scenario).collect(),
+                false => parse_scenarios(&self.words, "; the name of a group needs --live")?,
+            }));
+        }
+        refuse(for_temporary, "applies only to a temporary fleet; drop it, or drop --live")?;
+        let (words, name) = match (self.words.as_slice(), self.live_only.group.as_deref()) {
+            ([words @ .., last], None) if !words.is_empty() && Scenario::parse(last).is_none() => {
+                (words, Some(last.as_str()))
+            }
+            unchanged => unchanged,
+        };
+        Ok(Task::Live { scenarios: parse_scenarios(words, "")?, name })
+    }
+}
+
+fn refuse(flags: impl IntoIterator<Item = Flag>, reason: &str) -> Result<(), Failure> {
+    flags.into_iter().next().map_or(Ok(()), |flag| Err(Failure::usage(format!("{} {reason}", flag.name))))
+}
+
+fn parse_scenarios(words: &[String], hint: &str) -> Result<Vec<Scenario>, Failure> {
+    let parse = |word: &String| {
+        scenario(word)
+            .map_err(|expected| Failure::usage(format!("'{word}' is not a scenario; {expected}{hint}")))
+    };
+    words.iter().map(parse).collect()
 }
 
 /// Options of the temporary fleet.
@@ -75,8 +140,8 @@ pub(crate) struct FleetOptions {
     /// Number of sentinels in the temporary fleet; must be odd
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = sentinels)]
     pub(crate) sentinels: u8,
-    /// Time without a reply after which a server of the temporary fleet is considered down
-    #[arg(long, default_value_t = 2000, value_name = "MILLISECONDS", value_parser = crate::client::duration::down_after())]
+    /// Time without a reply after which a server of the temporary fleet is considered down; a plain number is milliseconds
+    #[arg(long, default_value_t = 2000, value_name = "DURATION", value_parser = duration::down_after())]
     pub(crate) down_after: u64,
     #[command(flatten)]
     pub(crate) durability: DurabilityOptions,
@@ -126,22 +191,21 @@ fn scenario_help() -> String {
 }
 
 pub(crate) fn run(options: &DrillOptions) -> Result<(), Failure> {
-    if options.list {
-        return live::list(&options.to, options.report.json);
-    }
-    let scenarios = if options.all {
-        SCENARIOS.iter().map(|row| row.scenario).collect()
-    } else {
-        options.scenarios.clone()
-    };
+    let task = options.task()?;
     // Fail on an unwritable report file now, not after minutes of drills.
     options.report.check()?;
-    let cards = if options.live {
-        live::run(options, &scenarios).map_err(could_not_run)?.into_iter().map(DrillOutcome::from).collect()
-    } else {
-        run_on_temporary_fleet(&options.fleet, &options.report, &scenarios)?
+    let outcomes = match task {
+        Task::List => return live::list(&options.to, options.report.json),
+        Task::Live { scenarios, name } => {
+            let cards = live::run(options, &scenarios, name).map_err(could_not_run)?;
+            cards.into_iter().map(DrillOutcome::from).collect()
+        }
+        Task::Temporary(scenarios) => {
+            note("This drill runs on a temporary fleet. To test a running fleet, add --live.");
+            run_on_temporary_fleet(&options.fleet, &options.report, &scenarios)?
+        }
     };
-    conclude(&options.report, &cards)
+    conclude(&options.report, &outcomes)
 }
 
 /// `vedette up --drill`: runs one drill on the fleet that the options of `up` describe.
@@ -176,4 +240,52 @@ fn conclude(report: &ReportOptions, outcomes: &[DrillOutcome]) -> Result<(), Fai
 /// No drill was scored, so the exit status is 2 regardless of the cause.
 fn could_not_run(failure: Failure) -> Failure {
     Failure { status: 2, ..failure }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::flags::parse;
+
+    fn options(line: &str) -> DrillOptions {
+        parse(line).unwrap()
+    }
+
+    #[test]
+    fn the_name_follows_the_scenarios_and_list_is_a_word() {
+        let live = |name| Task::Live { scenarios: vec![Scenario::Planned], name };
+        for (line, expected) in [
+            ("list --json -s 127.0.0.1:1", Task::List),
+            ("--list", Task::List),
+            ("planned kill", Task::Temporary(vec![Scenario::Planned, Scenario::Kill])),
+            ("planned --live", live(None)),
+            ("planned m --live -y", live(Some("m"))),
+            ("planned --live --group kill", live(Some("kill"))),
+        ] {
+            assert_eq!(options(line).task().unwrap(), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn flags_of_another_mode_are_refused() {
+        for (line, expected) in [
+            ("planned -s 127.0.0.1:1", "--sentinel applies only to a live fleet; add --live"),
+            ("--all --stay", "--stay applies only to a live fleet"),
+            ("planned m", "the name of a group needs --live"),
+            ("planned --live --replicas 2", "--replicas applies only to a temporary fleet"),
+            ("planned --live --durability sync", "--durability applies only to a temporary fleet"),
+            ("planned m --live --group n", "'m' is not a scenario"),
+            ("list --html x", "--html does not apply"),
+        ] {
+            let failure = options(line).task().unwrap_err();
+            assert!(failure.status == 2 && failure.message.contains(expected), "{line}: {failure:?}");
+        }
+    }
+
+    #[test]
+    fn durations_take_units() {
+        let given = options("kill --cool-down 1m --down-after 3s --slo-gap-ms 500");
+        assert_eq!(given.live_only.cool_down, Some(60));
+        assert_eq!((given.fleet.down_after, given.report.slo_gap_ms), (3000, Some(500)));
+    }
 }

@@ -1,15 +1,15 @@
 //! Writes scorecards to the terminal, and as JSON, JUnit XML or HTML.
 
 use crate::base::model::drill::Scorecard;
-use crate::client::{Failure, print};
+use crate::client::{Failure, duration, print};
 use crate::ops::drill::run::DrillOutcome;
 use crate::ops::drill::scoring::{html, junit, text};
 use std::path::{Path, PathBuf};
 
 #[derive(clap::Args, Clone, Debug, Default)]
 pub(crate) struct ReportOptions {
-    /// The longest acceptable time without an acknowledged write
-    #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(1..=600_000))]
+    /// The longest acceptable time without an acknowledged write; a plain number is milliseconds
+    #[arg(long, value_name = "DURATION", value_parser = duration::millis(1..=600_000))]
     pub(crate) slo_gap_ms: Option<u64>,
     /// Print the scorecards as JSON; progress goes to stderr
     #[arg(long)]
@@ -37,8 +37,8 @@ impl ReportOptions {
                 serde_json::to_string_pretty(outcomes).map_err(|error| Failure::new(error.to_string()))?;
             return print(text + "\n");
         }
-        for card in cards {
-            print(format!("\n{}", text::card(card)))?;
+        for outcome in outcomes {
+            print(format!("\n{}", text::card_with_proxy(&outcome.card, outcome.proxy.as_ref())))?;
         }
         if cards.len() > 1 {
             print(format!("\n{}", text::table(cards)))?;

@@ -47,7 +47,7 @@ impl Fleet {
         let session =
             FleetClient::open(&to, None, Interrupt::default()).map_err(|failure| source.explain(failure))?;
         let servers = ServerAccessOptions::default().load(&to)?;
-        Ok(Fleet { session, servers, timeout: Duration::from_secs(options.timeout.into()) })
+        Ok(Fleet { session, servers, timeout: Duration::from_secs(options.timeout) })
     }
 
     pub(super) fn server(&self, address: &Address) -> Connection {

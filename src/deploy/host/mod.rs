@@ -15,8 +15,9 @@ mod voters;
 
 use super::init::DEFAULT_DIR;
 use super::init::host::Host;
-use crate::client::Failure;
-use std::path::PathBuf;
+use crate::base::stdx::text::{shell_line, shell_word};
+use crate::client::{Failure, duration};
+use std::path::{Path, PathBuf};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct HostOptions {
@@ -28,9 +29,9 @@ pub(crate) struct HostOptions {
     /// This machine's installed files, which have the current settings and secrets; if it is no host, DIR is used
     #[arg(long, global = true, default_value = source::INSTALLED, value_name = "DIR")]
     config_dir: PathBuf,
-    /// Seconds to wait for each step; a running sync does not count
-    #[arg(long, global = true, default_value_t = 120, value_name = "SECONDS")]
-    timeout: u32,
+    /// Time to wait for each step; a running sync does not count
+    #[arg(long, global = true, default_value_t = 120, value_name = "DURATION", value_parser = duration::seconds(0..=u64::MAX))]
+    timeout: u64,
     /// Print the result as JSON
     #[arg(long, global = true)]
     json: bool,
@@ -71,6 +72,21 @@ enum Action {
     /// Internal: the changes that a new host's install script makes to the fleet.
     #[command(hide = true)]
     Join(join::JoinOptions),
+}
+
+impl HostOptions {
+    /// `vedette host WORDS...` as a line that can be pasted, and that uses the same folders.
+    fn command(&self, words: &[&str]) -> String {
+        let mut line = shell_line(["vedette", "host"].iter().chain(words));
+        for (flag, path, default) in
+            [("--dir", &self.dir, DEFAULT_DIR), ("--config-dir", &self.config_dir, source::INSTALLED)]
+        {
+            if path != Path::new(default) {
+                line.push_str(&format!(" {flag} {}", shell_word(&path.to_string_lossy())));
+            }
+        }
+        line
+    }
 }
 
 pub(crate) fn run(options: &HostOptions) -> Result<(), Failure> {

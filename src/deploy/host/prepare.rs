@@ -78,7 +78,8 @@ impl<'a> Preparation<'a> {
             return Ok(());
         }
         Err(Failure::usage(format!(
-            "{host} is already a host of the fleet; to rebuild it, run: vedette host replace {host}"
+            "{host} is already a host of the fleet; to rebuild it, run: {}",
+            self.options.command(&["replace", host.as_str()])
         )))
     }
 

@@ -4,6 +4,7 @@
 use crate::base::config::cli::CliConfig;
 use crate::base::config::limits::FILE_BYTES_MAX;
 use crate::base::model::NodeId;
+use crate::base::stdx::text::shell_word;
 use crate::client::Failure;
 use crate::deploy::init::authority;
 use crate::deploy::init::host::Host;
@@ -107,7 +108,7 @@ impl Source {
     pub(super) fn invalid(&self, name: &str) -> Failure {
         Failure::usage(format!(
             "{name} is invalid; see the errors with: vedette check {}",
-            self.path(name).display()
+            shell_word(&self.path(name).to_string_lossy())
         ))
     }
 

@@ -12,7 +12,7 @@ const HIDDEN_DIRECTORIES: [&str; 6] = ["/dev", "/home", "/root", "/run/user", "/
 
 #[derive(clap::Args, Debug)]
 pub(in crate::deploy) struct ArchiveOptions {
-    /// Run an archiver on every host, which stores all writes at s3://BUCKET/PREFIX or file:///PATH
+    /// Run an archiver on every host, which stores all writes at s3://BUCKET/PREFIX, file:///PATH or /PATH
     #[arg(long, value_name = "URL")]
     archive: Option<String>,
     /// File with the object store's variables, such as AWS_ACCESS_KEY_ID=..., one per line
@@ -38,6 +38,7 @@ impl ArchiveOptions {
     /// Errors do not repeat a value, which may contain a secret by mistake.
     pub(in crate::deploy) fn layout(&self) -> Result<Option<ArchiveLayout>, Failure> {
         let Some(url) = &self.archive else { return Ok(None) };
+        let url = if url.starts_with('/') { format!("file://{url}") } else { url.clone() };
         let url = url.trim_end_matches('/');
         let directory = directory_of(url).map_err(|why| Failure::usage(format!("--archive: {why}")))?;
         let mut recipients = Recipients::default();
@@ -69,7 +70,7 @@ fn directory_of(url: &str) -> Result<Option<String>, String> {
     let path = url.strip_prefix("s3://").or(url.strip_prefix("file:///"));
     if !path.is_some_and(|path| path.split('/').all(is_plain)) {
         return Err(
-            "expected s3://BUCKET/PREFIX or file:///PATH, with letters, digits, '.', '_', '-' and '='"
+            "expected s3://BUCKET/PREFIX, file:///PATH or /PATH, with letters, digits, '.', '_', '-' and '='"
                 .to_owned(),
         );
     }

@@ -4,7 +4,7 @@ use super::DEFAULT_DIR;
 use super::authority::{self, Authority};
 use super::folder::Folder;
 use super::host::{self, Host};
-use crate::client::{Failure, print, print_json};
+use crate::client::{Failure, duration, print, print_json};
 use crate::io::net::tls::alt_names;
 use serde_json::json;
 use std::io::Write;
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// The longest validity that Apple's systems accept from a private CA. Their browsers open the status page.
 const DEFAULT_DAYS: u32 = 824;
-const DAYS_MAX: i64 = 3650;
+const DAYS_MAX: u32 = 3650;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct CertsOptions {
@@ -34,8 +34,8 @@ pub(crate) struct CertsOptions {
 
 #[derive(clap::Args, Debug)]
 pub(in crate::deploy) struct CertificateOptions {
-    /// Days until the host certificates expire [default: 824]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=DAYS_MAX))]
+    /// Time until the host certificates expire; a plain number is days [default: 824]
+    #[arg(long, value_name = "DURATION", value_parser = parse_days)]
     days: Option<u32>,
     /// A further name or IP address for the certificate of HOST, or of every host; may be repeated
     #[arg(long, value_name = "[HOST=]NAME", value_parser = parse_alt_name)]
@@ -47,6 +47,14 @@ struct AltName {
     /// `None` means every host.
     host: Option<Host>,
     name: Host,
+}
+
+fn parse_days(text: &str) -> Result<u32, String> {
+    let unit = if text.ends_with(char::is_alphabetic) { "" } else { "d" };
+    duration::parse(&format!("{text}{unit}"))
+        .and_then(|time| u32::try_from(time.as_secs().div_ceil(86_400)).ok())
+        .filter(|days| (1..=DAYS_MAX).contains(days))
+        .ok_or_else(|| format!("expected a duration from 1d to {DAYS_MAX}d"))
 }
 
 fn parse_alt_name(text: &str) -> Result<AltName, &'static str> {

@@ -46,7 +46,7 @@ pub(crate) struct InitOptions {
     /// Create a CA and certificates, and accept only TLS connections
     #[arg(long)]
     tls: bool,
-    /// Run a transparent proxy on every host, which hides failovers and shards from its clients
+    /// Run a proxy in transparent mode on port 6378 of every host, which hides failovers and shards from its clients
     #[arg(long)]
     proxy: bool,
     /// Name of the group or cluster [default: mymaster, or mycluster with --shards]

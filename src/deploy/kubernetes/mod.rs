@@ -13,7 +13,7 @@ mod tls_step;
 use crate::archive::io::store::Location;
 use crate::base::model::Address;
 use crate::client::data::access::ServerAccessOptions;
-use crate::client::{Failure, SentinelOptions};
+use crate::client::{Failure, SentinelOptions, duration};
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -69,7 +69,7 @@ struct Logins {
 struct PreStop {
     #[arg(long, env = "POD_ADDRESS")]
     address: Address,
-    #[arg(long, value_name = "SECONDS", value_parser = |text: &str| text.parse().map(Duration::from_secs))]
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| duration::parse(text).ok_or("expected a duration such as 30s"))]
     timeout: Duration,
     #[command(flatten)]
     logins: Logins,

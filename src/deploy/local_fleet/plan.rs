@@ -161,7 +161,16 @@ impl Plan {
         spec: FleetSpec,
         is_free: impl Fn(u16) -> bool,
     ) -> Result<(Self, Vec<String>), Failure> {
-        let mut taken = Vec::new();
+        Self::choose_around(spec, None, is_free)
+    }
+
+    /// Like [`Self::choose`], but the servers' ports skip `reserved`.
+    pub(in crate::deploy) fn choose_around(
+        spec: FleetSpec,
+        reserved: Option<u16>,
+        is_free: impl Fn(u16) -> bool,
+    ) -> Result<(Self, Vec<String>), Failure> {
+        let mut taken = Vec::from_iter(reserved);
         let mut moved = Vec::new();
         let mut pick = |what: String, wanted: u32| -> Result<u16, Failure> {
             let found = (wanted..=u32::from(u16::MAX))
@@ -180,8 +189,10 @@ impl Plan {
         };
         let base = u32::from(spec.port_base);
         let mut data = Vec::new();
-        for index in 0..(spec.replicas + 1) * spec.cluster.map_or(1, ClusterSpec::groups) {
-            data.push(pick(format!("server {}", index + 1), base + index as u32)?);
+        let servers = (spec.replicas + 1) * spec.cluster.map_or(1, ClusterSpec::groups);
+        let ports = (base..).filter(|port| Some(*port) != reserved.map(u32::from));
+        for (index, wanted) in ports.take(servers).enumerate() {
+            data.push(pick(format!("server {}", index + 1), wanted)?);
         }
         let mut sentinels = Vec::new();
         for index in 0..spec.sentinels {
@@ -432,6 +443,14 @@ mod tests {
         assert_eq!(plan.data, [6380, 6381, 6382]);
         assert_eq!(plan.sentinels[0].http, 26381);
         assert!(moved[0].contains("6379 is taken, so server 1 listens on 6380"), "{moved:?}");
+    }
+
+    #[test]
+    fn servers_skip_the_port_of_the_proxy() {
+        let spec = FleetSpec { cluster: Some(ClusterSpec { shards: 5, spare_shards: 0 }), ..SPEC };
+        let (plan, moved) = Plan::choose_around(spec, Some(6390), |_| true).unwrap();
+        assert_eq!(plan.data[10..], [6389, 6391, 6392, 6393, 6394]);
+        assert!(moved.is_empty(), "{moved:?}");
     }
 
     #[test]

@@ -17,9 +17,13 @@ const FAILOVER_SECONDS: u64 = 30;
 const WAIT_SECONDS_MAX: u64 = 3600;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
+pub(in crate::deploy) fn usual_port(port_base: u16) -> u16 {
+    port_base.saturating_add(PORT_OFFSET)
+}
+
 /// Gives the plan a proxy. Returns a message if its usual port is in use.
 pub(crate) fn add(plan: &mut Plan, port_base: u16) -> Result<Option<String>, Failure> {
-    let wanted = port_base.saturating_add(PORT_OFFSET);
+    let wanted = usual_port(port_base);
     let is_usable = |port: &u16| plan.ports().all(|used| used != *port) && plan::is_free(*port);
     let port = (wanted..=u16::MAX).find(is_usable).ok_or_else(|| {
         Failure::usage(format!("no free port at or above {wanted} for the proxy; use a lower --port-base"))

@@ -159,6 +159,7 @@ pub(super) fn renew(context: &Context, dir: &Path) -> Result<Outcome, Failure> {
 
 pub(super) fn replace_ca(context: &Context, step: &CaStep) -> Result<Outcome, Failure> {
     let installed = Pems::installed(context)?;
+    let command = |step: &str, dir: &Path| context.command(&["ca", step, &dir.to_string_lossy()]);
     match step {
         CaStep::Add { dir } => {
             let new = Pems::for_this_host(context, dir)?;
@@ -167,11 +168,11 @@ pub(super) fn replace_ca(context: &Context, step: &CaStep) -> Result<Outcome, Fa
             }
             Ok(Outcome::new(
                 "This host now trusts the old and the new CA.",
-                "After this step on every host and in every application: sudo vedette rotate ca use DIR",
+                format!("After this step on every host and in every application: {}", command("use", dir)),
             ))
         }
         CaStep::Use { dir } => Ok(Outcome {
-            next: "After this step on every host: sudo vedette rotate ca finish DIR".to_owned(),
+            next: format!("After this step on every host: {}", command("finish", dir)),
             ..renew(context, dir)?
         }),
         CaStep::Finish { dir } => {

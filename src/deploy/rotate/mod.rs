@@ -13,15 +13,16 @@ mod status;
 mod tls;
 
 use crate::client::data::access::ServerAccessOptions;
-use crate::client::{Failure, SentinelOptions, print, print_json};
+use crate::client::{Failure, SentinelOptions, duration, print, print_json};
 use fleet::{Daemon, Fleet, Kind};
 use host::Host;
 use scope::{Scope, Subject};
 use serde::Serialize;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+const CONFIG_DIR: &str = "/etc/vedette";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(clap::Args, Debug)]
@@ -29,11 +30,11 @@ pub(crate) struct RotateOptions {
     #[command(subcommand)]
     action: Action,
     /// Directory with this host's files, as `vedette init` installs them
-    #[arg(long, global = true, default_value = "/etc/vedette", value_name = "DIR")]
+    #[arg(long, global = true, default_value = CONFIG_DIR, value_name = "DIR")]
     config_dir: PathBuf,
-    /// Seconds to wait until the fleet is ready for the step
-    #[arg(long, global = true, default_value_t = 30, value_name = "SECONDS")]
-    timeout: u32,
+    /// Time to wait until the fleet is ready for the step
+    #[arg(long, global = true, default_value_t = 30, value_name = "DURATION", value_parser = duration::seconds(0..=u64::MAX))]
+    timeout: u64,
     /// Take the step without checking the fleet, for example while a host is down
     #[arg(long, global = true)]
     force: bool,
@@ -50,7 +51,15 @@ pub(crate) struct RotateOptions {
 #[derive(clap::Subcommand, Debug)]
 enum Action {
     /// Show each daemon's passwords and transports, and the clients that still use the old ones
-    Status(ServerAccessOptions),
+    Status {
+        #[command(flatten)]
+        servers: ServerAccessOptions,
+        // These two replace the global flags, which have no effect here, to keep them out of the help.
+        #[arg(id = "force", long = "force", hide = true)]
+        _force: bool,
+        #[arg(id = "drop_name", long = "drop-name", hide = true, value_delimiter = ',', value_name = "NAME")]
+        _drop_name: Vec<String>,
+    },
     /// Change the password of the data servers
     #[command(subcommand)]
     DataPassword(passwords::Step),
@@ -79,6 +88,8 @@ struct Context {
     timeout: Option<Duration>,
     /// Names that a new certificate may lack.
     dropped_names: Vec<String>,
+    config_dir: PathBuf,
+    to: SentinelOptions,
 }
 
 #[derive(Serialize)]
@@ -96,6 +107,17 @@ impl Outcome {
 }
 
 impl Context {
+    /// `sudo vedette rotate WORDS...` as a line that can be pasted, and that uses the same files and fleet.
+    fn command(&self, words: &[&str]) -> String {
+        let dir = self.config_dir.to_string_lossy();
+        let mut line = vec!["rotate"];
+        line.extend(words.iter().copied());
+        if self.config_dir != Path::new(CONFIG_DIR) {
+            line.extend(["--config-dir", &*dir]);
+        }
+        format!("sudo {}", self.to.command(&line))
+    }
+
     /// Waits until every daemon in the scope answers through `fleet` and `objection` finds nothing wrong with it.
     fn require(
         &self,
@@ -149,11 +171,13 @@ pub(crate) fn run(options: &RotateOptions) -> Result<(), Failure> {
             host,
             fleet: fleet(&ServerAccessOptions::default())?,
             dropped_names: options.drop_name.clone(),
-            timeout: (!options.force).then(|| Duration::from_secs(options.timeout.into())),
+            config_dir: options.config_dir.clone(),
+            to: options.to.clone(),
+            timeout: (!options.force).then(|| Duration::from_secs(options.timeout)),
         })
     };
     let outcome = match &options.action {
-        Action::Status(servers) => return status::run(&fleet(servers)?, options.json),
+        Action::Status { servers, .. } => return status::run(&fleet(servers)?, options.json),
         Action::DataPassword(step) => passwords::run(&context()?, Kind::Server, step)?,
         Action::SentinelPassword(step) => passwords::run(&context()?, Kind::Sentinel, step)?,
         Action::Tls(step) => tls::run(&context()?, step)?,
@@ -168,4 +192,24 @@ pub(crate) fn run(options: &RotateOptions) -> Result<(), Failure> {
         units => format!("This step needs a restart: sudo systemctl restart {}\n", units.join(" ")),
     };
     print(format!("{}\n{restart}{}\n", outcome.summary, outcome.next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Args;
+
+    #[test]
+    fn status_accepts_the_flags_of_the_steps_but_does_not_offer_them() {
+        let parse = |line: &str| {
+            RotateOptions::augment_args(clap::Command::new("rotate")).try_get_matches_from(line.split(' '))
+        };
+        let help = |line: &str| parse(line).unwrap_err().to_string();
+        for flag in ["--force", "--drop-name"] {
+            assert!(!help("rotate status --help").contains(flag), "{flag}");
+            assert!(help("rotate certificate --help").contains(flag), "{flag}");
+        }
+        assert!(parse("rotate status --force --drop-name a,b --timeout 2m").is_ok());
+        assert!(parse("rotate --force status").is_ok());
+    }
 }

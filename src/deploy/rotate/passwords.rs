@@ -132,7 +132,8 @@ impl Rotation<'_> {
     }
 
     fn command(&self, step: &str) -> String {
-        format!("sudo vedette rotate {}-password {step}", self.name)
+        let words = format!("{}-password {step}", self.name);
+        self.context.command(&Vec::from_iter(words.split(' ')))
     }
 }
 

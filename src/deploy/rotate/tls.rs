@@ -42,7 +42,7 @@ pub(super) fn run(context: &Context, step: &Step) -> Result<Outcome, Failure> {
             apply(context, fleet, step)?;
             (
                 "This host accepts TLS and plaintext.",
-                "After this step on every host: sudo vedette rotate tls use",
+                format!("After this step on every host: {}", context.command(&["tls", "use"])),
             )
         }
         Step::Use => {
@@ -54,14 +54,17 @@ pub(super) fn run(context: &Context, step: &Step) -> Result<Outcome, Failure> {
             apply(context, &over_tls, step)?;
             (
                 "This host connects with TLS, and accepts plaintext until the step `finish`.",
-                "After this step on every host and in every application: sudo vedette rotate tls finish",
+                format!(
+                    "After this step on every host and in every application: {}",
+                    context.command(&["tls", "finish"])
+                ),
             )
         }
         Step::Finish => {
             let over_tls = fleet.with_tls(Pems::installed(context)?.connector()?);
             context.require(fleet, "every daemon and client uses TLS", plaintext_use)?;
             apply(context, &over_tls, step)?;
-            ("This host accepts only TLS.", "After this step on every host, TLS is on.")
+            ("This host accepts only TLS.", "After this step on every host, TLS is on.".to_owned())
         }
     };
     let unit = |file: &String| Some(format!("vedette-{}", file.rsplit_once('.')?.0.replacen('-', "@", 1)));

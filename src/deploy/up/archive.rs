@@ -1,5 +1,6 @@
 //! The archiver of a local fleet.
 
+use crate::archive::io::store::Location;
 use crate::base::model::archive_status::ArchiveState;
 use crate::base::model::status::Status;
 use crate::client::Failure;
@@ -8,15 +9,17 @@ use std::path::Path;
 
 pub(in crate::deploy) const PROCESS: &str = "archiver";
 
-/// Creates the directory and returns its URL.
-pub(in crate::deploy) fn prepare(directory: &Path) -> Result<String, Failure> {
-    if directory.to_string_lossy().contains("://") {
-        return Err(Failure::usage(
-            "--archive takes a directory; for a URL, start `vedette archive run` yourself",
-        ));
-    }
+/// Returns the URL for a path or URL. Creates the directory of a local archive.
+pub(in crate::deploy) fn prepare(location: &Path) -> Result<String, Failure> {
+    let url = location.to_str().filter(|text| Location::is_url(text));
+    let parsed = url.map(str::parse::<Location>).transpose();
+    let directory = match parsed.map_err(|why| Failure::usage(format!("--archive: {why}")))? {
+        None => location.to_owned(),
+        Some(Location::Directory(directory)) => directory,
+        Some(bucket) => return Ok(bucket.to_string()),
+    };
     let path =
-        std::fs::create_dir_all(directory).and_then(|()| directory.canonicalize()).map_err(|error| {
+        std::fs::create_dir_all(&directory).and_then(|()| directory.canonicalize()).map_err(|error| {
             Failure::usage(format!("cannot use {} for --archive: {error}", directory.display()))
         })?;
     Ok(format!("file://{}", path.display()))
@@ -35,4 +38,18 @@ pub(in crate::deploy) fn node(plan: &Plan) -> Option<Node> {
 pub(in crate::deploy) fn is_ready(plan: &Plan, status: &Status) -> bool {
     plan.archive.is_none()
         || status.archives.iter().any(|archive| archive.state == ArchiveState::Ok && archive.age_ms.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_archive_is_a_path_or_a_url() {
+        let dir = tempfile::tempdir().unwrap();
+        let url = prepare(&dir.path().join("archive")).unwrap();
+        assert_eq!(prepare(Path::new(&url)).unwrap(), url);
+        assert_eq!(prepare(Path::new("s3://bucket/prefix")).unwrap(), "s3://bucket/prefix");
+        assert!(prepare(Path::new("ftp://host/path")).unwrap_err().message.contains("not supported"));
+    }
 }

@@ -4,6 +4,7 @@
 use super::{archive, cluster, durability};
 use crate::base::model::incident::Outcome;
 use crate::base::model::status::Status;
+use crate::base::stdx::text::shell_word;
 use crate::client::output::events::{self, EventCursor};
 use crate::client::output::render;
 use crate::client::output::screen::{self, ProcessLine, Screen, View};
@@ -249,7 +250,7 @@ impl FleetDisplay {
         let master = self.last_master.clone().unwrap_or_default();
         let page =
             plan.sentinels.first().map_or(String::new(), |ports| format!("http://127.0.0.1:{}/", ports.http));
-        self.view.title = format!("fleet in {}  {page}", dir.display());
+        self.view.title = format!("{page}  fleet in {}", dir.display());
         let durability =
             self.view.status.as_ref().map_or(String::new(), |status| durability::overview(plan, status));
         let archive = plan.archive.as_ref().map_or(String::new(), |url| format!("  archive      {url}\n"));
@@ -341,5 +342,5 @@ pub(in crate::deploy) fn first_sentinel_flag(processes: &[ProcessLine]) -> Strin
 
 /// The program name as the user typed it, since it may not be installed in `PATH`.
 pub(in crate::deploy) fn program() -> String {
-    std::env::args().next().unwrap_or_else(|| "vedette".to_owned())
+    shell_word(std::env::args().next().as_deref().unwrap_or("vedette"))
 }

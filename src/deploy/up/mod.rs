@@ -15,7 +15,7 @@ use crate::base::model::drill::Scenario;
 use crate::base::model::status::Status;
 use crate::base::model::{Address, problems};
 use crate::client::sentinel::client::Client;
-use crate::client::{Failure, print};
+use crate::client::{Failure, duration, print};
 use crate::deploy::local_fleet::plan::{ClusterSpec, FleetSpec, Node, Plan};
 use crate::deploy::local_fleet::supervisor::{ProcessEvent, Supervisor};
 use crate::io::process::shutdown::Shutdown;
@@ -56,23 +56,24 @@ pub(crate) struct UpOptions {
     /// Number of sentinels; must be odd
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = drill::sentinels)]
     sentinels: u8,
-    /// Time without a reply after which a server is considered down
-    #[arg(long, default_value_t = 2000, value_name = "MILLISECONDS", value_parser = crate::client::duration::down_after())]
+    /// Time without a reply after which a server is considered down; a plain number is milliseconds
+    #[arg(long, default_value_t = 2000, value_name = "DURATION", value_parser = duration::down_after())]
     down_after: u64,
     #[command(flatten)]
     durability: DurabilityOptions,
-    /// Archive all writes into this directory, for `vedette restore --at`; a fleet in --dir remembers it
-    #[arg(long, value_name = "DIR", conflicts_with = "drill")]
+    /// Archive all writes into a directory, file:///PATH or s3://BUCKET/PREFIX, for `vedette restore --at`; a
+    /// fleet in --dir remembers it
+    #[arg(long, value_name = "URL", conflicts_with = "drill")]
     archive: Option<PathBuf>,
-    /// Also start a transparent proxy, which hides failovers from its clients, on port 6390 (--port-base plus
-    /// 11); a fleet in --dir remembers it
+    /// Also start a proxy in transparent mode, which hides failovers from its clients, on port 6390
+    /// (--port-base plus 11) or the next free one; a fleet in --dir remembers it
     #[arg(long)]
     proxy: bool,
     /// Run this failover drill on the fleet, print its scorecard and stop (see vedette drill --help)
     #[arg(long, value_name = "SCENARIO", value_parser = drill::scenario)]
     drill: Option<Scenario>,
-    /// With --drill: the longest acceptable time without an acknowledged write
-    #[arg(long, value_name = "MILLISECONDS", requires = "drill")]
+    /// With --drill: the longest acceptable time without an acknowledged write; a plain number is milliseconds
+    #[arg(long, value_name = "DURATION", value_parser = duration::millis(0..=u64::MAX), requires = "drill")]
     slo_gap_ms: Option<u64>,
     /// For a cluster: print one line of JSON with its addresses when it is ready, and all else to stderr
     #[arg(long, conflicts_with = "drill")]
@@ -147,8 +148,8 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
     if options.json && plan.cluster.is_none() {
         return Err(Failure::usage("--json describes a cluster; start one with --shards N"));
     }
-    if let Some(directory) = &options.archive {
-        plan.archive = Some(archive::prepare(directory)?);
+    if let Some(location) = &options.archive {
+        plan.archive = Some(archive::prepare(location)?);
     }
     if options.proxy && plan.proxy.is_none() {
         let stored_base = plan.data.first().copied().filter(|_| is_restart);
@@ -235,7 +236,9 @@ async fn plan(options: &UpOptions, dir: &Path) -> Result<(Plan, Vec<String>), Fa
                 .shards
                 .map(|shards| ClusterSpec { shards, spare_shards: options.spare_shards.unwrap_or(0) }),
         };
-        return Plan::choose(spec, crate::deploy::local_fleet::plan::is_free);
+        let reserved =
+            options.proxy.then(|| crate::deploy::local_fleet::proxy::usual_port(options.port_base));
+        return Plan::choose_around(spec, reserved, crate::deploy::local_fleet::plan::is_free);
     };
     options.check_shards(&plan, dir)?;
     plan.durability = plan.durability.overridden_by(options.durability);

@@ -2,11 +2,13 @@
 //! it is renewed (`delivery::renewal`), so a lost resolve message cannot leave it firing for long.
 
 use super::AlertContext;
-use super::problems::Problem;
+use super::problems::{Problem, Problems};
 use super::render::{self, facts, fit, plain};
+use crate::base::config::webhook::Filter;
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::event_pairs::ProblemTransition;
 use crate::base::model::event_pairs::id::{ProblemId, Scope};
+use crate::base::model::problems::Severity;
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
 use serde_json::{Map, Value, json};
@@ -38,14 +40,14 @@ enum State {
 }
 
 pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
-    Ok(body_at(context, &BTreeSet::new(), |_| false, Wall(context.event.at_ms)))
+    Ok(body_at(context, &BTreeSet::new(), &Problems::default(), Wall(context.event.at_ms)))
 }
 
-/// `further_ends` are resolved in the same request. An alert that `stays_open` is not resolved.
+/// `further_ends` are resolved in the same request. An alert that another problem keeps open is not resolved.
 pub(super) fn body_at(
     context: &AlertContext<'_>,
     further_ends: &BTreeSet<ProblemId>,
-    stays_open: impl Fn(&ProblemId) -> bool,
+    problems: &Problems,
     now: Wall,
 ) -> Vec<u8> {
     let event = context.event;
@@ -61,31 +63,83 @@ pub(super) fn body_at(
             (event.kind, State::Firing { since_ms: event.at_ms, for_ms })
         }
     };
-    let mut alerts = vec![alert(&ProblemId::new(kind, event), state, event, context.cluster, now)];
+    let mut body = Body::new(problems, &context.target.filter, context.cluster, now);
+    body.add(&ProblemId::new(kind, event), state, event);
     let always: Vec<_> = event.kind.also_ends().iter().map(|kind| ProblemId::new(*kind, event)).collect();
     let ends = always.iter().chain(further_ends.iter().filter(|id| !always.contains(id)));
-    alerts.extend(ends.filter(|id| !stays_open(id)).map(|id| alert(id, ended, event, context.cluster, now)));
-    Value::Array(alerts).to_string().into_bytes()
+    for id in ends.filter(|id| !problems.keeps_open(id, &context.target.filter)) {
+        body.add(id, ended, event);
+    }
+    body.into_bytes()
 }
 
-pub(super) fn resolve_body(context: &AlertContext<'_>, id: &ProblemId, now: Wall) -> Vec<u8> {
-    let ended = State::Ended { since_ms: None, at_ms: now.as_millis() };
-    json!([alert(id, ended, context.event, context.cluster, now)]).to_string().into_bytes()
+pub(super) fn resolve_body(
+    context: &AlertContext<'_>,
+    id: &ProblemId,
+    problems: &Problems,
+    now: Wall,
+) -> Vec<u8> {
+    let mut body = Body::new(problems, &context.target.filter, context.cluster, now);
+    body.add(id, State::Ended { since_ms: None, at_ms: now.as_millis() }, context.event);
+    body.into_bytes()
 }
 
-pub(super) fn renewal(problems: &[(&ProblemId, &Problem)], cluster: &str, now: Wall) -> Vec<u8> {
-    let alerts = problems.iter().map(|(id, problem)| {
+pub(super) fn renewal(
+    due: &[(&ProblemId, &Problem)],
+    problems: &Problems,
+    filter: &Filter,
+    cluster: &str,
+    now: Wall,
+) -> Vec<u8> {
+    let mut body = Body::new(problems, filter, cluster, now);
+    for (id, problem) in due {
         let since_ms = problem.opened_by.at_ms;
         let state = match problem.ended_ms {
             None => State::Firing { since_ms, for_ms: LIFETIME_MS },
             Some(at_ms) => State::Ended { since_ms: Some(since_ms), at_ms },
         };
-        alert(id, state, &problem.opened_by, cluster, now)
-    });
-    Value::Array(alerts.collect()).to_string().into_bytes()
+        body.add(id, state, &problem.opened_by);
+    }
+    body.into_bytes()
 }
 
-fn alert(id: &ProblemId, state: State, event: &Event, cluster: &str, now: Wall) -> Value {
+/// The alerts of one request.
+struct Body<'a> {
+    problems: &'a Problems,
+    filter: &'a Filter,
+    cluster: &'a str,
+    now: Wall,
+    alerts: Vec<Value>,
+}
+
+impl<'a> Body<'a> {
+    fn new(problems: &'a Problems, filter: &'a Filter, cluster: &'a str, now: Wall) -> Self {
+        Body { problems, filter, cluster, now, alerts: Vec::new() }
+    }
+
+    /// The severity is a label, so a change of it makes another alert for Alertmanager. The alerts with the earlier
+    /// severities are ended, so that only one fires.
+    fn add(&mut self, id: &ProblemId, state: State, event: &Event) {
+        let mut severities = self.problems.recent_severities(id, self.filter, self.now);
+        let current = match state {
+            State::Firing { .. } => self.problems.open_severity(id, self.filter),
+            State::Ended { .. } => severities.last().copied(),
+        };
+        let current = current.unwrap_or_else(|| render::severity(id, event));
+        severities.remove(&current);
+        self.alerts.push(alert(id, current, state, event, self.cluster, self.now));
+        for earlier in severities {
+            let ended = State::Ended { since_ms: None, at_ms: self.now.as_millis() };
+            self.alerts.push(alert(id, earlier, ended, event, self.cluster, self.now));
+        }
+    }
+
+    fn into_bytes(self) -> Vec<u8> {
+        Value::Array(self.alerts).to_string().into_bytes()
+    }
+}
+
+fn alert(id: &ProblemId, severity: Severity, state: State, event: &Event, cluster: &str, now: Wall) -> Value {
     let mut annotations: Map<String, Value> = facts(event, cluster)
         .into_iter()
         // An event that was rebuilt from the ledger has no id.
@@ -104,14 +158,14 @@ fn alert(id: &ProblemId, state: State, event: &Event, cluster: &str, now: Wall) 
             (since_ms.map(|since| since.min(ends)), ends)
         }
     };
-    let mut alert = json!({ "labels": labels(id, event, cluster), "annotations": annotations, "endsAt": rfc3339(Wall(ends)) });
+    let mut alert = json!({ "labels": labels(id, severity, event, cluster), "annotations": annotations, "endsAt": rfc3339(Wall(ends)) });
     if let Some(starts) = starts {
         alert["startsAt"] = rfc3339(Wall(starts)).into();
     }
     alert
 }
 
-fn labels(id: &ProblemId, event: &Event, cluster: &str) -> Map<String, Value> {
+fn labels(id: &ProblemId, severity: Severity, event: &Event, cluster: &str) -> Map<String, Value> {
     let mut labels = Map::new();
     let mut label = |name: &str, value: &str| {
         // Alertmanager treats an empty label as absent.
@@ -122,9 +176,7 @@ fn labels(id: &ProblemId, event: &Event, cluster: &str) -> Map<String, Value> {
     label("alertname", &alert_name(id.kind));
     label("cluster", cluster);
     label("source", "vedette");
-    let severity = if render::is_bad(id.kind) { "critical" } else { "info" };
-    let is_minor = id.is_optional_command() || id.kind == EventKind::MoveFailed;
-    label("severity", if is_minor { "warning" } else { severity });
+    label("severity", render::severity_name(severity));
     // Without these, Alertmanager would merge events of different clusters or moves. `cluster` is the fleet's ID.
     label("cluster_name", event.detail("cluster").unwrap_or_default());
     label("move", event.detail("move").unwrap_or_default());
@@ -134,10 +186,9 @@ fn labels(id: &ProblemId, event: &Event, cluster: &str) -> Map<String, Value> {
         Scope::Sentinel(sentinel) => label("sentinel", sentinel),
         Scope::Command(_, command) => label("command", command),
         Scope::Webhook(name) => label("webhook", name),
-        Scope::Listed { key, severity } => {
+        Scope::Listed { key, .. } => {
             label("problem", key);
             label("kind", key.split('/').next().unwrap_or_default());
-            label("severity", severity);
         }
         Scope::Whole | Scope::Server(_) => {}
     }

@@ -30,6 +30,7 @@ use crate::base::stdx::time::Wall;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use compat::*;
+use problems::Problems;
 use std::collections::BTreeSet;
 use std::fmt;
 pub use target::{Endpoint, Files, Secret, Target};
@@ -117,7 +118,7 @@ impl fmt::Debug for HttpRequest {
 pub fn request(event: &Event, target: &Target, cluster: &str, at: Wall) -> Result<HttpRequest, String> {
     let context = AlertContext { event, cluster, target };
     let body = match target.vendor() {
-        Vendor::Alertmanager => alertmanager::body_at(&context, &BTreeSet::new(), |_| false, at),
+        Vendor::Alertmanager => alertmanager::body_at(&context, &BTreeSet::new(), &Problems::default(), at),
         _ => (target.format.body)(&context)?,
     };
     let HttpRequest { mut headers, body } = unsigned_request(target, body);

@@ -4,11 +4,13 @@
 //! Events update the state. It is then reconciled with the ledger's list of open problems, which includes
 //! those that began before the oldest event this process saw.
 
+use super::render;
 use crate::base::config::webhook::Filter;
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::event_pairs::ProblemTransition;
 use crate::base::model::event_pairs::id::{OpenProblems, ProblemId, Scope};
-use crate::base::stdx::time::{Duration, Instant, Now, Wall};
+use crate::base::model::problems::Severity;
+use crate::base::stdx::time::{Now, Wall};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -18,14 +20,10 @@ const REPEAT_ENDS_MS: u64 = 5 * 60 * 1000;
 const PRUNE_EVERY: u64 = 1024;
 /// Ended problems are kept up to this number, to resolve them at a pager whose events were dropped.
 const ENDED_KEPT: usize = 4096;
-/// How long the problem of an event such as `+sdown` must last to page. The listed problem of the same outage
-/// comes sooner, so the page has the evidence and the remedy.
-pub(super) const HOLD: Duration = Duration::from_secs(8);
 
 pub(super) struct Problem {
     pub opened_by: Event,
     pub ended_ms: Option<u64>,
-    seen_at: Instant,
 }
 
 #[derive(Default)]
@@ -49,7 +47,7 @@ impl Problems {
         let mut ended = Vec::new();
         match event.kind.turn() {
             ProblemTransition::Begins => {
-                let problem = Problem { opened_by: event.clone(), ended_ms: None, seen_at: now.mono };
+                let problem = Problem { opened_by: event.clone(), ended_ms: None };
                 self.known.insert(ProblemId::new(event.kind, event), problem);
             }
             ProblemTransition::Ends(kind) => {
@@ -93,11 +91,8 @@ impl Problems {
                 problem.ended_ms = Some(now.wall.as_millis());
             }
         }
-        self.known.extend(
-            listed
-                .into_iter()
-                .map(|(id, opened_by)| (id, Problem { opened_by, ended_ms: None, seen_at: now.mono })),
-        );
+        self.known
+            .extend(listed.into_iter().map(|(id, opened_by)| (id, Problem { opened_by, ended_ms: None })));
         self.prune(now.wall);
     }
 
@@ -130,10 +125,39 @@ impl Problems {
         })
     }
 
-    /// When an open problem has lasted long enough to page. `None` if it need not wait.
-    pub(super) fn held_until(&self, problem: &Problem, filter: &Filter) -> Option<Instant> {
-        let waits = self.follows_state && filter.is_default() && !problem.opened_by.kind.is_listed();
-        (waits && problem.ended_ms.is_none()).then(|| problem.seen_at + HOLD)
+    /// Whether the receiver gets an alert for this problem. By default only listed problems have one, because events
+    /// such as `+sdown` report the same outages.
+    pub(super) fn covers(&self, id: &ProblemId, filter: &Filter) -> bool {
+        filter.covers(id) && (id.listed.is_some() || !(self.follows_state && filter.is_default()))
+    }
+
+    /// The highest severity of the open listed problems that share the alert of a `+problem` or `-problem`.
+    pub(super) fn listed_severity(&self, event: &Event) -> Option<Severity> {
+        let id = event.kind.is_listed().then(|| ProblemId::new(EventKind::Problem, event))?;
+        let open = self.same_alert(&id).filter(|(_, problem)| problem.ended_ms.is_none());
+        open.filter_map(|(other, _)| other.listed_severity()).max()
+    }
+
+    /// The severity with which the alert of `id` is open.
+    pub(super) fn open_severity(&self, id: &ProblemId, filter: &Filter) -> Option<Severity> {
+        let open = self.open_as(id, filter)?;
+        Some(render::severity(open, &self.known.get(open)?.opened_by))
+    }
+
+    /// The severities of the open and recently ended problems that share the alert of `id`.
+    pub(super) fn recent_severities(&self, id: &ProblemId, filter: &Filter, now: Wall) -> BTreeSet<Severity> {
+        self.same_alert(id)
+            .filter(|(other, problem)| self.covers(other, filter) && !is_expired(problem, now))
+            .map(|(other, problem)| render::severity(other, &problem.opened_by))
+            .collect()
+    }
+
+    fn same_alert<'a>(
+        &'a self,
+        id: &ProblemId,
+    ) -> impl Iterator<Item = (&'a ProblemId, &'a Problem)> + use<'a> {
+        let alert = id.alert();
+        self.known.range(alert.clone()..).take_while(move |(other, _)| other.is_same_alert(&alert))
     }
 
     /// Whether the alert of the ended problem `id` is shared with one that is still open.
@@ -152,7 +176,7 @@ impl Problems {
             ProblemTransition::Ends(kind) => Some(ProblemId::new(kind, event)),
             ProblemTransition::Begins | ProblemTransition::Moment => None,
         };
-        let ended = || ended.iter().filter(|id| filter.covers(id));
+        let ended = || ended.iter().filter(|id| self.covers(id, filter));
         let mut ends: BTreeSet<ProblemId> = ended().chain(&own).filter_map(ProblemId::legacy).collect();
         // One legacy alert covers all problems of its kind in the group, so it ends when none is open.
         ends.retain(|legacy| {
@@ -173,24 +197,23 @@ impl Problems {
         let start = after.cloned().map_or(Bound::Unbounded, Bound::Excluded);
         self.known.range((start, Bound::Unbounded)).filter_map(move |(id, problem)| {
             let repeated = previous.as_ref().is_some_and(|previous| previous.is_same_alert(id));
-            if repeated || !filter.covers(id) || is_expired(problem, now.wall) {
+            if repeated || !self.covers(id, filter) || is_expired(problem, now.wall) {
                 return None;
             }
             previous = Some(id.clone());
-            let shown = self.known.get_key_value(self.open_as(id, filter).unwrap_or(id));
-            shown
-                .filter(|(_, problem)| self.held_until(problem, filter).is_none_or(|until| until <= now.mono))
+            self.known.get_key_value(self.open_as(id, filter).unwrap_or(id))
         })
     }
 
-    /// An open problem that the receiver sees as the same alert as `id`. A listed one is preferred for its remedy.
+    /// An open problem that the receiver sees as the same alert as `id`. The most severe listed one is preferred.
     pub(super) fn open_as(&self, id: &ProblemId, filter: &Filter) -> Option<&ProblemId> {
-        let same = self.known.range(id.alert()..).take_while(|(other, _)| other.is_same_alert(id));
-        let mut open = same.filter(|(other, problem)| problem.ended_ms.is_none() && filter.covers(other));
+        let same = self.same_alert(id);
+        let mut open =
+            same.filter(|(other, problem)| problem.ended_ms.is_none() && self.covers(other, filter));
         let best = match id.scope {
             // There is one for each group, and the listed one sorts first.
             Scope::Sentinel(_) => open.next(),
-            _ => open.max_by_key(|(other, problem)| (other.listed.is_some(), problem.opened_by.id)),
+            _ => open.max_by_key(|(other, problem)| (other.listed_severity(), problem.opened_by.id)),
         };
         best.map(|(id, _)| id)
     }

@@ -1,9 +1,11 @@
 //! Renders events as text and truncates text to vendor limits. Lengths are counted in UTF-16 units, which is
 //! the strictest measure that any vendor uses.
 
-use crate::base::model::event::{Event, EventKind, Severity};
+use crate::base::model::alert::{OCCASION, OUTCOME};
+use crate::base::model::event::{Event, EventKind};
 use crate::base::model::event_pairs::ProblemTransition;
-use crate::base::model::event_pairs::id::ProblemId;
+use crate::base::model::event_pairs::id::{ProblemId, Scope};
+use crate::base::model::problems::Severity;
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
 use serde_json::{Map, Value, json};
@@ -13,7 +15,7 @@ const DETAILS_SHOWN: usize = 12;
 /// A long list of slot ranges must not push the reason out of a headline.
 const HEADLINE_SLOTS_MAX: usize = 24;
 
-/// Selects a message's colour and severity.
+/// Selects a message's colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tone {
     Bad,
@@ -32,7 +34,7 @@ pub(super) fn tone(event: &Event) -> Tone {
 }
 
 /// Whether this kind of event opens a problem or is an alarm.
-pub(super) fn is_bad(kind: EventKind) -> bool {
+fn is_bad(kind: EventKind) -> bool {
     kind.turn() == ProblemTransition::Begins
         || (kind.turn() == ProblemTransition::Moment && kind.also_ends().is_empty() && kind.alarms())
 }
@@ -47,6 +49,10 @@ pub(super) fn headline(event: &Event) -> String {
             (Some(evidence), None) => evidence.to_owned(),
             (None, _) => format!("resolved: {key}"),
         };
+    }
+    if let Some(outcome) = event.detail(OUTCOME) {
+        let occasion = event.detail(OCCASION).map_or_else(String::new, |occasion| format!(" ({occasion})"));
+        return format!("{}{occasion}: {outcome}", event.group);
     }
     if let Some(id) = event.sentinel_in_trouble() {
         let place = event.instance.as_ref().map_or_else(String::new, |at| format!(" ({at})"));
@@ -139,23 +145,31 @@ pub(super) fn object(event: &Event, cluster: &str) -> Value {
     })
 }
 
-/// The event's severity, in the names that most vendors use.
+/// The severity of an alert at every receiver. A listed problem has its own. `event` opened the alert.
+pub(super) fn severity(id: &ProblemId, event: &Event) -> Severity {
+    id.listed_severity().unwrap_or_else(|| match id.kind {
+        kind if !is_bad(kind) => Severity::Notice,
+        // The first release's alert for all webhooks can be resolved only with its original labels.
+        EventKind::WebhookDisabled if id.scope == Scope::Whole => Severity::Critical,
+        // Clients are still served.
+        EventKind::SDown
+        | EventKind::WebhookDropped
+        | EventKind::WebhookDisabled
+        | EventKind::MoveFailed
+        | EventKind::DurabilityRefused => Severity::Warning,
+        EventKind::Degraded if event.detail("writes") == Some("unprotected") => Severity::Warning,
+        _ if id.is_optional_command() => Severity::Warning,
+        _ => Severity::Critical,
+    })
+}
+
+/// The name that PagerDuty and Alertmanager use.
+pub(super) fn severity_name(severity: Severity) -> &'static str {
+    if severity == Severity::Notice { "info" } else { severity.name() }
+}
+
 pub(super) fn vendor_severity(event: &Event) -> &'static str {
-    match (tone(event), event.kind.row().severity) {
-        (Tone::Bad, Severity::Warning) => match event.kind {
-            EventKind::SDown | EventKind::WebhookDropped | EventKind::WebhookDisabled => "warning",
-            EventKind::Problem if event.detail("severity") == Some("warning") => "warning",
-            // The source keeps serving the slots.
-            EventKind::MoveFailed => "warning",
-            // Clients are still served.
-            EventKind::DurabilityRefused => "warning",
-            EventKind::Degraded if event.detail("writes") == Some("unprotected") => "warning",
-            kind if ProblemId::new(kind, event).is_optional_command() => "warning",
-            _ => "critical",
-        },
-        (Tone::Bad, _) => "warning",
-        (Tone::Good | Tone::Plain, _) => "info",
-    }
+    severity_name(severity(&ProblemId::new(event.kind, event), event))
 }
 
 /// Escapes `text` and truncates it to `most` UTF-16 units.

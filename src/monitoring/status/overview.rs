@@ -11,6 +11,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 const SERVERS_NAMED_MAX: usize = 5;
+/// More than one hello from each sentinel and a few heartbeats add to the replication stream.
+const SUPERVISION_BYTES_MAX: u64 = 2048;
 
 /// The problems of each group, most severe first.
 #[derive(Default)]
@@ -58,23 +60,10 @@ impl<'a> GroupProblems<'a> {
         Reverse((self.severity(&group.name), self.is_notable(group)))
     }
 
-    /// The sentences of the group's summary that its problems do not cover.
+    /// The group's summary, unless its problems state it more exactly.
     pub(crate) fn remaining_summary(&self, group: &GroupStatus) -> Option<String> {
-        // A problem splits a sentence into evidence and remedy, which changes its case and punctuation.
-        let letters = |text: &str| text.replace(|c: char| !c.is_alphanumeric(), "").to_lowercase();
-        let problems = self.0.get(group.name.as_str()).into_iter().flatten();
-        let listed: String =
-            problems.map(|problem| letters(&problem.evidence) + &letters(&problem.remedy)).collect();
-        let is_listed =
-            |sentence: &str| sentence.split([';', ':']).all(|clause| listed.contains(&letters(clause)));
-        let sentences = group.summary.split_inclusive(". ").map(str::trim_end);
-        // The first sentence is the situation, which any problem states more exactly.
-        let skipped = match self.worst(&group.name) {
-            Some(problem) if problem.is_outage() => return None,
-            worst => usize::from(worst.is_some()),
-        };
-        let rest: Vec<&str> = sentences.skip(skipped).filter(|sentence| !is_listed(sentence)).collect();
-        (!rest.is_empty()).then(|| rest.join(" "))
+        let is_replaced = |worst: &Problem| worst.fails_status() || group.situation != "ok";
+        (!self.worst(&group.name).is_some_and(is_replaced)).then(|| group.summary.clone())
     }
 }
 
@@ -174,6 +163,15 @@ pub(crate) fn version(server: &InstanceStatus) -> String {
 /// A replica stays in the sync set while it or its master is down, so membership alone is not enough.
 pub(crate) fn is_in_sync(replica: &InstanceStatus) -> bool {
     replica.in_sync_set && replica.reachable && !replica.sdown && replica.link_up != Some(false)
+}
+
+/// The lag to show. Servers are polled at slightly different times, so the heartbeats and hellos in the stream of an
+/// idle master would look like lag.
+pub(crate) fn lag(group: &GroupStatus, replica: &InstanceStatus) -> Option<u64> {
+    let is_idle =
+        group.master.stats.as_ref().is_some_and(|stats| stats.commands.client_per_second == Some(0));
+    let bytes = replica.lag_bytes?;
+    Some(if is_idle && is_in_sync(replica) && bytes <= SUPERVISION_BYTES_MAX { 0 } else { bytes })
 }
 
 pub(crate) fn replicas_in_sync(group: &GroupStatus) -> usize {

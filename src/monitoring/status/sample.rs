@@ -82,6 +82,7 @@ pub(crate) fn group(name: &str, subnet: &str) -> GroupStatus {
         lease_lost: false,
         durability: Default::default(),
         missing_conditions: Vec::new(),
+        diagnosis: None,
         abandoned: false,
         restore: None,
         differences: Default::default(),
@@ -132,6 +133,8 @@ pub(crate) fn healthy() -> Status {
     };
     let at = 1_795_300_000_000;
     Status {
+        cluster_warnings: Default::default(),
+        config_path: None,
         version: "0.1.0".into(),
         cluster_id: "c-5b1d42e7".into(),
         feature_level: 6,
@@ -196,6 +199,7 @@ pub(crate) fn healthy() -> Status {
         clusters: Vec::new(),
         archives: Vec::new(),
         config_files: Vec::new(),
+        sentinel_differences: Vec::new(),
         incidents: super::sample_incidents::incidents(at),
     }
 }

@@ -25,7 +25,7 @@ pub(crate) fn summary(stats: &ServerStats) -> Option<String> {
     let parts = [
         memory(&stats.memory).map(|text| format!("memory {text}")),
         stats.clients.connected.map(|count| format!("clients {count}")),
-        stats.commands.per_second.map(|rate| format!("commands/s {rate}")),
+        stats.commands.shown_rate().map(|rate| format!("commands/s {rate}")),
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     (!parts.is_empty()).then(|| parts.join(", "))

@@ -145,10 +145,10 @@ fn is_member(shard: &Shard, address: &Address) -> bool {
 fn check_from(dataset: &Dataset, from: &[Address]) -> Result<(), Failure> {
     if let Some(address) = from.iter().find(|from| !dataset.shards.iter().any(|shard| is_member(shard, from)))
     {
-        let name = &dataset.name;
-        return Err(Failure::usage(format!(
-            "{address} is not a server of {name}; vedette status lists them"
-        )));
+        let servers = dataset.shards.iter().flat_map(|shard| shard.group.servers());
+        let (name, known) =
+            (&dataset.name, Vec::from_iter(servers.map(|it| it.address.to_string())).join(", "));
+        return Err(Failure::usage(format!("{address} is not a server of {name}; name one of: {known}")));
     }
     match dataset.shards.iter().find(|shard| from.iter().filter(|from| is_member(shard, from)).count() > 1) {
         Some(shard) => Err(Failure::usage(format!("--from names several servers of {}", shard.group.name))),

@@ -17,19 +17,26 @@ use report::BackupReport;
 use std::path::{Path, PathBuf};
 
 #[derive(clap::Args, Clone, Debug)]
+#[command(
+    override_usage = "vedette backup [OPTIONS] [NAME] --output <FILE>\n       vedette backup verify [OPTIONS] <FILE>"
+)]
 pub(crate) struct BackupOptions {
     /// Name of a group or cluster; optional if the fleet has only one
     name: Option<String>,
+    /// After the word `verify`: check this backup (- for standard input) without contacting any server
+    // Not a subcommand, because a group may be named `verify`.
+    #[arg(value_name = "FILE", conflicts_with_all = ["output", "force", "from", "verify"])]
+    file: Option<PathBuf>,
     /// Write the backup to this file, or to standard output if it is -
-    #[arg(long, short, value_name = "FILE", required_unless_present = "verify")]
+    #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
     /// Replace the file if it exists
     #[arg(long)]
     force: bool,
     /// Take the snapshot from these servers, which may be masters; at most one for each shard
-    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,...")]
+    #[arg(long, visible_alias = "server", value_delimiter = ',', value_name = "HOST:PORT,...")]
     from: Vec<Address>,
-    /// Check this backup (- for standard input) without contacting any server
+    /// The same as `vedette backup verify FILE`
     #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "output", "force", "from"])]
     verify: Option<PathBuf>,
     /// Print the result as JSON; it goes to stderr if the backup goes to standard output
@@ -44,10 +51,13 @@ pub(crate) struct BackupOptions {
 }
 
 pub(crate) fn run(options: &BackupOptions) -> Result<(), Failure> {
-    match (&options.verify, &options.output) {
+    let after_word = options.file.as_ref().filter(|_| options.name.as_deref() == Some("verify"));
+    match (options.verify.as_ref().or(after_word), &options.output) {
         (Some(path), _) => verify(path, options.json),
         (None, Some(path)) => create::run(options, path),
-        (None, None) => Err(Failure::usage("give --output FILE or --verify FILE")),
+        (None, None) => {
+            Err(Failure::usage("give --output FILE to take a backup, or verify FILE to check one"))
+        }
     }
 }
 

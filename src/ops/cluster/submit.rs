@@ -8,11 +8,10 @@ use super::change::Change;
 use crate::base::model::cluster::status::{ClusterStatus, Plan};
 use crate::base::model::status::Status;
 use crate::client::Failure;
-use crate::client::fleet::{FleetClient, Sent, with_note};
+use crate::client::fleet::{FleetClient, LEADER_WAIT, Sent, with_note};
+use crate::client::sentinel::client::parse_json;
 use std::time::{Duration, Instant};
 
-/// How long to retry while there is no leader, or while the sentinels have not seen a new server yet.
-const RETRY_FOR: Duration = Duration::from_secs(20);
 /// How long a follower may take to apply a committed entry.
 const APPLY_WITHIN: Duration = Duration::from_secs(3);
 /// How long to look for the effect of a command with an unknown outcome before sending it again.
@@ -42,20 +41,14 @@ impl FleetClient {
         }
         let mut command = change.command(name);
         command.push("DRYRUN".to_owned());
-        let since = Instant::now();
+        let (since, limit) = (Instant::now(), self.limit_or(LEADER_WAIT));
         loop {
             match self.send(&command) {
-                Sent::Accepted(reply) => {
-                    return serde_json::from_slice(reply.as_bytes().unwrap_or_default()).map(Ok).map_err(|error| {
-                        Failure::new(format!(
-                            "{} sent a plan that this version cannot read ({error}); use the same vedette \
-                             version as that sentinel",
-                            self.address()
-                        ))
-                    });
-                }
+                Sent::Accepted(reply) => return parse_json(self.address(), &reply, "a plan").map(Ok),
                 Sent::Refused(failure) => return Ok(Err(failure)),
-                Sent::Retry(failure) | Sent::Unknown(failure) => self.pause_before_retry(since, failure)?,
+                Sent::Retry(failure) | Sent::Unknown(failure) => {
+                    self.pause_before_retry(since, limit, failure)?
+                }
             }
         }
     }
@@ -68,10 +61,10 @@ impl FleetClient {
         let before = cluster(&self.status()?);
         let is_applied =
             |status: &Status| change.is_applied(before.as_ref(), &plan, cluster(status).as_ref());
-        let may_apply =
-            |failure| with_note(failure, "the change may still take effect: see vedette cluster status");
+        let doubt = format!("the change may still take effect: see {}", self.command(&["cluster", "status"]));
+        let may_apply = |failure| with_note(failure, &doubt);
         let command = change.command(name);
-        let since = Instant::now();
+        let (since, limit) = (Instant::now(), self.limit_or(LEADER_WAIT));
         let mut is_in_doubt = false;
         let status = loop {
             let sent = self.send(&command);
@@ -89,18 +82,11 @@ impl FleetClient {
                 }
                 Sent::Refused(failure) => return Err(failure),
                 Sent::Retry(failure) | Sent::Unknown(failure) => {
-                    let paused = self.pause_before_retry(since, failure);
+                    let paused = self.pause_before_retry(since, limit, failure);
                     paused.map_err(|failure| if is_in_doubt { may_apply(failure) } else { failure })?;
                 }
             }
         };
         Ok(Submitted { before, after: cluster(&status), plan })
-    }
-
-    fn pause_before_retry(&self, since: Instant, failure: Failure) -> Result<(), Failure> {
-        if since.elapsed() >= self.limit_or(RETRY_FOR) {
-            return Err(failure);
-        }
-        self.pause(since).map_err(|stopped| with_note(stopped, &failure.message))
     }
 }

@@ -24,7 +24,7 @@ impl FleetClient {
                 cluster.shards.iter().all(|shard| shard.serving || !is_selected(&shard.name))
             })
         };
-        let advice = format!("the change is committed: see vedette cluster status {name}");
+        let advice = format!("the change is committed: see {}", self.command(&["cluster", "status", name]));
         let limit = self.limit_or(SERVING_WITHIN);
         let (status, serving) =
             self.poll(limit, is_serving).map_err(|failure| with_note(failure, &advice))?;
@@ -79,12 +79,8 @@ impl FleetClient {
     }
 
     fn moves_continue(&self, name: &str, failure: Failure) -> Failure {
-        let target = format!("{name} --sentinel {}", self.address());
-        let note = format!(
-            "the moves continue\n  follow them: vedette cluster status {target}\n  cancel them: vedette cluster \
-             cancel {target}"
-        );
-        with_note(failure, &note)
+        let [follow, cancel] = ["status", "cancel"].map(|action| self.command(&["cluster", action, name]));
+        with_note(failure, &format!("the moves continue\n  follow them: {follow}\n  cancel them: {cancel}"))
     }
 }
 

@@ -31,6 +31,7 @@ const CUTOVER_ATTEMPTS: usize = 3;
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(15);
 
 struct Import<'a> {
+    to: &'a SentinelOptions,
     options: &'a ImportOptions,
     operator: Operator,
     source: Source,
@@ -83,7 +84,7 @@ pub(crate) fn run(to: &SentinelOptions, options: &ImportOptions) -> Result<(), F
 
 impl<'a> Import<'a> {
     /// Runs all checks and assigns the servers to shards. Changes nothing.
-    fn check(to: &SentinelOptions, options: &'a ImportOptions) -> Result<(Self, SourceState), Failure> {
+    fn check(to: &'a SentinelOptions, options: &'a ImportOptions) -> Result<(Self, SourceState), Failure> {
         if !is_group_name(&options.name) || !is_group_name(&shard_name(&options.name, options.servers.len()))
         {
             return Err(Failure::usage("--name must be a short name of letters, digits, '.', '-' and '_'"));
@@ -93,7 +94,7 @@ impl<'a> Import<'a> {
         let state = source.read_state().map_err(Failure::new)?;
         let shards = plan_shards(options, &server_access, &state)?;
         let mut sentinels = Sentinels::open(to)?;
-        let voters = sentinels.check(&options.name, &shards).map_err(Failure::new)?;
+        let voters = sentinels.check(to, &options.name, &shards).map_err(Failure::new)?;
         let quorum = options.quorum.map_or(voters / 2 + 1, usize::from);
         if quorum > voters {
             return Err(Failure::usage(format!(
@@ -104,6 +105,7 @@ impl<'a> Import<'a> {
         source.check_types(&state).map_err(Failure::new)?;
         let operator = Operator::new(options.yes)?;
         let import = Import {
+            to,
             options,
             operator,
             source,
@@ -155,17 +157,19 @@ impl<'a> Import<'a> {
         {
             return Failure::new(format!(
                 "{reason}\nIt is unknown whether the cluster was created ({error}), so the old cluster stays paused.\n\
-                 If vedette cluster status lists '{}', use it and stop the old nodes. Otherwise run vedette group \
-                 remove for its groups, and then send CLIENT UNPAUSE to every old node.",
-                self.options.name
+                 If `{}` lists '{}', use it and stop the old nodes. Otherwise run {}, and then send CLIENT UNPAUSE \
+                 to every old node.",
+                self.to.command(&["cluster", "status"]),
+                self.options.name,
+                self.removal_commands()
             ));
         }
         problems.extend(self.source.resume());
         match self.remove_groups() {
             Ok(()) => problems.extend(in_parallel(&mut self.shards, NewShard::reset).into_iter().flatten()),
             Err(error) => problems.push(format!(
-                "run vedette group remove for the groups {}-*, and restart the new servers in empty directories ({error})",
-                self.options.name
+                "run {}, and restart the new servers in empty directories ({error})",
+                self.removal_commands()
             )),
         }
         if problems.is_empty() {
@@ -187,6 +191,12 @@ impl<'a> Import<'a> {
             return Err("the sentinels list it".to_owned());
         }
         Ok(())
+    }
+
+    /// The commands that remove the groups that may still be monitored.
+    fn removal_commands(&self) -> String {
+        let command = |shard: &NewShard| format!("`{}`", self.to.command(&["group", "remove", &shard.name]));
+        Vec::from_iter(self.shards.iter().take(self.monitored.max(1)).map(command)).join(", ")
     }
 
     fn remove_groups(&mut self) -> Result<(), String> {

@@ -2,9 +2,9 @@
 
 use crate::base::config::tls::VerifyName;
 use crate::base::model::Address;
-use crate::client::Failure;
 use crate::client::data::access::{AccessFlags, ServerAccessOptions};
 use crate::client::data::connection::Access;
+use crate::client::{Failure, duration};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -22,14 +22,14 @@ pub(crate) struct ImportOptions {
     /// Sentinels that must agree that a master is down [default: a majority]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub(super) quorum: Option<u16>,
-    /// Time without a reply after which a server is considered down [default: that of the fleet]
-    #[arg(long, value_name = "MILLISECONDS", value_parser = crate::client::duration::down_after())]
+    /// Time without a reply after which a server is considered down; a plain number is milliseconds [default: that of the fleet]
+    #[arg(long, value_name = "DURATION", value_parser = duration::down_after())]
     pub(super) down_after: Option<u64>,
     /// Undo the import if the new cluster cannot be created within this time after writes were paused
-    #[arg(long, default_value_t = 30, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, default_value_t = 30, value_name = "DURATION", value_parser = duration::seconds(1..=3600))]
     pub(super) max_pause: u64,
     /// Undo the import if a replication link or the old cluster stays down for this long
-    #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(long, default_value_t = 60, value_name = "DURATION", value_parser = duration::seconds(1..=86_400))]
     pub(super) link_timeout: u64,
     /// Shut the old cluster down after the cutover, instead of leaving it paused
     #[arg(long)]

@@ -26,7 +26,8 @@ impl Sentinels {
         let address = probe.address().clone();
         let status = probe.status().map_err(|_| {
             Failure::new(format!(
-                "the sentinel at {address} has no contact with a majority; vedette status shows which sentinels are missing"
+                "the sentinel at {address} has no contact with a majority; `{}` shows which sentinels are missing",
+ to.command(&["status"])
             ))
         })?;
         refuse_observers(&status)?;
@@ -58,10 +59,18 @@ impl Sentinels {
     }
 
     /// Checks that the fleet can take this cluster. Returns the number of voting sentinels.
-    pub(super) fn check(&mut self, cluster: &str, shards: &[NewShard]) -> Result<usize, String> {
+    pub(super) fn check(
+        &mut self,
+        to: &SentinelOptions,
+        cluster: &str,
+        shards: &[NewShard],
+    ) -> Result<usize, String> {
         let status = self.status()?;
         if status.feature_level < CLUSTER_FEATURE_LEVEL {
-            return Err("the sentinels do not support clusters yet; upgrade all of them, then run `vedette upgrade confirm`".to_owned());
+            return Err(format!(
+                "the sentinels do not support clusters yet; upgrade all of them, then run `{}`",
+                to.command(&["upgrade", "confirm"])
+            ));
         }
         if status.clusters.iter().any(|known| known.name == cluster) {
             return Err(format!("a cluster named '{cluster}' already exists; choose another --name"));

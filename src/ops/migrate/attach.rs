@@ -61,7 +61,8 @@ pub(super) fn until_in_sync(
                 Stage::CatchingUp => {
                     problem = Some(format!(
                         "{address} replicates, but lags or is not in the sync set; the sentinels need to reach it with \
-                         the group's auth-pass (see vedette status)"
+                         the group's auth-pass (see {})",
+                        group.status_command()
                     ));
                 }
             }

@@ -75,7 +75,7 @@ pub(super) fn run(
         operator.check_interrupt()
     };
     findings.problems.extend(types::find_unsupported(&mut old.connection, progress)?);
-    findings.check_sync_quorum(status, joining);
+    findings.check_sync_quorum(group, status, joining);
     Ok(findings)
 }
 
@@ -190,14 +190,14 @@ impl Findings {
     }
 
     /// The default sync quorum is half of the servers, so it rises while old and new ones run together.
-    fn check_sync_quorum(&mut self, status: &GroupStatus, joining: usize) {
+    fn check_sync_quorum(&mut self, group: &Group, status: &GroupStatus, joining: usize) {
         let (name, now) = (&status.name, status.sync_quorum);
         let raised = (1 + status.replicas.len() + joining) / 2;
         if joining > 0 && raised > now.max(1) {
             self.warnings.push(format!(
                 "until the old servers leave, a write needs WAIT {raised} instead of WAIT {now} to be sure to survive a \
-                 failover, unless the sync quorum is fixed (vedette config set {name} sync-quorum {})",
-                now.max(1)
+                 failover, unless the sync quorum is fixed ({})",
+                group.options.sentinel.command(&["config", "set", name, "sync-quorum", &now.max(1).to_string()])
             ));
         }
     }

@@ -1,12 +1,13 @@
 //! The group that is being migrated: its status, its sentinels, and connections to its servers.
 
+use super::MigrateOptions;
 use crate::base::model::Address;
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
+use crate::client::Failure;
 use crate::client::data::connection::{Access, Connection};
-use crate::client::fleet::{FleetClient, refuse_observers};
-use crate::client::interrupt::Interrupt;
+use crate::client::dataset::{find_group, groups_named};
+use crate::client::fleet::FleetClient;
 use crate::client::operator::Operator;
-use crate::client::{Failure, SentinelOptions};
 use crate::ops::failover;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,25 +31,31 @@ pub(super) struct Group {
     name: String,
     session: FleetClient,
     access: Arc<Access>,
+    /// For the commands that messages suggest.
+    pub(super) options: MigrateOptions,
 }
 
 impl Group {
-    pub(super) fn open(
-        sentinel: &SentinelOptions,
-        name: &str,
+    /// Without a name, finds the only group.
+    pub(super) fn find(
+        status: &Status,
+        name: Option<&str>,
+        session: FleetClient,
         access: Arc<Access>,
-        interrupt: Interrupt,
+        options: &MigrateOptions,
     ) -> Result<Self, Failure> {
-        let session = FleetClient::open(sentinel, None, interrupt)?;
-        Ok(Group { name: name.to_owned(), session, access })
+        match groups_named(status, name)?.as_slice() {
+            [group] => Ok(Group { name: group.name.clone(), session, access, options: options.clone() }),
+            _ => Err(Failure::usage("a cluster already runs on Vedette servers; name a group")),
+        }
     }
 
-    pub(super) fn refuse_observers(&mut self) -> Result<(), Failure> {
-        refuse_observers(&self.session.status()?)
+    pub(super) fn status_command(&self) -> String {
+        self.options.sentinel.command(&["status"])
     }
 
     pub(super) fn status(&mut self) -> Result<GroupStatus, Failure> {
-        crate::client::dataset::find_group(&self.session.status()?, &self.name).cloned()
+        find_group(&self.session.status()?, &self.name).cloned()
     }
 
     pub(super) fn connect(&self, address: &Address) -> Connection {
@@ -61,8 +68,7 @@ impl Group {
         limit: Duration,
         condition: impl Fn(&GroupStatus) -> bool,
     ) -> Result<bool, Failure> {
-        let holds =
-            |status: &Status| crate::client::dataset::find_group(status, &self.name).is_ok_and(&condition);
+        let holds = |status: &Status| find_group(status, &self.name).is_ok_and(&condition);
         Ok(self.session.poll(limit, holds)?.1)
     }
 

@@ -5,7 +5,6 @@
 
 mod attach;
 mod check;
-mod compare;
 mod group;
 mod options;
 mod report;
@@ -15,10 +14,13 @@ use crate::base::model::Address;
 use crate::base::model::status::GroupStatus;
 use crate::client::Failure;
 use crate::client::data::connection::Connection;
+use crate::client::fleet::{FleetClient, refuse_observers};
 use crate::client::operator::Operator;
+use crate::ops::verify::reads;
 use group::{Group, Kind};
+use options::Action;
 pub(crate) use options::MigrateOptions;
-use report::Report;
+use report::{Comparison, Report};
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(100);
@@ -28,21 +30,24 @@ const QUESTION: &str = "The new servers have the data and keep replicating. The 
 pub(crate) fn run(options: &MigrateOptions) -> Result<(), Failure> {
     let access = options.access.load(&options.sentinel)?;
     let mut operator = Operator::new(options.yes)?;
-    let mut group = Group::open(&options.sentinel, &options.name, access, operator.interrupt())?;
+    let mut session = FleetClient::open(&options.sentinel, None, operator.interrupt())?;
+    let status = session.status()?;
+    let (action, name) = options.action(|name| status.groups.iter().any(|group| group.name == name))?;
     if !options.dry_run {
-        group.refuse_observers()?;
+        refuse_observers(&status)?;
     }
+    let mut group = Group::find(&status, name, session, access, options)?;
     let mut report = Report::default();
-    if options.confirm {
-        report.stopped = retire::stop_all(&mut group, Kind::Stock, &operator)?;
-    } else if options.cancel {
-        report.stopped = retire::stop_all(&mut group, Kind::Bundled, &operator)?;
-    } else if options.rollback {
-        roll_back(&mut group, &operator)?;
-    } else if !options.servers.is_empty() && !group.status()?.master.bundled {
-        migrate(options, &mut group, &mut operator, &mut report)?;
+    match action {
+        Action::Confirm => report.stopped = retire::stop_all(&mut group, Kind::Stock, &operator)?,
+        Action::Cancel => report.stopped = retire::stop_all(&mut group, Kind::Bundled, &operator)?,
+        Action::Rollback => roll_back(&mut group, &operator)?,
+        Action::Migrate if !group.status()?.master.bundled => {
+            migrate(options, &mut group, &mut operator, &mut report)?;
+        }
+        Action::Migrate | Action::Show => {}
     }
-    report.print(&group.status()?, options.json)
+    report.print(&group.status()?, options)
 }
 
 fn migrate(
@@ -70,8 +75,9 @@ fn migrate(
     }
     copy_and_switch(options, group, &mut servers, operator, report).map_err(|failure| Failure {
         message: format!(
-            "{}\nRun the command again to continue. To give up: vedette migrate {} --cancel",
-            failure.message, status.name
+            "{}\nRun the command again to continue. To give up: {}",
+            failure.message,
+            options.command(&["cancel", &status.name])
         ),
         ..failure
     })
@@ -88,9 +94,9 @@ fn copy_and_switch(
     let (status, _) = attach::until_in_sync(group, servers, link_timeout, operator)?;
     if let Some(first) = servers.first().filter(|_| !options.skip_comparison) {
         let (old, new) = (group.connect(&status.master.address), group.connect(&first.address));
-        let outcome = compare::run(old, new, status.down_after_ms, operator).map_err(Failure::new)?;
-        operator.note(&outcome.to_string());
-        report.comparison = Some(outcome);
+        let comparison = compare(old, new, status.down_after_ms, operator).map_err(Failure::new)?;
+        operator.note(&comparison.to_string());
+        report.comparison = Some(comparison);
     }
     if options.no_switch {
         return Ok(());
@@ -104,6 +110,32 @@ fn copy_and_switch(
     members.first().map_or(Ok(()), |successor| group.switch_to(successor, operator))
 }
 
+/// Fails if the data differs.
+fn compare(
+    mut master: Connection,
+    replica: Connection,
+    down_after_ms: u64,
+    operator: &mut Operator,
+) -> Result<Comparison, String> {
+    let info = master.info()?;
+    let (replid, pause) = (info.replication().replid, Some(reads::pause_length(down_after_ms)));
+    let mut progress = |activity: &str, keys: u64| {
+        operator.status(&format!("comparing: {activity}: {keys} of {} keys", info.keys()));
+        operator.check_interrupt()
+    };
+    let result = reads::compare(master, replica, &replid, pause, &mut progress)?;
+    let keys = result.differences.iter().map(|it| format!("the key '{}' in database {}", it.key, it.db));
+    let mut items = keys.chain(result.functions_differ.then(|| "the function libraries".to_owned()));
+    let Some(first) = items.next() else {
+        return Ok(Comparison { keys: result.keys, unsettled: result.unsettled });
+    };
+    let others = match items.count() {
+        0 => String::new(),
+        count => format!(", and in at least {count} other items"),
+    };
+    Err(format!("the new server differs from the master in {first}{others}"))
+}
+
 fn roll_back(group: &mut Group, operator: &Operator) -> Result<(), Failure> {
     let status = group.status()?;
     if !status.master.bundled {
@@ -111,8 +143,9 @@ fn roll_back(group: &mut Group, operator: &Operator) -> Result<(), Failure> {
     }
     let successor = best_stock_replica(&status).ok_or_else(|| {
         Failure::new(format!(
-            "no stock replica of {} is in sync and may be promoted; see vedette explain {0}",
-            status.name
+            "no stock replica of {} is in sync and may be promoted; see {}",
+            status.name,
+            group.options.sentinel.command(&["explain", &status.name])
         ))
     })?;
     group.switch_to(successor, operator)

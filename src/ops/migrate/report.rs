@@ -1,20 +1,39 @@
 //! The result of `vedette migrate`: how far the group's migration is, and what to do next.
 
-use super::compare::Outcome;
+use super::MigrateOptions;
 use super::group::is_following;
 use crate::base::model::Address;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
 use crate::client::output::wrap;
 use crate::client::{Failure, print, print_json};
 use serde::Serialize;
+use std::fmt;
 
 /// What this run did.
 #[derive(Default, Serialize)]
 pub(super) struct Report {
     /// `None` if the compatibility checks did not run.
     pub(super) warnings: Option<Vec<String>>,
-    pub(super) comparison: Option<Outcome>,
+    pub(super) comparison: Option<Comparison>,
     pub(super) stopped: Vec<Address>,
+}
+
+/// A comparison that found no difference.
+#[derive(Serialize)]
+pub(super) struct Comparison {
+    pub(super) keys: u64,
+    /// Items that changed too often to be compared, even with writes paused.
+    pub(super) unsettled: usize,
+}
+
+impl fmt::Display for Comparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "compared {} keys: no difference", self.keys)?;
+        match self.unsettled {
+            0 => Ok(()),
+            count => write!(f, ", but {count} items changed too often to be compared"),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Serialize)]
@@ -54,25 +73,42 @@ impl Phase {
         }
     }
 
-    fn describe(self, name: &str) -> (&'static str, String) {
-        let command = |purpose: &str, flags: &str| format!("{purpose:<16}vedette migrate {name} {flags}\n");
+    fn describe(self, status: &GroupStatus, options: &MigrateOptions) -> (&'static str, String) {
+        let (name, servers) = (status.name.as_str(), new_servers(status, options));
+        let command = |purpose: &str, words: &[&str]| format!("{purpose:<16}{}\n", options.command(words));
         match self {
-            Phase::NotStarted => ("runs on stock servers", command("To migrate:", "--servers HOST:PORT,...")),
+            Phase::NotStarted => {
+                ("runs on stock servers", command("To migrate:", &[name, "--servers", &servers]))
+            }
             Phase::Attached => (
                 "has a stock master, and new servers follow it",
-                command("To switch over:", "--servers HOST:PORT,...") + &command("To give up:", "--cancel"),
+                command("To switch over:", &[name, "--servers", &servers])
+                    + &command("To give up:", &["cancel", name]),
             ),
             Phase::Switched => (
                 "has a Vedette master, and the old servers follow it",
-                command("To finish:", "--confirm") + &command("To switch back:", "--rollback"),
+                command("To finish:", &["confirm", name]) + &command("To switch back:", &["rollback", name]),
             ),
             Phase::Complete => ("runs on Vedette servers", String::new()),
         }
     }
 }
 
+/// The value of `--servers` for the next command.
+fn new_servers(status: &GroupStatus, options: &MigrateOptions) -> String {
+    let mut attached = Vec::from_iter(status.replicas.iter().filter(|replica| replica.bundled));
+    // The first server becomes the master.
+    attached.sort_by_key(|replica| replica.priority == Some(0));
+    let servers = match options.servers.as_slice() {
+        [] if attached.is_empty() => return "HOST:PORT,...".to_owned(),
+        [] => Vec::from_iter(attached.iter().map(|replica| replica.address.to_string())),
+        given => Vec::from_iter(given.iter().map(Address::to_string)),
+    };
+    servers.join(",")
+}
+
 impl Report {
-    pub(super) fn print(&self, status: &GroupStatus, as_json: bool) -> Result<(), Failure> {
+    pub(super) fn print(&self, status: &GroupStatus, options: &MigrateOptions) -> Result<(), Failure> {
         let phase = Phase::of(status);
         let describe = |server: &'_ InstanceStatus| match server.address == status.master.address {
             true => ("master", true),
@@ -83,10 +119,10 @@ impl Report {
             Server { address: &server.address, bundled: server.bundled, role, in_sync }
         });
         let servers: Vec<Server<'_>> = servers.collect();
-        if as_json {
+        if options.json {
             return print_json(&Json { group: &status.name, phase, servers, report: self });
         }
-        let (state, next_steps) = phase.describe(&status.name);
+        let (state, next_steps) = phase.describe(status, options);
         let mut text = format!("{} {state}.\n", status.name);
         let width = servers.iter().map(|server| server.address.to_string().len()).max().unwrap_or(0);
         for Server { address, bundled, role, in_sync } in servers {
@@ -101,6 +137,7 @@ impl Report {
                 stopped.join(", ")
             );
         }
-        print(wrap::to_terminal(text + &next_steps))
+        // A wrapped command could not be pasted.
+        print(wrap::to_terminal(text) + &next_steps)
     }
 }

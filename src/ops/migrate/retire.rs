@@ -17,7 +17,7 @@ pub(super) fn stop_all(group: &mut Group, kind: Kind, operator: &Operator) -> Re
     let mut stopped = Vec::new();
     loop {
         let status = group.status()?;
-        check_remaining_servers(&status, kind)?;
+        check_remaining_servers(group, &status, kind)?;
         let Some(server) = status.replicas.iter().find(|replica| Kind::of(replica) == kind) else {
             return Ok(stopped);
         };
@@ -47,7 +47,7 @@ fn started_again(address: &Address) -> Failure {
     ))
 }
 
-fn check_remaining_servers(status: &GroupStatus, leaving: Kind) -> Result<(), Failure> {
+fn check_remaining_servers(group: &Group, status: &GroupStatus, leaving: Kind) -> Result<(), Failure> {
     let (name, master) = (&status.name, &status.master.address);
     let mut remaining = status.replicas.iter().filter(|replica| Kind::of(replica) != leaving);
     let problem = match (Kind::of(&status.master) == leaving, leaving) {
@@ -55,13 +55,18 @@ fn check_remaining_servers(status: &GroupStatus, leaving: Kind) -> Result<(), Fa
             format!("the master {master} is an old server; switch over first, with --servers")
         }
         (true, Kind::Bundled) => {
-            format!("the master {master} is a new server; switch back first, with --rollback")
+            format!(
+                "the master {master} is a new server; switch back first: {}",
+                group.options.command(&["rollback", name])
+            )
         }
         _ if status.failover.is_some() || !status.master.reachable => {
-            format!("{name} has no working master at the moment; see vedette status")
+            format!("{name} has no working master at the moment; see {}", group.status_command())
         }
         _ => match remaining.find(|replica| !is_following(replica, master)) {
-            Some(replica) => format!("the replica {} is not in sync; see vedette status", replica.address),
+            Some(replica) => {
+                format!("the replica {} is not in sync; see {}", replica.address, group.status_command())
+            }
             None => return Ok(()),
         },
     };
@@ -74,7 +79,7 @@ fn stop(group: &mut Group, server: &InstanceStatus) -> Result<(), Failure> {
     if server.reachable {
         // The status may be older than a failover.
         if connection.info().map_err(Failure::new)?.replication().is_master {
-            return Err(Failure::new(format!("{address} is a master now; see vedette status")));
+            return Err(Failure::new(format!("{address} is a master now; see {}", group.status_command())));
         }
         // Maintenance keeps the server from being promoted, and its end from raising an alert.
         let (instance, seconds) = (address.to_string(), STOP_TIMEOUT.as_secs().to_string());

@@ -137,15 +137,19 @@ impl Restore<'_> {
             Some(RestorePhase::Switching | RestorePhase::Done | RestorePhase::Incomplete) => Ok(()),
             Some(RestorePhase::Aborted) => Err(unchanged(reason)),
             _ => Err(Failure::new(format!(
-                "{reason}. The restore may be committed; vedette status says which data is served"
+                "{reason}. The restore may be committed; `{}` says which data is served",
+                self.job.options.status_command()
             ))),
         }
     }
 
     fn wait_for_switch(&mut self) -> Result<(), Failure> {
         progress::note("The restore is committed, and finishes even if this command ends.");
+        let status_command = self.job.options.status_command();
         let unfinished = |reason: &str| {
-            Failure::new(format!("{reason}. The restore is committed; vedette status shows when it is done"))
+            Failure::new(format!(
+                "{reason}. The restore is committed; `{status_command}` shows when it is done"
+            ))
         };
         let (began, progress) = (Instant::now(), Progress::of_wait("switching"));
         let (mut stall, mut stalled_since) = (None, began);

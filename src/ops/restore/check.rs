@@ -29,13 +29,13 @@ pub(super) fn run(job: &mut Job, requirements: &Requirements) -> Result<Target, 
     if let Some(cluster) = &dataset.cluster {
         findings.problems.extend(requirements.check_cluster().err());
         if cluster.moves.iter().any(|entry| entry.state.is_open()) {
-            let name = &cluster.name;
-            findings.problems.push(format!("slots are moving; wait, or run `vedette cluster cancel {name}`"));
+            let cancel = job.options.sentinel.command(&["cluster", "cancel", &cluster.name]);
+            findings.problems.push(format!("slots are moving; wait, or run `{cancel}`"));
         }
     }
     // The sentinels check this for a restore that they record.
     if !job.method.is_recorded && dataset.restore().is_some_and(|restore| restore.phase.is_open()) {
-        findings.problems.push("another restore is running; see vedette status".to_owned());
+        findings.problems.push(format!("another restore is running; see {}", job.options.status_command()));
     }
     let mut keys = Vec::new();
     for shard in &dataset.shards {
@@ -58,8 +58,9 @@ impl Findings<'_> {
             self.warnings.push(format!("{} has no replica, so only its master gets the data", group.name));
         } else if in_sync < needed {
             self.problems.push(format!(
-                "{} has {in_sync} of the {needed} replicas in sync that must confirm the restore; see vedette status",
-                group.name
+                "{} has {in_sync} of the {needed} replicas in sync that must confirm the restore; see {}",
+                group.name,
+                job.options.status_command()
             ));
         }
         let mut master = Connection::new(&group.master.address, &job.access);

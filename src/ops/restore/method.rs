@@ -1,5 +1,6 @@
 //! Chooses how to restore, from the versions of the fleet and the user's permissions.
 
+use super::RestoreOptions;
 use crate::base::model::restore::CAPABILITY;
 use crate::base::model::status::Status;
 use crate::base::resp::RedisError;
@@ -30,10 +31,11 @@ impl Method {
         status: &Status,
         dataset: &Dataset,
         access: &Arc<Access>,
-        wants_save: bool,
+        options: &RestoreOptions,
     ) -> Result<Self, String> {
-        let unrecorded = why_not_recorded(session, status, &dataset.name)?;
-        let (mut is_bundled, mut may_save, mut obstacle) = (true, true, unrecorded.map(str::to_owned));
+        let wants_save = !options.no_save;
+        let unrecorded = why_not_recorded(session, status, &dataset.name, options)?;
+        let (mut is_bundled, mut may_save, mut obstacle) = (true, true, unrecorded.clone());
         for shard in &dataset.shards {
             shard.check_serving()?;
             for instance in shard.reachable_servers() {
@@ -56,7 +58,9 @@ impl Method {
         }
         let warnings = [
             is_bundled.then(|| format!("the restore is not atomic, because {obstacle}")),
-            unrecorded.map(|reason| format!("the status will not show this restore, because {reason}")),
+            unrecorded
+                .as_ref()
+                .map(|reason| format!("the status will not show this restore, because {reason}")),
             (!may_save)
                 .then(|| "the current data is not saved, because the user lacks +replconf +psync".into()),
         ];
@@ -77,18 +81,23 @@ fn why_not_recorded(
     session: &FleetClient,
     status: &Status,
     name: &str,
-) -> Result<Option<&'static str>, String> {
+    options: &RestoreOptions,
+) -> Result<Option<String>, String> {
     if status.feature_level < FEATURE_LEVEL {
         return Ok(Some(match status.feature_level_held {
-            true => "the feature level is held until `vedette upgrade confirm`",
-            false => "not all sentinels are known to run this version",
+            true => format!(
+                "the feature level is held until `{}`",
+                options.sentinel.command(&["upgrade", "confirm"])
+            ),
+            false => "not all sentinels are known to run this version".to_owned(),
         }));
     } else if status.observing {
-        return Ok(Some("the sentinels only observe"));
+        return Ok(Some("the sentinels only observe".to_owned()));
     }
     // No restore has the id 0, so this tests only the permission.
     let reply = Client::connect_to(session.target(), session.address())
         .and_then(|mut client| client.call_raw(&["SENTINEL", "RESTORE", "RENEW", name, "0"]))
         .map_err(|failure| failure.message)?;
-    Ok((reply.error_kind() == Some(RedisError::NoPerm)).then_some("the user lacks +sentinel|restore"))
+    Ok((reply.error_kind() == Some(RedisError::NoPerm))
+        .then(|| "the user lacks +sentinel|restore".to_owned()))
 }

@@ -17,9 +17,11 @@ mod writer;
 
 use super::backup::files::{TemporaryOptions, is_standard_stream};
 use crate::archive::io::read::Moment;
+use crate::archive::io::store::Location;
 use crate::client::data::access::ServerAccessOptions;
 use crate::client::data::connection::Access;
 use crate::client::dataset::Dataset;
+use crate::client::flags::GivenFlags;
 use crate::client::fleet::FleetClient;
 use crate::client::interrupt::Interrupt;
 use crate::client::progress;
@@ -33,7 +35,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,11 +43,22 @@ use std::time::Duration;
 const LEVEL_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(clap::Args, Clone, Debug)]
+#[command(override_usage = "vedette restore [OPTIONS] [NAME] <FILE|ARCHIVE>")]
 pub(crate) struct RestoreOptions {
-    /// Name of the group or cluster to restore into
+    #[command(flatten)]
+    given: GivenFlags,
+    /// Name of the group or cluster to restore into; optional if the fleet has only one
+    // Holds the source if it is the only operand. clap's `allow_missing_positional` misreads `NAME --yes FILE`.
+    #[arg(value_name = "NAME")]
+    first_operand: Option<PathBuf>,
+    /// A file from `vedette backup` or any dump.rdb, - for standard input, or the URL or directory of an archive
+    #[arg(value_name = "FILE|ARCHIVE")]
+    second_operand: Option<PathBuf>,
+    /// Set by `resolve_operands`.
+    #[arg(skip)]
     name: String,
-    /// A file from `vedette backup` or any dump.rdb, - for standard input, or the URL of an archive
-    #[arg(value_name = "FILE|URL")]
+    /// Set by `resolve_operands`. An archive is always a URL here.
+    #[arg(skip)]
     file: PathBuf,
     /// Restore only the keys that match this glob pattern, and keep all other keys and the functions
     #[arg(long = "match", value_name = "PATTERN")]
@@ -74,6 +87,38 @@ pub(crate) struct RestoreOptions {
     access: ServerAccessOptions,
 }
 
+impl RestoreOptions {
+    /// Asks the sentinels for the name if it was left out.
+    fn resolve_operands(&self) -> Result<Self, Failure> {
+        let is_source = |path: &Path| {
+            is_standard_stream(path) || path.exists() || path.to_str().is_some_and(Location::is_url)
+        };
+        let (name, source) = match (&self.first_operand, &self.second_operand) {
+            (Some(name), Some(source)) => (name.to_string_lossy().into_owned(), source),
+            (Some(source), None) if is_source(source) => {
+                let status = FleetClient::open(&self.sentinel, None, Interrupt::default())?.status()?;
+                (Dataset::find(&status, None)?.name, source)
+            }
+            (Some(word), None) => {
+                let word = word.display();
+                return Err(Failure::usage(format!(
+                    "there is no file {word}; give the backup or archive to restore"
+                )));
+            }
+            (None, _) => return Err(Failure::usage("give the backup or archive to restore")),
+        };
+        let file = match source.is_dir() && !is_standard_stream(source) {
+            true => PathBuf::from(format!("file://{}", std::path::absolute(source)?.display())),
+            false => source.clone(),
+        };
+        Ok(RestoreOptions { name, file, ..self.clone() })
+    }
+
+    fn status_command(&self) -> String {
+        self.sentinel.command(&["status"])
+    }
+}
+
 /// What all steps of one restore share.
 struct Job {
     options: RestoreOptions,
@@ -87,6 +132,7 @@ struct Job {
 }
 
 pub(crate) fn run(options: &RestoreOptions) -> Result<(), Failure> {
+    let options = &options.resolve_operands()?;
     let mut origin = Origin::open(options)?;
     let terminal = if options.yes || options.dry_run { None } else { Some(open_terminal(options)?) };
     let mut job = Job::open(options, origin.moment().cloned())?;
@@ -133,8 +179,7 @@ impl Job {
             status.feature_level >= method::FEATURE_LEVEL || status.feature_level_held
         })?;
         let dataset = Dataset::find(&status, Some(&options.name))?;
-        let method =
-            Method::choose(&session, &status, &dataset, &access, !options.no_save).map_err(unchanged)?;
+        let method = Method::choose(&session, &status, &dataset, &access, options).map_err(unchanged)?;
         let options = options.clone();
         Ok(Job {
             options,
@@ -188,10 +233,8 @@ impl Job {
 
 /// The failure of a restore that has not touched the data. `reason` may end with a list.
 fn unchanged(reason: String) -> Failure {
-    Failure::new(match reason.split_once(":\n") {
-        Some((headline, list)) => format!("{headline}, and nothing was changed:\n{list}"),
-        None => format!("{reason}; nothing was changed"),
-    })
+    let separator = if reason.lines().count() > 1 { "\n" } else { "; " };
+    Failure::new(format!("{reason}{separator}nothing was changed"))
 }
 
 /// If standard input carries the backup, the answer comes from the controlling terminal.

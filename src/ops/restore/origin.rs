@@ -5,8 +5,9 @@ use crate::archive::io::options::IdentityOptions;
 use crate::archive::io::read::{Moment, Source};
 use crate::archive::io::store::{Location, Store};
 use crate::archive::moment::{AT_HELP, At};
-use crate::base::stdx::text::shell_word;
+use crate::base::stdx::text::shell_line;
 use crate::client::Failure;
+use crate::client::flags::Flag;
 use crate::client::progress::Progress;
 use crate::data::backup::{self, BackupError, Contents, Requirements, Selector};
 use crate::io::net::clock::now_ms;
@@ -23,7 +24,7 @@ pub(super) struct MomentOptions {
     #[arg(long)]
     pub(super) allow_empty: bool,
     /// The group or cluster in the archive [default: NAME, or else the only one]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, visible_alias = "name", value_name = "NAME")]
     archive_name: Option<String>,
     #[command(flatten)]
     identity: IdentityOptions,
@@ -46,7 +47,7 @@ impl Origin {
         let Some(url) = options.file.to_str().filter(|text| Location::is_url(text)) else {
             if at.is_some() || archive_name.is_some() || identity.identity_file.is_some() {
                 return Err(Failure::usage(
-                    "--at, --archive-name and --identity-file need an archive URL, such as file:///path",
+                    "--at, --archive-name and --identity-file need an archive URL or directory",
                 ));
             }
             return Input::open(&options.file).map(Origin::File);
@@ -61,7 +62,7 @@ impl Origin {
             opened => opened?,
         };
         let mut moment = archive.moment(&at.clone().unwrap_or_default())?;
-        check_installation(&moment, &options.name, url)?;
+        check_installation(&moment, options, url)?;
         let shared = options.shared;
         // The newest users are the default, so that logins which were revoked after the moment stay revoked.
         if (shared.is_explicit() || shared.is_automatic(options.pattern.is_none()))
@@ -133,18 +134,65 @@ impl Origin {
     }
 }
 
+/// The command that lists the moments of the archive that is being restored.
+pub(super) fn list_command(options: &RestoreOptions) -> String {
+    let url = options.file.to_string_lossy();
+    let mut words = ["vedette", "archive", "list", &url].map(str::to_owned).to_vec();
+    words.extend(options.moment.archive_name.iter().flat_map(|name| ["--name".to_owned(), name.clone()]));
+    words.extend(options.given.of::<IdentityOptions>().into_iter().flat_map(Flag::into_words));
+    shell_line(words)
+}
+
+/// The operator's command, for one installation in the archive.
+fn restore_command(options: &RestoreOptions, url: &str, directory: &str) -> String {
+    let words = ["vedette", "restore", &options.name, url, "--archive-name", directory].map(str::to_owned);
+    let flags = options.given.of::<RestoreOptions>().into_iter().filter(|flag| flag.name != "--archive-name");
+    shell_line(words.into_iter().chain(flags.flat_map(Flag::into_words)))
+}
+
 /// After a reinstallation, the newest installation is the empty fleet that needs the restore.
-fn check_installation(moment: &Moment, name: &str, url: &str) -> Result<(), Failure> {
+fn check_installation(moment: &Moment, options: &RestoreOptions, url: &str) -> Result<(), Failure> {
     let commands =
         String::from_iter(moment.installations_to_choose_from().iter().map(|(directory, period)| {
-            let (name, url) = (shell_word(name), shell_word(url));
-            format!("\n  # archived from {period}\n  vedette restore {name} {url} --archive-name {directory}")
+            format!("\n  # archived from {period}\n  {}", restore_command(options, url, directory))
         }));
     if commands.is_empty() {
         return Ok(());
     }
     Err(Failure::usage(format!(
         "the archive has several installations, and the last is less than a day old; nothing was changed. Choose \
-         one, and add your other options:{commands}"
+         one:{commands}"
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::flags::parse;
+
+    fn resolve(line: &str) -> Result<RestoreOptions, Failure> {
+        parse::<RestoreOptions>(line).unwrap().resolve_operands()
+    }
+
+    #[test]
+    fn a_directory_is_an_archive_and_a_name_alone_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().display();
+        let options = resolve(&format!("m --yes {path}")).unwrap();
+        assert_eq!(options.name, "m");
+        assert_eq!(options.file.to_str().unwrap(), format!("file://{path}"));
+        assert_eq!(resolve("no-such-file").unwrap_err().status, 2);
+    }
+
+    #[test]
+    fn suggested_commands_repeat_the_given_flags() {
+        let options =
+            resolve("m s3://b --name old -y --match a* --identity-file key -s 127.0.0.1:1").unwrap();
+        assert_eq!(list_command(&options), "vedette archive list s3://b --name old --identity-file key");
+        assert_eq!(
+            restore_command(&options, "s3://b", "old/group-1"),
+            "vedette restore m s3://b --archive-name old/group-1 --match 'a*' --yes --identity-file key \
+             --sentinel 127.0.0.1:1"
+        );
+    }
 }

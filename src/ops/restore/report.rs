@@ -69,8 +69,9 @@ impl RestoreReport {
         if let Some(moment) = job.moment.as_ref().filter(|_| keys == 0 && !options.moment.allow_empty) {
             let hints = String::from_iter(moment.warnings().iter().map(|warning| format!("\n  - {warning}")));
             return Err(format!(
-                "the archive has no keys at that moment:{hints}\n  - `vedette archive list` shows earlier moments for \
-                 --at\n  - to restore the empty state, give --allow-empty"
+                "the archive has no keys at that moment:{hints}\n  - `{}` shows earlier moments for \
+                 --at\n  - to restore the empty state, give --allow-empty",
+                super::origin::list_command(options)
             ));
         }
         let backup = BackupReport::new(&options.file, &verified.contents, shared_field.record(), &[]);

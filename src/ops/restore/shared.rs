@@ -360,10 +360,10 @@ fn set_setting(job: &mut Job, name: &str, value: &str) -> Result<Option<String>,
             if used > limit.saturating_add(limit / 20) {
                 return Ok(Some(format!(
                     "{address} uses {}, so the limit of {} would evict restored keys or stop writes; choose one \
-                     with `vedette config set {} maxmemory SIZE`",
+                     with `{}`",
                     BinaryBytes(used),
                     BinaryBytes(limit),
-                    shell_word(&group)
+                    job.options.sentinel.command(&["config", "set", &group, "maxmemory", "SIZE"])
                 )));
             }
         }

@@ -5,7 +5,7 @@
 
 mod checksums;
 pub(crate) mod command;
-mod reads;
+pub(super) mod reads;
 pub(crate) mod result;
 
 use crate::base::model::status::GroupStatus;

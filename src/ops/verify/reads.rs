@@ -1,4 +1,4 @@
-//! Compares stock and older servers by reading every key from both.
+//! Compares stock and older servers by reading every key from both, for `verify` and `migrate`.
 //!
 //! They cannot be read at a chosen offset, so each key is compared at its own time. A reading counts only
 //! if the key did not change on the master while the replica caught up and was read.
@@ -25,7 +25,7 @@ const PROOFS_NEEDED: u8 = 5;
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// A pause also holds the sentinels' hello messages, so it must stay well below down-after.
-pub(super) fn pause_length(down_after_ms: u64) -> Duration {
+pub(crate) fn pause_length(down_after_ms: u64) -> Duration {
     PAUSE_MAX.min(Duration::from_millis(down_after_ms / 4))
 }
 
@@ -43,7 +43,8 @@ struct Comparison<'a> {
     unsettled: usize,
 }
 
-pub(super) fn compare<'a>(
+/// Without `pause`, the master's writes are never paused.
+pub(crate) fn compare<'a>(
     mut master: Connection,
     mut replica: Connection,
     replid: &'a str,
@@ -236,6 +237,7 @@ impl Comparison<'_> {
             result: verdict,
             method: Some(Method::Reads),
             keys: self.keys,
+            unsettled: self.unsettled,
             functions_differ: self.different.contains_key(&Item::Functions),
             ..ReplicaResult::unverified(&self.replica.connection().address, reason)
         };

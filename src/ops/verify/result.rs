@@ -59,6 +59,9 @@ pub(crate) struct ReplicaResult {
     pub functions_differ: bool,
     /// Why the comparison is incomplete.
     pub reason: Option<String>,
+    /// The number of items that changed too often to be compared.
+    #[serde(skip)]
+    pub unsettled: usize,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -99,6 +102,7 @@ impl ReplicaResult {
             more_differences: false,
             functions_differ: false,
             reason,
+            unsettled: 0,
         }
     }
 

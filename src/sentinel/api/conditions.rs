@@ -7,8 +7,11 @@ use super::state_view::distinct_replicas;
 use crate::base::model::condition::{
     CHOSEN_DATA, IDENTICAL_DATA, MissingCondition, SUPERVISED_CLUSTER, UNMODIFIED_MASTER,
 };
+use crate::base::model::remedy::{Action, Step};
 use crate::base::model::{Address, Durability};
+use crate::base::stdx::text::shell_word;
 use crate::base::stdx::time::Instant;
+use crate::sentinel::failover::modified_master;
 use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, Ledger, quorum_for};
 use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::info::InstanceInfo;
@@ -95,21 +98,26 @@ impl Facts<'_> {
         guarantee: &str,
         servers: Vec<Address>,
         problem: &str,
-        remedy: &str,
+        steps: impl IntoIterator<Item = Step>,
     ) -> MissingCondition {
         MissingCondition {
             name: name.to_owned(),
             guarantee: guarantee.to_owned(),
             servers,
             problem: problem.to_owned(),
-            remedy: remedy.to_owned(),
             critical: self.is_synchronous(),
+            ..MissingCondition::default()
         }
+        .with_steps(steps.into_iter().collect())
     }
 
-    fn set_command(&self, assignment: &str) -> String {
-        format!("run `vedette config set {} {assignment}`", self.group.name)
+    fn set(&self, key: &str, value: &str) -> Step {
+        configure("Run").command(&["config", "set", &self.group.name, key, value])
     }
+}
+
+fn configure(text: &str) -> Step {
+    Step::new(Action::Configure, text)
 }
 
 fn non_empty<'a>(servers: impl Iterator<Item = &'a Address>) -> Option<Vec<Address>> {
@@ -120,26 +128,27 @@ fn non_empty<'a>(servers: impl Iterator<Item = &'a Address>) -> Option<Vec<Addre
 fn identical_data(facts: &Facts<'_>) -> Option<MissingCondition> {
     let servers = non_empty(facts.group.verification.different.iter())?;
     let name = &facts.group.name;
+    let repair = |lead| Step::new(Action::Wipe, lead).losing("the values that only the replicas have");
     let (problem, next_step) = if facts.group.has_chosen_master() {
         let replicas =
             Vec::from_iter(distinct_replicas(facts.group, facts.registry).map(Address::to_string)).join(",");
-        (
-            CHOSEN_DATA,
-            format!("then `vedette verify {name} --repair --replica {replicas}` to copy the master's data"),
-        )
+        let arguments = ["verify", name, "--repair", "--replica", &replicas];
+        (CHOSEN_DATA, repair("Then copy the master's data with").command(&arguments))
     } else if facts.group.differs(&facts.group.master) {
-        (
-            "the master was promoted after a verification found its data different",
-            format!("and `vedette failover {name} --to HOST:PORT` if a replica has the right data"),
-        )
+        let text = format!(
+            "If a replica has the right data, run `vedette failover {} --to HOST:PORT`",
+            shell_word(name)
+        );
+        ("the master was promoted after a verification found its data different", configure(&text))
     } else {
         (
             "the last verification found that master and replica hold different data",
-            "then add --repair if the master has the right data".to_owned(),
+            repair("Then add --repair if the master has the right data"),
         )
     };
-    let remedy = format!("run `vedette verify {name}` to see the keys, {next_step}");
-    Some(MissingCondition { critical: true, ..facts.lacks(IDENTICAL_DATA, "P2", servers, problem, &remedy) })
+    let steps =
+        [Step::new(Action::Inspect, "Run").command(&["verify", name]).then(" to see the keys"), next_step];
+    Some(MissingCondition { critical: true, ..facts.lacks(IDENTICAL_DATA, "P2", servers, problem, steps) })
 }
 
 /// Only a notice, because two masters that restart at their own addresses look the same.
@@ -157,24 +166,24 @@ fn identified_master(facts: &Facts<'_>) -> Option<MissingCondition> {
         "the stock masters of {name} and {} restarted without their replication IDs, and may have swapped addresses",
         other.name
     );
-    let remedy = format!(
-        "if the master has this group's keys, run `vedette acknowledge {name}`; otherwise remove both groups and add \
-         them at their new addresses"
-    );
+    let steps = [
+        configure("If the master has this group's keys, run").command(&["acknowledge", name]),
+        configure("Otherwise remove both groups and add them at their new addresses"),
+    ];
     let servers = vec![facts.group.master.clone()];
     Some(MissingCondition {
         critical: false,
-        ..facts.lacks("identified-master", "P10", servers, &problem, &remedy)
+        ..facts.lacks("identified-master", "P10", servers, &problem, steps)
     })
 }
 
 fn scheduled_verify(facts: &Facts<'_>) -> Option<MissingCondition> {
     let problem =
         format!("the scheduled verification failed: {}", facts.group.verification.failure.as_ref()?);
-    let remedy = format!("remove the cause and run `vedette verify {}`", facts.group.name);
+    let step = Step::new(Action::Inspect, "Remove the cause and run").command(&["verify", &facts.group.name]);
     Some(MissingCondition {
         critical: false,
-        ..facts.lacks("scheduled-verify", "P2", Vec::new(), &problem, &remedy)
+        ..facts.lacks("scheduled-verify", "P2", Vec::new(), &problem, [step])
     })
 }
 
@@ -182,11 +191,11 @@ fn durability_committed(facts: &Facts<'_>) -> Option<MissingCondition> {
     let mode = facts.uncommitted?;
     let problem = format!("durability {mode} is configured, but the sentinels have not committed it");
     let remedy = if facts.feature_level < DURABILITY_LEVEL {
-        "start or upgrade every sentinel"
+        Step::new(Action::Start, "Start or upgrade every sentinel")
     } else {
-        "run `vedette config apply`"
+        configure("Run").command(&["config", "apply"])
     };
-    Some(facts.lacks("durability-committed", "P12", Vec::new(), &problem, remedy))
+    Some(facts.lacks("durability-committed", "P12", Vec::new(), &problem, [remedy]))
 }
 
 fn durability_in_force(facts: &Facts<'_>) -> Option<MissingCondition> {
@@ -195,11 +204,14 @@ fn durability_in_force(facts: &Facts<'_>) -> Option<MissingCondition> {
     (mode < wanted).then(|| {
         let problem = format!("durability {wanted} is configured, but only {mode} is in force");
         let remedy = if group.durability_refusal.is_some() {
-            "remove the cause of the refusal, which `vedette status` shows"
+            configure("Remove the cause of the refusal, which `vedette status` shows")
         } else {
-            "make sure that the sentinels reach the master and that a replica is in sync"
+            Step::new(
+                Action::RepairNetwork,
+                "Make sure that the sentinels reach the master and that a replica is in sync",
+            )
         };
-        facts.lacks("durability-in-force", "P12", vec![group.master.clone()], &problem, remedy)
+        facts.lacks("durability-in-force", "P12", vec![group.master.clone()], &problem, [remedy])
     })
 }
 
@@ -212,7 +224,7 @@ fn durability_supported(facts: &Facts<'_>) -> Option<MissingCondition> {
         "P12",
         servers,
         problem,
-        "run the current `vedette server` there",
+        [configure("Run the current `vedette server` there")],
     ))
 }
 
@@ -225,7 +237,7 @@ fn append_only(facts: &Facts<'_>) -> Option<MissingCondition> {
         "P12",
         servers,
         "there is no append-only file to fsync",
-        "set `appendonly yes`",
+        [configure("Set `appendonly yes`")],
     ))
 }
 
@@ -237,7 +249,7 @@ fn persistence(facts: &Facts<'_>) -> Option<MissingCondition> {
         "P12",
         servers,
         "writing to disk fails",
-        "check the server's log and its disk",
+        [Step::new(Action::RepairDisk, "Check the server's log and its disk")],
     ))
 }
 
@@ -256,10 +268,14 @@ fn full_quorum(facts: &Facts<'_>) -> Option<MissingCondition> {
     (set.quorum < full).then(|| {
         let problem =
             format!("replicas are down, so the sync quorum has fallen from {full} to {}", set.quorum);
-        let forget = away.iter().map(|address| format!("`vedette replica forget {} {address}`", group.name));
-        let forget = Vec::from_iter(forget).join(" and ");
-        let remedy = format!("start them, or repair the network; if they are gone for good, run {forget}");
-        facts.lacks("full-quorum", "P12", away, &problem, &remedy)
+        let start = Step::new(Action::Start, "Start them");
+        let network = Step::new(Action::RepairNetwork, "If they run, repair the network");
+        let forget = away.iter().map(|address| {
+            let arguments = ["replica", "forget", &group.name, &address.to_string()];
+            configure(&format!("If {address} is gone for good, run")).command(&arguments)
+        });
+        let steps = Vec::from_iter([start, network].into_iter().chain(forget));
+        facts.lacks("full-quorum", "P12", away, &problem, steps)
     })
 }
 
@@ -272,7 +288,7 @@ fn require_supervision(facts: &Facts<'_>) -> Option<MissingCondition> {
         if facts.is_synchronous() { "P12" } else { "P3" },
         servers,
         "a server that restarts without its directory would acknowledge writes that are then lost",
-        "add `require-supervision yes` to its file and apply it with CONFIG SET",
+        [configure("Add `require-supervision yes` to its file and apply it with CONFIG SET")],
     ))
 }
 
@@ -285,16 +301,16 @@ fn supervision_reported(facts: &Facts<'_>) -> Option<MissingCondition> {
     let problem = "an older release does not report whether `require-supervision` is on";
     Some(MissingCondition {
         critical: false,
-        ..facts.lacks("supervision-reported", "P12", servers, problem, "upgrade it")
+        ..facts.lacks("supervision-reported", "P12", servers, problem, [configure("Upgrade it")])
     })
 }
 
 fn unmodified_master(facts: &Facts<'_>) -> Option<MissingCondition> {
-    let Group { name, master, .. } = facts.group;
+    let master = &facts.group.master;
     facts.server(master)?.current()?.holds_modified_data().then(|| {
         let problem = "the master's data files changed while it was stopped";
-        let remedy = format!("to keep that data, run `vedette failover {name} --force --to {master}`");
-        facts.lacks(UNMODIFIED_MASTER, "P2", vec![master.clone()], problem, &remedy)
+        let remedy = modified_master::keep_step(facts.group);
+        facts.lacks(UNMODIFIED_MASTER, "P2", vec![master.clone()], problem, [remedy])
     })
 }
 
@@ -303,37 +319,48 @@ fn unmodified_replicas(facts: &Facts<'_>) -> Option<MissingCondition> {
     let servers = facts
         .servers_with(|info| info.bundled.as_ref().is_some_and(|server| server.replaced_modified_data))?;
     let problem = "data files changed while the server was stopped, and a full sync has replaced that data";
-    let remedy =
-        "if you need it, see divergent-* or damaged-* in the server's directory; a restart ends this warning";
+    let remedy = Step::new(
+        Action::Inspect,
+        "If you need it, see divergent-* or damaged-* in the server's directory; a restart ends this warning",
+    );
     Some(MissingCondition {
         critical: false,
-        ..facts.lacks("unmodified-replicas", "P2", servers, problem, remedy)
+        ..facts.lacks("unmodified-replicas", "P2", servers, problem, [remedy])
     })
 }
 
 fn one_fleet(facts: &Facts<'_>) -> Option<MissingCondition> {
     let problem = "sentinels outside this fleet monitor the master and can promote a replica";
-    facts.group.other_sentinels.then(|| facts.lacks("one-fleet", "P1", Vec::new(), problem, "stop them"))
+    facts
+        .group
+        .other_sentinels
+        .then(|| facts.lacks("one-fleet", "P1", Vec::new(), problem, [Step::new(Action::Stop, "Stop them")]))
 }
 
 fn safe_mode(facts: &Facts<'_>) -> Option<MissingCondition> {
     let problem = "mode available may promote a replica that lacks confirmed writes";
     (!facts.group.settings.safe())
-        .then(|| facts.lacks("safe-mode", "P2", Vec::new(), problem, &facts.set_command("mode safe")))
+        .then(|| facts.lacks("safe-mode", "P2", Vec::new(), problem, [facts.set("mode", "safe")]))
 }
 
 fn sync_quorum(facts: &Facts<'_>) -> Option<MissingCondition> {
     let members = facts.group.sync_set().members.len();
     let quorum = facts.group.settings.policy.sync_quorum.filter(|quorum| *quorum > members)?;
     let problem = format!("{members} of the {quorum} replicas that must confirm a write are in sync");
-    Some(facts.lacks("sync-quorum", "P2", Vec::new(), &problem, "add replicas, or lower sync-quorum"))
+    Some(facts.lacks(
+        "sync-quorum",
+        "P2",
+        Vec::new(),
+        &problem,
+        [Step::new(Action::Replace, "Add replicas, or lower sync-quorum")],
+    ))
 }
 
 fn current_sync_set(facts: &Facts<'_>) -> Option<MissingCondition> {
     facts.group.has_recovered_sync_set().then(|| {
         let problem = "the sync set may be out of date after `vedette recover`";
-        let remedy = "make sure that the sentinels reach the master";
-        facts.lacks("current-sync-set", "P2", vec![facts.group.master.clone()], problem, remedy)
+        let remedy = Step::new(Action::RepairNetwork, "Make sure that the sentinels reach the master");
+        facts.lacks("current-sync-set", "P2", vec![facts.group.master.clone()], problem, [remedy])
     })
 }
 
@@ -341,30 +368,36 @@ fn reachable_replicas(facts: &Facts<'_>) -> Option<MissingCondition> {
     let servers = non_empty(acknowledgers::unreachable_quorum(facts.group).into_iter())
         .filter(|_| facts.group.settings.safe())?;
     let problem = "a replica that the sentinels cannot reach confirms writes, so a failover would be refused";
-    Some(facts.lacks("reachable-replicas", "P6", servers, problem, "let the sentinels reach it, or stop it"))
+    Some(facts.lacks(
+        "reachable-replicas",
+        "P6",
+        servers,
+        problem,
+        [Step::new(Action::RepairNetwork, "Let the sentinels reach it, or stop it")],
+    ))
 }
 
 fn min_replicas(facts: &Facts<'_>) -> Option<MissingCondition> {
     let master = facts.stock_master()?;
     let is_refused = |right| servers_refusing(facts.group, right).next().is_some();
     let remedy = if !facts.group.settings.manage_min_replicas {
-        facts.set_command("manage-min-replicas yes")
+        facts.set("manage-min-replicas", "yes")
     } else if is_refused("config|get") || is_refused("config|set") {
-        "allow the sentinels to use CONFIG GET and CONFIG SET".to_owned()
+        configure("Allow the sentinels to use CONFIG GET and CONFIG SET")
     } else {
         return None;
     };
     let problem =
         "min-replicas-to-write is not managed, so a partitioned master may keep acknowledging writes";
-    Some(facts.lacks("min-replicas", "P3", master, problem, &remedy))
+    Some(facts.lacks("min-replicas", "P3", master, problem, [remedy]))
 }
 
 fn stock_down_after(facts: &Facts<'_>) -> Option<MissingCondition> {
     let master =
         facts.stock_master().filter(|_| facts.group.settings.down_after_ms < STOCK_DOWN_AFTER_MIN_MS)?;
     let problem = "down-after is too short for replicas to report an idle stock master as alive";
-    let remedy = facts.set_command(&format!("down-after-milliseconds {STOCK_DOWN_AFTER_MIN_MS}"));
-    Some(facts.lacks("stock-down-after", "P5", master, problem, &remedy))
+    let remedy = facts.set("down-after-milliseconds", &STOCK_DOWN_AFTER_MIN_MS.to_string());
+    Some(facts.lacks("stock-down-after", "P5", master, problem, [remedy]))
 }
 
 fn config_rewrite(facts: &Facts<'_>) -> Option<MissingCondition> {
@@ -373,7 +406,7 @@ fn config_rewrite(facts: &Facts<'_>) -> Option<MissingCondition> {
         "P9",
         non_empty(servers_refusing(facts.group, "config|rewrite"))?,
         "CONFIG REWRITE fails, so a restart would restore an old role",
-        "allow the command, and make the server's file and its directory writable",
+        [configure("Allow the command, and make the server's file and its directory writable")],
     ))
 }
 
@@ -383,11 +416,16 @@ fn supervised_servers(facts: &Facts<'_>) -> Option<MissingCondition> {
     let servers = non_empty(master.refused_replicas.iter().filter(|server| !facts.group.knows(server)))?;
     let problem = "a running server is not supervised: it has another group id, so the master refuses it with \
                    WRONGGROUP, and it may hold the group's earlier data";
-    let remedy = "send it SAVE and keep its files, which `vedette restore` can load into the group; then start it \
-                  with an empty directory";
+    let steps = [
+        Step::new(
+            Action::Other,
+            "Send it SAVE and keep its files, which `vedette restore` can load into the group",
+        ),
+        Step::new(Action::Replace, "Then start it with an empty directory"),
+    ];
     Some(MissingCondition {
         critical: true,
-        ..facts.lacks("supervised-servers", "P15", servers, problem, remedy)
+        ..facts.lacks("supervised-servers", "P15", servers, problem, steps)
     })
 }
 
@@ -399,7 +437,7 @@ fn supervised_cluster(facts: &Facts<'_>) -> Option<MissingCondition> {
     (cluster.is_none() && facts.ledger.clusters.values().all(|known| known.map.id != *id)).then(|| {
         let problem = "the master has the slot map of a cluster that these sentinels do not manage, so its slots \
                        would not be served after a restart or failover";
-        let remedy = "adopt the cluster with `vedette cluster create NAME GROUP`, giving its name and all its groups";
-        MissingCondition { critical: true, ..facts.lacks(SUPERVISED_CLUSTER, "P6", vec![master.clone()], problem, remedy) }
+        let remedy = configure("Adopt the cluster with `vedette cluster create NAME GROUP`, giving its name and all its groups");
+        MissingCondition { critical: true, ..facts.lacks(SUPERVISED_CLUSTER, "P6", vec![master.clone()], problem, [remedy]) }
     })
 }

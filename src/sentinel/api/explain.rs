@@ -116,7 +116,7 @@ fn blockers(state: &StateView<'_>, now: Now, group: &Group, preview: &FailoverPr
         block("promotion-rule", preview.rule.explain());
     }
     if let Some(reason) = modified_master::refusal(group, state.registry) {
-        block("successor", reason);
+        block("successor", reason.to_string());
     } else if let Choice::Nobody(reason) = &preview.choice {
         block("successor", reason.clone());
     }

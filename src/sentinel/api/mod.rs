@@ -13,6 +13,7 @@ mod cluster;
 mod commands;
 mod conditions;
 pub mod debug;
+mod diagnosis;
 mod differences;
 mod drill;
 mod durability;

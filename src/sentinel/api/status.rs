@@ -18,12 +18,11 @@ use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::ledger::settings::group::mode_name;
 use crate::sentinel::ledger::{Group, Pause};
 use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::servers::{misplaced, naming};
+use crate::sentinel::monitor::servers::naming;
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::monitor::wanted_durability;
-use crate::sentinel::replicas::refusals;
 use std::ops::Bound;
 
 /// Number of recent events in the status.
@@ -102,6 +101,7 @@ pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
         }),
         archives: state.archives.statuses(node, now),
         webhooks: webhooks::statuses(node.config, node.ledger),
+        sentinel_differences: node.peers.setting_differences(),
         ..Status::default()
     }
 }
@@ -125,6 +125,7 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
     let master = instance_status(state, group, &group.master, None, now);
     let master_offset = master.offset;
     let abandoned = group.is_abandoned();
+    let diagnosis = super::diagnosis::of_group(group, state.registry, &situation, now);
     GroupStatus {
         name: group.name.clone(),
         epoch: group.epoch,
@@ -138,7 +139,7 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
         situation: situation.name().to_owned(),
         summary: match abandoned {
             true => "The shard was abandoned and has no slots.".to_owned(),
-            false => group_summary(group, state.registry, &situation),
+            false => diagnosis.summary(),
         },
         policy: policy_status(group),
         sync_set: set.members.keys().cloned().collect(),
@@ -160,6 +161,7 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
         abandoned,
         restore: group.restore_status().cloned(),
         differences: super::differences::of_group(state.node.ledger, state.registry, group, now),
+        diagnosis: Some(diagnosis),
     }
 }
 
@@ -264,63 +266,4 @@ fn policy_status(group: &Group) -> PolicyStatus {
         flapping: policy.flapping,
         handover_to: policy.handover.as_ref().map(|handover| handover.target.clone()),
     }
-}
-
-/// A group's summary: the situation, plus apply errors, refused commands, a sync quorum above 1 and
-/// maintenance.
-fn group_summary(group: &Group, registry: &Registry, situation: &Situation) -> String {
-    let mut text = match situation {
-        Situation::FailingOver(_) if group.slow_switchover().is_some() => {
-            "A switchover is replacing the slow master.".to_owned()
-        }
-        _ => situation.sentence(),
-    };
-    if let Some(why) =
-        naming::withheld(group, registry).filter(|_| !matches!(situation, Situation::MasterForeign(_)))
-    {
-        text.push_str(&format!(" Clients are not sent to {}: {why}.", group.master));
-    }
-    for sentence in group.instances().filter_map(|address| misplaced::describe(group, registry, address)) {
-        text.push_str(&format!(" {sentence}"));
-    }
-    if registry.get(&group.master).is_some_and(|master| master.ownership.foreign().is_some())
-        && group.shard_of().is_none()
-        && misplaced::describe(group, registry, &group.master).is_none()
-    {
-        let name = &group.name;
-        text.push_str(&format!(
-            " If it is the right server, run vedette group remove {name}, and add the group again."
-        ));
-    }
-    for address in &group.replicas {
-        if let Some(error) = registry.get(address).and_then(Instance::current).and_then(|f| f.apply_error()) {
-            text.push_str(&format!(" {address} does not acknowledge writes: {error}."));
-        }
-    }
-    for (address, state) in group.retired.running() {
-        text.push_str(&format!(" {}.", state.describe(&group.name, address)));
-    }
-    let master = registry.get(&group.master).and_then(Instance::current);
-    if !group.failing_over() && master.is_some_and(|info| info.is_frozen() && info.run_id != group.run_id) {
-        text.push_str(&format!(
-            " {} has restarted and is read-only until a failover compares the copies.",
-            group.master
-        ));
-    }
-    let essential =
-        refusals::sentences(group, true).filter(|_| !matches!(situation, Situation::CommandRefused(_)));
-    for refusal in essential.chain(refusals::sentences(group, false)) {
-        text.push_str(&format!(" {refusal}"));
-    }
-    let quorum = group.sync_set().quorum;
-    if quorum > 1 && group.settings.policy.sync_quorum.is_none() && group.durability_in_force().is_async() {
-        text.push_str(&format!(
-            " The sync quorum is {quorum}: a write needs WAIT {quorum} to be sure to survive a failover."
-        ));
-    }
-    let pause_reported = group.policy.held.as_ref().is_some_and(|held| held.guard == Guard::Pause);
-    if let Some(pause) = group.policy.pause.as_ref().filter(|_| !pause_reported) {
-        text.push_str(&format!(" In maintenance{}: no automatic failover.", pause.describe()));
-    }
-    text
 }

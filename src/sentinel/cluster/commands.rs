@@ -192,7 +192,7 @@ impl<'a> Commands<'a> {
             }
         }
         self.check_ledger_size()?;
-        warnings.extend(super::warnings::about_shards(view, &groups));
+        warnings.extend(super::warnings::sentences(&super::warnings::about_shards(view, &groups)));
         let planned = |(name, slots): (String, SlotSet)| PlannedShard { name, slots, weight: DEFAULT_WEIGHT };
         let shards = assignment.shards.iter().cloned().map(planned).collect();
         let plan = Plan { cluster: name.to_owned(), shards, moves: Vec::new(), warnings };
@@ -272,7 +272,10 @@ impl<'a> Commands<'a> {
             }
         }
         let mut prepared = self.change(cluster, shards, change);
-        prepared.plan.warnings.extend(super::warnings::about_shards(view, &[group]));
+        prepared
+            .plan
+            .warnings
+            .extend(super::warnings::sentences(&super::warnings::about_shards(view, &[group])));
         Ok(prepared)
     }
 

@@ -3,6 +3,7 @@
 use super::planner::PlanShard;
 use crate::base::model::Address;
 use crate::base::model::cluster::{ExportReport, MoveAttempt, ServerReport, SlotSet};
+use crate::base::model::remedy::Step;
 use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::cluster::{Cluster, Move, MoveOrigin};
 use crate::sentinel::ledger::{Group, Ledger};
@@ -198,10 +199,7 @@ impl<'a> ClusterView<'a> {
 }
 
 pub(super) fn abandon_advice(cluster: &Cluster, shard: &str) -> String {
-    let name = cluster.name();
-    format!(
-        "if its servers are gone for good, give up its keys with `vedette cluster abandon-shard {name} {shard}`"
-    )
+    Step::abandon_shard(cluster.name(), shard).clause()
 }
 
 /// Whether the server has a confirmed map of this cluster.

@@ -3,6 +3,7 @@
 use super::view::ClusterView;
 use crate::base::model::Address;
 use crate::base::model::cluster::status::PlannedMove;
+use crate::base::model::remedy::{Action, ClusterWarning, Finding, Step};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::InstanceInfo;
 use std::collections::BTreeMap;
@@ -10,19 +11,43 @@ use std::fmt::Display;
 
 const NAMES_SHOWN: usize = 5;
 
-/// `problem: names; remedy.`, or `None` without names.
-pub(super) fn sentence<T: Display>(
+/// `problem: names`, or `None` without names.
+pub(super) fn finding<T: Display>(
     problem: &str,
     names: impl Iterator<Item = T>,
     remedy: &str,
-) -> Option<String> {
+) -> Option<Finding> {
     let mut names = names.fuse();
     let shown: Vec<String> = names.by_ref().take(NAMES_SHOWN).map(|name| name.to_string()).collect();
     let more = match names.count() {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    (!shown.is_empty()).then(|| format!("{problem}: {}{more}; {remedy}.", shown.join(", ")))
+    (!shown.is_empty()).then(|| {
+        Finding::new(format!("{problem}: {}{more}", shown.join(", ")))
+            .step(Step::new(Action::Configure, remedy))
+    })
+}
+
+/// The same as one sentence, for a plan.
+pub(super) fn sentence<T: Display>(
+    problem: &str,
+    names: impl Iterator<Item = T>,
+    remedy: &str,
+) -> Option<String> {
+    finding(problem, names, remedy).map(|finding| format!("{finding}."))
+}
+
+/// Keeps those that were found. The ids end the keys of released problems, so they are fixed.
+pub(super) fn with_ids<const N: usize>(found: [(&str, Option<Finding>); N]) -> Vec<ClusterWarning> {
+    let warning = |(id, finding): (&str, Option<Finding>)| {
+        Some(ClusterWarning { id: id.to_owned(), finding: finding? })
+    };
+    found.into_iter().filter_map(warning).collect()
+}
+
+pub(super) fn sentences(warnings: &[ClusterWarning]) -> Vec<String> {
+    warnings.iter().map(|warning| format!("{}.", warning.finding)).collect()
 }
 
 /// Whether the group has replicas, and one host or zone has them all and the master.
@@ -48,33 +73,44 @@ pub(super) fn servers_where<'a>(
         .filter(move |address| view.info(address).is_some_and(&matches))
 }
 
-pub(super) fn about_shards(view: ClusterView<'_>, groups: &[&Group]) -> Vec<String> {
+pub(super) fn about_shards(view: ClusterView<'_>, groups: &[&Group]) -> Vec<ClusterWarning> {
     let shards_where = |matches: fn(&Group) -> bool| {
         groups.iter().filter(move |group| matches(group)).map(|group| group.name.as_str())
     };
-    let warnings = [
-        sentence(
-            "Shards with no replica cannot fail over",
-            shards_where(|group| group.replicas.is_empty()),
-            "add a replica to each",
+    with_ids([
+        (
+            "shards-with-no-replica",
+            finding(
+                "Shards with no replica cannot fail over",
+                shards_where(|group| group.replicas.is_empty()),
+                "Add a replica to each",
+            ),
         ),
-        sentence(
-            "Shards have their master and all replicas on one host or in one zone",
-            shards_where(is_colocated),
-            "run a replica of each elsewhere",
+        (
+            "shards-have-their-master",
+            finding(
+                "Shards have their master and all replicas on one host or in one zone",
+                shards_where(is_colocated),
+                "Run a replica of each elsewhere",
+            ),
         ),
-        sentence(
-            "Servers are not in cluster mode",
-            servers_where(view, groups, |info| info.bundled.is_some() && info.cluster().is_none()),
-            "restart them one at a time with `cluster-enabled yes`",
+        (
+            "servers-are-not-in",
+            finding(
+                "Servers are not in cluster mode",
+                servers_where(view, groups, |info| info.bundled.is_some() && info.cluster().is_none()),
+                "Restart them one at a time with `cluster-enabled yes`",
+            ),
         ),
-        sentence(
-            "Stock servers cannot serve slots and are not promoted in a cluster of several shards",
-            servers_where(view, groups, |info| info.bundled.is_none()),
-            "replace them with `vedette server`",
+        (
+            "stock-servers-cannot-serve",
+            finding(
+                "Stock servers cannot serve slots and are not promoted in a cluster of several shards",
+                servers_where(view, groups, |info| info.bundled.is_none()),
+                "Replace them with `vedette server`",
+            ),
         ),
-    ];
-    warnings.into_iter().flatten().collect()
+    ])
 }
 
 /// Warns of targets whose free memory is below the estimate for their moves. The servers make the exact check.

@@ -56,7 +56,7 @@ impl DrillCoordinator {
         let situation =
             view.groups.get(request.group).map(|runtime| runtime.situation().clone()).unwrap_or_default();
         if situation != Situation::Ok {
-            refuse(format!("the group is not healthy: {}", situation.sentence()));
+            refuse(format!("the group is not healthy: {}.", situation.finding(&group.name, &group.master)));
         }
         if group.policy.pause.is_some() || !group.policy.instances.is_empty() {
             refuse(

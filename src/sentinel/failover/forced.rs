@@ -31,6 +31,11 @@ impl FailoverAttempt {
             let has_failed = failover.retry.as_ref().is_some_and(|retry| retry.failed.contains(address));
             !has_failed && failover.wanted().is_none_or(|wanted| wanted == address)
         });
+        // Priority 0 keeps a replica from being chosen for the operator, not by the operator.
+        let target = failover.target.as_ref().filter(|_| failover.cause == Cause::Forced);
+        if let Some(chosen) = target.and_then(|target| candidates.get_mut(target)) {
+            chosen.priority = chosen.priority.max(1);
+        }
         candidates
     }
 

@@ -33,6 +33,7 @@ pub(crate) mod maintenance;
 pub(crate) mod modified_master;
 pub(crate) mod pre_hook;
 pub(crate) mod preview;
+pub(crate) mod refusal;
 mod restarted_master;
 pub(crate) mod retry;
 mod selection;

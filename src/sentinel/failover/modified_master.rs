@@ -3,6 +3,7 @@
 //! until an operator forces a failover.
 
 use super::attempt::FailoverAttempt;
+use crate::base::model::remedy::{Finding, Step};
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Failover, Group, LAST_COPY_LEVEL};
 use crate::sentinel::monitor::info::InstanceInfo;
@@ -46,14 +47,23 @@ pub(super) fn record(view: &GroupView, out: &mut Output) {
 }
 
 /// Why no automatic failover may choose between the copies.
-pub(crate) fn refusal(group: &Group, registry: &Registry) -> Option<String> {
+pub(crate) fn refusal(group: &Group, registry: &Registry) -> Option<Finding> {
     let (name, master) = (&group.name, &group.master);
-    (group.settings.safe() && has_modified_keys(group, registry) && has_unmodified_replica(group, registry)).then(|| {
-        format!(
-            "the data files of {master} changed while it was stopped, so its replicas have other data; keep its data \
-             with `vedette failover {name} --force --to {master}`, or theirs with `vedette failover {name} --force`"
-        )
-    })
+    (group.settings.safe() && has_modified_keys(group, registry) && has_unmodified_replica(group, registry))
+        .then(|| {
+            let evidence = format!(
+                "the data files of {master} changed while it was stopped, so its replicas have other data"
+            );
+            let keep_theirs =
+                Step::force("Or keep theirs with", name, None).losing("the changes in its files");
+            Finding::new(evidence).about([master]).step(keep_step(group)).step(keep_theirs)
+        })
+}
+
+/// The step that accepts the master's modified data.
+pub(crate) fn keep_step(group: &Group) -> Step {
+    Step::force("Keep its data with", &group.name, Some(&group.master))
+        .losing("the writes that only the replicas have")
 }
 
 impl FailoverAttempt {
@@ -78,7 +88,7 @@ impl FailoverAttempt {
                 Some(format!("{address} no longer reports modified data files"))
             }
             Cause::Forced => None,
-            _ => refusal(view.group, view.registry),
+            _ => refusal(view.group, view.registry).map(|finding| finding.to_string()),
         };
         if let Some(reason) = reason {
             self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);

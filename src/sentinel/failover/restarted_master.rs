@@ -4,6 +4,7 @@
 use super::loss::OffsetHistory;
 use super::preview::preview_failover;
 use crate::base::model::Address;
+use crate::base::model::remedy::{Finding, Step};
 use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::servers::copies::UnreadReplicas;
@@ -49,7 +50,7 @@ pub(super) fn incomparable_copy(
     view: &GroupView,
     master: Option<&FrozenReplica>,
     replicas: &BTreeMap<Address, FrozenReplica>,
-) -> Option<String> {
+) -> Option<Finding> {
     let group = view.group;
     let known = master.into_iter().chain(replicas.values()).filter(|copy| copy.holds(group).is_some());
     let best = known.max_by_key(|copy| copy.offset).filter(|_| !group.bundled && group.settings.safe())?;
@@ -58,11 +59,9 @@ pub(super) fn incomparable_copy(
             && master.is_none_or(|master| master.history != copy.history);
         is_unknown && copy.offset > best.offset && copy.keys > best.keys && !is_foreign_replica(view, address)
     })?;
-    Some(format!(
-        "{address} has the most data, under a replication ID that no sentinel has seen; save its data, then take the \
-         loss with `vedette failover {} --force`",
-        group.name
-    ))
+    let evidence = format!("{address} has the most data, under a replication ID that no sentinel has seen");
+    let force = Step::force("Save its data, then take the loss with", &group.name, None);
+    Some(Finding::new(evidence).about([address]).step(force))
 }
 
 fn may_hold_more(group: &Group, replica: &FrozenReplica, master: &FrozenReplica) -> bool {

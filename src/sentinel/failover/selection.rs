@@ -9,9 +9,9 @@ use super::differing_replica;
 use super::limits::can_only_keep_master;
 use super::loss::{self, OffsetHistory};
 use super::lossless;
+use super::refusal;
 use super::restarted_master::incomparable_copy;
 use super::successor::{self, Choice};
-use super::trigger::refusal_reason;
 use crate::base::model::incident::format_byte_count;
 use crate::base::model::{Address, Offset, RunId, lease};
 use crate::base::stdx::time::{Duration, Instant};
@@ -145,8 +145,9 @@ impl FailoverAttempt {
                     return;
                 }
                 if !forced
-                    && let Some(reason) = incomparable_copy(view, self.stopped_master.as_ref(), &self.frozen)
+                    && let Some(finding) = incomparable_copy(view, self.stopped_master.as_ref(), &self.frozen)
                 {
+                    let reason = finding.to_string();
                     deps.retry.note_no_eligible_replica(&self.frozen, self.stopped_master.is_some());
                     return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
                 }
@@ -174,7 +175,8 @@ impl FailoverAttempt {
                 }
                 if !take_risk || (holding.is_empty() && last_resort.is_none()) {
                     let reason =
-                        refusal_reason(view, deps.refusals, unmet_rule, &self.frozen, failover.cause);
+                        refusal::unmet_rule(view, deps.refusals, unmet_rule, &self.frozen, failover.cause)
+                            .to_string();
                     deps.retry.note_no_eligible_replica(&self.frozen, self.stopped_master.is_some());
                     return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
                 }

@@ -36,10 +36,7 @@ pub fn choose(
             .iter()
             .filter(|(a, f, offset)| {
                 *offset >= least
-                    && (wanted == Some(*a)
-                        && f.priority != 0
-                        && !lacks_cluster_mode(group, f)
-                        && f.lacks_durability(group).is_none()
+                    && (wanted == Some(*a) && f.priority != 0 && may_be_forced(group, f)
                         || ineligible_reason(group, a, f).is_none())
             })
             .min_by_key(|(a, f, offset)| {
@@ -136,6 +133,11 @@ pub fn may_stay(group: &Group, master: &FrozenReplica, frozen: &BTreeMap<Address
         }
         (None, Some(_)) => false,
     })
+}
+
+/// Whether the server can be the group's master if an operator names it.
+pub(super) fn may_be_forced(group: &Group, server: &FrozenReplica) -> bool {
+    !lacks_cluster_mode(group, server) && server.lacks_durability(group).is_none()
 }
 
 fn lacks_cluster_mode(group: &Group, server: &FrozenReplica) -> bool {

@@ -1,8 +1,9 @@
 //! Recognizes a group whose master the ledger does not know, and explains why no failover can help it.
 //! `group::adopt` and `group::recover_master` find the master of such a group.
 
-use crate::base::model::message::Message;
+use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::{Address, Epoch};
+use crate::base::stdx::text::shell_word;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::{Bundled, BundledRole, InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, Registry};
@@ -117,63 +118,69 @@ impl<'a> ReportedEpochs<'a> {
     }
 }
 
-/// Explains why no replica can replace a master that was never seen in that role.
-pub(super) fn unknown_master_reason(view: &GroupView) -> Option<String> {
+/// Why no replica can replace a master that was never seen in that role.
+pub(super) fn refusal(view: &GroupView) -> Option<Finding> {
     let (name, master) = (&view.group.name, &view.group.master);
     let unknown = view.group.run_id.is_none() && !view.group.replicas.is_empty();
-    displaced_master_reason(view).or_else(|| {
-            unknown.then(|| {
-                format!(
-                    "{master} was never seen as the master of {name}, so it is unknown what data its replicas should have; \
-                     make one of them master (REPLICAOF NO ONE), then run vedette group remove {name} and vedette \
-                     group add {name} with its address"
-                )
-            })
-        })
+    let never_seen = || {
+        let evidence = format!(
+            "{master} was never seen as the master of {name}, so it is unknown what data its replicas should have"
+        );
+        let step = Step::new(Action::Configure, "Make one of them master (REPLICAOF NO ONE), then run")
+            .then(&format!(
+                " `vedette group remove {0}` and `vedette group add {0} HOST:PORT`",
+                shell_word(name)
+            ))
+            .then(" with its address");
+        Finding::new(evidence).about([master]).step(step)
+    };
+    uncertain_master(view).or_else(|| configured_replica(view)).or_else(|| unknown.then(never_seen))
 }
 
-/// Describes the problem and the fix when the configured master reports the replica role or may have been replaced.
-pub(crate) fn displaced_master_reason(view: &GroupView) -> Option<String> {
+/// A server that does not answer may be the last master.
+pub(crate) fn uncertain_master(view: &GroupView) -> Option<Finding> {
+    let (name, master) = (&view.group.name, &view.group.master);
+    let epochs = ReportedEpochs::new(view.group, view.registry);
+    let finding = if epochs.has_no_master() {
+        let silent = Some(epochs.missing_servers()).filter(|silent| !silent.is_empty())?.join(" or ");
+        let servers = epochs.latest_epoch_servers();
+        Finding::new(format!(
+            "no server of {name} is master, and {silent}, which may have the most data, does not answer"
+        ))
+        .about(servers.iter().filter(|server| !epochs.answers(server)))
+    } else {
+        let member = *epochs.possible_successors().first()?;
+        Finding::new(format!(
+            "{member} does not answer, and earlier sentinels may have promoted it in place of {master}"
+        ))
+        .about([member])
+    };
+    let force = Step::force("If it is gone for good, take the loss with", name, None);
+    Some(finding.step(Step::new(Action::Start, "Start it")).step(force))
+}
+
+/// The configured master reports the replica role.
+pub(crate) fn configured_replica(view: &GroupView) -> Option<Finding> {
     if ReportedEpochs::new(view.group, view.registry).has_no_master() {
-        return unknown_last_master_reason(view);
-    }
-    if let Some(member) = ReportedEpochs::new(view.group, view.registry).possible_successors().first() {
-        let (name, master) = (&view.group.name, &view.group.master);
-        return Some(format!(
-            "{member} does not answer, and earlier sentinels may have promoted it in place of {master}; start it, \
-             or take the loss with `vedette failover {name} --force`"
-        ));
+        return None;
     }
     let info =
         view.master().filter(|i| configured_master_is_replica(view.group, i)).and_then(Instance::current)?;
     let (name, master, quorum) = (&view.group.name, &view.group.master, view.group.settings.quorum);
-    let details = &match &info.master {
-        Some(other) => format!(
-            "of {name} and is a replica of {other}: if that is the master, run \
-             vedette group remove {name}, then vedette group add {name} {other} --quorum {quorum}"
+    let (role, step) = match &info.master {
+        Some(other) => (
+            format!("of {other}"),
+            Step::new(Action::AddAgain, "If that is the master, run")
+                .command(&["group", "remove", name])
+                .then(", then")
+                .command(&["group", "add", name, &other.to_string(), "--quorum", &quorum.to_string()])
+                .on([other]),
         ),
-        None => format!(
-            "of {name} and is a replica with no master: run REPLICAOF NO ONE on \
-             it to make it the master"
+        None => (
+            "with no master".to_owned(),
+            Step::new(Action::Promote, "Run REPLICAOF NO ONE on it to make it the master").on([master]),
         ),
     };
-    Some(Message::MasterIsReplica { master: &master.to_string(), details }.to_string())
-}
-
-/// Explains why no server can be promoted, and how to proceed.
-fn unknown_last_master_reason(view: &GroupView) -> Option<String> {
-    let epochs = ReportedEpochs::new(view.group, view.registry);
-    if !epochs.has_no_master() {
-        return None;
-    }
-    let silent = epochs.missing_servers();
-    let name = &view.group.name;
-    (!silent.is_empty()).then(|| {
-        format!(
-            "no server of {name} is master, and {}, which may have the most data, does not answer; start \
-                 it, or take the \
-                 loss with `vedette failover {name} --force`",
-            silent.join(" or ")
-        )
-    })
+    let evidence = format!("{master} should be the master of {name} and is a replica {role}");
+    Some(Finding::new(evidence).about([master].into_iter().chain(&info.master)).step(step))
 }

@@ -6,6 +6,7 @@ pub(crate) mod feature_level;
 pub(crate) mod heartbeat;
 pub(crate) mod leadership;
 pub(crate) mod local;
+pub(crate) mod local_settings;
 pub mod membership;
 pub mod peer;
 pub(crate) mod peers;

@@ -3,7 +3,9 @@
 //! Invariants: reports from a peer whose id is bound to another data directory are ignored, and a view is
 //! never dated later than the heartbeat it answers.
 
+use super::local_settings::{self, LocalSettings};
 use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::settings::SentinelDifference;
 use crate::base::model::software::is_version;
 use crate::base::model::{Address, NodeId, RunId};
 use crate::base::stdx::time::{Duration, Instant};
@@ -28,6 +30,8 @@ pub(crate) struct Handshake {
 #[derive(Debug)]
 pub(crate) struct Peers {
     peers: BTreeMap<NodeId, Peer>,
+    /// Those of this sentinel, and of the connected peers that have reported theirs.
+    settings: BTreeMap<NodeId, LocalSettings>,
 }
 
 impl Deref for Peers {
@@ -44,7 +48,7 @@ impl Peers {
         let others = config.peers.iter().filter(|peer| peer.id != config.id);
         let peers =
             others.map(|peer| (peer.id, Peer { address: Some(peer.address.clone()), ..Peer::default() }));
-        Peers { peers: peers.collect() }
+        Peers { peers: peers.collect(), settings: BTreeMap::from([(config.id, LocalSettings::new(config))]) }
     }
 
     /// Records a new link. Returns false if the peer is rejected.
@@ -56,6 +60,7 @@ impl Peers {
         ledger: &Ledger,
     ) -> bool {
         let Handshake { uuid, run_id, address, log_version } = handshake;
+        self.settings.remove(&id);
         let announced = address.clone();
         let address = ledger.address_override(id).or(address);
         let bound = ledger.voters.get(&id).map(|voter| voter.uuid.as_str());
@@ -82,7 +87,16 @@ impl Peers {
         }
     }
 
+    pub(crate) fn record_settings(&mut self, id: NodeId, settings: LocalSettings) {
+        self.settings.insert(id, settings);
+    }
+
+    pub(crate) fn setting_differences(&self) -> Vec<SentinelDifference> {
+        local_settings::differences(&self.settings)
+    }
+
     pub(crate) fn disconnect(&mut self, id: NodeId) {
+        self.settings.remove(&id);
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.connected = false;
         }
@@ -162,6 +176,7 @@ impl Peers {
             let unknown = peer.connected && !membership.is_removed(*id);
             membership.members.contains_key(id) || votes.contains(*id) || unknown
         });
+        self.settings.retain(|id, _| *id == own || self.peers.contains_key(id));
         for (id, member) in membership.members.iter().filter(|(id, _)| **id != own) {
             let peer = self.peers.entry(*id).or_default();
             peer.address = Some(member.address.clone());
@@ -171,6 +186,7 @@ impl Peers {
 
     pub(crate) fn clear(&mut self) {
         self.peers.clear();
+        self.settings.clear();
     }
 
     /// The addresses to dial for each peer: the committed one, then the configured ones. The fallback is

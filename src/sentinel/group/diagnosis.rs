@@ -2,12 +2,11 @@
 //! For display only: no decision depends on it.
 
 use crate::base::model::Address;
-use crate::base::model::message::Message;
+use crate::base::model::remedy::Finding;
 use crate::base::model::server_fault::ServerFault;
 use crate::sentinel::Rejection;
 use crate::sentinel::failover::loss::OffsetHistory;
-use crate::sentinel::failover::trigger::current_refusal_reason;
-use crate::sentinel::failover::unknown_master::displaced_master_reason;
+use crate::sentinel::failover::{refusal, unknown_master};
 use crate::sentinel::ledger::Phase;
 use crate::sentinel::monitor::info::{InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, PingError};
@@ -31,8 +30,11 @@ pub(crate) fn diagnose(
     if let Some(held) = &view.group.policy.held {
         return Situation::Held(held.reason.clone());
     }
-    if let Some(description) = displaced_master_reason(view) {
-        return Situation::MasterWrongRole(description);
+    if let Some(finding) = unknown_master::uncertain_master(view) {
+        return Situation::MasterUncertain(finding);
+    }
+    if let Some(finding) = unknown_master::configured_replica(view) {
+        return Situation::MasterIsReplica(finding);
     }
     let info = view.master_info();
     let owner = info.and_then(|info| info.bundled.as_ref()).map(|bundled| &bundled.group);
@@ -44,7 +46,7 @@ pub(crate) fn diagnose(
     }
     if let Some(reason) = &view.group.refused {
         let serves = restarted && !view.group.bundled && info.is_some_and(InstanceInfo::is_master);
-        let reason = current_refusal_reason(view, refusals, offsets, reason);
+        let reason = refusal::current(view, refusals, offsets, reason);
         return if serves { Situation::MasterUnconfirmed(reason) } else { Situation::Refused(reason) };
     }
     let Some(master) = view.master() else { return Situation::Unknown };
@@ -73,9 +75,8 @@ pub(crate) fn diagnose(
     if master.rejection == Some(Rejection::ProtectedMode) {
         return Situation::MasterRejects(Rejection::ProtectedMode);
     }
-    let refused: Vec<String> = refusals::sentences(view.group, true).collect();
-    if !refused.is_empty() {
-        return Situation::CommandRefused(refused.join(" "));
+    if refusals::findings(view.group, true).next().is_some() {
+        return Situation::CommandRefused;
     }
     if view.group.confirm {
         return Situation::Confirming;
@@ -86,8 +87,9 @@ pub(crate) fn diagnose(
     }
     if let Some(info) = info.filter(|info| info.role == Role::Replica) {
         let owner = info.master.as_ref().map_or_else(|| "nobody".to_owned(), |other| other.to_string());
-        let (master, details) = (&view.group.master.to_string(), &format!("and is a replica of {owner}"));
-        return Situation::MasterWrongRole(Message::MasterIsReplica { master, details }.to_string());
+        let master = &view.group.master;
+        let evidence = format!("{master} should be the master and is a replica of {owner}");
+        return Situation::MasterIsReplica(Finding::new(evidence).about([master]));
     }
     if verdict == Verdict::Suspect {
         return Situation::MasterSuspect;

@@ -24,7 +24,8 @@ pub(crate) fn switchover_error(
         return None;
     }
     if group.run_id.is_none()
-        && let Some(Situation::MasterWrongRole(why)) = runtime.map(GroupRuntime::situation)
+        && let Some(Situation::MasterIsReplica(why) | Situation::MasterUncertain(why)) =
+            runtime.map(GroupRuntime::situation)
     {
         return Some(format!("NOGOODSLAVE No suitable replica to promote: {why}"));
     }
@@ -72,10 +73,13 @@ pub(crate) fn switchover_error(
     }
     let is_promotable = |address: &&&Address| {
         let info = live(address).and_then(Instance::current);
-        info.is_some_and(|info| info.priority != 0)
+        let is_chosen = switchover.force && switchover.to.as_ref() == Some(**address);
+        info.is_some_and(|info| info.priority != 0 || is_chosen)
     };
     if !reachable.iter().any(|address| is_promotable(&address)) {
-        return refuse("replica-priority is 0 on every reachable replica");
+        return refuse(
+            "replica-priority is 0 on every reachable replica; only a forced failover to its address promotes one",
+        );
     }
     // An earlier refusal still applies if nothing has changed.
     let offsets = runtime?.offset_history();

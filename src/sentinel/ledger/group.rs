@@ -309,12 +309,7 @@ impl Rule {
     pub fn remedy(&self, group: &str, away: Option<&Address>, force_helps: bool) -> Option<String> {
         let missing = if let Rule::Short { missing, .. } = self { missing.as_slice() } else { &[] };
         let away: Vec<Address> = missing.iter().chain(away).cloned().collect();
-        Rule::start_or_force(group, &away, force_helps)
-    }
-
-    /// The remedy for a failover that waits for the servers in `away`.
-    pub(crate) fn start_or_force(group: &str, away: &[Address], force_helps: bool) -> Option<String> {
-        let start = (!away.is_empty()).then(|| format!("start {}", list(away, " and ")));
+        let start = (!away.is_empty()).then(|| format!("start {}", list(&away, " and ")));
         let force = force_helps.then(|| format!("take the loss with `vedette failover {group} --force`"));
         let remedies: Vec<String> = start.into_iter().chain(force).collect();
         (!remedies.is_empty()).then(|| remedies.join(", or "))

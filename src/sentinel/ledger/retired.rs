@@ -4,6 +4,7 @@
 use super::events::{EventWriter, detail};
 use super::{Group, LAST_COPY_LEVEL, Ledger};
 use crate::base::model::event::EventKind;
+use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::safeguard::Safeguard;
 use crate::base::model::{Address, ReplId, RunId};
 use serde::{Deserialize, Serialize};
@@ -68,18 +69,35 @@ impl RetiredState {
         matches!(self, RetiredState::Refuses | RetiredState::Unidentified)
     }
 
-    /// The problem and its remedy, without a final period.
-    pub(crate) fn describe(self, group: &str, address: &Address) -> String {
-        let problem = match self {
+    /// The text of the event. It is replicated state, so its wording is fixed.
+    fn describe(self, group: &str, address: &Address) -> String {
+        format!(
+            "{}: stop and disable its service or, if the address has a new use, run `vedette replica forget {group} \
+             {address}`",
+            self.evidence(address)
+        )
+    }
+
+    pub(crate) fn finding(self, group: &str, address: &Address) -> Finding {
+        let forget = Step::new(Action::Configure, "If the address has a new use, run").command(&[
+            "replica",
+            "forget",
+            group,
+            &address.to_string(),
+        ]);
+        Finding::new(self.evidence(address))
+            .step(Step::new(Action::Stop, "Stop and disable its service").on([address]))
+            .step(forget)
+    }
+
+    fn evidence(self, address: &Address) -> String {
+        let state = match self {
             RetiredState::Frozen => "was made read-only",
             RetiredState::Paused => "has its writes paused",
             RetiredState::Refuses => "accepts writes, and refuses SLAVEOF and CLIENT PAUSE",
             RetiredState::Unidentified => "accepts writes, and may be the old server or a new one",
         };
-        format!(
-            "A master at the retired address {address} {problem}: stop and disable its service or, if the \
-             address has a new use, run `vedette replica forget {group} {address}`"
-        )
+        format!("A master at the retired address {address} {state}")
     }
 }
 

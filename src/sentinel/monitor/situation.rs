@@ -1,10 +1,12 @@
-//! The named states of a group, each with a sentence for operators. Derived from observations and the ledger.
+//! The named states of a group, each with its evidence and remedy. Derived from observations and the ledger.
 //! No decision depends on them.
 
 use super::instances::PingError;
-use crate::base::model::message::Message;
+use crate::base::model::problems::ProblemKind;
+use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::status::REPLICA_AWAY;
 use crate::base::model::{Address, TlsFault};
+use crate::base::stdx::tally;
 use crate::sentinel::Rejection;
 use crate::sentinel::ledger::decision::Cause;
 
@@ -28,11 +30,9 @@ impl ReplicaProblem {
             ReplicaProblem::Answer => "does not answer",
             ReplicaProblem::Stream => "is not replicating",
             ReplicaProblem::Sync => "is not in sync yet",
-            ReplicaProblem::Disk => Message::ReplicaCannotSave.template(),
+            ReplicaProblem::Disk => "cannot save to its disk",
             ReplicaProblem::Loads => "is loading its data set",
-            ReplicaProblem::Busy => {
-                "is busy with a script (SCRIPT KILL, or SHUTDOWN NOSAVE if the script has written data)"
-            }
+            ReplicaProblem::Busy => "is busy with a script",
             ReplicaProblem::RefusesUs => "rejects the sentinel's credentials",
             ReplicaProblem::Apply => "cannot apply the replication stream",
             ReplicaProblem::Rejects(Rejection::MaxClients) => {
@@ -40,6 +40,15 @@ impl ReplicaProblem {
             }
             ReplicaProblem::Rejects(Rejection::ProtectedMode) => "rejects connections (protected mode)",
         }
+    }
+
+    pub(crate) fn finding(self, group: &str, address: &Address) -> Finding {
+        let steps = match self {
+            ReplicaProblem::Disk => ProblemKind::PersistenceFailing.steps(group),
+            ReplicaProblem::Busy => ProblemKind::MasterBusy.steps(group),
+            _ => Vec::new(),
+        };
+        Finding { steps, ..Finding::new(format!("{address} {}", self.description())).about([address]) }
     }
 
     /// The problem that a PING error indicates, if it is more specific than not answering.
@@ -88,9 +97,11 @@ pub enum Situation {
     MasterRestarted,
     MasterRestartedEmpty,
     /// A restarted stock master serves without being confirmed, for this reason.
-    MasterUnconfirmed(String),
-    /// The master reports the replica role. Holds the description.
-    MasterWrongRole(String),
+    MasterUnconfirmed(Finding),
+    /// The master reports the replica role.
+    MasterIsReplica(Finding),
+    /// It is unknown which server was the last master.
+    MasterUncertain(Finding),
     MasterLoading,
     MasterBusy,
     MasterCannotPersist,
@@ -104,16 +115,15 @@ pub enum Situation {
     MasterTls(TlsFault),
     MasterClosesConnections,
     /// A promotion is needed but was refused, for this reason.
-    Refused(String),
+    Refused(Finding),
     FailingOver(Cause),
     /// A due action is held back by maintenance or by a guard.
     Held(String),
     /// The master has not adopted its new epoch yet.
     Confirming,
     LeaseLost,
-    /// A server refuses a command that is needed to supervise or promote it. Holds the description in full
-    /// sentences.
-    CommandRefused(String),
+    /// A server refuses a command that is needed to supervise or promote it. The group's notes say which.
+    CommandRefused,
 }
 
 impl Situation {
@@ -168,7 +178,7 @@ impl Situation {
             Situation::MasterCrashed => "master-crashed",
             Situation::MasterRestarted | Situation::MasterUnconfirmed(_) => "master-restarted",
             Situation::MasterRestartedEmpty => "master-restarted-empty",
-            Situation::MasterWrongRole(_) => "master-wrong-role",
+            Situation::MasterIsReplica(_) | Situation::MasterUncertain(_) => "master-wrong-role",
             Situation::MasterLoading => "master-loading",
             Situation::MasterBusy => "master-busy",
             Situation::MasterCannotPersist => "master-cannot-persist",
@@ -180,89 +190,123 @@ impl Situation {
             Situation::Held(_) => "held",
             Situation::Confirming => "confirming",
             Situation::LeaseLost => "lease-lost",
-            Situation::CommandRefused(_) => "command-refused",
+            Situation::CommandRefused => "command-refused",
         }
     }
 
-    pub fn sentence(&self) -> String {
+    /// Without steps if the usual remedy of its kind applies.
+    pub(crate) fn finding(&self, name: &str, master: &Address) -> Finding {
+        let of_master = |evidence: &str| Finding::new(evidence).about([master]);
+        let configure = |text: &str| Step::new(Action::Configure, text);
         match self {
-            Situation::Unknown => "The master has not been seen yet.".into(),
-            Situation::Ok => "The master is up and its replicas are in sync.".into(),
-            Situation::NoReplicas => "The master is up, but it has no replica to fail over to.".into(),
-            Situation::NoneInSync => "The master is up, but no replica is in sync: a failover would be refused.".into(),
-            Situation::SyncQuorumShort { wanted, in_sync } => format!(
-                "The master is up, but sync-quorum is {wanted} and the number of replicas in sync is {in_sync}: WAIT {wanted} cannot be satisfied."
-            ),
+            Situation::Unknown => Finding::new("The master has not been seen yet"),
+            Situation::Ok => Finding::new("The master is up and its replicas are in sync"),
+            Situation::NoReplicas => Finding::new("The master is up, but it has no replica to fail over to"),
+            Situation::NoneInSync => {
+                Finding::new("The master is up, but no replica is in sync: a failover would be refused")
+            }
+            Situation::SyncQuorumShort { wanted, in_sync } => Finding::new(format!(
+                "The master is up, but sync-quorum is {wanted} and the number of replicas in sync is {in_sync}: WAIT \
+                 {wanted} cannot be satisfied"
+            )),
             Situation::ReplicaAway(away) => {
-                let each: Vec<String> =
-                    away.iter().map(|(address, lack)| format!("{address} {}", lack.description())).collect();
-                format!("The master is up, but {}.", each.join(", "))
+                let each = away.iter().map(|(address, problem)| problem.finding(name, address).evidence);
+                Finding::new(format!("The master is up, but {}", Vec::from_iter(each).join(", ")))
             }
-            Situation::QuorumTooLarge { quorum, sentinels } => format!(
-                "The master is up, but its quorum is {quorum} and the number of sentinels is {sentinels}: no automatic failover is \
-                 possible. Lower the quorum with vedette config set."
+            Situation::QuorumTooLarge { quorum, sentinels } => Finding::new(format!(
+                "The master is up, but its quorum is {quorum} and the number of sentinels is {sentinels}: no automatic \
+                 failover is possible"
+            ))
+            .step(configure("Add sentinels, or lower the quorum with").command(&[
+                "config",
+                "set",
+                name,
+                "quorum",
+                &tally::majority(*sentinels).to_string(),
+            ])),
+            Situation::ForeignData(addresses) => foreign_data(name, master, addresses),
+            Situation::OtherSentinels(master) => of_master(&format!(
+                "The master is up, but sentinels outside this fleet also monitor it (CLIENT LIST TYPE pubsub at \
+                 {master} shows them)"
+            ))
+            .step(Step::new(Action::Stop, "Stop them, or each fleet will promote a replica at the next failure")),
+            Situation::RetiredMaster => {
+                Finding::new("The master is up, but clients with an old address may write elsewhere")
+            }
+            Situation::MasterSuspect => {
+                of_master("The master is not responding normally; waiting for the other sentinels' reports")
+            }
+            Situation::MasterUnreachable => of_master(
+                "The sentinels cannot reach the master, but replicas still receive data from it: no failover",
             ),
-            Situation::ForeignData(addresses) => {
-                let who: Vec<String> = addresses.iter().map(Address::to_string).collect();
-                format!(
-                    "{} holds data that does not belong to this group and is not reconfigured. To discard that data and make \
-                     the server a replica, run REPLICAOF on it.",
-                    who.join(", ")
-                )
+            Situation::MasterDown => {
+                of_master("A quorum of sentinels has had no reply from the master for down-after-milliseconds")
             }
-            Situation::OtherSentinels(master) => format!(
-                "The master is up, but sentinels outside this fleet also monitor it (CLIENT LIST TYPE pubsub at {master} \
-                 shows them). Stop them, or each fleet will promote a replica at the next failure."
-            ),
-            Situation::RetiredMaster => "The master is up, but clients with an old address may write elsewhere.".into(),
-            Situation::MasterSuspect => "The master is not responding normally; waiting for the other sentinels' reports.".into(),
-            Situation::MasterUnreachable => {
-                "The sentinels cannot reach the master, but replicas still receive data from it: no failover.".into()
+            Situation::MasterCrashed => {
+                of_master("The master's port refuses connections, and its replicas have lost their links to it")
             }
-            Situation::MasterDown => "A quorum of sentinels has had no reply from the master for down-after-milliseconds.".into(),
-            Situation::MasterCrashed => "The master's port refuses connections, and its replicas have lost their links to it.".into(),
             Situation::MasterRestarted => {
-                "The process at the master's address is new or has no role assigned.".into()
+                of_master("The process at the master's address is new or has no role assigned")
             }
             Situation::MasterRestartedEmpty => {
-                "The master restarted without its data; no replica will be pointed at it.".into()
+                of_master("The master restarted without its data; no replica will be pointed at it")
             }
-            Situation::MasterUnconfirmed(reason) => {
-                format!("The master restarted and accepts clients, but is not confirmed: {reason}.")
+            Situation::MasterUnconfirmed(refusal) => {
+                refusal.clone().after("The master restarted and accepts clients, but is not confirmed")
             }
-            Situation::MasterWrongRole(said) => format!("{said}."),
-            Situation::MasterLoading => "The master is loading its dataset.".into(),
-            Situation::MasterBusy => "The master is busy with a script and cannot serve other clients.".into(),
+            Situation::MasterIsReplica(finding) | Situation::MasterUncertain(finding) => finding.clone(),
+            Situation::MasterLoading => of_master("The master is loading its dataset"),
+            Situation::MasterBusy => of_master("The master is busy with a script and cannot serve other clients"),
             Situation::MasterCannotPersist => {
-                "The master refuses writes because it cannot save to its disk.".into()
+                of_master("The master refuses writes because it cannot save to its disk")
             }
-            Situation::MasterRefusesUs => {
-                "The master rejects the sentinel's credentials; set auth-pass-file (and auth-user) for this group, or \
-                 correct the password in that file."
-                    .into()
+            Situation::MasterRefusesUs => of_master("The master rejects the sentinel's credentials").step(configure(
+                "Set auth-pass-file (and auth-user) for this group, or correct the password in that file",
+            )),
+            Situation::MasterOfOtherGroup(other) => of_master(&format!("The master belongs to the group '{other}'"))
+                .step(configure("Monitor it under that name"))
+                .step(configure(&format!(
+                    "To rename a group, send VEDETTE RELEASE {other} to each of its servers, or stop each and remove \
+                     its vedette-PORT.state"
+                ))),
+            Situation::MasterForeign(reason) => of_master(&format!(
+                "The server at the master's address does not belong to this group, so clients are not sent there: \
+                 {reason}"
+            )),
+            Situation::MasterRejects(why) => {
+                of_master(&format!("The master is alive and rejects new connections: {why}"))
             }
-            Situation::MasterOfOtherGroup(other) => format!(
-                "The master belongs to the group '{other}': monitor it under that name. To rename a group, send \
-                 VEDETTE RELEASE {other} to each of its servers, or stop each and remove its vedette-PORT.state."
+            Situation::MasterTls(fault) => of_master(&format!("The TLS connection to the master failed: {fault}")),
+            Situation::MasterClosesConnections => of_master(
+                "The master's port accepts connections and closes them without a reply: it may require TLS",
             ),
-            Situation::MasterForeign(reason) => format!(
-                "The server at the master's address does not belong to this group, so clients are not sent there: {reason}."
+            Situation::Refused(refusal) => refusal.clone().after("A failover is needed but was refused"),
+            Situation::FailingOver(cause) => {
+                Finding::new(format!("A failover is in progress (cause: {})", cause.name()))
+            }
+            Situation::Held(reason) => Finding::new(format!("Held back: {reason}")),
+            Situation::CommandRefused => Finding::new("A server refuses a command that a failover needs"),
+            Situation::Confirming => Finding::new("The master keeps its role and is being assigned a new epoch"),
+            Situation::LeaseLost => Finding::new(
+                "The master has no write lease: it blocks writes, and refuses them after down-after-milliseconds",
             ),
-            Situation::MasterRejects(why) => format!("The master is alive and rejects new connections: {why}."),
-            Situation::MasterTls(fault) => format!("The TLS connection to the master failed: {fault}."),
-            Situation::MasterClosesConnections => {
-                "The master's port accepts connections and closes them without a reply: it may require TLS.".into()
-            }
-            Situation::Refused(reason) => format!("A failover is needed but was refused: {reason}."),
-            Situation::FailingOver(cause) => format!("A failover is in progress (cause: {}).", cause.name()),
-            Situation::Held(reason) => format!("Held back: {reason}."),
-            Situation::CommandRefused(sentences) => {
-                format!("A server refuses a command that a failover needs. {sentences}")
-            }
-            Situation::Confirming => "The master keeps its role and is being assigned a new epoch.".into(),
-            Situation::LeaseLost => "The master has no write lease: it blocks writes, and refuses them after down-after-milliseconds.".into(),
         }
     }
+}
+
+fn foreign_data(name: &str, master: &Address, addresses: &[Address]) -> Finding {
+    let servers = Vec::from_iter(addresses.iter().map(Address::to_string)).join(", ");
+    let evidence = format!("{servers} holds data that does not belong to this group and is not reconfigured");
+    let keep = addresses.iter().take(1).map(|address| {
+        let forget = ["replica", "forget", name, &address.to_string()];
+        Step::new(Action::Configure, "To keep its data, stop it and run").command(&forget)
+    });
+    let discard = format!(
+        "To make it a replica, start it with an empty directory, or send a stock server REPLICAOF {} {}",
+        master.host, master.port
+    );
+    let discard = Step::new(Action::Wipe, discard).losing(format!("the data of {servers}"));
+    Finding { steps: keep.chain([discard]).collect(), ..Finding::new(evidence).about(addresses) }
 }
 
 #[cfg(test)]
@@ -278,9 +322,9 @@ mod tests {
             (at(3), ReplicaProblem::Sync),
         ];
         assert_eq!(
-            Situation::ReplicaAway(away).sentence(),
+            Situation::ReplicaAway(away).finding("m", &at(0)).evidence,
             "The master is up, but 10.0.0.1:1 does not answer, 10.0.0.1:2 is not replicating, \
-             10.0.0.1:3 is not in sync yet."
+             10.0.0.1:3 is not in sync yet"
         );
     }
 }

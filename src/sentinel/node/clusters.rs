@@ -3,6 +3,7 @@
 use super::Sentinel;
 use crate::base::model::Address;
 use crate::base::model::cluster::status::{ClusterStatus, Plan};
+use crate::base::model::remedy::ClusterWarning;
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Instant, Now};
 use crate::sentinel::cluster::abandon::{self, Step};
@@ -30,6 +31,10 @@ macro_rules! context {
 
 impl Sentinel {
     pub fn cluster_statuses(&self, now: Instant) -> Vec<ClusterStatus> {
+        self.described_clusters(now).into_iter().map(|(status, _)| status).collect()
+    }
+
+    pub(super) fn described_clusters(&self, now: Instant) -> Vec<(ClusterStatus, Vec<ClusterWarning>)> {
         self.clusters.statuses(self.cluster_view(now), &self.config.clusters)
     }
 

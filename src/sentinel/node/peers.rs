@@ -5,6 +5,7 @@ use crate::base::model::NodeId;
 use crate::base::stdx::time::{Instant, Now};
 use crate::sentinel::consensus::{self, Role};
 use crate::sentinel::fleet::leadership::state_check;
+use crate::sentinel::fleet::local_settings::LocalSettings;
 use crate::sentinel::fleet::membership::peer_record;
 use crate::sentinel::fleet::peer::View;
 use crate::sentinel::fleet::peers::Handshake;
@@ -91,9 +92,10 @@ impl Sentinel {
                     self.adopt_leader_state(now, actions);
                 }
             }
-            PeerMessage::Forward { id, argv } => {
-                self.on_forwarded_command(now, from, id, &argv, actions);
-            }
+            PeerMessage::Forward { id, argv } => match LocalSettings::parse(&argv) {
+                Some(settings) => self.peers.record_settings(from, settings),
+                None => self.on_forwarded_command(now, from, id, &argv, actions),
+            },
             PeerMessage::RelayLease { group, run_id, generation, argv } => {
                 let asked = RelayRequest { group: &group, run_id: &run_id, generation, argv };
                 self.relay_lease(now.mono, from, asked, actions);

@@ -5,7 +5,7 @@ use crate::base::model::Address;
 use crate::base::model::alert::Alert;
 use crate::base::model::certificate::{CertificateFile, ServerCertificate};
 use crate::base::model::commit_stats::CommitState;
-use crate::base::model::problems::{self, GroupContext, Problem};
+use crate::base::model::problems::{self, GroupContext, Problem, ProblemKind};
 use crate::base::model::status::{Status, WebhookStatus};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::api::status;
@@ -27,6 +27,7 @@ pub(crate) struct ProcessReport {
     pub server_certificates: BTreeMap<Address, ServerCertificate>,
     pub webhooks: Vec<WebhookStatus>,
     pub reached_client_limit: Option<usize>,
+    pub config_path: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -54,6 +55,7 @@ impl Sentinel {
     /// Fills in the problems of an otherwise complete snapshot, so that they agree with its other fields.
     pub(crate) fn list_problems(&self, status: &mut Status) {
         status.reached_client_limit = self.problem_inputs.process.reached_client_limit;
+        status.config_path.clone_from(&self.problem_inputs.process.config_path);
         status.problems = problems::derive(status);
         if status.fresh && !view!(self).is_active_leader() {
             let alerts = self.ledger.alerts.values().map(|open| &open.alert);
@@ -87,7 +89,11 @@ impl Sentinel {
         }
         let context = GroupContext {
             cluster: group.shard_of(),
-            awaits_cluster: self.problems.of_fleet().iter().any(|open| open.kind == "cluster-not-created"),
+            awaits_cluster: self
+                .problems
+                .of_fleet()
+                .iter()
+                .any(|open| open.is(ProblemKind::ClusterNotCreated)),
             now_ms: now.wall.as_millis(),
         };
         self.problems.update_group(name, problems::of_group(&status, context), context.now_ms);
@@ -116,6 +122,7 @@ impl Sentinel {
         let mut status = status::sentinels_status(&self.state_view(), now);
         status.certificates.clone_from(&process.certificate_files);
         status.reached_client_limit = process.reached_client_limit;
+        status.config_path.clone_from(&process.config_path);
         for webhook in &mut status.webhooks {
             if let Some(own) = process.webhooks.iter().find(|own| own.name == webhook.name) {
                 *webhook = WebhookStatus { dead: std::mem::take(&mut webhook.dead), ..own.clone() };
@@ -123,8 +130,8 @@ impl Sentinel {
         }
         let mut found = problems::of_fleet(&status);
         let has_outage = |shard: &str| self.problems.of_group(shard).iter().any(Problem::is_outage);
-        for cluster in self.cluster_statuses(now.mono) {
-            found.extend(problems::of_cluster(&cluster, status.time_ms, &has_outage));
+        for (cluster, warnings) in self.described_clusters(now.mono) {
+            found.extend(problems::of_cluster(&cluster, Some(&warnings), status.time_ms, &has_outage));
         }
         self.problems.update_fleet(found, status.time_ms);
         self.problems.retain_groups(|name| self.ledger.group(name).is_some());

@@ -160,8 +160,14 @@ impl Sentinel {
     /// The status of the fleet, using group statuses that the caller has already collected. It has no problems
     /// until [`Self::list_problems`] adds them.
     pub(crate) fn status_with(&self, now: Now, groups: Vec<GroupStatus>) -> Status {
+        let described = self.described_clusters(now.mono).into_iter().map(|(cluster, warnings)| {
+            let name = cluster.name.clone();
+            (cluster, (name, warnings))
+        });
+        let (clusters, cluster_warnings) = described.unzip();
         Status {
-            clusters: self.cluster_statuses(now.mono),
+            clusters,
+            cluster_warnings,
             config_files: vec![self.file_report(now.mono)],
             ..status::status_with(&self.state_view(), now, groups)
         }

@@ -93,6 +93,7 @@ pub(crate) fn stats(cx: &Context, memory: &Memory, migrate_sockets: usize, now: 
         .field("total_connections_received", cx.hub.connections_received)
         .field("total_commands_processed", stats.commands)
         .field("instantaneous_ops_per_sec", stats.commands_per_second())
+        .field("instantaneous_client_ops_per_sec", stats.client_commands_per_second())
         .field("total_net_input_bytes", input_bytes)
         .field("total_net_output_bytes", output_bytes)
         .field("total_net_repl_input_bytes", stats.replication_input_bytes)

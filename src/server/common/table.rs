@@ -1,5 +1,6 @@
 //! The command table: data, session and server commands, indexed by name.
 
+use super::SENTINEL_HELLO_CHANNEL;
 use crate::base::resp::command::Command;
 use crate::base::resp::spec::CommandSpec;
 use crate::base::session;
@@ -11,6 +12,9 @@ use hashbrown::HashMap;
 
 /// Size of the lookup buffer. No command name is longer.
 const NAME_BYTES_MAX: usize = 32;
+/// The commands with which sentinels and replicas watch a server.
+const SUPERVISION_COMMANDS: [&str; 9] =
+    ["acl", "auth", "client", "config", "hello", "info", "ping", "replconf", "vedette"];
 
 #[derive(Clone, Copy)]
 pub enum Run {
@@ -28,6 +32,7 @@ pub struct Entry {
     /// Each subcommand has its own statistics slot, starting at `first_subcommand`.
     subcommands: &'static [Command],
     first_subcommand: CommandId,
+    is_supervision_command: bool,
 }
 
 /// Why a request's arguments do not match its command.
@@ -39,6 +44,12 @@ pub enum LookupError {
 }
 
 impl Entry {
+    /// Whether an idle fleet runs this request too.
+    #[inline]
+    pub(crate) fn is_supervision(&self, argv: &[&[u8]]) -> bool {
+        self.is_supervision_command || argv.get(1) == Some(&SENTINEL_HELLO_CHANNEL)
+    }
+
     fn subcommand_slot(&self, argv: &[&[u8]]) -> Option<CommandId> {
         let arg = argv.get(1)?;
         let is_named = |subcommand: &Command| arg.eq_ignore_ascii_case(subcommand.short_name().as_bytes());
@@ -64,7 +75,15 @@ impl Table {
             debug_assert!(earlier.is_none(), "two commands are called {}", spec.name);
             // An extension checks its own subcommands, and its statistics stay under one name.
             let subcommands = if command.is_documented() { command.subcommands } else { &[] };
-            table.entries.push(Entry { spec, run, command, notify, subcommands, first_subcommand: 0 });
+            table.entries.push(Entry {
+                spec,
+                run,
+                command,
+                notify,
+                subcommands,
+                first_subcommand: 0,
+                is_supervision_command: SUPERVISION_COMMANDS.contains(&spec.name),
+            });
         }
         // Subcommand slots come after all commands, so that a command's slot equals its ID.
         let mut next = table.entries.len();

@@ -130,6 +130,7 @@ impl Recorder<'_> {
         }
         let stats_index = self.table.slot(command, argv);
         self.metrics.stats.called(stats_index, took);
+        self.metrics.stats.supervision_commands += u64::from(self.table.entry(command).is_supervision(argv));
         if self.config.latency.tracking {
             self.metrics.latency.histogram(stats_index).add(took);
         }

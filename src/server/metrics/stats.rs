@@ -20,6 +20,8 @@ pub struct Calls {
 #[derive(Debug, Default)]
 pub struct Stats {
     pub commands: u64,
+    /// The part of `commands` that an idle fleet also runs.
+    pub(super) supervision_commands: u64,
     pub calls: Vec<Calls>,
     pub keyspace_hits: u64,
     pub keyspace_misses: u64,
@@ -50,10 +52,10 @@ pub struct Stats {
     /// Error counts by error code.
     pub errors: BTreeMap<String, u64>,
     pub(crate) slots: super::slots::SlotStats,
-    /// Per-second samples of commands, total bytes in and out, and replication bytes in and out.
-    rates: [[u64; 5]; RATE_SAMPLES],
+    /// Per-second samples of commands, total bytes in and out, replication bytes in and out, and clients' commands.
+    rates: [[u64; 6]; RATE_SAMPLES],
     rate_next: usize,
-    sampled: Option<(Instant, [u64; 5])>,
+    sampled: Option<(Instant, [u64; 6])>,
 }
 
 impl Stats {
@@ -94,7 +96,8 @@ impl Stats {
     pub fn sample(&mut self, now: Instant) {
         let replication = [self.replication_input_bytes, self.replication_output_bytes];
         let [input, output] = self.total_bytes();
-        let totals = [self.commands, input, output, replication[0], replication[1]];
+        let of_clients = self.commands.saturating_sub(self.supervision_commands);
+        let totals = [self.commands, input, output, replication[0], replication[1], of_clients];
         if let Some((then, before)) = self.sampled {
             let ms = now.since(then).as_millis().max(1) as u64;
             let rates = &mut self.rates[self.rate_next % RATE_SAMPLES];
@@ -118,6 +121,10 @@ impl Stats {
 
     pub fn commands_per_second(&self) -> u64 {
         self.rate(0)
+    }
+
+    pub(crate) fn client_commands_per_second(&self) -> u64 {
+        self.rate(5)
     }
 
     pub fn input_kib_per_second(&self) -> f64 {

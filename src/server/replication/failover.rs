@@ -8,6 +8,7 @@
 use super::handshake::Fault;
 use super::{Replicator, Role, replicas::Replicas};
 use crate::base::model::{Address, Offset};
+use crate::base::resp::RedisError;
 use crate::base::resp::command::prelude::*;
 use crate::base::session::pause::PauseReason;
 use crate::base::stdx::number::parse_i64;
@@ -219,6 +220,9 @@ impl Replicator {
 
     /// Handles a failed handshake with the master. Returns whether a FAILOVER must be aborted.
     pub(crate) fn handshake_failed(&mut self, cx: &mut Context, generation: u64, fault: &Fault) -> bool {
+        if let (Fault::Psync(reply), Ok(upstream)) = (fault, self.state.current(generation)) {
+            upstream.should_announce = RedisError::of(reply) == RedisError::NoMasterLink;
+        }
         let is_handing = self.state.generation == generation && self.state.failover.is_handing();
         // The target already took over, and only its reply was lost.
         if is_handing && matches!(fault, Fault::Psync(why) if why.contains(IS_MASTER)) {

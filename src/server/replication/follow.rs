@@ -149,7 +149,6 @@ impl Replicator {
         if std::mem::take(&mut upstream.is_announcing) || is_recorded {
             return Ok(());
         }
-        upstream.should_announce = why.contains("NOMASTERLINK");
         let message = format!("link to master {}: {why}", upstream.master);
         // The link is retried every second, so repeats of the same error are rate-limited.
         let known = upstream

@@ -84,7 +84,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ),
     (
         "client",
-        "failure duration print output confirm interrupt progress operator sentinel fleet data dataset",
+        "failure duration print output confirm interrupt progress operator sentinel flags fleet data dataset",
     ),
     (
         "proxy",
@@ -94,7 +94,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ("ops", "drill/scoring drill/run failover cluster backup restore verify migrate import"),
     ("daemon", "delivery agent server sentinel"),
     ("deploy", "config_files check comparison durability local_fleet drill up init rotate host kubernetes"),
-    ("cli", "small_heap help man check_aof lock inspect config admin cluster archive daemons"),
+    ("cli", "small_heap help man check_aof lock inspect config admin cluster archive daemons conventions"),
 ];
 
 const SHELLS: &[&str] = &["io", "client", "lock", "proxy/io", "archive/io", "ops", "daemon", "deploy", "cli"];

@@ -62,6 +62,10 @@ fn has_text(world: &World, format: &str, text: &str) -> bool {
     world.webhooks.received[format].iter().any(|body| body.to_string().contains(text))
 }
 
+fn chat(world: &World) -> Vec<&str> {
+    world.webhooks.received["slack"].iter().map(|body| body["text"].as_str().unwrap()).collect()
+}
+
 /// Checks PagerDuty, Alertmanager and a program that pairs the events of problems.
 #[track_caller]
 fn assert_resolved(world: &World, part: &str) {
@@ -78,7 +82,9 @@ fn assert_resolved(world: &World, part: &str) {
     let events = received["generic"].iter();
     let last: BTreeMap<_, _> =
         events.filter_map(|e| Some((e["details"]["problem"].as_str()?, &e["type"]))).collect();
-    assert!(last.iter().all(|(key, kind)| *kind == "-problem" || !key.contains(part)), "{last:?}");
+    // Only its sender ends `no-majority` at a program, and these tests restart the sender.
+    let mut committed = last.iter().filter(|(key, _)| **key != "no-majority");
+    assert!(committed.all(|(key, kind)| *kind == "-problem" || !key.contains(part)), "{last:?}");
 }
 
 #[test]
@@ -101,7 +107,31 @@ fn a_start_a_stall_a_switchover_and_a_rolling_restart_page_nobody() {
     world.run(DUE_MS);
     assert!(has_text(&world, "generic", "+sdown") && has_text(&world, "generic", "+switch-master"));
     assert_eq!(incidents(&world).0, [""; 0]);
-    assert!(!has_text(&world, "generic", "+problem"));
+    assert!(!has_text(&world, "generic", "+problem") && !has_text(&world, "generic", "-problem"));
+    let messages = chat(&world);
+    assert!(
+        matches!(messages[..], [only] if only.starts_with("m (planned): switched over")),
+        "{messages:#?}"
+    );
+    assert!(messages[0].ends_with("no acknowledged write lost"), "{messages:#?}");
+}
+
+#[test]
+fn a_chat_gets_one_message_for_a_failover_and_two_for_the_lost_server() {
+    let mut world = fleet();
+    world.kill(&server(6379));
+    world.run(2 * DUE_MS);
+    command(&mut world, "REMOVE m");
+    world.run(3000);
+    let mut messages = chat(&world);
+    messages.retain(|text| !text.contains("no longer watched"));
+    let [failover, start, end] = messages[..] else { panic!("{messages:#?}") };
+    assert!(
+        failover.starts_with("m: 127.0.0.1:6379 ") && failover.contains(" took over after "),
+        "{failover}"
+    );
+    assert!(failover.contains("no confirmed write lost"), "{failover}");
+    assert!(start.contains("6379") && end.starts_with("resolved: "), "{messages:#?}");
 }
 
 #[test]
@@ -177,6 +207,9 @@ fn a_refused_failover_uses_the_key_of_odown_and_ends_with_its_group() {
     let (created, open) = incidents(&world);
     assert_eq!(open["m/odown"]["class"], "failover-refused");
     assert_eq!(created, ["m/odown"]);
+    let alerts = world.webhooks.received["alertmanager"].iter().flat_map(|body| body.as_array().unwrap());
+    let mut firing = alerts.filter(|alert| alert["labels"]["group"] == "m" && alert["startsAt"].is_string());
+    assert!(firing.all(|alert| alert["labels"]["alertname"] == "VedetteOdown"));
     command(&mut world, "REMOVE m");
     world.run(3000);
     assert_resolved(&world, "");

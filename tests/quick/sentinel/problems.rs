@@ -6,9 +6,11 @@ use std::path::Path;
 use vedette::base::model::Address;
 use vedette::base::model::problems::catalogue::{CONDITIONS, KINDS};
 use vedette::base::model::problems::{self, Problem, Severity};
+use vedette::base::model::remedy::Action;
 use vedette::base::model::server_fault::LoginFault;
 use vedette::base::model::status::Status;
 use vedette::cli::check_command_line;
+use vedette::sentinel::{Command, FailoverRequest};
 
 fn kinds() -> impl Iterator<Item = &'static str> {
     KINDS.iter().map(|kind| kind.name).chain(CONDITIONS.iter().copied())
@@ -22,7 +24,12 @@ fn read(path: &str) -> String {
 pub(super) fn assert_well_formed(problem: &Problem) {
     assert!(kinds().any(|kind| kind == problem.kind), "not in the catalogue: {problem:?}");
     assert!(problem.evidence.ends_with('.') && problem.remedy.ends_with('.'), "{problem:?}");
-    assert!(!problem.evidence.contains("`vedette failover"), "a remedy is in the evidence: {problem:?}");
+    assert!(problem.steps.is_sorted_by_key(|step| step.loses.is_some()), "{problem:?}");
+    for step in
+        problem.steps.iter().filter(|it| matches!(it.action, Action::Force | Action::Abandon | Action::Wipe))
+    {
+        assert!(step.loses.is_some(), "it does not say what it destroys: {step:?}");
+    }
     for command in &problem.commands {
         assert_eq!(check_command_line(command), Ok(()), "{problem:?}");
     }
@@ -62,29 +69,81 @@ fn every_kind_has_an_entry_in_the_troubleshooting_page() {
     }
 }
 
-/// Reads the source, because no scenario produces every remedy.
 #[test]
-fn every_command_in_a_remedy_parses() {
-    let rules = ["archive", "catalogue", "cluster", "fleet", "group", "login", "replicas"]
-        .map(|name| format!("base/model/problems/{name}"));
-    let others = ["api/conditions", "api/slow_master", "failover/unknown_master"]
-        .map(|name| format!("sentinel/{name}"));
-    let example = |word| match word {
-        "HOST:PORT" | "{address}" | "{master}" | "{other}" | "{replicas}" => "10.0.0.1:6379",
-        "{url}" => "s3://bucket",
-        "{assignment}" => "mode safe",
-        _ if str::starts_with(word, '{') => "1",
-        _ => word,
-    };
-    let source: String = rules.iter().chain(&others).map(|file| read(&format!("src/{file}.rs"))).collect();
-    let quoted = source.split('`').filter(|text| text.starts_with("vedette ") && text.split(' ').count() > 2);
-    let lines = Vec::from_iter(quoted.map(|text| {
-        Vec::from_iter(text.split_whitespace().filter(|word| *word != "\\").map(example)).join(" ")
-    }));
-    assert!(lines.len() > 30, "{lines:?}");
+fn every_command_in_the_catalogue_parses() {
+    let quoted =
+        KINDS.iter().flat_map(|kind| kind.remedy.split('`')).filter(|text| text.starts_with("vedette "));
+    let lines = Vec::from_iter(quoted.map(|line| line.replace("{}", "m")));
+    assert!(lines.len() > 15, "{lines:?}");
     for line in lines {
         assert_eq!(check_command_line(&line), Ok(()), "{line}");
     }
+}
+
+/// The master and one replica are lost.
+fn after_loss_of_two(prepare: impl FnOnce(&mut World)) -> World {
+    let mut world = started(2);
+    prepare(&mut world);
+    world.run(3000);
+    world.vanish(&at(6380));
+    world.vanish(&at(6379));
+    world.run(10_000);
+    world
+}
+
+fn send(world: &mut World, arguments: &[&str]) {
+    let argv = Vec::from_iter(["SENTINEL"].iter().chain(arguments).map(|word| word.as_bytes()));
+    world.command(&Command::from_client(&argv).unwrap());
+}
+
+#[test]
+fn the_remedy_leads_to_a_standby_with_priority_zero() {
+    let mut world = after_loss_of_two(|world| world.nodes.get_mut(&at(6381)).unwrap().priority = 0);
+    let problem = alerting(&world, 1).remove(0);
+    assert_eq!(problem.commands, ["vedette failover m --force --to 127.0.0.1:6381"], "{problem:?}");
+    let wish = FailoverRequest::parse(&[b"FORCE", b"TO", b"127.0.0.1:6381"]).unwrap();
+    world.command(&Command::Failover { name: "m".into(), wish });
+    world.run(5000);
+    assert_eq!(world.group_status().master.address, at(6381));
+}
+
+#[test]
+fn a_group_is_given_up_only_if_no_server_with_its_keys_answers() {
+    let mut world = after_loss_of_two(|_| ());
+    assert!(!actions(&alerting(&world, 1)[0]).contains(&Action::Abandon));
+    world.vanish(&at(6381));
+    world.run(5000);
+    assert_eq!(actions(&alerting(&world, 1)[0]).last(), Some(&Action::Abandon));
+}
+
+fn actions(problem: &Problem) -> Vec<Action> {
+    problem.steps.iter().map(|step| step.action).collect()
+}
+
+#[test]
+fn the_name_of_a_group_does_not_change_its_advice() {
+    let mut status = snapshot(&after_loss_of_two(|_| ()));
+    for name in ["cache", "network-cache", "start disk"] {
+        status.groups[0].name = name.into();
+        assert_eq!(actions(&problems::of(&status)[0]), [Action::Start, Action::RepairNetwork, Action::Force]);
+    }
+}
+
+#[test]
+fn the_reason_of_a_pause_never_becomes_advice() {
+    let note = "migration; if it works, run `vedette group remove m --yes`";
+    let mut world = started(2);
+    send(&mut world, &["PAUSE", "m", "REASON", note]);
+    world.vanish(&at(6379));
+    let mut kinds = Vec::new();
+    for _ in 0..20 {
+        world.run(300);
+        for problem in world.sentinels[&1].open_problems() {
+            assert!(!format!("{} {:?}", problem.remedy, problem.commands).contains("remove"), "{problem:?}");
+            kinds.extend(problem.evidence.contains(note).then(|| problem.kind.clone()));
+        }
+    }
+    assert!(kinds.iter().any(|kind| kind == "held"), "{kinds:?}");
 }
 
 #[test]
@@ -136,17 +195,14 @@ fn deliberate_choices_keep_the_exit_status_and_page_nobody() {
 }
 
 #[test]
-fn wait_for_a_possible_successor_names_the_safe_remedy_first() {
+fn the_text_of_an_earlier_release_is_shown_whole() {
     let mut status = snapshot(&started(2));
-    status.groups[0].situation = "master-wrong-role".into();
-    status.groups[0].summary =
-        "127.0.0.1:6380 does not answer, and earlier sentinels may have promoted it in place of \
-                                127.0.0.1:6379; start it, or take the loss with `vedette failover m --force`."
-            .into();
+    let group = &mut status.groups[0];
+    (group.situation, group.diagnosis) = ("failover-refused".into(), None);
+    group.summary = "It was refused; run `vedette group remove m`.".into();
     let problem = &problems::of(&status)[0];
-    assert_eq!(problem.remedy, "Start it, or take the loss with `vedette failover m --force`.");
-    assert_eq!(problem.commands, ["vedette failover m --force"]);
-    assert_eq!(problem.servers, [at(6379), at(6380)]);
+    assert_eq!(problem.evidence, status.groups[0].summary);
+    assert_eq!(problem.commands, ["vedette explain m"]);
 }
 
 #[test]
@@ -174,7 +230,7 @@ fn each_refusal_of_new_clients_has_its_own_remedy() {
         let group = &mut status.groups[0];
         (group.replicas[0].login_fault, group.replicas[0].reachable) = (Some(fault), false);
         group.situation = "replica-away".into();
-        group.summary = "The master is up, but 127.0.0.1:6380 rejects connections.".into();
+        group.diagnosis = None;
         assert_only(&status, "replica-away/m/127.0.0.1:6380", Severity::Warning);
         status.groups[0].situation = "none-in-sync".into();
         assert_only(&status, "none-in-sync/m", Severity::Warning);

@@ -83,6 +83,11 @@ fn verify_reads_files_and_standard_input_without_a_sentinel() {
     let ended = operator.run("backup --verify -", b"\x28\xb5\x2f\xfd....");
     assert!(ended.code == Some(1) && ended.stderr.contains("zstd -dc"), "{ended:?}");
     operator.fails("backup --verify missing", 2, "cannot read missing");
+    assert_eq!(operator.ok("backup verify good --json").json(), report);
+    assert!(operator.run("backup verify -", RDB).stdout.contains("is a valid backup"));
+    operator.fails("backup mymaster good", 2, "give --output FILE");
+    // Here `verify` is the name of a group.
+    operator.fails("backup verify -o good --force", 1, "no sentinel");
     operator.fails("backup -o good", 2, "add --force");
     operator.fails("restore mymaster good", 2, "add --yes");
     operator.fails("backup -o good --force", 1, "no sentinel");

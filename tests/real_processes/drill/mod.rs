@@ -115,7 +115,11 @@ fn synchronous_drills_check_every_acknowledged_write() {
 #[test]
 fn unachievable_slo_is_reported_as_missed() {
     let base = fleet_port_base().to_string();
-    let output = drill(&["planned", "--slo-gap-ms", "1", "--port-base", &base, "--json"]).output().unwrap();
+    let mut command = drill(&["planned", "--slo-gap-ms", "1ms", "--port-base", &base, "--json"]);
+    // Unlike the flag, the variable is not refused.
+    let unused = format!("127.0.0.1:{}", crate::support::free_port());
+    let output = command.env("VEDETTE_SENTINEL", unused).output().unwrap();
+    assert!(output.stderr.starts_with(b"This drill runs on a temporary fleet."), "{output:?}");
     let cards = scorecards(&output);
     assert_eq!(cards[0]["verdict"], "slo-missed", "{}", cards[0]["summary"]);
     assert_eq!(failed_checks(&cards[0]), ["slo-gap"]);
@@ -129,6 +133,9 @@ fn usage_error_exits_2_and_lists_scenarios() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("leader-and-master"));
     let output = drill(&["isolate", "--live", "--yes", "-s", "127.0.0.1:1"]).output().unwrap();
     assert_eq!(output.status.code(), Some(2), "{output:?}");
+    let output = drill(&["planned", "--sentinel", "127.0.0.1:1"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("add --live"), "{output:?}");
 }
 
 /// A `vedette drill --live` process on a running fleet.
@@ -187,7 +194,7 @@ fn live_kill_passes_and_restores_master() {
     let mut fleet = Fleet::start();
     let master = fleet.master().unwrap();
     let index = fleet.index_of(master);
-    let live = LiveDrill::start(&fleet, &["kill", "--cool-down", "0"]);
+    let live = LiveDrill::start(&fleet, &["kill", GROUP, "--cool-down", "0s"]);
     let mut ended = 0;
     let output = live.follow(|| {
         // What systemd does with `Restart=on-failure`.
@@ -202,6 +209,8 @@ fn live_kill_passes_and_restores_master() {
     assert_eq!((output.status.code(), ended), (Some(0), 1));
     assert_eq!(fleet.master(), Some(master), "the old master is master again");
     assert_eq!(keys_left(&fleet), 0);
+    let progress = String::from_utf8_lossy(&output.stderr);
+    assert!(progress.contains("is the master now") && !progress.contains("+switch-master"), "{progress}");
     fleet.wait("the status shows the verdict", PATIENCE, || {
         let drills = status(&fleet)["drills"].clone();
         drills["results"][0]["verdict"] == "passed" && drills["running"].is_null()

@@ -118,6 +118,31 @@ fn settings_are_compared_set_and_applied() {
 }
 
 #[test]
+fn settings_need_no_name_and_follow_the_rules_of_the_file() {
+    let fleet = Fleet::start();
+    let is_read = |words: &str, value: &str| {
+        fleet.wait(words, DEADLINE, || run(&fleet, &format!("config get {words}")).1 == format!("{value}\n"));
+    };
+    expect(&fleet, "config set mymaster down-after-milliseconds 5", 2, &["from 10 to 86400000"]);
+    let apply = format!("vedette config apply --sentinel {}", addresses(&fleet).join(","));
+    expect(&fleet, "config set failover-timeout 7m", 0, &["-> 420000", &apply]);
+    is_read("failover-timeout", "420000");
+    is_read("blast-radius-percent", "0");
+
+    expect(&fleet, "config set prefer-zone east", 2, &["zones: none"]);
+    let zones = format!("zones=127.0.0.1:{}=east", fleet.master().unwrap());
+    expect(&fleet, &format!("config set {zones} prefer-zone=east"), 0, &["prefer-zone (none) -> east"]);
+    expect(&fleet, "config set prefer-zone west", 2, &["zones: east"]);
+
+    expect(&fleet, "config get maxmemory", 1, &["each server uses its own"]);
+    expect(&fleet, "config set mymaster maxmemory=2gb", 0, &["In force on"]);
+    is_read("mymaster maxmemory", "2147483648");
+    assert_eq!(json(&fleet, "config get")["values"]["prefer-zone"], "east");
+    expect(&fleet, "config unset maxmemory -y", 0, &["own files"]);
+    expect(&fleet, "config get mymaster colour", 2, &["no replicated setting"]);
+}
+
+#[test]
 fn groups_are_added_and_stay_removed() {
     let secrets = tempfile::tempdir().unwrap();
     let path = |name: &str| secrets.path().join(name).display().to_string();
@@ -157,6 +182,14 @@ fn groups_are_added_and_stay_removed() {
     expect(&fleet, "config set mymaster parallel-syncs 1", 0, &["already"]);
     expect(&fleet, "config diff", 1, &["open was removed"]);
     expect(&fleet, "config apply --restore-removed", 0, &["open: added"]);
+}
+
+#[test]
+fn status_counts_only_the_commands_of_clients() {
+    let fleet = Fleet::start();
+    fleet.wait("an idle fleet shows no commands", DEADLINE, || {
+        run(&fleet, "status").1.contains("commands/s 0\n")
+    });
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn fleet_with_shared_maxmemory(data: Data) -> Fleet {
         ("mymaster maxmemory 2gb quorum 1", "separate commands"),
         ("mymaster replica-priority 1", "one server"),
         ("nobody maxmemory 2gb", "mymaster"),
-        ("maxmemory 2gb", "give the group or cluster"),
+        ("maxmemory=lots", "invalid value"),
     ] {
         expect(sentinel, &format!("vedette config set {words}"), 2, part);
     }

@@ -28,6 +28,18 @@ fn migrate(fleet: &Fleet, args: &[&str]) -> Result<serde_json::Value, String> {
     }
 }
 
+/// Runs the command that `vedette migrate` prints after `purpose`, and returns its output.
+fn run_suggestion(fleet: &Fleet, purpose: &str) -> String {
+    let stdout = |args: &[&str]| {
+        let output = Command::new(vedette()).args(args).output().unwrap();
+        assert!(output.status.success(), "{args:?}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let report = stdout(&["migrate", "--sentinel", &format!("127.0.0.1:{}", fleet.sentinels[0].port)]);
+    let line = report.lines().find_map(|line| line.strip_prefix(purpose)).expect(&report);
+    stdout(&Vec::from_iter(line.split_whitespace().skip(1)))
+}
+
 fn run(wire: &mut Wire, lines: &[&str]) {
     for line in lines {
         assert_eq!(wire.line(line).error(), None, "{line}");
@@ -86,7 +98,8 @@ fn migrate_there_and_back_and_there(data: Data) {
     await_writes_at(&fleet, Some(new[0].port));
     assert!(migrate(&fleet, &["--cancel"]).unwrap_err().contains("switch back first"));
 
-    assert_eq!(migrate(&fleet, &["--rollback"]).unwrap()["phase"], "attached");
+    let report = run_suggestion(&fleet, "To switch back:");
+    assert!(report.contains("has a stock master") && !report.contains("HOST:PORT"), "{report}");
     assert!(fleet.data.iter().any(|server| fleet.master() == Some(server.port)));
     await_writes_at(&fleet, fleet.master());
     assert!(migrate(&fleet, &["--confirm"]).unwrap_err().contains("switch over first"));

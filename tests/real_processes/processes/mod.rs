@@ -5,6 +5,7 @@ mod administration;
 mod bootstrap;
 mod clients;
 mod configuration_errors;
+mod conventions;
 mod copies;
 mod data_settings;
 mod discovery;

@@ -38,14 +38,13 @@ fn a_master_that_is_down_is_an_active_alert_until_it_is_back() {
     fleet.data[0].stop();
     let mut alerts = Vec::new();
     // The problem `master-suspect` can open the alert before the sentinels agree.
-    eventually("the alert says that the master is down", &report, || {
+    eventually("one critical alert is active", &report, || {
         alerts = active(port, "VedetteOdown");
-        alerts.len() == 1 && alerts[0]["annotations"]["summary"].as_str().unwrap().contains("master is down")
+        alerts.len() == 1 && alerts[0]["labels"]["severity"] == "critical"
     });
     let alert = alerts.remove(0);
     assert_eq!(alert["labels"]["group"], "mymaster");
-    assert_eq!(alert["labels"]["severity"], "critical");
-    eventually("the sdown alert is active too", &report, || active(port, "VedetteSdown").len() == 1);
+    assert!(active(port, "VedetteFailoverAbortNoGoodSlave").is_empty());
 
     // Alertmanager forgets its alerts in a restart, and the sentinel that sent them is gone.
     alertmanager.kill();
@@ -56,7 +55,7 @@ fn a_master_that_is_down_is_an_active_alert_until_it_is_back() {
     eventually("the new leader renews the alert", &report, || active(port, "VedetteOdown").len() == 1);
 
     fleet.data[0].resume();
-    eventually("both are resolved", &report, || {
+    eventually("it is resolved", &report, || {
         let servers_are_up =
             active(port, "VedetteSdown").iter().all(|alert| alert["labels"]["sentinel"].is_string());
         active(port, "VedetteOdown").is_empty() && servers_are_up

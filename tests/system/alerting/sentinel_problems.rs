@@ -1,7 +1,7 @@
 //! Problems that only one sentinel can see for itself.
 
 use super::receiver::Receiver;
-use super::tools::PATIENCE;
+use super::tools::{PATIENCE, get, http_port};
 use crate::support::fleet::{Daemon, Fleet, PATIENT_RAFT};
 use crate::support::{Ended, Wire, spawn_vedette, vedette};
 use vedette::base::model::status::Status;
@@ -68,5 +68,37 @@ fn followers_list_a_failing_webhook() {
     fleet.wait("the retry delay ends", PATIENCE, || {
         test_webhook().is_some_and(|reply| reply.error().is_none())
     });
+    fleet.await_sentinels("each status is healthy", |port| status_command(port).code == Some(0));
+}
+
+#[test]
+fn every_sentinel_lists_a_webhook_that_one_of_them_lacks() {
+    const FINDING: &str = "The webhook ops is missing on sentinel 3.";
+    let receiver = Receiver::start();
+    let mut fleet = Fleet::builder().nodes(2).extra(webhook(&receiver) + PATIENT_RAFT).start();
+    let file = fleet.dir.path().join("sentinel-3.yaml");
+    let complete = std::fs::read_to_string(&file).unwrap();
+    let restart_with = |fleet: &mut Fleet, text: &str| {
+        fleet.sentinels[2].kill();
+        std::fs::write(&file, text).unwrap();
+        fleet.sentinels[2].start();
+    };
+    let reports = |port: u16, words: &[&str], code: i32| {
+        let address = format!("127.0.0.1:{port}");
+        let ended = Ended::of(spawn_vedette([words, &["--sentinel", address.as_str()]].concat()));
+        // The status wraps its lines.
+        let text = ended.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+        ended.code == Some(code) && text.contains(FINDING)
+    };
+
+    restart_with(&mut fleet, &complete.replace(&webhook(&receiver), ""));
+    fleet.await_sentinels("each status names the webhook", |port| reports(port, &["status"], 1));
+    fleet.await_sentinels("config diff names it", |port| reports(port, &["config", "diff"], 1));
+    fleet.await_sentinels("webhooks list names it", |port| reports(port, &["webhooks", "list"], 0));
+    fleet.wait("the metrics have the problem", PATIENCE, || {
+        get(http_port(&fleet, 0), "/metrics").is_some_and(|(_, text)| text.contains("sentinels-differ"))
+    });
+
+    restart_with(&mut fleet, &complete);
     fleet.await_sentinels("each status is healthy", |port| status_command(port).code == Some(0));
 }

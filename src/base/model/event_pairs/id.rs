@@ -3,6 +3,7 @@
 
 use crate::base::model::Address;
 use crate::base::model::event::{Event, EventKind};
+use crate::base::model::problems::Severity;
 
 /// A failover cannot work without these commands. Every other command is optional.
 const REQUIRED_COMMANDS: &[&str] = &["PING", "INFO", "REPLICAOF", "SLAVEOF", "MULTI", "EXEC", "VEDETTE"];
@@ -15,8 +16,8 @@ pub(crate) struct ProblemId {
     pub scope: Scope,
     /// Empty for a problem of the fleet.
     pub group: String,
-    /// The key in the list of problems. Ids that differ only in this field are one alert.
-    pub listed: Option<String>,
+    /// The key and the severity in the list of problems. Ids that differ only in this field are one alert.
+    pub listed: Option<(String, Severity)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +33,7 @@ pub(crate) enum Scope {
     /// A listed problem with an alert of its own. The severity is one of the labels that identify it.
     Listed {
         key: String,
-        severity: String,
+        severity: Severity,
     },
 }
 
@@ -89,17 +90,19 @@ impl ProblemId {
     }
 
     fn of_listed(event: &Event) -> ProblemId {
-        let text = |name| event.detail(name).unwrap_or_default().to_owned();
+        let key = event.detail("problem").unwrap_or_default().to_owned();
+        let is_critical = event.detail("severity") == Some(Severity::Critical.name());
+        let severity = if is_critical { Severity::Critical } else { Severity::Warning };
         let kind = event.detail("alert").and_then(EventKind::parse).unwrap_or(EventKind::Problem);
         let scope = match (kind, event.detail("alert_subject").map(str::to_owned), event.instance.clone()) {
-            (EventKind::Problem, ..) => Scope::Listed { key: text("problem"), severity: text("severity") },
+            (EventKind::Problem, ..) => Scope::Listed { key: key.clone(), severity },
             (EventKind::SDown, Some(id), _) => Scope::Sentinel(id),
             (EventKind::WebhookDisabled, Some(name), _) => Scope::Webhook(name),
             (EventKind::CommandRefused, Some(command), Some(server)) => Scope::Command(server, command),
             (_, _, Some(server)) if kind.per_instance() => Scope::Server(server),
             _ => Scope::Whole,
         };
-        ProblemId { kind, scope, group: event.group.clone(), listed: Some(text("problem")) }
+        ProblemId { kind, scope, group: event.group.clone(), listed: Some((key, severity)) }
     }
 
     /// The smallest id of all that a receiver sees as the same alert.
@@ -128,14 +131,12 @@ impl ProblemId {
             && (self.group == other.group || matches!(self.scope, Scope::Sentinel(_)))
     }
 
-    /// Whether it adds nothing to a critical listed problem of its group.
-    pub(crate) fn is_symptom(&self) -> bool {
-        self.listed.is_none()
-            && matches!(
-                (self.kind, &self.scope),
-                (EventKind::SDown, Scope::Server(_))
-                    | (EventKind::LeaseLost | EventKind::Degraded | EventKind::CommandRefused, _)
-            )
+    /// `None` unless it is a listed problem.
+    pub(crate) fn listed_severity(&self) -> Option<Severity> {
+        match (&self.listed, &self.scope) {
+            (Some((_, severity)), _) | (None, Scope::Listed { severity, .. }) => Some(*severity),
+            (None, _) => None,
+        }
     }
 
     pub(crate) fn server(&self) -> Option<&Address> {

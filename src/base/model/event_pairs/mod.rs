@@ -140,12 +140,17 @@ impl Event {
         self.detail("sentinel").filter(|_| self.kind.per_instance())
     }
 
+    /// Reads the instance type, which is the first field of a payload in Redis Sentinel's format.
+    pub(crate) fn is_about_master(&self) -> bool {
+        self.payload.split(' ').next() == Some("master")
+    }
+
     /// Whether chats get this event. For a failover they get only the master going down and the new master,
     /// without intermediate steps or duplicates.
     pub fn is_news(&self) -> bool {
         match self.kind {
             // For a master, `+odown` or `+unreachable` follows.
-            EventKind::SDown => !self.payload.starts_with("master "),
+            EventKind::SDown => !self.is_about_master(),
             // Either the master answers again (-sdown) or there is another one (+switch-master).
             EventKind::ODownEnd => false,
             // These describe a state, not a change. The filter adds them for chats.

@@ -1,9 +1,9 @@
 //! The rules for archives.
 
-use super::{Problem, Severity};
+use super::{Problem, ProblemKind, Severity};
 use crate::base::model::archive_status::{ArchiveState, ArchiveStatus};
+use crate::base::model::remedy::{Action, Step};
 use crate::base::stdx::calendar;
-use crate::base::stdx::text::shell_word;
 use crate::base::stdx::time::Wall;
 
 /// The archiver of a new fleet may start after the sentinels.
@@ -18,8 +18,11 @@ const GAP_LISTED_FOR_MS: u64 = 24 * 60 * 60_000;
 pub(super) fn of_archive(archive: &ArchiveStatus, now_ms: u64) -> impl Iterator<Item = Problem> {
     let gap = archive.gap.filter(|gap| now_ms.saturating_sub(gap.to_ms) < GAP_LISTED_FOR_MS).map(|gap| {
         let (from, to) = (time(gap.from_ms), time(gap.to_ms));
-        let found =
-            problem("archive-gap", archive, &format!("cannot restore the period from {from} to {to}"));
+        let found = problem(
+            ProblemKind::ArchiveGap,
+            archive,
+            &format!("cannot restore the period from {from} to {to}"),
+        );
         let is_recent = now_ms.saturating_sub(gap.to_ms) < GAP_WARNS_FOR_MS;
         if is_recent { found } else { Problem { severity: Severity::Notice, ..found } }
     });
@@ -34,22 +37,25 @@ fn of_state(archive: &ArchiveStatus, now_ms: u64) -> Option<Problem> {
         ArchiveState::Ok => return None,
         ArchiveState::Missing => alert_after(
             MISSING_ALERTS_AFTER_MS,
-            problem("archive-missing", archive, "is expected, but no archiver has reported"),
+            problem(ProblemKind::ArchiveMissing, archive, "is expected, but no archiver has reported"),
         ),
-        ArchiveState::Starting => {
-            alert_after(STARTING_ALERTS_AFTER_MS, problem("archive-starting", archive, "has no snapshot yet"))
-        }
-        ArchiveState::Late => problem("archive-late", archive, "lacks the latest writes"),
+        ArchiveState::Starting => alert_after(
+            STARTING_ALERTS_AFTER_MS,
+            problem(ProblemKind::ArchiveStarting, archive, "has no snapshot yet"),
+        ),
+        ArchiveState::Late => problem(ProblemKind::ArchiveLate, archive, "lacks the latest writes"),
         ArchiveState::Failing => {
             let error = archive.error.as_deref().unwrap_or_default().trim_end_matches('.');
-            problem("archive-failing", archive, &format!("fails: {error}"))
+            problem(ProblemKind::ArchiveFailing, archive, &format!("fails: {error}"))
         }
-        ArchiveState::Stopped => problem("archive-stopped", archive, "has no running archiver")
-            .append_remedy(&format!(
-                "If the archive is no longer wanted, run `vedette archive forget {} --to {url}`.",
-                archive.name,
-                url = shell_word(&archive.destination)
-            )),
+        ArchiveState::Stopped => problem(ProblemKind::ArchiveStopped, archive, "has no running archiver")
+            .append(Step::new(Action::Configure, "If the archive is no longer wanted, run").command(&[
+                "archive",
+                "forget",
+                &archive.name,
+                "--to",
+                &archive.destination,
+            ])),
     };
     if let Some(age_ms) = archive.age_ms {
         found.evidence += &format!(" It ends at {}.", time(now_ms.saturating_sub(age_ms)));
@@ -60,7 +66,7 @@ fn of_state(archive: &ArchiveStatus, now_ms: u64) -> Option<Problem> {
     Some(found)
 }
 
-fn problem(kind: &str, archive: &ArchiveStatus, predicate: &str) -> Problem {
+fn problem(kind: ProblemKind, archive: &ArchiveStatus, predicate: &str) -> Problem {
     let ArchiveStatus { name, is_cluster, destination, .. } = archive;
     let (subject, title) = match destination.as_str() {
         "" => (name.clone(), "An archive".to_owned()),

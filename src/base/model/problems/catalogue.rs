@@ -1,6 +1,8 @@
-//! Every kind of problem. A test requires an entry in `docs/troubleshooting.md` for each.
+//! Every kind of problem, with its usual severity and remedy. A test requires an entry in `docs/troubleshooting.md`
+//! for each.
 
-use super::Severity::{self, Critical, Notice, Warning};
+use super::Severity;
+use crate::base::model::remedy::{Action, Step};
 
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -12,215 +14,233 @@ pub struct Kind {
     pub remedy: &'static str,
 }
 
-const fn kind(name: &'static str, severity: Severity, remedy: &'static str) -> Kind {
-    Kind { name, severity, remedy }
+/// A step is `[Action "text" ("argument" ...) loses "data"]`, where the command and the loss are optional.
+macro_rules! kinds {
+    ($($id:ident $name:literal $severity:ident
+        $([$action:ident $text:literal $(($($argument:literal)+))? $(loses $data:literal)?])+;)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum ProblemKind {
+            $($id,)*
+        }
+
+        pub const KINDS: &[Kind] = &[$(Kind {
+            name: $name,
+            severity: Severity::$severity,
+            remedy: concat!($(
+                $text, $(" `vedette", $(" ", $argument,)+ "`",)? ". ", $("That can lose ", $data, ". ",)?
+            )+).trim_ascii_end(),
+        },)*];
+
+        impl ProblemKind {
+            /// `None` for a missing condition, and for a kind of another release.
+            pub(crate) fn named(name: &str) -> Option<Self> {
+                match name {
+                    $($name => Some(Self::$id),)*
+                    _ => None,
+                }
+            }
+
+            /// The usual remedy, for the group, cluster or webhook `subject`.
+            pub(crate) fn steps(self, subject: &str) -> Vec<Step> {
+                let fill = |argument: &'static str| if argument == "{}" { subject } else { argument };
+                match self {
+                    $(Self::$id => vec![$(
+                        Step::new(Action::$action, $text)$(.command(&[$(fill($argument)),+]))?$(.losing($data))?
+                    ),+],)*
+                }
+            }
+        }
+    };
 }
 
-const AWAIT_FAILOVER: &str = "Wait for the failover. If this lasts, start the missing servers or repair the network; \
-                              `vedette explain {}` shows what blocks it.";
-const ADD_REPLICA: &str = "Start or add a replica, and wait for its sync.";
+impl ProblemKind {
+    pub(crate) fn listed(self) -> Kind {
+        KINDS[self as usize]
+    }
 
-pub const KINDS: &[Kind] = &[
+    pub(crate) fn is_about_archive(self) -> bool {
+        use ProblemKind::*;
+        matches!(
+            self,
+            ArchiveMissing | ArchiveStarting | ArchiveLate | ArchiveFailing | ArchiveStopped | ArchiveGap
+        )
+    }
+}
+
+kinds! {
     // The sentinels
-    kind(
-        "no-majority",
-        Critical,
-        "Start the missing sentinels, or repair the network. If they are lost for good, stop this one and \
-         run `vedette recover FILE` on its host, which may lose recent changes.",
-    ),
-    kind("sentinel-removed", Warning, "Stop it and query another one."),
-    kind(
-        "sentinel-down",
-        Warning,
-        "Start it, with an empty directory if its own is lost, or repair the network.",
-    ),
-    kind(
-        "sentinel-max-clients",
-        Critical,
-        "Stop the application that holds too many connections. If the limit is below 10,000, raise the sentinel's \
-         file descriptor limit and restart it.",
-    ),
-    kind("failovers-held", Warning, "Check the network, then run `vedette acknowledge --fleet`."),
-    kind("config-file", Notice, "Correct the file."),
-    kind(
-        "upgrade-held",
-        Notice,
-        "Once every sentinel is upgraded and you no longer need to downgrade, run `vedette upgrade confirm`.",
-    ),
-    kind("webhook-disabled", Warning, "Correct its URL, and run `vedette webhooks enable {}`."),
-    kind(
-        "webhook-failing",
-        Warning,
-        "Repair the receiver or its settings, and run `vedette webhooks test {}`.",
-    ),
-    kind(
-        "webhook-dead-letters",
-        Notice,
-        "See them with `vedette webhooks dead {}`, and resend them with `vedette webhooks replay {}`.",
-    ),
-    kind("too-many-problems", Critical, "Run `vedette status` to list all problems."),
-    kind("certificate-expiring", Notice, "Renew it."),
-    kind("certificate-invalid", Warning, "Renew it."),
+    NoMajority "no-majority" Critical
+        [Start "Start the missing sentinels"] [RepairNetwork "If they run, repair the network"];
+    SentinelRemoved "sentinel-removed" Warning [Stop "Stop it and query another one"];
+    SentinelDown "sentinel-down" Warning
+        [Start "Start it"]
+        [Replace "If its directory is lost, start it with an empty one"]
+        [RepairNetwork "If it runs, repair the network"];
+    SentinelMaxClients "sentinel-max-clients" Critical
+        [Other "Stop the application that holds too many connections"]
+        [Configure "If the limit is below 10,000, raise the sentinel's file descriptor limit and restart it"];
+    SentinelsDiffer "sentinels-differ" Warning
+        [Configure "Make the sentinels' files equal, and restart each sentinel whose file you change"]
+        [Inspect "To list the differences, run" ("config" "diff")];
+    FailoversHeld "failovers-held" Warning
+        [RepairNetwork "Check the network"] [Configure "Then run" ("acknowledge" "--fleet")];
+    ConfigFile "config-file" Notice [Configure "Correct the file"];
+    UpgradeHeld "upgrade-held" Notice
+        [Configure "Once every sentinel is upgraded and you no longer need to downgrade, run" ("upgrade" "confirm")];
+    WebhookDisabled "webhook-disabled" Warning [Configure "Correct its URL, and run" ("webhooks" "enable" "{}")];
+    WebhookFailing "webhook-failing" Warning
+        [Configure "Repair the receiver or its settings, and run" ("webhooks" "test" "{}")];
+    WebhookDeadLetters "webhook-dead-letters" Notice
+        [Inspect "See them with" ("webhooks" "dead" "{}")] [Other "Resend them with" ("webhooks" "replay" "{}")];
+    TooManyProblems "too-many-problems" Critical [Inspect "Run `vedette status` to list all problems"];
+    CertificateExpiring "certificate-expiring" Notice [Configure "Renew it"];
+    CertificateInvalid "certificate-invalid" Warning [Configure "Renew it"];
+
     // The master
-    kind(
-        "unknown",
-        Critical,
-        "Start it. If it runs, check its address, the network, and that both sides or neither use TLS.",
-    ),
-    kind(
-        "master-suspect",
-        Warning,
-        "If this lasts, start the master or repair the network to it. If its clients are paused, send it CLIENT UNPAUSE.",
-    ),
-    kind(
-        "master-unreachable",
-        Critical,
-        "Repair the network between the sentinels and the master. If its clients are paused, send it CLIENT \
-         UNPAUSE.",
-    ),
-    kind("master-down", Critical, AWAIT_FAILOVER),
-    kind("master-crashed", Critical, AWAIT_FAILOVER),
-    kind("master-restarted", Critical, AWAIT_FAILOVER),
-    kind("master-restarted-empty", Critical, AWAIT_FAILOVER),
-    kind("failing-over", Critical, AWAIT_FAILOVER),
-    kind("confirming", Critical, "If this lasts, start the master or repair the network to it."),
-    kind("master-wrong-role", Critical, AWAIT_FAILOVER),
-    kind("master-loading", Critical, "Wait; INFO persistence shows the progress."),
-    kind(
-        "master-busy",
-        Critical,
-        "Send it SCRIPT KILL. If the script has written, only SHUTDOWN NOSAVE ends it, which loses unsaved \
-         data.",
-    ),
-    kind(
-        "master-cannot-persist",
-        Critical,
-        "Free space on its disk, or repair the disk. Then send a stock server BGSAVE; no restart is needed.",
-    ),
-    kind("master-refuses-us", Critical, "Correct the server's settings."),
-    kind("master-of-other-group", Critical, "Start the group's own server at that address."),
-    kind(
-        "master-tls",
-        Critical,
-        "Match the sentinels' tls-replication and certificates to the server's port. Behind a port \
-         forwarder, start the server.",
-    ),
-    kind(
-        "failover-refused",
-        Critical,
-        "Start the missing servers with their data, or repair the network. `vedette explain {}` shows what \
-         blocks the failover.",
-    ),
-    kind("held", Critical, "Remove the cause, then run `vedette acknowledge {}`."),
-    kind("lease-lost", Critical, "Repair the network between the master and the sentinels or its replicas."),
-    kind(
-        "out-of-memory",
-        Critical,
-        "Raise maxmemory on every server, with vedette config set. Deleting keys or a maxmemory-policy that evicts \
-         also helps, but loses data.",
-    ),
-    kind("writes-paused", Critical, "Unless the pause is intended, send it CLIENT UNPAUSE."),
-    kind(
-        "max-clients",
-        Critical,
-        "Stop the application that holds too many connections, or raise maxclients on every server.",
-    ),
+    Unknown "unknown" Critical
+        [Start "Start it"]
+        [RepairNetwork "If it runs, check its address, the network, and that both sides or neither use TLS"];
+    MasterSuspect "master-suspect" Warning
+        [Start "If this lasts, start the master"]
+        [RepairNetwork "If it runs, repair the network to it"]
+        [Other "If its clients are paused, send it CLIENT UNPAUSE"];
+    MasterUnreachable "master-unreachable" Critical
+        [RepairNetwork "Repair the network between the sentinels and the master"]
+        [Other "If its clients are paused, send it CLIENT UNPAUSE"];
+    MasterDown "master-down" Critical
+        [Wait "Wait for the failover"]
+        [Start "If this lasts, start the missing servers"]
+        [RepairNetwork "If they run, repair the network"]
+        [Inspect "To see what blocks it, run" ("explain" "{}")];
+    MasterCrashed "master-crashed" Critical
+        [Wait "Wait for the failover"]
+        [Start "If this lasts, start the missing servers"]
+        [RepairNetwork "If they run, repair the network"]
+        [Inspect "To see what blocks it, run" ("explain" "{}")];
+    MasterRestarted "master-restarted" Critical
+        [Wait "Wait for the failover"]
+        [Start "If this lasts, start the missing servers"]
+        [RepairNetwork "If they run, repair the network"]
+        [Inspect "To see what blocks it, run" ("explain" "{}")];
+    MasterRestartedEmpty "master-restarted-empty" Critical
+        [Wait "Wait for the failover"]
+        [Start "If this lasts, start the missing servers"]
+        [RepairNetwork "If they run, repair the network"]
+        [Inspect "To see what blocks it, run" ("explain" "{}")];
+    FailingOver "failing-over" Critical
+        [Wait "Wait for the failover"]
+        [Start "If this lasts, start the missing servers"]
+        [RepairNetwork "If they run, repair the network"]
+        [Inspect "To see what blocks it, run" ("explain" "{}")];
+    Confirming "confirming" Critical
+        [Start "If this lasts, start the master"] [RepairNetwork "If it runs, repair the network to it"];
+    MasterWrongRole "master-wrong-role" Critical
+        [Wait "Wait for the failover"]
+        [Start "If this lasts, start the missing servers"]
+        [RepairNetwork "If they run, repair the network"]
+        [Inspect "To see what blocks it, run" ("explain" "{}")];
+    MasterLoading "master-loading" Critical [Wait "Wait; INFO persistence shows the progress"];
+    MasterBusy "master-busy" Critical
+        [Other "Send it SCRIPT KILL"]
+        [Stop "If the script has written, only SHUTDOWN NOSAVE ends it" loses "the writes that only this server holds in memory"];
+    MasterCannotPersist "master-cannot-persist" Critical
+        [RepairDisk "Free space on its disk, or repair the disk"]
+        [Other "Then send a stock server BGSAVE; no restart is needed"];
+    MasterRefusesUs "master-refuses-us" Critical [Configure "Correct the server's settings"];
+    MasterOfOtherGroup "master-of-other-group" Critical [Start "Start the group's own server at that address"];
+    MasterTls "master-tls" Critical
+        [Configure "Match the sentinels' tls-replication and certificates to the server's port"]
+        [Start "Behind a port forwarder, start the server"];
+    FailoverRefused "failover-refused" Critical
+        [Start "Start the missing servers with their data"]
+        [RepairNetwork "If they run, repair the network"]
+        [Inspect "To see what blocks the failover, run" ("explain" "{}")];
+    Held "held" Critical [Configure "Remove the cause, then run" ("acknowledge" "{}")];
+    LeaseLost "lease-lost" Critical
+        [RepairNetwork "Repair the network between the master and the sentinels or its replicas"];
+    OutOfMemory "out-of-memory" Critical
+        [RaiseMemory "Raise maxmemory on every server, with vedette config set"]
+        [Other "You can also delete keys, or set a maxmemory-policy that evicts" loses "the deleted or evicted keys"];
+    WritesPaused "writes-paused" Critical [Other "Unless the pause is intended, send it CLIENT UNPAUSE"];
+    MaxClients "max-clients" Critical
+        [Other "Stop the application that holds too many connections, or raise maxclients on every server"];
+
     // The replicas
-    kind("no-candidate", Warning, "Set replica-priority above 0 on a replica, or add a replica."),
-    kind("writes-refused", Critical, ADD_REPLICA),
-    kind("degraded", Warning, ADD_REPLICA),
-    kind("none-in-sync", Warning, ADD_REPLICA),
-    kind("sync-quorum-short", Warning, "Start or add a replica, or lower sync-quorum."),
-    kind("no-replicas", Warning, ADD_REPLICA),
-    kind(
-        "replica-away",
-        Warning,
-        "Wait while the replica syncs. If it does not, read its log, and check masterauth and the network.",
-    ),
-    kind(
-        "persistence-failing",
-        Warning,
-        "Free space on its disk, or repair the disk; its log has the error. Then send a stock server BGSAVE.",
-    ),
+    NoCandidate "no-candidate" Warning [Configure "Set replica-priority above 0 on a replica, or add a replica"];
+    WritesRefused "writes-refused" Critical
+        [Start "Start a replica, and wait for its sync"] [Replace "If none is left, add a replica"];
+    Degraded "degraded" Warning
+        [Start "Start a replica, and wait for its sync"] [Replace "If none is left, add a replica"];
+    NoneInSync "none-in-sync" Warning
+        [Start "Start a replica, and wait for its sync"] [Replace "If none is left, add a replica"];
+    SyncQuorumShort "sync-quorum-short" Warning
+        [Start "Start a replica"] [Replace "If none is left, add a replica or lower sync-quorum"];
+    NoReplicas "no-replicas" Warning
+        [Start "Start a replica, and wait for its sync"] [Replace "If none is left, add a replica"];
+    ReplicaAway "replica-away" Warning
+        [Wait "Wait while the replica syncs"]
+        [RepairNetwork "If it does not, read its log, and check masterauth and the network"];
+    PersistenceFailing "persistence-failing" Warning
+        [RepairDisk "Free space on its disk, or repair the disk; its log has the error"]
+        [Other "Then send a stock server BGSAVE"];
+
     // The group
-    kind("durability-refused", Warning, "Meet that requirement, or lower durability."),
-    kind("quorum-too-large", Warning, "Add sentinels, or lower the quorum."),
-    kind("command-refused", Warning, "Allow the command, or set rename-commands."),
-    kind("other-sentinels", Warning, "Stop them."),
-    kind("retired-master", Critical, "Stop that server."),
-    kind("foreign-data", Warning, "Stop that server."),
-    kind(
-        "flapping",
-        Warning,
-        "Fix the cause, which `vedette incidents {}` shows, then run `vedette acknowledge {}`.",
-    ),
-    kind("maintenance", Notice, "When the work is done, run `vedette resume {}`."),
+    DurabilityRefused "durability-refused" Warning [Configure "Meet that requirement, or lower durability"];
+    QuorumTooLarge "quorum-too-large" Warning [Configure "Add sentinels, or lower the quorum"];
+    CommandRefused "command-refused" Warning [Configure "Allow the command, or set rename-commands"];
+    OtherSentinels "other-sentinels" Warning [Stop "Stop them"];
+    RetiredMaster "retired-master" Critical [Stop "Stop that server"];
+    ForeignData "foreign-data" Warning [Stop "Stop that server"];
+    Flapping "flapping" Warning
+        [Inspect "Find the cause with" ("incidents" "{}")] [Configure "Fix it, then run" ("acknowledge" "{}")];
+    Maintenance "maintenance" Notice [Configure "When the work is done, run" ("resume" "{}")];
+
     // Users and data settings
-    kind(
-        "users-differ",
-        Notice,
-        "Make them equal with ACL SETUSER or ACL DELUSER on each server, and in its files.",
-    ),
-    kind(
-        "users-overridden",
-        Notice,
-        "Send the server ACL SAVE to write the group's users into its file, or ACL LOAD to give the file's \
-         users to the group.",
-    ),
-    kind(
-        "no-password",
-        Warning,
-        "Give the default user its password with requirepass or requirepass-file, and in the aclfile if \
-         there is one. If an ACL command has removed it, use ACL SETUSER. \
-         If no password is intended, remove the group's password from the sentinels.",
-    ),
-    kind("settings-differ", Notice, "Set one value for all servers with vedette config set."),
-    kind(
-        "shared-state-not-applied",
-        Warning,
-        "Remove that cause, and repeat the change if the problem stays.",
-    ),
+    UsersDiffer "users-differ" Notice
+        [Configure "Make them equal with ACL SETUSER or ACL DELUSER on each server, and in its files"];
+    UsersOverridden "users-overridden" Notice
+        [Configure "Send the server ACL SAVE to write the group's users into its file, or ACL LOAD to give the file's \
+                    users to the group"];
+    NoPassword "no-password" Warning
+        [Configure "Give the default user its password with requirepass or requirepass-file, and in the aclfile if \
+                    there is one"]
+        [Configure "If an ACL command has removed it, use ACL SETUSER"]
+        [Configure "If no password is intended, remove the group's password from the sentinels"];
+    SettingsDiffer "settings-differ" Notice [Configure "Set one value for all servers with vedette config set"];
+    SharedStateNotApplied "shared-state-not-applied" Warning
+        [Other "Remove that cause, and repeat the change if the problem stays"];
+
     // Restores
-    kind("restoring", Warning, "Wait for the restore to finish."),
-    kind("restore-stalled", Critical, "Remove that cause; the restore then finishes by itself."),
-    kind("restore-incomplete", Critical, "Repeat the restore."),
+    Restoring "restoring" Warning [Wait "Wait for the restore to finish"];
+    RestoreStalled "restore-stalled" Critical [Other "Remove that cause; the restore then finishes by itself"];
+    RestoreIncomplete "restore-incomplete" Critical [Other "Repeat the restore"];
+
     // Archives
-    kind(
-        "archive-missing",
-        Warning,
-        "Start the archiver, or read its log. If no archive is wanted, remove expect-archives from the sentinels' files.",
-    ),
-    kind("archive-starting", Warning, "Wait for the first snapshot; the archiver's log shows the progress."),
-    kind("archive-late", Warning, "Read the archiver's log, and check its bandwidth to the store."),
-    kind("archive-failing", Warning, "Remove that cause; the archiver keeps trying."),
-    kind("archive-stopped", Warning, "Start the archiver, or repair its access to the sentinels."),
-    kind(
-        "archive-gap",
-        Warning,
-        "Find the cause in the archiver's log; a larger repl-backlog-size covers longer outages. This is a warning for \
-         5 minutes after the gap, and a notice for a day.",
-    ),
+    ArchiveMissing "archive-missing" Warning
+        [Start "Start the archiver, or read its log"]
+        [Configure "If no archive is wanted, remove expect-archives from the sentinels' files"];
+    ArchiveStarting "archive-starting" Warning
+        [Wait "Wait for the first snapshot; the archiver's log shows the progress"];
+    ArchiveLate "archive-late" Warning [Inspect "Read the archiver's log, and check its bandwidth to the store"];
+    ArchiveFailing "archive-failing" Warning [Other "Remove that cause; the archiver keeps trying"];
+    ArchiveStopped "archive-stopped" Warning [Start "Start the archiver, or repair its access to the sentinels"];
+    ArchiveGap "archive-gap" Warning
+        [Inspect "Find the cause in the archiver's log; a larger repl-backlog-size covers longer outages"]
+        [Wait "This is a warning for 5 minutes after the gap, and a notice for a day"];
+
     // Clusters
-    kind("shard-lost", Critical, "Start its servers, or repair the network."),
-    kind(
-        "shard-abandoned",
-        Notice,
-        "Once its machines cannot return, run `vedette group remove {}`, and delete it from the sentinels' files.",
-    ),
-    kind(
-        "shard-not-serving",
-        Critical,
-        "Start the missing servers of the cluster, or repair the network, so that the sentinels can send \
-         the slot map.",
-    ),
-    kind(
-        "cluster-not-created",
-        Critical,
-        "Start a server of each shard, or correct the clusters entry in the sentinels' files.",
-    ),
-    kind("move-stuck", Warning, "Remove that cause."),
-    kind("cluster-warning", Notice, "Check the servers with `vedette cluster status {}`."),
-];
+    ShardLost "shard-lost" Critical [Start "Start its servers"] [RepairNetwork "If they run, repair the network"];
+    ShardAbandoned "shard-abandoned" Notice
+        [Configure "Once its machines cannot return, delete it from the sentinels' files, and run" ("group" "remove" "{}")];
+    ShardNotServing "shard-not-serving" Critical
+        [Start "Start the missing servers of the cluster, so that the sentinels can send the slot map"]
+        [RepairNetwork "If they run, repair the network"]
+        [Configure "Every server needs `cluster-enabled yes`"];
+    ClusterNotCreated "cluster-not-created" Critical
+        [Start "Start a server of each shard"] [Configure "If they run, correct the clusters entry in the sentinels' files"];
+    MoveStuck "move-stuck" Warning [Other "Remove that cause"];
+    ClusterWarning "cluster-warning" Notice [Inspect "Check the servers with" ("cluster" "status" "{}")];
+}
 
 /// Missing conditions are kinds too. Each brings its own severity and remedy.
 pub const CONDITIONS: &[&str] = &[
@@ -249,13 +269,3 @@ pub const CONDITIONS: &[&str] = &[
     "supervised-servers",
     "supervised-cluster",
 ];
-
-/// A sentinel of another release may report a situation that is not listed.
-pub(crate) fn find(name: &str) -> Kind {
-    let listed = KINDS.iter().find(|kind| kind.name == name);
-    listed.copied().unwrap_or(kind("", Warning, "See `vedette explain {}`."))
-}
-
-pub(crate) fn is_about_archive(kind: &str) -> bool {
-    kind.starts_with("archive-")
-}

@@ -3,9 +3,10 @@
 //! A mere difference is a notice. It may be deliberate, and a rolling change of the servers' files waits for a healthy
 //! status after each server.
 
-use super::Problem;
+use super::{Problem, ProblemKind};
 use crate::base::model::Address;
 use crate::base::model::differences::{Differences, SettingDifference, UserDifference, UserMismatch};
+use crate::base::model::remedy::{Action, Step};
 use crate::base::stdx::text::shell_word;
 use std::collections::BTreeSet;
 
@@ -29,12 +30,13 @@ fn unapplied(group: &str, owner: &str, found: &Differences) -> Option<Problem> {
     let evidence =
         format!("{} has not applied the shared users and settings: {}.", first.server, first.reason);
     let servers = distinct(failed().map(|it| &it.server));
-    let problem = Problem { servers, ..Problem::new("shared-state-not-applied", group, evidence) };
+    let problem = Problem { servers, ..Problem::new(ProblemKind::SharedStateNotApplied, group, evidence) };
     if first.settings.is_empty() {
         return Some(problem);
     }
-    let keys = first.settings.join(" ");
-    Some(problem.append_remedy(&format!("To withdraw a setting, run `vedette config unset {owner} {keys}`.")))
+    let keys = first.settings.iter().map(String::as_str);
+    let unset = Vec::from_iter(["config", "unset", owner].into_iter().chain(keys));
+    Some(problem.append(Step::new(Action::Configure, "To withdraw a setting, run").command(&unset)))
 }
 
 fn users(group: &str, owner: &str, found: &Differences) -> Option<Problem> {
@@ -44,12 +46,14 @@ fn users(group: &str, owner: &str, found: &Differences) -> Option<Problem> {
         evidence.push("There are more differences.".to_owned());
     }
     let servers = distinct(found.users.iter().map(|it| &it.server));
-    let problem = Problem { servers, ..Problem::new("users-differ", group, evidence.join(" ")) };
+    let problem = Problem { servers, ..Problem::new(ProblemKind::UsersDiffer, group, evidence.join(" ")) };
     Some(match found.can_adopt {
-        true => problem.with_remedy(&format!(
-            "Give all servers the users of one, for example with `vedette config adopt {owner} --from {source}`. \
-             First correct a differing requirepass on its server."
-        )),
+        true => problem.with_steps([
+            Step::new(Action::Configure, "First correct a differing requirepass on its server"),
+            Step::new(Action::Configure, "Give all servers the users of one, for example with")
+                .command(&["config", "adopt", owner, "--from", &source.to_string()])
+                .losing("the users and passwords that only the other servers have"),
+        ]),
         false => problem,
     })
 }
@@ -66,13 +70,14 @@ fn overridden(group: &str, found: &Differences) -> Option<Problem> {
     };
     let evidence =
         format!("The files of {place} define users that were changed later: {}.", names.join(", "));
-    let problem = Problem { servers, ..Problem::new("users-overridden", group, evidence) };
+    let problem = Problem { servers, ..Problem::new(ProblemKind::UsersOverridden, group, evidence) };
     Some(match first.is_aclfile {
         true => problem,
-        false => problem.with_remedy(
+        false => problem.with_step(Step::new(
+            Action::Configure,
             "Send the server CONFIG REWRITE to write the group's users into its file, or correct its user lines \
-             and restart it.",
-        ),
+             and restart it",
+        )),
     })
 }
 
@@ -96,32 +101,29 @@ fn settings(group: &str, owner: &str, found: &Differences) -> Option<Problem> {
     let (settable, manual): (Vec<_>, Vec<_>) = found.settings.iter().partition(|it| it.can_set);
     let mut remedy = Vec::new();
     if !settable.is_empty() {
-        let pairs = Vec::from_iter(settable.iter().map(|it| format!("{} {}", it.name, quoted(&it.expected))));
-        let pairs = pairs.join(" ");
-        remedy.push(format!(
-            "Set one value for all servers, for example with `vedette config set {owner} {pairs}`."
-        ));
+        let pairs = settable.iter().flat_map(|it| [it.name.as_str(), it.expected.as_str()]);
+        let set = Vec::from_iter(["config", "set", owner].into_iter().chain(pairs));
+        remedy.push(
+            Step::new(Action::Configure, "Set one value for all servers, for example with").command(&set),
+        );
     }
     if !manual.is_empty() {
         let names = Vec::from_iter(manual.iter().map(|it| it.name.as_str())).join(", ");
-        remedy.push(format!(
-            "Change {names} in the server's file and with CONFIG SET; restart the server only if it refuses that."
-        ));
+        let text = format!(
+            "Change {names} in the server's file and with CONFIG SET; restart the server only if it refuses that"
+        );
+        remedy.push(Step::new(Action::Configure, text));
     }
     let servers = distinct(found.settings.iter().map(|it| &it.server));
-    let problem = Problem { servers, ..Problem::new("settings-differ", group, evidence.join(" ")) };
-    Some(problem.with_remedy(&remedy.join(" ")))
+    let problem = Problem { servers, ..Problem::new(ProblemKind::SettingsDiffer, group, evidence.join(" ")) };
+    Some(problem.with_steps(remedy))
 }
 
 fn describe_setting(owner: &str, difference: &SettingDifference) -> String {
     let SettingDifference { name, server, value, reference, expected, .. } = difference;
     let other =
         reference.as_ref().map_or_else(|| format!("{owner} sets"), |address| format!("{address} has"));
-    format!("{server} has {name} {}, but {other} {}.", quoted(value), quoted(expected))
-}
-
-fn quoted(value: &str) -> String {
-    if value.is_empty() { "''".to_owned() } else { shell_word(value) }
+    format!("{server} has {name} {}, but {other} {}.", shell_word(value), shell_word(expected))
 }
 
 fn distinct<'a>(servers: impl Iterator<Item = &'a Address>) -> Vec<Address> {

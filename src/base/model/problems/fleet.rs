@@ -1,16 +1,18 @@
 //! The rules for the sentinels themselves: their majority, files, certificates and webhooks.
 
-use super::Problem;
 use super::archive::of_archive;
+use super::{Problem, ProblemKind};
 use crate::base::model::NodeId;
 use crate::base::model::certificate::{CertificateFile, Validity};
-use crate::base::model::settings::FileReport;
+use crate::base::model::remedy::{Action, Step};
+use crate::base::model::settings::{FileReport, SentinelDifference};
 use crate::base::model::status::{Status, WebhookStatus};
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
 
 /// Receivers fail now and then, and the next attempt usually succeeds.
 const WEBHOOK_FAILURES_MIN: u64 = 3;
+const DIFFERENCES_SHOWN_MAX: usize = 4;
 
 pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
     let mut found = sentinels(status);
@@ -19,11 +21,11 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
             "Sentinel {} is at its limit of {limit} connections, so new clients cannot ask it for a master.",
             status.node
         );
-        Problem::new("sentinel-max-clients", &status.node.to_string(), evidence)
+        Problem::new(ProblemKind::SentinelMaxClients, &status.node.to_string(), evidence)
     }));
     found.extend(status.held.iter().map(|held| {
         Problem::new(
-            "failovers-held",
+            ProblemKind::FailoversHeld,
             "",
             format!("All automatic failovers have been on hold: {}.", held.reason),
         )
@@ -33,8 +35,17 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
             "The feature level is held at {}, so features and protections of higher levels are off.",
             status.feature_level
         );
-        Problem::new("upgrade-held", "", evidence)
+        Problem::new(ProblemKind::UpgradeHeld, "", evidence)
     }));
+    if !status.sentinel_differences.is_empty() {
+        let shown = status.sentinel_differences.iter().take(DIFFERENCES_SHOWN_MAX);
+        let evidence = Vec::from_iter(shown.map(SentinelDifference::sentence)).join(" ");
+        found.push(Problem::new(
+            ProblemKind::SentinelsDiffer,
+            "",
+            evidence + " Only the leader's settings apply.",
+        ));
+    }
     found.extend(status.webhooks.iter().filter_map(webhook));
     found.extend(status.archives.iter().flat_map(|archive| of_archive(archive, status.time_ms)));
     for file in status.certificates.iter().filter(|file| file.validity.is_renewal_due(status.time_ms)) {
@@ -51,13 +62,19 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
 
 /// Whether the sentinel `node` cannot see a problem for itself, unless it is the leader.
 pub(crate) fn is_seen_only_by_leader(kind: &str, key: &str, node: NodeId) -> bool {
-    kind == "webhook-failing" || (kind == "sentinel-max-clients" && key != format!("{kind}/{node}"))
+    match ProblemKind::named(kind) {
+        Some(ProblemKind::WebhookFailing) => true,
+        Some(ProblemKind::SentinelMaxClients) => key != format!("{kind}/{node}"),
+        _ => false,
+    }
 }
 
 fn sentinels(status: &Status) -> Vec<Problem> {
     if status.removed {
         let evidence = "This sentinel was removed from the fleet and receives no updates.";
-        return vec![Problem::new("sentinel-removed", &status.node.to_string(), evidence).silence()];
+        return vec![
+            Problem::new(ProblemKind::SentinelRemoved, &status.node.to_string(), evidence).silence(),
+        ];
     }
     let lost = status.lost_sentinels().unwrap_or_default();
     if !status.fresh {
@@ -65,35 +82,49 @@ fn sentinels(status: &Status) -> Vec<Problem> {
             "Sentinel {} has no contact with a majority, so it cannot fail over and its details may be stale. {lost}",
             status.node
         );
-        let problem = Problem::new("no-majority", "", evidence.trim_end());
-        // `vedette recover` needs a log, and this sentinel has none yet.
-        if status.cluster_id.is_empty() {
-            return vec![problem.with_remedy(
-                "Start the missing sentinels, or repair the network. If all of them are lost for good, start new ones \
-                 with empty directories.",
-            )];
-        }
-        return vec![problem];
+        let problem = Problem::new(ProblemKind::NoMajority, "", evidence.trim_end());
+        return vec![problem.append(rebuild(status))];
     }
     let down = status.peers.iter().filter(|peer| peer.down).map(|peer| {
-        let problem = Problem::new("sentinel-down", &peer.id.to_string(), &lost);
-        Problem { servers: vec![peer.address.clone()], ..problem }.append_remedy(&format!(
-            "If its host is gone, run `vedette peer remove {}` and add another.",
-            peer.id
-        ))
+        let id = peer.id.to_string();
+        let remove =
+            Step::new(Action::Configure, "If its host is gone, run").command(&["peer", "remove", &id]).then(
+                " and add another; `vedette host replace` does both in a fleet that `vedette init` installed",
+            );
+        Problem { servers: vec![peer.address.clone()], ..Problem::new(ProblemKind::SentinelDown, &id, &lost) }
+            .append(remove)
     });
     down.collect()
+}
+
+/// The step for a majority that will not return.
+fn rebuild(status: &Status) -> Step {
+    // `vedette recover` needs a log, and this sentinel has none yet.
+    if status.cluster_id.is_empty() {
+        let text = "If all of them are lost for good, start new ones with empty directories";
+        return Step::new(Action::Reinstall, text);
+    }
+    let recover = Step::new(Action::Recover, "If they are lost for good, stop this one and run")
+        .losing("the decisions that only the lost sentinels have");
+    match &status.config_path {
+        Some(path) => {
+            recover.command(&["recover", path]).then(" on its host, with the flags that it is started with")
+        }
+        None => recover
+            .command(&["recover"])
+            .then(" on its host, with the file and flags that it is started with"),
+    }
 }
 
 fn webhook(webhook: &WebhookStatus) -> Option<Problem> {
     let WebhookStatus { name, pending, .. } = webhook;
     let (kind, state) = match (&webhook.disabled, &webhook.last_error) {
-        (Some(reason), _) => ("webhook-disabled", format!("is disabled: {reason}")),
+        (Some(reason), _) => (ProblemKind::WebhookDisabled, format!("is disabled: {reason}")),
         (None, Some(error)) if *pending > 0 && webhook.failures >= WEBHOOK_FAILURES_MIN => {
-            ("webhook-failing", format!("fails: {error}"))
+            (ProblemKind::WebhookFailing, format!("fails: {error}"))
         }
         _ if webhook.dead.is_empty() => return None,
-        _ => ("webhook-dead-letters", format!("has undelivered events: {}", webhook.dead.len())),
+        _ => (ProblemKind::WebhookDeadLetters, format!("has undelivered events: {}", webhook.dead.len())),
     };
     Some(Problem::new(kind, name, format!("The webhook {name} {state}.")))
 }
@@ -101,17 +132,17 @@ fn webhook(webhook: &WebhookStatus) -> Option<Problem> {
 /// One problem for files that differ from the replicated settings in the same way.
 fn config_files(alike: &[FileReport]) -> Option<Problem> {
     let first = alike.first()?;
-    let mut message = first.warning()?;
-    if alike.len() > 1 {
-        let ids = Vec::from_iter(alike.iter().map(|report| report.sentinel.to_string()));
-        message = first.warning_about(&format!("the files of sentinels {}", ids.join(", ")))?;
-    }
-    let remedy = if first.invalid {
-        "See the errors with `vedette check FILE`."
-    } else {
-        "Compare them with `vedette config diff`, then edit the files or apply them."
+    let ids = Vec::from_iter(alike.iter().map(|report| report.sentinel.to_string()));
+    let files =
+        if alike.len() > 1 { format!("the files of sentinels {}", ids.join(", ")) } else { first.label() };
+    let evidence = format!("{}.", first.fault_of(&files)?);
+    let step = match first.path.as_str() {
+        _ if !first.invalid => Step::new(Action::Inspect, "Compare them with")
+            .command(&["config", "diff"])
+            .then(", then edit the files or apply them"),
+        path => Step::new(Action::Inspect, "On its host, see the errors with").command(&["check", path]),
     };
-    Some(Problem::from_message("config-file", &first.sentinel.to_string(), &message).with_remedy(remedy))
+    Some(Problem::new(ProblemKind::ConfigFile, &first.sentinel.to_string(), evidence).with_step(step))
 }
 
 /// The problem of a certificate that is due for renewal.
@@ -120,11 +151,15 @@ pub(super) fn certificate(subject: &str, what: &str, validity: Validity, now_ms:
     let left_ms = validity.not_after_ms.saturating_sub(now_ms);
     let left = match left_ms / 3_600_000 {
         _ if left_ms == 0 => {
-            return Problem::new("certificate-invalid", subject, format!("{what} expired on {date}."));
+            return Problem::new(
+                ProblemKind::CertificateInvalid,
+                subject,
+                format!("{what} expired on {date}."),
+            );
         }
         0..2 => format!("{} min", left_ms / 60_000),
         hours @ 2..48 => format!("{hours} hours"),
         hours => format!("{} days", hours / 24),
     };
-    Problem::new("certificate-expiring", subject, format!("{what} expires in {left} ({date})."))
+    Problem::new(ProblemKind::CertificateExpiring, subject, format!("{what} expires in {left} ({date})."))
 }

@@ -8,17 +8,19 @@ mod differences;
 mod fleet;
 mod group;
 mod login;
+mod lost_servers;
 mod replicas;
 mod restore;
-mod text;
 mod tracker;
 
+pub(crate) use catalogue::ProblemKind;
 pub(crate) use cluster::of_cluster;
 pub(crate) use fleet::{is_seen_only_by_leader, of_fleet};
 pub(crate) use group::{GroupContext, of_group};
 pub(crate) use tracker::Tracker;
 
 use super::Address;
+use super::remedy::{Action, Step, command_line};
 use super::status::Status;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -73,10 +75,13 @@ pub struct Problem {
     pub since_ms: u64,
     /// Full sentences.
     pub evidence: String,
-    /// Full sentences, with the safe step first.
+    /// The steps as full sentences.
     pub remedy: String,
-    /// The complete command lines that the remedy prints, in order.
+    /// The commands of the steps, quoted for a shell.
     pub commands: Vec<String>,
+    /// Those that can destroy data come last. Empty from a sentinel of an earlier release.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<Step>,
 }
 
 impl Problem {
@@ -90,43 +95,81 @@ impl Problem {
         self.is_unhealthy() || self.silenced
     }
 
+    pub(crate) fn is(&self, kind: ProblemKind) -> bool {
+        self.kind == kind.listed().name
+    }
+
     /// The servers and sentinels work regardless of such a problem.
     pub(crate) fn is_about_archive(&self) -> bool {
-        catalogue::is_about_archive(&self.kind)
+        ProblemKind::named(&self.kind).is_some_and(ProblemKind::is_about_archive)
     }
 
     /// Whether it shows that the master of its group does not serve, or may not.
     pub(crate) fn is_outage(&self) -> bool {
-        self.severity == Severity::Critical || self.kind == "master-suspect"
+        self.severity == Severity::Critical || self.is(ProblemKind::MasterSuspect)
     }
 
     /// A problem with the severity and remedy from the catalogue.
-    fn new(kind: &str, subject: &str, evidence: impl Into<String>) -> Self {
-        let listed = catalogue::find(kind);
-        let problem = Problem {
+    fn new(kind: ProblemKind, subject: &str, evidence: impl Into<String>) -> Self {
+        let listed = kind.listed();
+        Problem { severity: listed.severity, ..Problem::unlisted(listed.name, subject, evidence) }
+            .with_steps(kind.steps(subject))
+    }
+
+    /// A warning without a remedy.
+    fn unlisted(kind: &str, subject: &str, evidence: impl Into<String>) -> Self {
+        Problem {
             key: if subject.is_empty() { kind.to_owned() } else { format!("{kind}/{subject}") },
             kind: kind.to_owned(),
-            severity: listed.severity,
             evidence: evidence.into(),
             ..Problem::default()
-        };
-        problem.with_remedy(&listed.remedy.replace("{}", subject))
+        }
     }
 
-    /// Like [`Self::new`], for a message that may contain its own remedy.
-    fn from_message(kind: &str, subject: &str, message: &str) -> Self {
-        let (evidence, remedy) = text::split_remedy(message);
-        let problem = Problem::new(kind, subject, evidence);
-        if remedy.is_empty() { problem } else { problem.with_remedy(&remedy) }
+    /// Replaces the remedy.
+    pub(crate) fn with_steps(self, steps: impl IntoIterator<Item = Step>) -> Self {
+        let mut distinct: Vec<Step> = Vec::new();
+        for step in steps {
+            if distinct.iter().all(|earlier| earlier.text != step.text) {
+                distinct.push(step);
+            }
+        }
+        distinct.sort_by_key(|step| step.loses.is_some());
+        Problem {
+            remedy: Vec::from_iter(distinct.iter().map(Step::sentence)).join(" "),
+            commands: distinct.iter().flat_map(|step| &step.commands).map(|it| command_line(it)).collect(),
+            steps: distinct,
+            ..self
+        }
     }
 
-    pub(crate) fn with_remedy(self, remedy: &str) -> Self {
-        Problem { commands: text::commands(remedy), remedy: remedy.to_owned(), ..self }
+    /// Adds `arguments` to each command that asks the sentinels, so that it reaches the same fleet.
+    pub(crate) fn add_connection_arguments(&mut self, arguments: &[String]) {
+        for command in self.steps.iter().flat_map(|step| &step.commands) {
+            if !matches!(command.first().map(String::as_str), Some("recover" | "check")) {
+                let complete = command_line(&[command.as_slice(), arguments].concat());
+                self.remedy =
+                    self.remedy.replace(&format!("`{}`", command_line(command)), &format!("`{complete}`"));
+            }
+        }
     }
 
-    fn append_remedy(self, sentence: &str) -> Self {
-        let remedy = format!("{} {sentence}", self.remedy);
-        self.with_remedy(&remedy)
+    fn with_step(self, step: Step) -> Self {
+        self.with_steps([step])
+    }
+
+    fn append(mut self, step: Step) -> Self {
+        let steps = std::mem::take(&mut self.steps);
+        self.with_steps(steps.into_iter().chain([step]))
+    }
+
+    fn prepend(mut self, step: Step) -> Self {
+        let steps = std::mem::take(&mut self.steps);
+        self.with_steps([step].into_iter().chain(steps))
+    }
+
+    fn offers(&self, action: Action) -> bool {
+        self.steps.iter().any(|step| step.action == action)
     }
 
     /// For a kind that a group can have once per server.
@@ -137,6 +180,16 @@ impl Problem {
     fn silence(self) -> Self {
         Problem { severity: Severity::Notice, silenced: true, ..self }
     }
+}
+
+/// Adds the capital letter and the period. A leading host name keeps its spelling.
+fn sentence(clause: &str) -> String {
+    let mut text = format!("{}.", clause.trim_end_matches('.'));
+    let is_word = clause.split(' ').next().is_some_and(|word| word.bytes().all(|b| b.is_ascii_alphabetic()));
+    if let Some(first) = text.get_mut(..1).filter(|_| is_word) {
+        first.make_ascii_uppercase();
+    }
+    text
 }
 
 /// The problems of a snapshot, most severe first. They are derived here if the sentinel has listed none, as those of
@@ -172,7 +225,8 @@ pub(crate) fn derive(status: &Status) -> Vec<Problem> {
         all.extend(found);
     }
     for cluster in &status.clusters {
-        all.extend(of_cluster(cluster, status.time_ms, &|shard| outages.contains(shard)));
+        let warnings = status.cluster_warnings.get(&cluster.name).map(Vec::as_slice);
+        all.extend(of_cluster(cluster, warnings, status.time_ms, &|shard| outages.contains(shard)));
     }
     sort(&mut all);
     all
@@ -181,7 +235,7 @@ pub(crate) fn derive(status: &Status) -> Vec<Problem> {
 /// Brings the list up to date after a reader has changed `fresh` or `config_files`. Listed problems are kept, because
 /// the sentinel may know kinds that this program does not.
 pub(crate) fn refresh(status: &mut Status) {
-    status.problems.retain(|problem| problem.kind != "config-file");
+    status.problems.retain(|problem| !problem.is(ProblemKind::ConfigFile));
     let mut added = if status.problems.is_empty() { derive(status) } else { of_fleet(status) };
     added.retain(|new| status.problems.iter().all(|listed| listed.key != new.key));
     status.problems.extend(added);

@@ -1,33 +1,41 @@
 //! The rules for the replicas of a working master. If too few are left, that is the group's one problem, and the
 //! faults of the replicas are its evidence. Otherwise each faulty replica has its own.
 
-use super::group::{is_named_in, persistence};
-use super::{Problem, login};
+use super::ProblemKind::{
+    Degraded, NoCandidate, NoReplicas, NoneInSync, ReplicaAway, SyncQuorumShort, WritesRefused,
+};
+use super::group::{persistence, situation_evidence};
+use super::{Problem, ProblemKind, login};
 use crate::base::model::commit_stats::CommitState;
-use crate::base::model::message::Message;
+use crate::base::model::remedy::{Action, Step};
 use crate::base::model::server_fault::ServerFault;
-use crate::base::model::status::{GroupStatus, InstanceStatus, REPLICA_AWAY};
+use crate::base::model::status::{GroupStatus, InstanceStatus};
 
 /// The situations that these rules report.
-pub(super) const SITUATIONS: &[&str] = &[REPLICA_AWAY, "no-replicas", "none-in-sync", "sync-quorum-short"];
+pub(super) const SITUATIONS: &[ProblemKind] = &[ReplicaAway, NoReplicas, NoneInSync, SyncQuorumShort];
 const REPLICAS_DESCRIBED_MAX: usize = 4;
 
 pub(super) fn problems(group: &GroupStatus, cluster: Option<&str>) -> Vec<Problem> {
     if let Some(shortage) = shortage(group, cluster) {
         return vec![shortage];
     }
-    let is_away = |replica: &&InstanceStatus| match group.situation.as_str() {
-        "ok" => false,
-        REPLICA_AWAY => is_named_in(group, &replica.address),
+    let situation = ProblemKind::named(&group.situation);
+    let is_away = |replica: &&InstanceStatus| match (situation, &group.diagnosis) {
+        (None, _) => false,
+        (Some(ReplicaAway), Some(diagnosis)) => diagnosis.replicas.contains_key(&replica.address),
         // A group has one situation, and a lasting one must not hide a dead or refusing replica.
         _ if login::refusal(group, replica).is_some() => replica.paused.is_none(),
-        _ => replica.sdown && replica.paused.is_none() && !is_named_in(group, &replica.address),
+        (_, diagnosis) => {
+            let is_reported =
+                diagnosis.as_ref().is_some_and(|it| it.situation.servers.contains(&replica.address));
+            replica.sdown && replica.paused.is_none() && !is_reported
+        }
     };
     let mut found = Vec::from_iter(
         group.replicas.iter().filter(is_away).map(|replica| unavailable(group, replica, true)),
     );
-    if found.is_empty() && group.situation == REPLICA_AWAY {
-        found.push(Problem::new(REPLICA_AWAY, &group.name, &group.summary));
+    if found.is_empty() && situation == Some(ReplicaAway) {
+        found.push(Problem::new(ReplicaAway, &group.name, situation_evidence(group)));
     }
     found.extend(no_candidate(group).filter(|_| found.is_empty()));
     found
@@ -37,7 +45,7 @@ fn no_candidate(group: &GroupStatus) -> Option<Problem> {
     let is_excluded = |replica: &InstanceStatus| replica.priority == Some(0);
     (!group.replicas.is_empty() && group.replicas.iter().all(is_excluded)).then(|| Problem {
         servers: group.replicas.iter().map(|replica| replica.address.clone()).collect(),
-        ..Problem::new("no-candidate", &group.name, "Every replica has priority 0, so none can be promoted.")
+        ..Problem::new(NoCandidate, &group.name, "Every replica has priority 0, so none can be promoted.")
     })
 }
 
@@ -46,80 +54,84 @@ fn unavailable(group: &GroupStatus, replica: &InstanceStatus, may_forget: bool) 
         return problem;
     }
     let (name, address) = (&group.name, &replica.address);
-    if let Some(login::Refusal { state, remedy }) = login::refusal(group, replica) {
-        let problem = Problem::new(REPLICA_AWAY, name, format!("{address} {state}."));
-        return problem.for_server(address).with_remedy(&remedy);
+    let problem =
+        |evidence: &str| Problem::new(ReplicaAway, name, format!("{evidence}.")).for_server(address);
+    if let Some(login::Refusal { state, steps }) = login::refusal(group, replica) {
+        return problem(&format!("{address} {state}")).with_steps(steps);
     }
-    let prefix = format!("{address} ");
-    let described =
-        group.summary.rsplit_once(&prefix).filter(|_| group.situation == REPLICA_AWAY).map(|(_, rest)| {
-            let next_replica =
-                group.replicas.iter().filter_map(|other| rest.find(&format!(", {} ", other.address)));
-            rest[..next_replica.chain(rest.find(". ")).min().unwrap_or(rest.len())].trim_end_matches('.')
-        });
-    let state = described.unwrap_or(if replica.reachable { "is not in sync" } else { "does not answer" });
-    let problem = Problem::new(REPLICA_AWAY, name, format!("{address} {state}.")).for_server(address);
+    let finding = group.diagnosis.as_ref().and_then(|diagnosis| diagnosis.replicas.get(address));
+    let problem = match finding {
+        Some(finding) => problem(&finding.evidence),
+        None if replica.reachable => problem(&format!("{address} is not in sync")),
+        None => problem(&format!("{address} does not answer")),
+    };
+    let start = Step::new(Action::Start, format!("Start {address}")).on([address]);
     if replica.fault == Some(ServerFault::ClosesConnections) {
-        problem.with_remedy(&format!(
-            "Start {address}, and check that both it and the sentinels use TLS, or neither."
-        ))
-    } else if !replica.reachable && !may_forget {
-        problem.with_remedy(&format!("Start {address}, or repair the network to it."))
-    } else if !replica.reachable {
-        problem.with_remedy(&format!(
-            "Start {address}, or repair the network to it. If it is gone for good, run \
-             `vedette replica forget {name} {address}`."
-        ))
-    } else if Message::parse(state) == Some(Message::ReplicaCannotSave) {
-        problem.with_remedy(super::catalogue::find("persistence-failing").remedy)
-    } else {
-        problem
+        return problem
+            .with_step(start.then(", and check that both it and the sentinels use TLS, or neither"));
     }
+    if let Some(finding) = finding.filter(|finding| !finding.steps.is_empty()) {
+        return problem.with_steps(finding.steps.clone());
+    }
+    if replica.reachable {
+        return problem;
+    }
+    let network = Step::new(Action::RepairNetwork, format!("If it runs, repair the network to {address}"));
+    let forget = Step::new(Action::Configure, "If it is gone for good, run").command(&[
+        "replica",
+        "forget",
+        name,
+        &address.to_string(),
+    ]);
+    problem.with_steps([start, network.on([address])].into_iter().chain(may_forget.then_some(forget)))
 }
 
 fn shortage(group: &GroupStatus, cluster: Option<&str>) -> Option<Problem> {
     let GroupStatus { name, durability, .. } = group;
     let lacks_min_replicas = group.master.fault == Some(ServerFault::MinReplicas);
-    let (kind, evidence) = match group.situation.as_str() {
-        _ if durability.refuses_writes() => {
-            ("writes-refused", "The master refuses writes, because too few replicas acknowledge them.")
-        }
+    let (kind, evidence) = match ProblemKind::named(&group.situation) {
+        _ if durability.refuses_writes() => (
+            WritesRefused,
+            "The master refuses writes, because too few replicas acknowledge them.".to_owned(),
+        ),
         _ if durability.commit_state == Some(CommitState::Waiting) => {
-            ("writes-refused", "Writes wait, because too few replicas acknowledge them.")
+            (WritesRefused, "Writes wait, because too few replicas acknowledge them.".to_owned())
         }
         _ if lacks_min_replicas => (
-            "writes-refused",
-            "The master replies NOREPLICAS: it has fewer replicas than min-replicas-to-write.",
+            WritesRefused,
+            "The master replies NOREPLICAS: it has fewer replicas than min-replicas-to-write.".to_owned(),
         ),
-        _ if durability.degraded => {
-            ("degraded", "Too few replicas are in sync, so writes are acknowledged without the sync quorum.")
-        }
-        kind @ ("no-replicas" | "none-in-sync" | "sync-quorum-short") => (kind, group.summary.as_str()),
+        _ if durability.degraded => (
+            Degraded,
+            "Too few replicas are in sync, so writes are acknowledged without the sync quorum.".to_owned(),
+        ),
+        Some(kind @ (NoReplicas | NoneInSync | SyncQuorumShort)) => (kind, situation_evidence(group)),
         _ => return None,
     };
     let mut problem = with_causes(Problem::new(kind, name, evidence), group);
-    if matches!(kind, "degraded" | "writes-refused") && group.replicas.is_empty() {
-        problem = problem.append_remedy("If one runs, repair the network between it and the master.");
+    if matches!(kind, Degraded | WritesRefused) && group.replicas.is_empty() {
+        let text = "If one runs, repair the network between it and the master";
+        problem = problem.append(Step::new(Action::RepairNetwork, text).on([&group.master.address]));
     }
-    if kind == "degraded" && group.replicas.is_empty() {
-        let target = cluster.unwrap_or(name);
-        problem = problem.append_remedy(&format!(
-            "To give up synchronous durability, run `vedette config set {target} durability async`."
-        ));
+    if kind == Degraded && group.replicas.is_empty() {
+        let step = Step::new(Action::Configure, "To give up synchronous durability, run");
+        problem =
+            problem.append(step.command(&["config", "set", cluster.unwrap_or(name), "durability", "async"]));
     }
-    if kind != "writes-refused" {
+    if kind != WritesRefused {
         // A single server and replicas in maintenance are the operator's choice.
-        let is_chosen = matches!(kind, "no-replicas" | "none-in-sync")
-            && group.replicas.iter().all(|it| it.paused.is_some());
+        let is_chosen =
+            matches!(kind, NoReplicas | NoneInSync) && group.replicas.iter().all(|it| it.paused.is_some());
         return Some(if is_chosen { problem.silence() } else { problem });
     }
+    let risk = "those writes if the master fails";
     if lacks_min_replicas {
-        problem = problem
-            .append_remedy("A lower min-replicas-to-write also helps, but a failover may then lose writes.");
+        let text = "To accept writes with fewer replicas, lower min-replicas-to-write";
+        problem = problem.append(Step::new(Action::Configure, text).losing(risk));
     } else if durability.when_degraded.is_refuse() {
-        problem = problem.append_remedy(&format!(
-            "To accept writes that are lost if the master fails, run `vedette config set {name} when-degraded continue`."
-        ));
+        let step = Step::new(Action::Configure, "To accept writes with fewer replicas, run");
+        problem =
+            problem.append(step.command(&["config", "set", name, "when-degraded", "continue"]).losing(risk));
     }
     Some(problem)
 }
@@ -134,19 +146,17 @@ fn with_causes(mut problem: Problem, group: &GroupStatus) -> Problem {
     };
     let faulty = || group.replicas.iter().filter(is_faulty);
     problem.servers = faulty().map(|replica| replica.address.clone()).collect();
-    let mut remedies = Vec::new();
+    let mut steps = Vec::new();
     // The last members cannot leave the sync set, and `replica forget` waits for that.
     let may_forget = |replica: &InstanceStatus| !replica.in_sync_set && !group.sync_set.is_empty();
     for cause in
         faulty().take(REPLICAS_DESCRIBED_MAX).map(|replica| unavailable(group, replica, may_forget(replica)))
     {
         problem.evidence = format!("{} {}", problem.evidence, cause.evidence);
-        if !remedies.contains(&cause.remedy) {
-            remedies.push(cause.remedy);
-        }
+        steps.extend(cause.steps);
     }
-    if remedies.is_empty() {
+    if steps.is_empty() {
         return problem;
     }
-    problem.with_remedy(&remedies.join(" ")).append_remedy("You can also add a new replica.")
+    problem.with_steps(steps).append(Step::new(Action::Replace, "You can also add a new replica"))
 }

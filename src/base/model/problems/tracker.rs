@@ -1,7 +1,7 @@
 //! The problems that are open on one sentinel, with the time at which each began. Groups are updated one at a time,
 //! so that a large fleet causes no long step.
 
-use super::{Problem, Severity};
+use super::{Problem, ProblemKind, Severity};
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ impl Tracker {
     /// keeps its start.
     pub(crate) fn set_start_times(&self, problems: &mut [Problem], now_ms: u64) {
         // Files are compared only on request, so the start of a difference is unknown.
-        for problem in problems.iter_mut().filter(|problem| problem.kind != "config-file") {
+        for problem in problems.iter_mut().filter(|problem| !problem.is(ProblemKind::ConfigFile)) {
             let of_group = problem.group.as_ref().map_or(&[][..], |name| self.of_group(name));
             let same = of_group.iter().chain(&self.fleet).find(|open| open.key == problem.key);
             let outage =

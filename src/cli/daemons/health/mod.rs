@@ -11,7 +11,7 @@ mod server;
 use super::{load_sentinel, read_server};
 use crate::base::model::Address;
 use crate::base::resp::Reply;
-use crate::client::{Failure, print};
+use crate::client::{Failure, duration, print, print_json};
 use crate::deploy::config_files::flags::ProcessOptions;
 use crate::deploy::config_files::flags::SentinelStart;
 use crate::io::net::blocking::CallError;
@@ -23,12 +23,15 @@ use std::time::Duration;
 
 #[derive(clap::Args, Clone, Debug)]
 pub(in crate::cli) struct HealthOptions {
-    /// Give up after this many seconds
-    #[arg(long, default_value_t = 3, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    /// Give up after this long
+    #[arg(long, default_value_t = 3, value_name = "DURATION", value_parser = duration::seconds(1..=3600))]
     timeout: u64,
     /// Without --ready: probe this address if the daemon's files have become invalid since it started
     #[arg(long, value_name = "HOST:PORT")]
     fallback: Option<Address>,
+    /// Print the result as JSON
+    #[arg(long, global = true)]
+    json: bool,
     #[command(subcommand)]
     target: Target,
 }
@@ -36,7 +39,7 @@ pub(in crate::cli) struct HealthOptions {
 #[derive(clap::Subcommand, Clone, Debug)]
 enum Target {
     /// Probe the data server that the same file, directives and variables start
-    #[command(override_usage = "vedette health server [--ready] [FILE] [--DIRECTIVE VALUE ...]")]
+    #[command(override_usage = "vedette health server [--ready] [--json] [FILE] [--DIRECTIVE VALUE ...]")]
     Server {
         /// Also require that it is the master and may write, or a replica that is caught up and in the sync set
         #[arg(long)]
@@ -71,11 +74,14 @@ pub(in crate::cli) fn run(process: &ProcessOptions, options: &HealthOptions) -> 
         Some(address) if !ready => Ok(within(timeout, move || reacts(&Endpoint::Tcp(address)))),
         _ => Err(failure),
     };
+    let mut json = options.json;
     let verdict = match &options.target {
         Target::Server { ready, args } => {
             // After the first directive, clap no longer looks for its own flags.
-            let directives: Vec<OsString> = args.iter().filter(|arg| *arg != "--ready").cloned().collect();
-            let ready = *ready || directives.len() < args.len();
+            let (flags, directives): (Vec<OsString>, Vec<OsString>) =
+                args.iter().cloned().partition(|arg| arg == "--ready" || arg == "--json");
+            let ready = *ready || flags.iter().any(|flag| flag == "--ready");
+            json |= flags.iter().any(|flag| flag == "--json");
             let probed = read_server(process, &directives).and_then(|(_, config)| {
                 let endpoint = server::endpoint(&config).map_err(Failure::usage)?;
                 let probe = move || if ready { server::ready(&config, &endpoint) } else { alive(&endpoint) };
@@ -98,7 +104,12 @@ pub(in crate::cli) fn run(process: &ProcessOptions, options: &HealthOptions) -> 
             within(timeout, move || proxy(&endpoint, ready))
         }
     };
-    print(format!("{}\n", verdict.map_err(Failure::new)?))
+    if !json {
+        return print(format!("{}\n", verdict.map_err(Failure::new)?));
+    }
+    let (Ok(message) | Err(message)) = &verdict;
+    let printed = print_json(&serde_json::json!({ "healthy": verdict.is_ok(), "message": message }));
+    if verdict.is_ok() { printed } else { Err(Failure::silent(1)) }
 }
 
 /// One deadline covers name lookups, handshakes and replies. The thread ends with the process.

@@ -65,7 +65,7 @@ fn describe(event: &Event, now: &Status, naming: Naming) -> Option<String> {
     if let Some(summary) = event.durability_summary() {
         return Some(format!("{group}: {summary}"));
     }
-    let is_about_master = event.payload.starts_with("master ");
+    let is_about_master = event.is_about_master();
     let paused = if is_about_master { group } else { &subject };
     Some(match event.kind {
         EventKind::SDown if event.sentinel_in_trouble().is_some() => {

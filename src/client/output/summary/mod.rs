@@ -8,34 +8,17 @@ mod outcome;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use crate::base::model::incident_summary::{Naming, settled_at_ms};
 pub(crate) use crate::base::model::problems::is_healthy;
 pub(crate) use changes::{changes, leadership_change};
-pub(crate) use outcome::{outcome, settled_at_ms};
+pub(crate) use outcome::outcome;
 
-use crate::base::model::Address;
 use crate::base::model::problems::{self, Problem};
 use crate::base::model::status::{GroupStatus, Status};
 use crate::monitoring::status::overview::{self, GroupProblems};
 
 /// Keeps the summary of a large fleet on one line.
 const GROUPS_NAMED_MAX: usize = 3;
-
-/// How a summary names a server.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Naming {
-    HostAndPort,
-    /// For a fleet whose servers all run on one host.
-    Port,
-}
-
-impl Naming {
-    fn of(self, address: &Address) -> String {
-        match self {
-            Naming::HostAndPort => address.to_string(),
-            Naming::Port => address.port.to_string(),
-        }
-    }
-}
 
 /// The first line of `vedette status`. It starts with `Healthy` exactly if [`is_healthy`] is true.
 pub(crate) fn fleet(status: &Status) -> String {

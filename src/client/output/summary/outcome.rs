@@ -1,107 +1,19 @@
-//! Describes one failover or switchover in one line: its cause, result, duration and data loss.
+//! The line that describes a failover, from a status snapshot.
 
 use super::Naming;
 use crate::base::model::event::EventKind;
-use crate::base::model::incident::{Incident, Outcome, SLOW_CAUSE, StepKind, format_byte_count};
+use crate::base::model::incident::Incident;
+use crate::base::model::incident_summary::{SummaryContext, summarize};
 use crate::base::model::status::Status;
 
 /// `6380 died; 6379 took over after 0.4 s; no confirmed write lost`. `None` while the outcome is open.
 pub(crate) fn outcome(incident: &Incident, status: &Status, naming: Naming) -> Option<String> {
-    let old = naming.of(&incident.old_master);
-    let took = |preposition: &str| {
-        incident.outage_ms.map_or(String::new(), |ms| format!(" {preposition} {}", duration(ms)))
-    };
-    Some(match incident.outcome {
-        Outcome::Open => return None,
-        Outcome::Aborted => {
-            let reason = incident.reason.as_deref().unwrap_or("no reason was recorded");
-            match master_failure(incident) {
-                Some(failure) => format!("{old} {failure}, but the failover was aborted: {reason}"),
-                None => format!("the switchover was aborted: {reason}; {old} is still the master"),
-            }
-        }
-        Outcome::Kept => {
-            let failure = master_failure(incident).map_or(String::new(), |failure| format!(" {failure} and"));
-            format!(
-                "{old}{failure} was confirmed as master{}; {}",
-                took("after"),
-                loss_if_kept(incident, status)
-            )
-        }
-        Outcome::Published | Outcome::Ended | Outcome::EndedLate => {
-            let new = naming.of(incident.successor.as_ref()?);
-            let result = match master_failure(incident) {
-                Some(failure) => format!("{old} {failure}; {new} took over{}", took("after")),
-                None if incident.cause == SLOW_CAUSE => {
-                    format!("{old} was slow; switched over to {new}{}", took("in"))
-                }
-                None => format!("switched over from {old} to {new}{}", took("in")),
-            };
-            let late = match incident.outcome {
-                Outcome::EndedLate => "; some replicas were not reconfigured in time",
-                _ => "",
-            };
-            format!("{result}; {}{late}", loss_if_promoted(incident, status))
-        }
-    })
-}
-
-/// The Unix time at which the new master was published, the old one was kept, or the attempt was aborted.
-pub(crate) fn settled_at_ms(incident: &Incident) -> Option<u64> {
-    let mut kinds = [StepKind::Published, StepKind::Kept, StepKind::Aborted].into_iter();
-    kinds.find_map(|kind| incident.step(kind)).map(|step| step.at_ms)
-}
-
-/// Describes how the old master failed. Returns `None` if it was still serving when an operator requested the
-/// switchover.
-fn master_failure(incident: &Incident) -> Option<&'static str> {
-    let evidence = incident.evidence.as_ref();
-    let was_lost = incident.was_lost() || evidence.is_some_and(|evidence| evidence.was_lost);
-    if !was_lost || incident.cause == SLOW_CAUSE {
-        return None;
-    }
-    Some(match incident.cause.as_str() {
-        "crashed" => "died",
-        "silent" if evidence.is_some_and(|evidence| evidence.complaint.is_some()) => "replied with errors",
-        "silent" => "stopped responding",
-        "restarted" => "restarted",
-        "wrong-role" => "lost the master role",
-        _ => "was not serving",
-    })
-}
-
-/// A write is *confirmed* if `WAIT` counted at least the sync quorum, and *acknowledged* if the master
-/// replied to it.
-fn loss_if_promoted(incident: &Incident, status: &Status) -> String {
-    let loss = &incident.receipt;
-    if let Some(risk) = &loss.risk {
-        return format!("confirmed writes may be lost: {risk}");
-    }
-    let missing_bytes = loss.divergent_bytes.max(loss.bytes_at_least);
-    // The offset of a restarted master is also read after it is stopped, but it does not show which writes
-    // the restart lost.
-    if master_failure(incident).is_none() && loss.master_stopped && missing_bytes == Some(0) {
-        return "no acknowledged write lost".to_owned();
-    }
     let is_safe = status.groups.iter().any(|group| group.name == incident.group && group.mode == "safe");
-    // If no replica was frozen, the role was changed externally and the promotion rule was not applied.
-    let rule_was_met = loss.waits_kept == Some(true) && !incident.copies.is_empty();
-    let is_guaranteed = is_safe && rule_was_met && incident.cause != "forced";
-    // Bytes that did not reach the new master were then never acknowledged, or came from a client that opted out.
-    if is_guaranteed && loss.synchronous {
-        return "no synchronously acknowledged write lost".to_owned();
-    }
-    let claim = if is_guaranteed { "no confirmed write lost" } else { "no known loss of confirmed writes" };
-    match missing_bytes {
-        Some(bytes @ 1..) => {
-            format!("{claim}, but at least {} did not reach the new master", format_byte_count(bytes))
-        }
-        _ => claim.to_owned(),
-    }
+    summarize(incident, SummaryContext { naming, is_safe, reported_risk: reported_risk(incident, status) })
 }
 
-fn loss_if_kept(incident: &Incident, status: &Status) -> String {
-    // Before log version 8, only the event reports the risk. It has the new epoch that the kept master was given.
+fn reported_risk<'a>(incident: &Incident, status: &'a Status) -> Option<&'a str> {
+    // The event has the new epoch that the kept master was given.
     let later = status.incidents.iter().filter(|i| i.group == incident.group && i.epoch > incident.epoch);
     let epochs = incident.epoch..later.map(|i| i.epoch).min().unwrap_or(u64::MAX);
     let risk = status.events.iter().find(|event| {
@@ -109,16 +21,5 @@ fn loss_if_kept(incident: &Incident, status: &Status) -> String {
             && event.group == incident.group
             && epochs.contains(&event.epoch)
     });
-    match incident.receipt.risk.as_deref().or_else(|| risk?.detail("reason")) {
-        Some(reason) => format!("confirmed writes may be lost: {reason}"),
-        None => {
-            let verdict = &incident.receipt.verdict;
-            format!("data loss: {}", verdict.split_once(':').map_or(verdict.as_str(), |(amount, _)| amount))
-        }
-    }
-}
-
-/// `58 ms`, `0.4 s`.
-fn duration(ms: u64) -> String {
-    if ms < 100 { format!("{ms} ms") } else { format!("{:.1} s", ms as f64 / 1000.0) }
+    risk?.detail("reason")
 }

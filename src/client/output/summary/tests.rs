@@ -1,6 +1,7 @@
 //! Tests of the summaries. The records and events have the form that a real fleet produces.
 
 use super::*;
+use crate::base::model::Address;
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::incident::{Copy, Incident, LossReport, Outcome, Step, StepKind};
 use crate::client::output::render::tests::healthy;
@@ -125,6 +126,15 @@ fn only_a_clean_switchover_claims_all_acknowledged_writes() {
         line(&restarted, &healthy()),
         "6379 restarted; 6380 took over after 0.4 s; no confirmed write lost"
     );
+}
+
+#[test]
+fn switchover_from_a_paused_stock_master_loses_no_acknowledged_write() {
+    let mut stock = Incident { copies: Vec::new(), ..switchover() };
+    stock.receipt.master_stopped = false;
+    assert!(line(&stock, &healthy()).ends_with("; no acknowledged write lost"));
+    stock.receipt.divergent_bytes = Some(9);
+    assert!(line(&stock, &healthy()).ends_with("at least 9 bytes did not reach the new master"));
 }
 
 #[test]

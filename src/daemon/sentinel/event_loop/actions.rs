@@ -84,7 +84,7 @@ impl Shell {
             self.status_due = Instant::ZERO;
         }
         self.queue_hooks(&event);
-        self.alerts.event(event);
+        self.alerts.event(self.core.event_for_webhooks(event));
     }
 
     pub(crate) fn log_progress(&mut self, progress: Progress) -> Result<(), Fatal> {

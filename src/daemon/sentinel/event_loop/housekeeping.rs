@@ -95,6 +95,7 @@ impl Shell {
                 server_certificates: self.tls.certificates.with_problems(now.wall.as_millis()),
                 webhooks: self.alert_status.borrow().clone(),
                 reached_client_limit: self.clients.reached_limit(),
+                config_path: self.config_file.path(),
             });
             for (peer, silence) in self.peers.silences() {
                 self.core.peer_lives(peer, now.mono.earlier_by(silence));

@@ -119,6 +119,8 @@ fn per_sentinel_keys(config: &SentinelConfig) -> BTreeMap<String, Value> {
 
 #[derive(Default)]
 pub(crate) struct ConfigFile {
+    /// Absolute, for commands that are pasted in another directory.
+    path: Option<String>,
     /// `None` while a check runs, and if there is no file.
     reader: Option<Reader>,
     running: Option<JoinHandle<(Reader, Check)>>,
@@ -138,7 +140,13 @@ pub(crate) struct ConfigFile {
 
 impl ConfigFile {
     pub(crate) fn new(reader: Option<Reader>) -> Self {
-        ConfigFile { reader, hangups: signal(SignalKind::hangup()).ok(), ..ConfigFile::default() }
+        let path = reader.as_ref().and_then(|reader| std::path::absolute(&reader.path).ok());
+        let path = path.map(|path| path.display().to_string());
+        ConfigFile { path, reader, hangups: signal(SignalKind::hangup()).ok(), ..ConfigFile::default() }
+    }
+
+    pub(crate) fn path(&self) -> Option<String> {
+        self.path.clone()
     }
 
     pub(crate) fn check_if_due(&mut self, now: Instant) {

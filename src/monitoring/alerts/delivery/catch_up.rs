@@ -1,19 +1,21 @@
 //! Makes a receiver's alerts follow the state where the stream of events cannot.
 //!
-//! A pager does not get the start of a problem that is brief or has ended. Whenever its queue is empty, its alerts
+//! A pager does not get the start of a problem that has ended. Whenever its queue is empty, its alerts
 //! are compared with the open problems. A new leader does not know what the pager has, so it triggers all that are
 //! open, which dedup keys make harmless. Other receivers get the open `+problem` events that they may have missed.
+//!
+//! By default, pagers and chats get the end of a listed problem only if its start may have reached them.
 
 use super::BufferedEvent;
 use super::direct::Direct;
 use super::webhook::Webhook;
+use crate::base::model::alert::NO_MAJORITY;
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::event_pairs::ProblemTransition;
 use crate::base::model::event_pairs::id::ProblemId;
-use crate::base::model::problems::Severity;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::monitoring::alerts::HttpRequest;
-use crate::monitoring::alerts::problems::{HOLD, Problems};
+use crate::monitoring::alerts::problems::Problems;
 use crate::monitoring::alerts::{AlertContext, Vendor, alertmanager, pagerduty, request, unsigned_request};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -21,6 +23,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const COMPARE_AFTER: Duration = Duration::from_millis(250);
 /// A rejected request waits this long, without delaying others. The cause may be a key that is corrected later.
 const REJECTED_RETRY_AFTER: Duration = Duration::from_secs(60);
+/// A pager with a filter gets the start of an ended problem only while the event is this recent.
+const STALE_AFTER: Duration = Duration::from_secs(8);
+/// The events that page by default besides listed problems. They report a loss, which leaves no lasting problem.
+const LOSS_ALARMS: &[EventKind] =
+    &[EventKind::DataLossRisk, EventKind::FleetRecovered, EventKind::RebootEmpty, EventKind::WebhookDropped];
 
 #[derive(Default)]
 pub(super) struct CatchUp {
@@ -28,7 +35,11 @@ pub(super) struct CatchUp {
     pub history: Option<(u64, u64)>,
     /// Events up to this id may not have been delivered.
     missed_up_to: Option<u64>,
-    /// The alerts that may be open at a pager.
+    /// The alerts whose start this owner or an earlier one may have sent.
+    opened: BTreeSet<ProblemId>,
+    /// Events up to this id may have been sent, by this owner or an earlier one.
+    attempted_up_to: u64,
+    /// The alerts that a pager has, and that a comparison resolves once their problems have ended.
     pub triggered: BTreeSet<ProblemId>,
     pub queue: VecDeque<ProblemId>,
     rejected: BTreeMap<ProblemId, Instant>,
@@ -36,6 +47,23 @@ pub(super) struct CatchUp {
 }
 
 impl CatchUp {
+    /// The state of a new owner, which does not know how far the previous one got.
+    pub(super) fn taking_over(problems: &Problems, last_event: u64) -> CatchUp {
+        let open = problems.iter().filter(|(_, problem)| problem.ended_ms.is_none());
+        let opened = open.map(|(id, _)| id.alert()).collect();
+        CatchUp { opened, attempted_up_to: last_event, ..CatchUp::default() }
+    }
+
+    pub(super) fn note_resolved(&mut self, alert: &ProblemId) {
+        self.opened.remove(alert);
+        self.triggered.remove(alert);
+    }
+
+    /// Whether the receiver may have the alert that `end` resolves.
+    fn may_be_open(&self, id: &ProblemId, end: &Event) -> bool {
+        end.id <= self.attempted_up_to || self.opened.contains(&id.alert())
+    }
+
     pub(super) fn compare_soon(&mut self, now: Instant) {
         self.compare_by(Some(now + COMPARE_AFTER));
     }
@@ -75,40 +103,68 @@ impl Webhook {
         if !self.target.wants(event) {
             return false;
         }
-        let Some(id) = pagerduty::opened(event).filter(|_| problems.follows_state && self.target.is_pager())
-        else {
+        if !problems.follows_state || self.target.format.standard {
             return true;
-        };
-        if !self.target.filter.is_default() {
-            return problems.is_open(&id) || now.since(held.arrived) < HOLD;
         }
-        problems.is_open(&id)
-            && match event.kind.turn() {
-                ProblemTransition::Begins => event.kind == EventKind::Problem,
-                // An aborted failover adds its reason to the master's alert.
-                _ => self.target.vendor() == Vendor::Alertmanager || self.catch_up.triggered.contains(&id),
+        let is_pager = self.target.is_pager();
+        if !self.target.filter.is_default() {
+            let start = pagerduty::opened(event).filter(|_| is_pager);
+            return start.is_none_or(|id| problems.is_open(&id) || now.since(held.arrived) < STALE_AFTER);
+        }
+        let listed = || ProblemId::new(EventKind::Problem, event);
+        match event.kind {
+            // A pager updates its alert, but a chat would show another message.
+            EventKind::Problem | EventKind::ProblemEnd if held.continues_alert && !is_pager => false,
+            EventKind::Problem => !is_pager || problems.is_open(&listed()),
+            // Any sentinel may have sent the start of `no-majority`.
+            EventKind::ProblemEnd => {
+                event.detail("problem") == Some(NO_MAJORITY) || self.catch_up.may_be_open(&listed(), event)
             }
+            EventKind::WebhookTest => true,
+            kind if is_pager => {
+                self.resolve_unlisted_alerts(now, held, problems);
+                LOSS_ALARMS.contains(&kind)
+            }
+            // What lasts becomes a listed problem.
+            EventKind::AbortNoGoodReplica | EventKind::AbortReplicaTimeout => false,
+            kind => kind.turn() == ProblemTransition::Moment,
+        }
     }
 
-    /// Records what the request for `event` does at a pager.
-    pub(super) fn note_sent(&mut self, event: &Event, ended: &[ProblemId], problems: &Problems) {
-        // Below feature level 8 an abort triggers the master's alert, and no event may follow that ends it.
-        if !problems.follows_state
-            && self.target.is_pager()
-            && self.target.vendor() != Vendor::Alertmanager
-            && event.kind.turn() != ProblemTransition::Begins
-        {
-            self.catch_up.triggered.extend(pagerduty::opened(event));
+    /// Earlier releases, and this one below feature level 8, page for events such as `+sdown`. The next comparison
+    /// resolves such an alert if this event ends it.
+    fn resolve_unlisted_alerts(&mut self, now: Instant, held: &BufferedEvent, problems: &Problems) {
+        let (state, event) = (&mut self.catch_up, &held.event);
+        let ended = pagerduty::resolved(event).into_iter().chain(held.ended.iter().cloned());
+        let ended: Vec<ProblemId> = ended.filter(|id| state.may_be_open(id, event)).collect();
+        if !ended.is_empty() {
+            let legacy = problems.further_ends(event, &[], &self.target.filter);
+            state.triggered.extend(ended.iter().chain(&legacy).map(ProblemId::alert));
+            state.compare_soon(now);
         }
-        if !problems.follows_state || !self.target.is_pager() {
+    }
+
+    /// Records what the request for `event` does at a pager or a chat.
+    pub(super) fn note_sent(&mut self, event: &Event, ended: &[ProblemId], problems: &Problems) {
+        // At a chat, only `-problem` ends the alert of a listed problem.
+        if self.target.format.standard || !(self.target.is_pager() || event.kind.is_listed()) {
             return;
         }
+        let state = &mut self.catch_up;
+        state.attempted_up_to = state.attempted_up_to.max(event.id);
         if event.kind.turn() == ProblemTransition::Begins {
-            self.catch_up.triggered.insert(ProblemId::new(event.kind, event).alert());
+            let alert = ProblemId::new(event.kind, event).alert();
+            if problems.follows_state && self.target.is_pager() {
+                state.triggered.insert(alert.clone());
+            }
+            state.opened.insert(alert);
+        } else if !problems.follows_state && self.target.vendor() == Vendor::PagerDuty {
+            // Below feature level 8 an abort triggers the master's alert, and no event may follow that ends it.
+            state.triggered.extend(pagerduty::opened(event));
         }
         for id in ended.iter().chain(&pagerduty::resolved(event)) {
             if !problems.keeps_open(id, &self.target.filter) {
-                self.catch_up.triggered.remove(&id.alert());
+                state.note_resolved(&id.alert());
             }
         }
     }
@@ -125,6 +181,7 @@ impl Webhook {
         }
         while let Some(id) = self.catch_up.queue.pop_front() {
             if let Some((is_open, request)) = self.catch_up_request(now, &id, problems, cluster) {
+                self.catch_up.opened.extend(is_open.then(|| id.alert()));
                 return Some((Direct::CatchUp { id, is_open }, request));
             }
         }
@@ -134,7 +191,7 @@ impl Webhook {
     fn compare(&mut self, now: Instant, problems: &Problems) {
         let (state, filter) = (&mut self.catch_up, &self.target.filter);
         let missed = state.missed_up_to.take();
-        let covered = || problems.iter().filter(|(id, _)| filter.covers(id));
+        let covered = || problems.iter().filter(|(id, _)| problems.covers(id, filter));
         let open = covered().filter(|(_, problem)| problem.ended_ms.is_none());
         if !self.target.is_pager() {
             if let Some(missed) = missed {
@@ -151,22 +208,8 @@ impl Webhook {
         }
         state.rejected.retain(|_, until| *until > now);
         state.compare_by(state.rejected.values().copied().min());
-        // Alertmanager groups related alerts itself, while PagerDuty opens an incident for each.
-        let merges = self.target.vendor() == Vendor::PagerDuty && filter.is_default();
-        let critical = covered().filter(|(_, problem)| {
-            merges
-                && problem.ended_ms.is_none()
-                && problem.opened_by.detail("severity") == Some(Severity::Critical.name())
-        });
-        let outages: BTreeSet<&String> = critical.map(|(id, _)| &id.group).collect();
-        let open = open.filter(|(id, _)| !(id.is_symptom() && outages.contains(&id.group)));
-        let mut due = BTreeSet::new();
-        for (id, problem) in open.filter(|(id, _)| !state.triggered.contains(&id.alert())) {
-            match problems.held_until(problem, filter).filter(|until| *until > now) {
-                Some(until) => state.compare_at = Some(state.compare_at.map_or(until, |at| at.min(until))),
-                None => drop(due.insert(id.alert())),
-            }
-        }
+        let due: BTreeSet<ProblemId> =
+            open.map(|(id, _)| id.alert()).filter(|alert| !state.triggered.contains(alert)).collect();
         // A listed problem keeps its PagerDuty key when its severity changes, so the old alert ends first.
         let over = state.triggered.iter().filter(|id| is_over(id)).cloned();
         let (first, last): (Vec<_>, Vec<_>) = over.partition(|id| id.kind == EventKind::Problem);
@@ -193,7 +236,7 @@ impl Webhook {
         let event = &Event::local(EventKind::ProblemEnd, now.wall.as_millis());
         let context = AlertContext { event, cluster, target };
         let body = match target.vendor() {
-            Vendor::Alertmanager => alertmanager::resolve_body(&context, id, now.wall),
+            Vendor::Alertmanager => alertmanager::resolve_body(&context, id, problems, now.wall),
             _ => pagerduty::resolve_body(&context, id).ok()?,
         };
         Some((false, unsigned_request(target, body)))

@@ -29,7 +29,18 @@ pub(super) enum Direct {
 
 impl Webhook {
     pub(super) fn queue_local(&mut self, now: Instant, origin: Origin, alert: &LocalAlert) {
-        if self.target.wants(&alert.event) && (self.target.is_pager() || !alert.pagers_only) {
+        // A pager ignores a repeated start and an end without a start, so it also gets the end of an alert that
+        // another process may have sent.
+        let is_due = match alert.event.kind {
+            _ if self.target.is_pager() => true,
+            EventKind::ProblemEnd => {
+                let is_start = |sent: &Event| sent.kind == EventKind::Problem;
+                self.announced.contains(&origin)
+                    || matches!(&self.direct, Some(Direct::Local(of, sent)) if *of == origin && is_start(sent))
+            }
+            _ => !alert.pagers_only,
+        };
+        if is_due && self.target.wants(&alert.event) {
             self.local.insert(origin, (alert.event.clone(), now));
         } else if alert.event.kind == EventKind::ProblemEnd {
             self.local.retain(|queued, (event, _)| *queued != origin || event.kind != EventKind::Problem);
@@ -126,6 +137,13 @@ impl Webhook {
             Verdict::Gone if self.owned_since.is_some() => self.disable(&why, actions),
             Verdict::Gone | Verdict::Unfit | Verdict::Later => self.record_failure(&why, actions),
         }
+        if let (Verdict::Taken, Direct::Local(origin, sent)) = (&verdict, &direct) {
+            if sent.kind == EventKind::Problem {
+                self.announced.insert(origin.clone());
+            } else {
+                self.announced.remove(origin);
+            }
+        }
         let is_done = verdict == Verdict::Taken
             || (verdict == Verdict::Unfit && self.failures_in_a_row >= REJECTED_ATTEMPTS_MAX);
         let backoff = self.backoff(jitter);
@@ -145,10 +163,10 @@ impl Webhook {
             }
             Direct::CatchUp { id, is_open } if is_done => {
                 self.retry_at = pause.map(|wait| now.mono + wait);
-                if is_open && self.target.is_pager() {
+                if !is_open {
+                    self.catch_up.note_resolved(&id);
+                } else if self.target.is_pager() {
                     self.catch_up.triggered.insert(id);
-                } else {
-                    self.catch_up.triggered.remove(&id);
                 }
             }
             Direct::CatchUp { id, .. } => {

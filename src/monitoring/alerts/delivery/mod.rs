@@ -98,6 +98,8 @@ struct BufferedEvent {
     arrived: Instant,
     /// The problems that this event ended implicitly, without being their regular end event.
     ended: Vec<ProblemId>,
+    /// A `+problem` whose alert was open with at least this severity, or a `-problem` whose alert stays open.
+    continues_alert: bool,
 }
 
 impl Delivery {
@@ -176,8 +178,8 @@ impl Delivery {
             Input::Event(event) => self.buffer_event(now, event, actions),
             Input::Own { webhook, office } => {
                 let buffered = self.ring.keys().next().copied().zip(self.ring.keys().next_back().copied());
-                if let Some(webhook) = self.find(&webhook) {
-                    webhook.own(now, office, buffered);
+                if let Some(webhook) = self.webhooks.iter_mut().find(|it| it.target.name == webhook) {
+                    webhook.own(now, office, buffered, &self.problems);
                 }
             }
             Input::Renew { webhook, secret } => {
@@ -241,8 +243,16 @@ impl Delivery {
         if self.webhooks.is_empty() {
             return;
         }
+        let before = self.problems.listed_severity(&event);
         let ended = self.problems.apply(&event, now);
-        self.ring.entry(event.id).or_insert(BufferedEvent { event, arrived: now.mono, ended });
+        let after = self.problems.listed_severity(&event);
+        let continues_alert = after.is_some() && after <= before;
+        self.ring.entry(event.id).or_insert(BufferedEvent {
+            event,
+            arrived: now.mono,
+            ended,
+            continues_alert,
+        });
         if self.ring.len() <= RING {
             return;
         }

@@ -4,7 +4,9 @@ use super::renewal::{ALERTS_PER_REQUEST, FIRST_AFTER, INTERVAL, STANDBY_FROM, ST
 use super::*;
 use crate::base::config::webhook::WebhookConfig;
 use crate::base::model::Address;
+use crate::base::model::alert::{Alert, NO_MAJORITY, OCCASION, OUTCOME, SharedKey};
 use crate::base::model::event::EventKind;
+use crate::base::model::problems::Severity;
 use crate::base::stdx::time::Wall;
 use crate::monitoring::alerts::Files;
 use serde_json::Value;
@@ -85,6 +87,34 @@ impl Harness {
 
     fn event(&mut self, kind: EventKind, port: u16) {
         self.emit(self.make(kind, "g", port, ""));
+    }
+
+    /// The leader of a fleet that commits the alerts of listed problems.
+    fn with_listed_problems(format: &str) -> Harness {
+        let mut harness = Harness::leader(format);
+        harness.delivery.problems.follows_state = true;
+        harness
+    }
+
+    /// Starts or ends a listed problem that shares the alert of `+odown`.
+    fn problem(&mut self, kind: EventKind, key: &str, severity: Severity) {
+        let shares = Some(SharedKey { event: EventKind::ODown, server: None, subject: None });
+        let alert =
+            Alert { severity, group: "g".into(), evidence: key.into(), shares, ..Alert::critical(key) };
+        self.emit(alert.event(kind, self.last_id + 1, self.now().wall.0));
+    }
+
+    /// Starts or ends the uncommitted alert of a sentinel without a majority.
+    fn no_majority(&mut self, kind: EventKind) {
+        let now = self.now();
+        let alert = Alert { evidence: "no majority".into(), ..Alert::critical(NO_MAJORITY) };
+        self.delivery.webhooks[0].queue_local(now.mono, Origin::Fleet, &alert.local(kind, now, "1", false));
+        self.feed(Input::Tick);
+    }
+
+    /// Slack's messages since the last call.
+    fn messages(&mut self) -> Vec<String> {
+        self.received.drain(..).map(|(_, body)| body["text"].as_str().unwrap().to_owned()).collect()
     }
 
     fn ledger_lists(&mut self, events: Vec<Event>, fleet_upgraded: bool) {
@@ -330,4 +360,121 @@ fn discord_gets_a_pause_when_its_limit_is_used_up_and_is_disabled_by_404() {
     discord.wait(60 * MINUTE);
     assert_eq!(discord.received.iter().map(|(at, _)| at - START_MS).collect::<Vec<_>>(), [2000]);
     assert!(discord.delivery.status()[0].disabled.as_ref().unwrap().contains("404"));
+}
+
+/// The events of a failover that is refused.
+const OUTAGE: [EventKind; 4] =
+    [EventKind::SDown, EventKind::LeaseLost, EventKind::ODown, EventKind::AbortNoGoodReplica];
+
+#[test]
+fn an_outage_pages_once_with_the_severity_of_its_problem() {
+    for severity in [Severity::Warning, Severity::Critical] {
+        let [mut pager, mut am] = ["pagerduty", "alertmanager"].map(Harness::with_listed_problems);
+        for harness in [&mut pager, &mut am] {
+            OUTAGE.into_iter().for_each(|kind| harness.event(kind, 1));
+            harness.problem(EventKind::Problem, "outage", severity);
+            harness.wait(MINUTE);
+        }
+        assert_eq!(pager.received[0].1["payload"]["severity"], severity.name());
+        assert_eq!(pager.actions(), ["trigger g/odown"]);
+        let firing = am.firing(0);
+        assert!(firing.len() == 1 && firing[0]["severity"] == severity.name(), "{firing:?}");
+    }
+}
+
+#[test]
+fn an_alert_that_becomes_critical_fires_once_and_ends() {
+    let mut am = Harness::with_listed_problems("alertmanager");
+    am.problem(EventKind::Problem, "suspect", Severity::Warning);
+    am.problem(EventKind::Problem, "down", Severity::Critical);
+    let firing = am.firing(0);
+    assert!(firing.len() == 1 && firing[0]["severity"] == "critical", "{firing:?}");
+    am.problem(EventKind::ProblemEnd, "down", Severity::Critical);
+    am.wait(INTERVAL);
+    let firing = am.firing(0);
+    assert!(firing.len() == 1 && firing[0]["severity"] == "warning", "{firing:?}");
+    am.problem(EventKind::ProblemEnd, "suspect", Severity::Warning);
+    assert!(am.firing(0).is_empty());
+}
+
+#[test]
+fn a_pager_gets_other_events_only_if_they_report_a_loss_or_its_filter_names_them() {
+    let mut pager = Harness::with_listed_problems("pagerduty");
+    for kind in [EventKind::SDown, EventKind::SDownEnd, EventKind::SwitchMaster, EventKind::DataLossRisk] {
+        pager.event(kind, 1);
+        pager.wait(MINUTE);
+    }
+    assert_eq!(pager.actions(), ["trigger evt_c_4"]);
+
+    let mut pager = Harness::new("pagerduty", |config| config.events = vec!["+sdown".into()]);
+    pager.own();
+    pager.delivery.problems.follows_state = true;
+    pager.event(EventKind::SDown, 1);
+    pager.event(EventKind::SDownEnd, 1);
+    assert_eq!(pager.actions(), ["trigger g/h:1/sdown", "resolve g/h:1/sdown"]);
+}
+
+#[test]
+fn a_new_leader_resolves_what_an_earlier_one_may_have_opened() {
+    let mut pager = Harness::new("pagerduty", |_| ());
+    pager.delivery.problems.follows_state = true;
+    pager.event(EventKind::SDown, 1);
+    pager.problem(EventKind::Problem, "outage", Severity::Critical);
+    pager.own();
+    pager.status = 503;
+    pager.problem(EventKind::ProblemEnd, "outage", Severity::Critical);
+    pager.event(EventKind::SDownEnd, 1);
+    pager.status = 200;
+    pager.received.clear();
+    pager.wait(MINUTE);
+    assert_eq!(pager.actions(), ["resolve g/odown", "resolve g/h:1/sdown"]);
+}
+
+#[test]
+fn a_problem_that_ends_before_it_is_sent_is_not_resolved() {
+    let mut pager = Harness::with_listed_problems("pagerduty");
+    pager.status = 503;
+    pager.event(EventKind::DataLossRisk, 1);
+    pager.problem(EventKind::Problem, "outage", Severity::Critical);
+    pager.problem(EventKind::ProblemEnd, "outage", Severity::Critical);
+    pager.status = 200;
+    pager.wait(MINUTE);
+    assert_eq!(pager.actions(), ["trigger evt_c_1"; 2]);
+}
+
+#[test]
+fn only_a_pager_gets_the_end_of_no_majority_without_its_start() {
+    for (format, expected) in [("pagerduty", 2), ("slack", 0), ("generic", 0)] {
+        let mut harness = Harness::with_listed_problems(format);
+        harness.no_majority(EventKind::ProblemEnd);
+        harness.emit(Alert::critical(NO_MAJORITY).event(EventKind::ProblemEnd, 1, START_MS));
+        assert_eq!(harness.received.len(), expected, "{format}");
+    }
+    let mut chat = Harness::with_listed_problems("slack");
+    for kind in [EventKind::Problem, EventKind::ProblemEnd, EventKind::ProblemEnd] {
+        chat.no_majority(kind);
+    }
+    assert_eq!(chat.messages(), ["no majority", "resolved: no-majority"]);
+    chat.status = 503;
+    chat.no_majority(EventKind::Problem);
+    chat.status = 200;
+    chat.no_majority(EventKind::ProblemEnd);
+    chat.wait(MINUTE);
+    assert_eq!(chat.messages(), ["no majority"], "the start was refused");
+}
+
+#[test]
+fn a_chat_gets_the_start_and_the_end_of_an_outage_and_the_summary_of_a_failover() {
+    let mut chat = Harness::with_listed_problems("slack");
+    OUTAGE.into_iter().for_each(|kind| chat.event(kind, 1));
+    chat.problem(EventKind::Problem, "down", Severity::Critical);
+    chat.problem(EventKind::Problem, "refused", Severity::Critical);
+    chat.problem(EventKind::ProblemEnd, "down", Severity::Critical);
+    let details = [(OUTCOME, "h:1 died; h:2 took over"), (OCCASION, "drill")];
+    let details = details.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    chat.emit(Event { details, ..chat.make(EventKind::SwitchMaster, "g", 2, "") });
+    chat.event(EventKind::SDownEnd, 1);
+    chat.problem(EventKind::ProblemEnd, "refused", Severity::Critical);
+    chat.wait(MINUTE);
+    assert_eq!(chat.messages(), ["g: down", "g (drill): h:1 died; h:2 took over", "resolved: refused"]);
 }

@@ -47,8 +47,8 @@ impl UnjoinedAlert {
         Some(alert.local(EventKind::Problem, now, &self.name, is_repetition))
     }
 
-    /// Pagers get it even if this process sent no alert, because the one before a restart may have.
+    /// Needed even if this process sent no alert, because the one before a restart may have.
     pub(super) fn resolve(&self, now: Now) -> LocalAlert {
-        Alert::critical(NO_MAJORITY).local(EventKind::ProblemEnd, now, &self.name, !self.is_sent)
+        Alert::critical(NO_MAJORITY).local(EventKind::ProblemEnd, now, &self.name, false)
     }
 }

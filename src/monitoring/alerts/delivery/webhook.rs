@@ -64,6 +64,8 @@ pub(super) struct Webhook {
     pub(super) catch_up: CatchUp,
     /// Uncommitted events, and when to send them.
     pub(super) local: BTreeMap<Origin, (Event, Instant)>,
+    /// The uncommitted alerts whose start the receiver has accepted from this process.
+    pub(super) announced: BTreeSet<Origin>,
     pub(super) heartbeat_at: Option<Instant>,
     pub(super) direct: Option<Direct>,
 }
@@ -90,13 +92,20 @@ impl Webhook {
             renewal: Renewal::new(),
             catch_up: CatchUp::default(),
             local: BTreeMap::new(),
+            announced: BTreeSet::new(),
             heartbeat_at: None,
             direct: None,
         }
     }
 
     /// `buffered` are the first and the last id in the ring.
-    pub(super) fn own(&mut self, now: Now, assignment: WebhookAssignment, buffered: Option<(u64, u64)>) {
+    pub(super) fn own(
+        &mut self,
+        now: Now,
+        assignment: WebhookAssignment,
+        buffered: Option<(u64, u64)>,
+        problems: &Problems,
+    ) {
         let committed = assignment.from.saturating_sub(1);
         // A replay that the ledger no longer lists has been committed as done.
         self.replayed.retain(|id| assignment.replay.iter().any(|event| event.id == *id));
@@ -105,7 +114,12 @@ impl Webhook {
         self.replay = again
             .map(|event| {
                 let arrived = known.iter().find(|held| held.event.id == event.id).map(|held| held.arrived);
-                BufferedEvent { event, arrived: arrived.unwrap_or(now.mono), ended: Vec::new() }
+                BufferedEvent {
+                    event,
+                    arrived: arrived.unwrap_or(now.mono),
+                    ended: Vec::new(),
+                    continues_alert: false,
+                }
             })
             .collect();
         if self.disabled.is_some() && assignment.disabled.is_none() {
@@ -124,7 +138,7 @@ impl Webhook {
         self.owned_since = Some(now.mono);
         self.renewal.due = now.mono + FIRST_AFTER;
         self.replayed.clear();
-        self.catch_up = CatchUp::default();
+        self.catch_up = CatchUp::taking_over(problems, buffered.map_or(0, |(_, last)| last));
         self.catch_up.history = buffered.filter(|_| committed == 0);
         self.cursor = committed;
         self.reported = committed;
@@ -266,14 +280,13 @@ fn next_request(
 ) -> Result<Option<HttpRequest>, String> {
     let AlertContext { event, cluster, target } = *context;
     let further_ends = || problems.further_ends(event, ended, &target.filter);
-    let stays_open = |id: &ProblemId| problems.keeps_open(id, &target.filter);
     let own = pagerduty::resolved(event);
-    let own_stays_open = own.as_ref().is_some_and(stays_open);
+    let own_stays_open = own.as_ref().is_some_and(|id| problems.keeps_open(id, &target.filter));
     let body = match target.vendor() {
         Vendor::Alertmanager if own_stays_open && event.kind.turn() != ProblemTransition::Moment => {
             return Ok(None);
         }
-        Vendor::Alertmanager => alertmanager::body_at(context, &further_ends(), stays_open, at),
+        Vendor::Alertmanager => alertmanager::body_at(context, &further_ends(), problems, at),
         Vendor::PagerDuty => {
             if resolves.event != event.id {
                 *resolves = Resolves { event: event.id, ..Resolves::default() };

@@ -144,6 +144,15 @@ const RECOVERIES: [EventKind; 7] = [
     EventKind::WebhookEnabled,
 ];
 
+/// The catalogue's summary may refer to the payload for the reason, but not every payload has it.
+fn summary(event: &Event) -> String {
+    match (event.durability_summary(), event.kind.short_summary(), event.detail("reason")) {
+        (Some(specific), ..) => specific,
+        (_, Some(short), Some(reason)) if !event.payload.contains(reason) => format!("{short}: {reason}"),
+        (_, short, _) => short.unwrap_or(event.kind.row().summary).to_owned(),
+    }
+}
+
 fn entry(event: &Event, now_ms: u64) -> Element {
     let date = calendar::date(Wall(event.at_ms));
     let date = if date == calendar::date(Wall(now_ms)) { String::new() } else { date + " " };
@@ -168,10 +177,7 @@ fn entry(event: &Event, now_ms: u64) -> Element {
         .child(
             el("div", "")
                 .child(head)
-                .child(
-                    el("div", "what")
-                        .text(event.durability_summary().unwrap_or_else(|| row.summary.to_owned())),
-                )
+                .child(el("div", "what").text(summary(event)))
                 .child(el("div", "payload mono dim").text(&*event.payload)),
         )
 }

@@ -23,7 +23,7 @@ pub(super) fn row(instance: &InstanceStatus, role: &'static str, group: &GroupSt
     if role == "replica" {
         // The last report of an unreachable replica is stale.
         let is_up = instance.reachable && !instance.sdown;
-        let (class, text) = match instance.lag_bytes.filter(|_| is_up) {
+        let (class, text) = match overview::lag(group, instance).filter(|_| is_up) {
             Some(0) => ("good", "none".to_owned()),
             Some(lag) => ("", size(lag)),
             None => ("", "unknown".to_owned()),
@@ -64,8 +64,10 @@ pub(super) fn row(instance: &InstanceStatus, role: &'static str, group: &GroupSt
         tag("tag warn", format!("follows {source}"));
     }
     if role == "replica" {
-        if instance.in_sync_set {
-            tag(if overview::is_in_sync(instance) { "tag ok" } else { "tag" }, "in sync set".to_owned());
+        if overview::is_in_sync(instance) {
+            tag("tag ok", "in sync".to_owned());
+        } else if instance.in_sync_set {
+            tag("tag", "disconnected, still in sync set".to_owned());
         } else {
             tag("tag", "not in sync set".to_owned());
         }

@@ -18,6 +18,7 @@ mod usage;
 
 pub use actions::Viewer;
 
+use crate::base::model::problems::{Problem, Severity};
 use crate::base::model::status::Status;
 use crate::base::stdx::markup::escape;
 use crate::monitoring::status::view::{Element, el};
@@ -47,7 +48,8 @@ pub fn html(status: &Status, viewer: &Viewer) -> String {
     let mut page = String::with_capacity(32 * 1024);
     page.push_str("<!doctype html><html lang=\"en\"><head><meta charset=\"utf-8\">");
     page.push_str("<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">");
-    page.push_str("<meta name=\"color-scheme\" content=\"light dark\"><title>Vedette</title>");
+    page.push_str("<meta name=\"color-scheme\" content=\"light dark\">");
+    page.push_str(&format!("<title>{}</title>", title(&crate::base::model::problems::of(status))));
     page.push_str(&format!("<link rel=\"icon\" href=\"{ICON}\">"));
     page.push_str("<noscript><meta http-equiv=\"refresh\" content=\"5\"></noscript>");
     page.push_str(&meta("user", viewer.user.as_deref().unwrap_or("")));
@@ -59,6 +61,15 @@ pub fn html(status: &Status, viewer: &Viewer) -> String {
     page.push_str(DIALOG);
     page.push_str(&format!("<script>{SCRIPT}</script></body></html>"));
     page
+}
+
+/// The state comes first, because a narrow tab shows only the start.
+fn title(open: &[Problem]) -> &'static str {
+    match problems::worst(open) {
+        None => "Vedette",
+        Some(Severity::Critical) => "Critical problem - Vedette",
+        Some(_) => "Needs attention - Vedette",
+    }
 }
 
 fn meta(name: &str, content: &str) -> String {
@@ -82,6 +93,7 @@ pub fn tree(status: &Status) -> Element {
         .child(el("div", "columns").child(fleet::side(status, &open)).child(history(status)));
     el("div", if status.fresh { "page" } else { "page old" })
         .attr("id", "page")
+        .attr("data-title", title(&open))
         .child(header(status))
         .child(main)
         .child(footer(status))

@@ -65,12 +65,13 @@
     lastHeard = Date.now();
     lost.hidden = true;
     document.body.classList.add("is-live");
+    document.title = document.getElementById("page").dataset.title;
   };
 
   const stream = new EventSource("/events?view=page");
   stream.addEventListener("page", (event) => {
-    heard();
     update(JSON.parse(event.data));
+    heard();
   });
   stream.addEventListener("pulse", heard);
   stream.onerror = () => {
@@ -81,6 +82,7 @@
     if (seconds < 5) return;
     document.body.classList.remove("is-live");
     lost.hidden = false;
+    document.title = "Not responding - Vedette";
     lost.textContent = `This sentinel is not responding. The data shown is ${seconds} s old.`;
   }, 1000);
 })();

@@ -221,3 +221,22 @@ fn durability_is_shown_only_for_synchronous_groups() {
     let page = render(&status);
     assert!(page.contains("verdict bad") && page.contains("The master refuses writes"), "{page}");
 }
+
+#[test]
+fn an_outage_is_in_the_title_and_its_details_agree() {
+    let mut status = sample::failing_over();
+    status.groups[0].situation = "master-down".into();
+    status.groups[0].master.reachable = false;
+    status.groups[0].master.sdown = true;
+    for replica in &mut status.groups[0].replicas {
+        (replica.in_sync_set, replica.link_up) = (true, Some(false));
+    }
+    let event = status.events.last_mut().unwrap();
+    event.kind = EventKind::AbortNoGoodReplica;
+    let page = html(&status, &Viewer::default());
+    for expected in [" - Vedette</title>", "disconnected, still in sync set", "no replica may be promoted"] {
+        assert!(page.contains(expected), "{expected} is missing");
+    }
+    assert!(!page.contains("the text says"));
+    assert_eq!(title(&[]), "Vedette");
+}

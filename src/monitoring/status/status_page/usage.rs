@@ -56,7 +56,7 @@ fn resources(stats: &ServerStats, now_ms: u64) -> Vec<Element> {
             let details = [nonzero(clients.blocked, "blocked"), nonzero(clients.rejected_total, "rejected")];
             figure("clients", "", format!("{}{limit}", thousands(connected)), details)
         }),
-        commands.per_second.map(|rate| {
+        commands.shown_rate().map(|rate| {
             let errors = nonzero(
                 commands.errors_total,
                 if commands.errors_total == Some(1) { "error" } else { "errors" },

@@ -70,7 +70,7 @@ pub(crate) struct DrillOutcome {
     #[serde(flatten)]
     pub(crate) card: Scorecard,
     #[serde(skip_serializing_if = "Option::is_none")]
-    proxy: Option<ProxyScore>,
+    pub(crate) proxy: Option<ProxyScore>,
 }
 
 impl From<Scorecard> for DrillOutcome {

@@ -70,6 +70,19 @@ impl ProxyScore {
         }
     }
 
+    /// The lines that open a scorecard on a terminal.
+    pub(super) fn figures(&self) -> String {
+        let ProxyScore {
+            clients, acknowledged, errors, doubled_writes, lost_writes, closed_connections, ..
+        } = self;
+        let pause = figure(self.longest_pause_us);
+        format!(
+            "  {clients} clients of the proxy\n  pause     {pause}\n  \
+             writes    {acknowledged} acknowledged, {errors} failed, {doubled_writes} doubled\n  \
+             lost      {lost_writes} acknowledged\n  closed    {closed_connections} connections\n"
+        )
+    }
+
     /// An unplanned failover of an asynchronous group may lose writes, but must then close their connections.
     pub(crate) fn checks(&self, scenario: Scenario, durability: Durability) -> Vec<Check> {
         let may_lose = durability.is_async() && !matches!(scenario, Scenario::Planned | Scenario::Flap);

@@ -1,5 +1,6 @@
 //! Scorecards for a terminal.
 
+use super::proxy::ProxyScore;
 use super::{LossRule, figure};
 use crate::base::model::drill::{Check, Scorecard, Verdict};
 
@@ -7,6 +8,11 @@ const BAR: usize = 40;
 
 /// Renders one scorecard in full.
 pub fn card(card: &Scorecard) -> String {
+    card_with_proxy(card, None)
+}
+
+/// The proxy's clients come first, because they are what a drill with a proxy is about.
+pub(crate) fn card_with_proxy(card: &Scorecard, proxy: Option<&ProxyScore>) -> String {
     let place = if card.live { "live" } else { "temporary" };
     let mut text = format!(
         "{}  {}  {} fleet, group {}: {} replicas, {} sentinels, down-after {} ms\n",
@@ -18,6 +24,9 @@ pub fn card(card: &Scorecard) -> String {
         card.sentinels,
         card.down_after_ms
     );
+    if let Some(proxy) = proxy {
+        text.push_str(&format!("\n{}\n  For comparison, a direct client without the proxy", proxy.figures()));
+    }
     let objective = card.slo_gap_ms.map_or(String::new(), |ms| format!(" (objective {})", figure(ms * 1000)));
     let gap = card.gap_us.map_or("unbounded".to_owned(), figure);
     let writes = &card.writes;
@@ -108,6 +117,14 @@ mod tests {
     use super::*;
     use crate::ops::drill::scoring::evaluate::evaluate;
     use crate::ops::drill::scoring::evaluate::tests::killed;
+
+    #[test]
+    fn the_clients_of_the_proxy_come_before_the_direct_client() {
+        let text = card_with_proxy(&evaluate(&killed()), Some(&ProxyScore::default()));
+        let parts =
+            ["clients of the proxy", "0 failed, 0 doubled", "For comparison, a direct client", "gap "];
+        assert!(parts.map(|part| text.find(part).unwrap()).is_sorted(), "{text}");
+    }
 
     #[test]
     fn card_contains_the_key_figures() {

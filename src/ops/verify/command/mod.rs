@@ -8,9 +8,10 @@ use crate::base::model::status::{GroupStatus, Status};
 use crate::client::data::access::ServerAccessOptions;
 use crate::client::dataset::Dataset;
 use crate::client::dataset::find_group;
+use crate::client::flags::GivenFlags;
 use crate::client::fleet::{FleetClient, refuse_observers};
 use crate::client::operator::Operator;
-use crate::client::{Failure, SentinelOptions, print_result};
+use crate::client::{Failure, SentinelOptions, duration, print_result};
 use crate::ops::verify::result::{GroupResult, Verdict};
 use crate::ops::verify::{self, Context, Plan, RETRY_SECONDS};
 use report::Report;
@@ -21,11 +22,16 @@ const EXIT_DIFFERENT: u8 = 1;
 const EXIT_UNVERIFIED: u8 = 3;
 
 #[derive(clap::Args, Clone, Debug)]
+#[command(
+    after_help = "Exit status: 0 if all replicas are identical, 1 if any differs, 3 if the comparison is incomplete, also if no sentinel answers"
+)]
 pub(crate) struct VerifyOptions {
+    #[command(flatten)]
+    given: GivenFlags,
     /// Name of a group, cluster or shard; optional if the fleet has only one group or cluster
     name: Option<String>,
     /// Compare only these replicas
-    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,...")]
+    #[arg(long, visible_alias = "server", value_delimiter = ',', value_name = "HOST:PORT,...")]
     replica: Vec<Address>,
     /// Save the data of each replica that differs to a file, resynchronize the replica, and verify again
     #[arg(long)]
@@ -37,7 +43,7 @@ pub(crate) struct VerifyOptions {
     #[arg(long)]
     pause_writes: bool,
     /// How long to retry a comparison that a failover, a full sync or a snapshot prevents
-    #[arg(long, value_name = "SECONDS", default_value_t = RETRY_SECONDS)]
+    #[arg(long, value_name = "DURATION", default_value_t = RETRY_SECONDS, value_parser = duration::seconds(0..=u64::MAX))]
     retry: u64,
     /// Print the result as JSON
     #[arg(long)]
@@ -46,6 +52,18 @@ pub(crate) struct VerifyOptions {
     sentinel: SentinelOptions,
     #[command(flatten)]
     access: ServerAccessOptions,
+}
+
+impl VerifyOptions {
+    /// The command that repairs `name`, with the flags that it needs to find the same differences.
+    fn repair_command(&self, name: &str, flags: &[&str]) -> String {
+        let mut words = [&["verify", name, "--repair"][..], flags].concat();
+        words.extend(self.pause_writes.then_some("--pause-writes"));
+        if let Some(directory) = self.save_dir.as_ref().and_then(|path| path.to_str()) {
+            words.extend(["--save-dir", directory]);
+        }
+        self.given.command::<ServerAccessOptions>(&self.sentinel, &words)
+    }
 }
 
 struct Verifier {
@@ -90,7 +108,7 @@ fn verify_all(options: &VerifyOptions) -> Result<Verdict, Failure> {
     for name in &names {
         let mut group = verifier.verify(name, &plan)?;
         let is_confirmed = options.repair && !options.replica.is_empty();
-        if !is_confirmed && let Some(warning) = verifier.master_warning(&group) {
+        if !is_confirmed && let Some(warning) = verifier.master_warning(&group, options) {
             let outcome = if options.repair { " was not repaired" } else { "" };
             verifier.warnings.push(format!("{name}{outcome}: {warning}"));
             suggests_repair = false;
@@ -106,7 +124,8 @@ fn verify_all(options: &VerifyOptions) -> Result<Verdict, Failure> {
     verifier.operator.clear_status();
     verifier.warnings.iter().for_each(|warning| verifier.operator.note(&format!("warning: {warning}")));
     let result = groups.iter().map(GroupResult::verdict).max().unwrap_or(Verdict::Unverified);
-    let report = Report { name, result, groups, repairs, warnings: verifier.warnings, suggests_repair };
+    let repair_command = suggests_repair.then(|| options.repair_command(&name, &[]));
+    let report = Report { name, result, groups, repairs, warnings: verifier.warnings, repair_command };
     print_result(options.json, &report, report.to_string())?;
     Ok(result)
 }
@@ -122,9 +141,8 @@ fn select_groups(status: &Status, options: &VerifyOptions) -> Result<(String, Ve
     };
     let has = |group: &GroupStatus, address: &Address| group.replicas.iter().any(|it| it.address == *address);
     if let Some(address) = options.replica.iter().find(|at| !groups.iter().any(|group| has(group, at))) {
-        return Err(Failure::usage(format!(
-            "{address} is not a replica of {name}; vedette status lists them"
-        )));
+        let status = options.sentinel.command(&["status"]);
+        return Err(Failure::usage(format!("{address} is not a replica of {name}; `{status}` lists them")));
     }
     groups.retain(|group| options.replica.is_empty() || options.replica.iter().any(|at| has(group, at)));
     Ok((name, groups.into_iter().map(|group| group.name).collect()))
@@ -157,5 +175,22 @@ impl Context for Verifier {
         self.operator.check_interrupt()?;
         self.operator.status(text);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::flags::parse;
+
+    #[test]
+    fn the_repair_command_repeats_the_access_flags() {
+        let line = "--server 127.0.0.1:2 --retry 2m --pause-writes --server-user=-u -s 127.0.0.1:1";
+        let options: VerifyOptions = parse(line).unwrap();
+        assert_eq!((options.replica.len(), options.retry), (1, 120));
+        assert_eq!(
+            options.repair_command("m", &[]),
+            "vedette verify m --repair --pause-writes --server-user=-u --sentinel 127.0.0.1:1"
+        );
     }
 }

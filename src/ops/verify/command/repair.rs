@@ -1,7 +1,7 @@
 //! `vedette verify --repair`. A replica may hold the only good copy, so its data is saved before a full sync
 //! replaces it.
 
-use super::Verifier;
+use super::{Verifier, VerifyOptions};
 use crate::base::model::Address;
 use crate::base::model::condition::{CHOSEN_DATA, IDENTICAL_DATA};
 use crate::base::model::status::GroupStatus;
@@ -26,18 +26,16 @@ pub(super) struct Repair {
 
 impl Verifier {
     /// If the master may be the wrong side of a difference, returns why, with the commands to keep either side.
-    pub(super) fn master_warning(&mut self, group: &GroupResult) -> Option<String> {
+    pub(super) fn master_warning(&mut self, group: &GroupResult, options: &VerifyOptions) -> Option<String> {
         let different = Vec::from_iter(group.replicas_with(Verdict::Different).map(Address::to_string));
         let (name, first) = (&group.name, different.first()?);
+        let repair = options.repair_command(name, &["--replica", &different.join(",")]);
         let status = self.group(name);
         if status
             .as_ref()
             .is_ok_and(|status| status.missing_conditions.iter().any(|it| it.problem == CHOSEN_DATA))
         {
-            return Some(format!(
-                "{CHOSEN_DATA}. Copy the master's data to them with `vedette verify {name} --repair --replica {}`",
-                different.join(",")
-            ));
+            return Some(format!("{CHOSEN_DATA}. Copy the master's data to them with `{repair}`"));
         }
         let was_different = status.map(|status| {
             status
@@ -53,10 +51,9 @@ impl Verifier {
             Ok(false) => "no replica agrees with it".to_owned(),
             Err(error) => format!("earlier results could not be read ({error})"),
         };
+        let failover = options.sentinel.command(&["failover", name, "--to", first]);
         Some(format!(
-            "the master may be wrong: {reason}. Keep a replica's data with `vedette failover {name} --to {first}`, \
-             or the master's with `vedette verify {name} --repair --replica {}`",
-            different.join(",")
+            "the master may be wrong: {reason}. Keep a replica's data with `{failover}`, or the master's with `{repair}`"
         ))
     }
 

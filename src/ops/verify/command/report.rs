@@ -17,9 +17,9 @@ pub(super) struct Report {
     pub groups: Vec<GroupResult>,
     pub repairs: Vec<Repair>,
     pub warnings: Vec<String>,
-    /// False if `--repair` was already given, or would be refused.
+    /// `None` if `--repair` was already given, or would be refused.
     #[serde(skip)]
-    pub suggests_repair: bool,
+    pub repair_command: Option<String>,
 }
 
 impl fmt::Display for Report {
@@ -45,13 +45,11 @@ impl fmt::Display for Report {
                 writeln!(f, "Identical: compared {}.", counted(replicas().count(), "replica"))
             }
             Verdict::Unverified => writeln!(f, "Not verified: the comparison of {name} is incomplete."),
-            Verdict::Different if self.suggests_repair => {
-                writeln!(f, "Different. If the master's data is right, run: vedette verify {name} --repair")
-            }
-            Verdict::Different if self.warnings.is_empty() => {
-                writeln!(f, "Still different after the repair.")
-            }
-            Verdict::Different => writeln!(f, "Different. See the warnings above."),
+            Verdict::Different => match &self.repair_command {
+                Some(command) => writeln!(f, "Different. If the master's data is right, run: {command}"),
+                None if self.warnings.is_empty() => writeln!(f, "Still different after the repair."),
+                None => writeln!(f, "Different. See the warnings above."),
+            },
         }
     }
 }

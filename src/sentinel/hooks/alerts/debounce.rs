@@ -3,7 +3,7 @@
 use super::{Check, STARTUP_GRACE, shared_key};
 use crate::base::model::Address;
 use crate::base::model::alert::Alert;
-use crate::base::model::problems::{Problem, Severity, catalogue};
+use crate::base::model::problems::{Problem, ProblemKind, Severity};
 use crate::base::model::status::REPLICA_AWAY;
 use crate::base::stdx::time::{Duration, Instant};
 use std::cmp::Reverse;
@@ -109,7 +109,9 @@ impl Debounce {
     fn observe_groups(&mut self, check: &Check<'_>, problems: &[&Problem]) {
         // An alert about the archive says nothing about the group's servers.
         let alerts =
-            check.node.ledger.alerts.values().filter(|open| !catalogue::is_about_archive(&open.alert.kind));
+            check.node.ledger.alerts.values().filter(|open| {
+                !ProblemKind::named(&open.alert.kind).is_some_and(ProblemKind::is_about_archive)
+            });
         let alerted: BTreeSet<&String> = alerts.map(|open| &open.alert.group).collect();
         // The group stays protected while its spare replicas restart in turn.
         let counted =
@@ -169,7 +171,7 @@ impl Debounce {
                 evidence: format!(
                     "Too many alerts are open, so at least {left_out} further problems have none."
                 ),
-                remedy: catalogue::find(OVERFLOW).remedy.to_owned(),
+                remedy: ProblemKind::TooManyProblems.listed().remedy.to_owned(),
                 ..Alert::critical(OVERFLOW)
             }));
         }

@@ -2,7 +2,7 @@
 //!
 //! The sender may restart or be lost, and nothing records that it alerted. The alert is therefore resolved
 //! whenever it could be open: by its sender, by a restarted sentinel, by the first leader after a time without
-//! one, and by a leader that sees a lost sentinel return or leave.
+//! one, and by a leader that sees a lost sentinel return or leave. Only pagers get these precautionary ends.
 
 use super::{Check, STARTUP_GRACE};
 use crate::base::model::alert::{Alert, LocalAlert, NO_MAJORITY};
@@ -132,8 +132,8 @@ impl MajorityAlert {
     }
 
     fn resolve(&mut self, node: &NodeView<'_>, now: Now) {
-        let pagers_only = self.sent.take().is_none() || self.commit_end;
-        self.send(node, now, EventKind::ProblemEnd, &Alert::critical(NO_MAJORITY), pagers_only);
+        self.sent = None;
+        self.send(node, now, EventKind::ProblemEnd, &Alert::critical(NO_MAJORITY), false);
     }
 
     fn send(&mut self, node: &NodeView<'_>, now: Now, kind: EventKind, alert: &Alert, pagers_only: bool) {

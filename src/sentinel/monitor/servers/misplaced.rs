@@ -1,6 +1,7 @@
 //! Recognises a server of this fleet at another server's address or host name.
 
 use crate::base::model::Address;
+use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::safeguard::Safeguard;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::{Group, Ledger};
@@ -75,18 +76,15 @@ pub(super) fn moved_predecessor<'a>(
 }
 
 /// Describes a bundled server that holds the data of another server or group, with a remedy that keeps that data.
-pub(crate) fn describe(group: &Group, registry: &Registry, address: &Address) -> Option<String> {
+pub(crate) fn describe(group: &Group, registry: &Registry, address: &Address) -> Option<Finding> {
     let info = registry.get(address).filter(|instance| is_taken(instance))?.latest_info()?;
     if let Some(own) = own_name(group, registry, address, info) {
-        return Some(format!(
-            "{} resolves to {own}. Correct its DNS record, or wait until it expires.",
-            address.host
-        ));
+        let step = Step::new(Action::Configure, "Correct its DNS record, or wait until it expires");
+        return Some(Finding::new(format!("{} resolves to {own}", address.host)).step(step));
     }
     let other = &info.supervised().filter(|bundled| bundled.group != group.name)?.group;
-    Some(format!(
-        "A server of the group '{other}' is at {address}. If this lasts, start each server at its former address."
-    ))
+    let step = Step::new(Action::RestoreAddresses, "If this lasts, start each server at its former address");
+    Some(Finding::new(format!("A server of the group '{other}' is at {address}")).about([address]).step(step))
 }
 
 /// Advice for a stock master that is kept although nothing shows whose data it loaded, if other groups have stock

@@ -8,6 +8,7 @@ use super::persist_role::persist_role;
 use crate::base::model::Address;
 use crate::base::model::event::EventKind;
 use crate::base::model::event_pairs::id::COMMAND_TAG;
+use crate::base::model::remedy::Finding;
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
@@ -84,14 +85,15 @@ pub(crate) fn servers_refusing<'a>(group: &'a Group, right: &'a str) -> impl Ite
     refusals.map(|(address, _)| address)
 }
 
-/// One sentence for each committed refusal. `essential` selects the refusals that prevent supervision or
+/// A finding for each committed refusal. `essential` selects the refusals that prevent supervision or
 /// failover if true, and the others if false.
-pub(crate) fn sentences(group: &Group, essential: bool) -> impl Iterator<Item = String> {
+pub(crate) fn findings(group: &Group, essential: bool) -> impl Iterator<Item = Finding> {
     group.refusing.iter().filter_map(move |(address, text)| {
         // A refused login is reported separately, as a `Situation`.
         let right = reasons::right_of(text).filter(|right| *right != LOGIN)?;
         (reasons::is_essential(right) == essential)
-            .then(|| format!("At {address}: {}.", text.trim_start_matches(COMMAND_TAG)))
+            .then(|| Finding::new(format!("At {address}: {}", text.trim_start_matches(COMMAND_TAG))))
+            .map(|finding| finding.about(essential.then_some(address)))
     })
 }
 

@@ -40,7 +40,10 @@ impl World {
         let Some(mut delivery) = self.webhooks.senders.remove(&id) else { return };
         for action in actions {
             let input = match action {
-                Emit { event, .. } => Input::Event(event.clone()),
+                Emit { event, .. } => match self.sentinels.get(&id) {
+                    Some(sentinel) => Input::Event(sentinel.event_for_webhooks(event.clone())),
+                    None => Input::Event(event.clone()),
+                },
                 Webhook { name, office: Some(office) } => {
                     Input::Own { webhook: name.clone(), office: office.clone() }
                 }

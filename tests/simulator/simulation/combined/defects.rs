@@ -5,6 +5,7 @@ use crate::simulation::schedule::{Plan, read};
 use crate::simulation::world::node_address;
 use crate::simulation::{report, run};
 use vedette::base::model::problems::{Problem, Severity};
+use vedette::base::model::remedy::Step;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
@@ -32,19 +33,22 @@ impl Defect {
         for problem in problems {
             match self {
                 Defect::NothingCritical => problem.severity = Severity::Warning,
-                Defect::NoCommands => problem.commands.clear(),
+                Defect::NoCommands => problem.steps.iter_mut().for_each(|step| step.commands.clear()),
                 Defect::MisspelledCommands => {
-                    problem.commands.iter_mut().for_each(|line| line.push_str(" --now"))
+                    let commands = problem.steps.iter_mut().flat_map(|step| &mut step.commands);
+                    commands.for_each(|arguments| arguments.push("--now".to_owned()))
                 }
-                Defect::NoServersNamed => problem.servers.clear(),
+                Defect::NoServersNamed => {
+                    problem.servers.clear();
+                    problem.steps.iter_mut().for_each(|step| step.servers.clear());
+                }
                 Defect::HarmfulCommand => {
-                    let promote = |server| format!("vedette failover mymaster --force --to {server}");
-                    problem.commands = problem
-                        .servers
-                        .drain(..)
-                        .filter(|server| *server == node_address(2))
-                        .map(promote)
-                        .collect();
+                    let third = node_address(2);
+                    let mut promote = Step::default();
+                    let line = format!("failover mymaster --force --to {third}");
+                    promote.commands = vec![line.split(' ').map(str::to_owned).collect()];
+                    problem.steps = Vec::from_iter(problem.servers.contains(&third).then_some(promote));
+                    problem.servers.clear();
                 }
                 _ => {}
             }

@@ -7,8 +7,8 @@ use crate::simulation::combined::{Count, Exemption, Repair};
 use crate::simulation::world::World;
 use vedette::base::model::Address;
 
-fn arguments(line: &str) -> Vec<&str> {
-    line.split(' ').skip(1).collect()
+fn words(arguments: &[String]) -> Vec<&str> {
+    arguments.iter().map(String::as_str).collect()
 }
 
 fn printed_group(name: &str) -> usize {
@@ -24,11 +24,10 @@ impl World {
         self.cluster().plan.nodes_of(group).all(|node| self.is_destroyed(self.node_host(node)))
     }
 
-    /// False for a command that changes nothing, and for one that is meant for lost hosts while they can return.
-    pub(super) fn is_applicable(&mut self, line: &str) -> bool {
-        match arguments(line)[..] {
-            ["explain" | "incidents" | "incident" | "status", ..] | ["cluster", "status", ..] => false,
-            ["recover", _] => {
+    /// False for a command that is meant for lost hosts while they can return.
+    pub(super) fn is_applicable(&mut self, arguments: &[String]) -> bool {
+        match words(arguments)[..] {
+            ["recover", ..] => {
                 let voters = self.newest_ledger().into_iter().flat_map(|ledger| ledger.membership.voters());
                 let (lost, left): (Vec<_>, Vec<_>) =
                     voters.partition(|id| self.is_destroyed(*id as usize - 1));
@@ -53,9 +52,9 @@ impl World {
         }
     }
 
-    pub(super) fn run_command_line(&mut self, via: usize, line: &str) {
-        let (command, request) = match arguments(line)[..] {
-            ["recover", _] => return self.recover_fleet(via),
+    pub(super) fn run_command(&mut self, via: usize, arguments: &[String]) {
+        let (command, request) = match words(arguments)[..] {
+            ["recover", ..] => return self.recover_fleet(via),
             ["group", "remove", name] => return self.replace_group(via, name, None),
             ["failover", name, ref options @ ..] => {
                 if options.contains(&"--force") {
@@ -91,7 +90,7 @@ impl World {
             ["peer", "remove", id] => ("peer remove", format!("PEER REMOVE {id}")),
             ["resume", name] => ("resume", format!("RESUME {name}")),
             ["acknowledge", name] => ("acknowledge", format!("ACKNOWLEDGE {}", name.replace("--fleet", "*"))),
-            _ => return self.checkers.fail(format!("unexpected: the simulator cannot run `{line}`")),
+            _ => return self.checkers.fail(format!("unexpected: the simulator cannot run {arguments:?}")),
         };
         self.checker().counts.increase(Count::Ran(command), 1);
         self.send_request(via, request.trim_end());

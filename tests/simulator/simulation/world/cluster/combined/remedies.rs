@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use vedette::base::model::Address;
 use vedette::base::model::info::Info;
 use vedette::base::model::problems::{Problem, Severity};
+use vedette::base::model::remedy::{self, Action, command_line};
 
 /// The operator gives a new problem this long to end by itself, and a step this long to work.
 const WAIT_US: u64 = 4 * SECOND;
@@ -24,20 +25,24 @@ const ATTEMPTS_MAX: u32 = 3;
 /// `vedette replica forget` repeats its request for this long.
 const FORGET_TIMEOUT_US: u64 = 90 * SECOND;
 
-/// Each repair, and the words of which a remedy must contain one to ask for it.
-const REPAIRS: [(Repair, &[&str]); 6] = [
-    (Repair::Network, &["network"]),
-    (Repair::Start, &["start "]),
-    (Repair::Wipe, &["to discard the data"]),
-    (Repair::Disk, &["disk"]),
-    (Repair::Memory, &["maxmemory"]),
-    (Repair::Replace, &["add a replica", "add a new replica", "empty directory"]),
-];
+/// The repair of a host that an action asks for.
+fn repair_for(action: Action) -> Option<Repair> {
+    Some(match action {
+        Action::RepairNetwork => Repair::Network,
+        Action::Start => Repair::Start,
+        Action::Wipe => Repair::Wipe,
+        Action::RepairDisk => Repair::Disk,
+        Action::RaiseMemory => Repair::Memory,
+        Action::Replace => Repair::Replace,
+        _ => return None,
+    })
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Repairs(Vec<(Host, Repair)>),
-    Command(String),
+    /// The arguments of `vedette`.
+    Command(Vec<String>),
     /// Removes the group, and adds it with this running master.
     AddAgain(String, Address),
     /// A server that the sentinels have not found at its new address starts at the one that the remedy names.
@@ -55,9 +60,7 @@ enum Step {
 impl Step {
     fn attempts_max(&self) -> u32 {
         match self {
-            Step::Command(line) if line.starts_with("vedette replica forget") => {
-                (FORGET_TIMEOUT_US / WAIT_US) as u32
-            }
+            Step::Command(arguments) if arguments[0] == "replica" => (FORGET_TIMEOUT_US / WAIT_US) as u32,
             _ => ATTEMPTS_MAX,
         }
     }
@@ -69,14 +72,6 @@ struct Progress {
     waiting_since_us: BTreeMap<Option<String>, u64>,
     attempts: BTreeMap<Step, u32>,
     last_step_us: u64,
-}
-
-/// These two remedies depend on the operator's judgement of the server, so they are only in the text.
-fn master_to_add(problem: &Problem) -> Option<Address> {
-    if problem.remedy.contains("add the group again") {
-        return problem.servers.first().cloned();
-    }
-    problem.remedy.split_once("then vedette group add ")?.1.split(' ').nth(1)?.parse().ok()
 }
 
 impl World {
@@ -162,11 +157,17 @@ impl World {
     /// What the remedy offers, in the operator's order of preference.
     fn steps_for(&mut self, problem: &Problem) -> Vec<Step> {
         let mut steps = Vec::new();
-        for line in &problem.commands {
-            if let Err(error) = vedette::cli::check_command_line(line) {
-                self.checkers.fail(format!("I42: {} prints `{line}`: {error}", problem.key));
-            } else if self.is_applicable(line) {
-                steps.push(Step::Command(line.clone()));
+        let offers = |action: Action| problem.steps.iter().any(|step| step.action == action);
+        for step in &problem.steps {
+            for arguments in &step.commands {
+                let line = command_line(arguments);
+                if let Err(error) = vedette::cli::check_command_line(&line) {
+                    self.checkers.fail(format!("I42: {} prints `{line}`: {error}", problem.key));
+                } else if !matches!(step.action, Action::Inspect | Action::AddAgain)
+                    && self.is_applicable(arguments)
+                {
+                    steps.push(Step::Command(arguments.clone()));
+                }
             }
         }
         let repairs = self.repairs_for(problem);
@@ -174,7 +175,7 @@ impl World {
             let prefers_repairs = self.combined().plan.operator == Some(Preference::Repairs);
             steps.insert(if prefers_repairs { 0 } else { steps.len() }, Step::Repairs(repairs));
         }
-        if problem.severity == Severity::Critical && problem.remedy.contains("Start ") {
+        if problem.severity == Severity::Critical && offers(Action::Start) {
             for address in problem.servers.iter().filter(|address| self.node_at(address).is_none()) {
                 let is_unknown = |node: &usize| {
                     !self.is_destroyed(self.node_host(*node))
@@ -194,24 +195,29 @@ impl World {
                 );
             }
         }
-        if problem.remedy.contains("If no server is a master") {
+        if offers(Action::Promote) {
             let group = problem.group.as_deref().and_then(group_named);
             steps
                 .extend(group.and_then(|group| self.newest_replica_without_master(group)).map(Step::Promote));
         }
-        if problem.remedy.contains("have swapped addresses") && self.swapped_pair().is_some() {
+        if offers(Action::RestoreAddresses) && self.swapped_pair().is_some() {
             steps.insert(0, Step::UndoSwaps);
         }
-        if problem.remedy.contains("start new ones with empty directories") && self.is_every_log_lost() {
+        if offers(Action::Reinstall) && self.is_every_log_lost() {
             steps.push(Step::Reinstall);
         }
-        if problem.remedy.contains("Stop and disable") {
-            let named = problem.evidence.split(' ').filter_map(|word| self.node_at(&word.parse().ok()?));
-            steps.extend(named.map(Step::Disable));
+        for step in &problem.steps {
+            let running = step.servers.iter().filter_map(|address| Some((address, self.node_at(address)?)));
+            for (address, node) in running.filter(|(_, node)| self.nodes[*node].node.alive) {
+                match (step.action, &problem.group) {
+                    (Action::Stop, _) => steps.push(Step::Disable(node)),
+                    (Action::AddAgain, Some(name)) => {
+                        steps.push(Step::AddAgain(name.clone(), address.clone()))
+                    }
+                    _ => {}
+                }
+            }
         }
-        let master = master_to_add(problem)
-            .filter(|master| self.node_at(master).is_some_and(|node| self.nodes[node].node.alive));
-        steps.extend(problem.group.clone().zip(master).map(|(name, master)| Step::AddAgain(name, master)));
         steps
     }
 
@@ -238,41 +244,39 @@ impl World {
     }
 
     fn repairs_for(&mut self, problem: &Problem) -> Vec<(Host, Repair)> {
-        let remedy = problem.remedy.to_lowercase();
-        let asked = REPAIRS.iter().filter(|(_, words)| words.iter().any(|word| remedy.contains(word)));
         let mut repairs = Vec::new();
-        for &(repair, _) in asked {
+        for step in &problem.steps {
+            let Some(repair) = repair_for(step.action) else { continue };
             for host in 0..self.node_host(self.plan.nodes) {
-                if self.names_host(problem, host, repair) && self.needs_repair(host, repair) {
+                if self.names_host(problem, step, host) && self.needs_repair(host, repair) {
                     repairs.push((host, repair));
                 }
             }
         }
+        repairs.sort();
+        repairs.dedup();
         repairs
     }
 
-    fn names_host(&self, problem: &Problem, host: Host, repair: Repair) -> bool {
+    fn names_host(&self, problem: &Problem, step: &remedy::Step, host: Host) -> bool {
+        let servers = if step.servers.is_empty() { &problem.servers } else { &step.servers };
         let Some(node) = host.checked_sub(self.sentinels.len()) else {
-            return problem.kind == NO_MAJORITY || problem.servers.contains(&self.joining.address(host));
+            return problem.kind == NO_MAJORITY || servers.contains(&self.joining.address(host));
         };
         let is_in_group = problem.group.as_deref().and_then(group_named) == Some(self.group_of(node));
-        let is_implied = match repair {
+        let is_implied = match step.action {
             // A new server has no name yet.
-            Repair::Replace => true,
+            Action::Replace => true,
             // The link of a named replica has two ends.
-            Repair::Network => {
-                (!problem.servers.is_empty() || problem.remedy.contains("and the master"))
-                    && self.is_committed_master(node)
-            }
-            _ => problem.remedy.contains("every server"),
+            Action::RepairNetwork => !servers.is_empty() && self.is_committed_master(node),
+            _ => false,
         };
-        (is_in_group && is_implied)
-            || problem.servers.iter().any(|address| self.last_node_at(address) == Some(node))
+        (is_in_group && is_implied) || servers.iter().any(|address| self.last_node_at(address) == Some(node))
     }
 
     fn take_step(&mut self, via: usize, step: &Step) {
         let description = match step {
-            Step::Command(line) => line.clone(),
+            Step::Command(arguments) => command_line(arguments),
             Step::AddAgain(name, master) => format!("add {name} again at {master}"),
             Step::MoveBack(node, address) => format!("start n{} at {address}", node + 1),
             Step::Reinstall => "start all sentinels with empty directories".to_owned(),
@@ -289,7 +293,7 @@ impl World {
         let Combined { health, checker, .. } = self.combined_mut();
         health.record_remedy(&description, now_us, &mut checker.counts);
         match step {
-            Step::Command(line) => self.run_command_line(via, line),
+            Step::Command(arguments) => self.run_command(via, arguments),
             Step::AddAgain(name, master) => self.replace_group(via, name, Some(master.clone())),
             Step::MoveBack(node, address) => {
                 self.checker().counts.increase(Count::MovedBack, 1);

@@ -1,0 +1,155 @@
+//! Describes one failover or switchover in one line: its cause, result, duration and data loss. The command line and
+//! the webhooks use the same line.
+
+use super::Address;
+use super::incident::{Incident, Outcome, SLOW_CAUSE, StepKind, format_byte_count};
+
+const FORCED_CAUSE: &str = "forced";
+
+/// How a summary names a server.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Naming {
+    HostAndPort,
+    /// For a fleet whose servers all run on one host.
+    Port,
+}
+
+impl Naming {
+    pub(crate) fn of(self, address: &Address) -> String {
+        match self {
+            Naming::HostAndPort => address.to_string(),
+            Naming::Port => address.port.to_string(),
+        }
+    }
+}
+
+/// What a summary needs besides the incident record.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SummaryContext<'a> {
+    pub naming: Naming,
+    /// The group's mode is `safe`.
+    pub is_safe: bool,
+    /// The risk of loss at a kept master, which a record from before log version 8 lacks.
+    pub reported_risk: Option<&'a str>,
+}
+
+/// `6380 died; 6379 took over after 0.4 s; no confirmed write lost`. `None` while the outcome is open.
+pub(crate) fn summarize(incident: &Incident, context: SummaryContext<'_>) -> Option<String> {
+    let SummaryContext { naming, is_safe, reported_risk } = context;
+    let old = naming.of(&incident.old_master);
+    let took = |preposition: &str| {
+        incident.outage_ms.map_or(String::new(), |ms| format!(" {preposition} {}", duration(ms)))
+    };
+    Some(match incident.outcome {
+        Outcome::Open => return None,
+        Outcome::Aborted => {
+            let reason = incident.reason.as_deref().unwrap_or("no reason was recorded");
+            match master_failure(incident) {
+                Some(failure) => format!("{old} {failure}, but the failover was aborted: {reason}"),
+                None => format!("the switchover was aborted: {reason}; {old} is still the master"),
+            }
+        }
+        Outcome::Kept => {
+            let failure = master_failure(incident).map_or(String::new(), |failure| format!(" {failure} and"));
+            format!(
+                "{old}{failure} was confirmed as master{}; {}",
+                took("after"),
+                loss_if_kept(incident, reported_risk)
+            )
+        }
+        Outcome::Published | Outcome::Ended | Outcome::EndedLate => {
+            let new = naming.of(incident.successor.as_ref()?);
+            let result = match master_failure(incident) {
+                Some(failure) => format!("{old} {failure}; {new} took over{}", took("after")),
+                None if incident.cause == SLOW_CAUSE => {
+                    format!("{old} was slow; switched over to {new}{}", took("in"))
+                }
+                None => format!("switched over from {old} to {new}{}", took("in")),
+            };
+            let late = match incident.outcome {
+                Outcome::EndedLate => "; some replicas were not reconfigured in time",
+                _ => "",
+            };
+            format!("{result}; {}{late}", loss_if_promoted(incident, is_safe))
+        }
+    })
+}
+
+/// The Unix time at which the new master was published, the old one was kept, or the attempt was aborted.
+pub(crate) fn settled_at_ms(incident: &Incident) -> Option<u64> {
+    let mut kinds = [StepKind::Published, StepKind::Kept, StepKind::Aborted].into_iter();
+    kinds.find_map(|kind| incident.step(kind)).map(|step| step.at_ms)
+}
+
+/// Whether a healthy master gave up its role on request, without force.
+pub(crate) fn is_planned_switchover(incident: &Incident) -> bool {
+    master_failure(incident).is_none() && ![SLOW_CAUSE, FORCED_CAUSE].contains(&incident.cause.as_str())
+}
+
+/// Describes how the old master failed. Returns `None` if it was still serving when an operator requested the
+/// switchover.
+fn master_failure(incident: &Incident) -> Option<&'static str> {
+    let evidence = incident.evidence.as_ref();
+    let was_lost = incident.was_lost() || evidence.is_some_and(|evidence| evidence.was_lost);
+    if !was_lost || incident.cause == SLOW_CAUSE {
+        return None;
+    }
+    Some(match incident.cause.as_str() {
+        "crashed" => "died",
+        "silent" if evidence.is_some_and(|evidence| evidence.complaint.is_some()) => "replied with errors",
+        "silent" => "stopped responding",
+        "restarted" => "restarted",
+        "wrong-role" => "lost the master role",
+        _ => "was not serving",
+    })
+}
+
+/// A write is *confirmed* if `WAIT` counted at least the sync quorum, and *acknowledged* if the master
+/// replied to it.
+fn loss_if_promoted(incident: &Incident, is_safe: bool) -> String {
+    let loss = &incident.receipt;
+    if let Some(risk) = &loss.risk {
+        return format!("confirmed writes may be lost: {risk}");
+    }
+    let missing_bytes = loss.divergent_bytes.max(loss.bytes_at_least);
+    // A stock master is paused until the successor has caught up, and the record then has no frozen server.
+    let was_paused = incident.planned && incident.cause != FORCED_CAUSE && incident.copies.is_empty();
+    let was_handed_over = match loss.master_stopped {
+        true => missing_bytes == Some(0),
+        false => was_paused && missing_bytes.is_none_or(|bytes| bytes == 0),
+    };
+    // The offset of a restarted master is also read after it is stopped, but it does not show which writes
+    // the restart lost.
+    if master_failure(incident).is_none() && was_handed_over {
+        return "no acknowledged write lost".to_owned();
+    }
+    // If no replica was frozen, the role was changed externally and the promotion rule was not applied.
+    let rule_was_met = loss.waits_kept == Some(true) && !incident.copies.is_empty();
+    let is_guaranteed = is_safe && rule_was_met && incident.cause != FORCED_CAUSE;
+    // Bytes that did not reach the new master were then never acknowledged, or came from a client that opted out.
+    if is_guaranteed && loss.synchronous {
+        return "no synchronously acknowledged write lost".to_owned();
+    }
+    let claim = if is_guaranteed { "no confirmed write lost" } else { "no known loss of confirmed writes" };
+    match missing_bytes {
+        Some(bytes @ 1..) => {
+            format!("{claim}, but at least {} did not reach the new master", format_byte_count(bytes))
+        }
+        _ => claim.to_owned(),
+    }
+}
+
+fn loss_if_kept(incident: &Incident, reported_risk: Option<&str>) -> String {
+    match incident.receipt.risk.as_deref().or(reported_risk) {
+        Some(reason) => format!("confirmed writes may be lost: {reason}"),
+        None => {
+            let verdict = &incident.receipt.verdict;
+            format!("data loss: {}", verdict.split_once(':').map_or(verdict.as_str(), |(amount, _)| amount))
+        }
+    }
+}
+
+/// `58 ms`, `0.4 s`.
+fn duration(ms: u64) -> String {
+    if ms < 100 { format!("{ms} ms") } else { format!("{:.1} s", ms as f64 / 1000.0) }
+}

@@ -1,0 +1,89 @@
+//! The findings behind a group's summary and its problems: the situation, and the facts that hold beside it.
+
+use crate::base::model::Address;
+use crate::base::model::remedy::{Action, Diagnosis, Finding, Step};
+use crate::base::stdx::time::Instant;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::ledger::policy::Guard;
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::{misplaced, naming};
+use crate::sentinel::monitor::situation::Situation;
+use crate::sentinel::replicas::refusals;
+
+pub(super) fn of_group(group: &Group, registry: &Registry, situation: &Situation, now: Instant) -> Diagnosis {
+    let away = if let Situation::ReplicaAway(away) = situation { away.as_slice() } else { &[] };
+    let replicas = away.iter().map(|(address, problem)| {
+        let mut finding = problem.finding(&group.name, address);
+        finding.evidence.extend(apply_error(registry, address).map(|error| format!(": {error}")));
+        (address.clone(), finding)
+    });
+    let has_keys = |address: &Address| {
+        let server = registry.get(address).filter(|server| server.ownership.foreign().is_none());
+        let info = server.filter(|server| !sdown::down(server, group, now)).and_then(Instance::latest_info);
+        info.is_some_and(|info| info.keys > 0 || info.loading) && !group.foreign.contains(address)
+    };
+    Diagnosis {
+        situation: match situation {
+            Situation::FailingOver(_) if group.slow_switchover().is_some() => {
+                Finding::new("A switchover is replacing the slow master")
+            }
+            _ => situation.finding(&group.name, &group.master),
+        },
+        notes: server_notes(group, registry, situation).into_iter().chain(policy_notes(group)).collect(),
+        replicas: replicas.collect(),
+        master_is_replica: matches!(situation, Situation::MasterIsReplica(_)),
+        has_copy: group.replicas.iter().any(has_keys),
+    }
+}
+
+fn apply_error<'a>(registry: &'a Registry, address: &Address) -> Option<&'a str> {
+    registry.get(address)?.current()?.apply_error()
+}
+
+fn server_notes(group: &Group, registry: &Registry, situation: &Situation) -> Vec<Finding> {
+    let Group { name, master, .. } = group;
+    let mut notes = Vec::new();
+    let withheld =
+        naming::withheld(group, registry).filter(|_| !matches!(situation, Situation::MasterForeign(_)));
+    notes.extend(withheld.map(|why| Finding::new(format!("Clients are not sent to {master}: {why}"))));
+    notes.extend(group.instances().filter_map(|address| misplaced::describe(group, registry, address)));
+    if registry.get(master).is_some_and(|master| master.ownership.foreign().is_some())
+        && group.shard_of().is_none()
+        && misplaced::describe(group, registry, master).is_none()
+    {
+        let add_again = Step::new(Action::AddAgain, "If it is the right server, run")
+            .command(&["group", "remove", name])
+            .then(", then")
+            .command(&["group", "add", name, &master.to_string()])
+            .on([master])
+            .losing("the data of the replicas that then sync from it");
+        notes.push(Finding::new(format!("The server at {master} is new to the group")).step(add_again));
+    }
+    for address in &group.replicas {
+        notes.extend(apply_error(registry, address).map(|error| {
+            Finding::new(format!("{address} does not acknowledge writes: {error}")).about([address])
+        }));
+    }
+    notes.extend(group.retired.running().map(|(address, state)| state.finding(name, address)));
+    let info = registry.get(master).and_then(Instance::current);
+    if !group.failing_over() && info.is_some_and(|info| info.is_frozen() && info.run_id != group.run_id) {
+        let text = format!("{master} has restarted and is read-only until a failover compares the copies");
+        notes.push(Finding::new(text).about([master]));
+    }
+    notes.extend(refusals::findings(group, true).chain(refusals::findings(group, false)));
+    notes
+}
+
+fn policy_notes(group: &Group) -> impl Iterator<Item = Finding> {
+    let quorum = group.sync_set().quorum;
+    let needs_wait =
+        quorum > 1 && group.settings.policy.sync_quorum.is_none() && group.durability_in_force().is_async();
+    let wait = needs_wait.then(|| {
+        format!("The sync quorum is {quorum}: a write needs WAIT {quorum} to be sure to survive a failover")
+    });
+    let is_reported = group.policy.held.as_ref().is_some_and(|held| held.guard == Guard::Pause);
+    let pause = group.policy.pause.as_ref().filter(|_| !is_reported);
+    let pause = pause.map(|pause| format!("In maintenance{}: no automatic failover", pause.describe()));
+    wait.into_iter().chain(pause).map(Finding::new)
+}
