@@ -203,8 +203,8 @@ masters:
     # With fewer replicas in sync than the sync quorum, a synchronous group acknowledges no writes
     # (refuse), or acknowledges them with the replicas that are left (continue).
     when-degraded: refuse
-    # Automatic failovers allowed per window (in milliseconds). Beyond that, the group gets one per
-    # window until `vedette acknowledge NAME`. 0 disables the limit.
+    # Automatic failovers allowed per window (in milliseconds). Beyond that, a silent master gets 30 s
+    # more to return, until `vedette acknowledge NAME`. 0 disables the limit.
     failovers-max: 3
     failovers-window: 1800000
     # Refuse an automatic promotion whose estimated loss is larger. Default: no limit.
@@ -221,6 +221,9 @@ masters:
     prefer-handover: yes
     # Replace a master that is slowed by packet loss, a starved CPU or a slow disk. With no, it is only reported.
     #switchover-when-slow: yes
+    # Replicas that are not part of the group, such as copy tools, as HOST or HOST:PORT. No failover waits
+    # for them, so a write that WAIT confirmed only on them can be lost.
+    #ignore-replicas: ["10.0.0.8", "10.0.0.9:6379"]
     # Milliseconds that a restarted master may answer LOADING, if longer than down-after.
     # It does not cover refused connections.
     master-reboot-down-after-period: 0

@@ -138,3 +138,18 @@ fn sentinel_flag_works_before_and_after_subcommand() {
         assert_eq!(to.resolve().unwrap().current().to_string(), "10.0.0.1:1", "{args}");
     }
 }
+
+/// An argument with the id of a global flag replaces that flag, and clap then panics when it reads the value.
+#[test]
+fn no_argument_hides_a_global_flag() {
+    let all = commands();
+    let is_global_above = |path: &str, arg: &Arg| {
+        let parent = all.iter().find(|(other, _)| path.rsplit_once(' ').is_some_and(|(of, _)| of == other));
+        parent.is_some_and(|(_, parent)| {
+            parent.get_arguments().any(|other| other.is_global_set() && other.get_id() == arg.get_id())
+        })
+    };
+    assert_no_argument("a positional needs an id of its own", |path, arg| {
+        arg.is_positional() && is_global_above(path, arg)
+    });
+}

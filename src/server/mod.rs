@@ -170,6 +170,8 @@ pub enum Action {
     Free(Vec<Garbage>),
     /// MEMORY PURGE: make the allocator return unused pages to the operating system.
     PurgeMemory,
+    /// Records beside the AOF that this process writes it. The next one passes that to `Server::log_written_by`.
+    RecordLogWriter(crate::base::model::RunId),
     /// Replicate from the master returned by `Server::link_terms`. Closes any earlier link.
     Follow {
         generation: u64,

@@ -17,6 +17,7 @@ pub mod environment;
 pub mod error;
 pub mod hooks;
 pub mod http_users;
+pub(crate) mod ignored_replicas;
 mod includes;
 pub(crate) mod limits;
 mod observe;

@@ -20,7 +20,7 @@ use super::{ConfigError, Origins};
 use crate::base::model::installation::InstallationName;
 use crate::base::model::{Address, Durability, NodeId, WhenDegraded};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -285,6 +285,9 @@ pub struct MasterConfig {
     pub forget_replicas_after: u64,
     #[serde(default = "defaults::yes", with = "yes_no", skip_serializing_if = "defaults::is_yes")]
     pub switchover_when_slow: bool,
+    /// `HOST` or `HOST:PORT` of replicas that are not part of the group, such as copy tools.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub ignore_replicas: BTreeSet<String>,
     /// This and the next key include what the group inherits from its cluster.
     #[serde(default, skip_serializing_if = "Durability::is_async")]
     pub durability: Durability,

@@ -4,7 +4,7 @@
 use super::ConfigError;
 use super::bind::Bind;
 use super::sentinel::{MasterConfig, SentinelConfig};
-use super::{limits, webhook};
+use super::{ignored_replicas, limits, webhook};
 use crate::base::model::installation;
 use crate::base::model::upgrade::FIRST_LEVEL;
 use crate::base::stdx::glob;
@@ -359,6 +359,9 @@ fn check_master(key: &str, master: &MasterConfig, voters: usize, errors: &mut Ve
     }
     for (field, message) in master.policy().complaints() {
         refuse(field, message);
+    }
+    if let Err(message) = ignored_replicas::check(&master.ignore_replicas) {
+        refuse(ignored_replicas::IGNORE_REPLICAS, message);
     }
     if master.auth_user.is_some() && master.auth_pass_file.is_none() {
         refuse(

@@ -104,7 +104,7 @@ catalogue! {
     FixReplicaConfig   "+fix-slave-config"              Notice  "a replica of the wrong master is being reconfigured";
     RoleChange         "+role-change"                   Verbose "an instance reports the role it should have";
     RoleMismatch       "-role-change"                   Verbose "an instance reports a role it should not have";
-    ForeignData        "+foreign-data"                  Warning "a server with unrelated data answers at an address of the group: it is left unchanged";
+    ForeignData        "+foreign-data"                  Warning "a server with unrelated data answers at an address of the group: its data is left unchanged";
     ForeignDataEnd     "-foreign-data"                  Notice  "the server with unrelated data is no longer at that address";
     OtherSentinels     "+other-sentinels"               Warning "sentinels outside this fleet also monitor the master and could run a conflicting failover";
     OtherSentinelsEnd  "-other-sentinels"               Notice  "no other sentinels watch the master any more";

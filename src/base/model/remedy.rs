@@ -57,9 +57,12 @@ pub struct Step {
     /// Empty if the step concerns the servers of its problem.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub servers: Vec<Address>,
-    /// The arguments of each `vedette` command. A command that needs a value from the operator is only in the text.
+    /// The arguments of each `vedette` command that is complete.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub commands: Vec<Vec<String>>,
+    /// The arguments of each command in which the operator must replace a placeholder, such as `HOST:PORT`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub templates: Vec<Vec<String>>,
     /// The data that the step can destroy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub loses: Option<String>,
@@ -76,6 +79,13 @@ impl Step {
         self.text.push_str(&format!(" `{}`", command_line(&arguments)));
         self.commands.push(arguments);
         self
+    }
+
+    /// Like [`Self::command`], for one with a placeholder.
+    pub(crate) fn template(self, arguments: &[&str]) -> Step {
+        let mut step = self.command(arguments);
+        step.templates.extend(step.commands.pop());
+        step
     }
 
     /// Continues the sentence.
@@ -170,6 +180,8 @@ pub struct Diagnosis {
     pub(crate) notes: Vec<Finding>,
     /// The replicas that cannot back up the master.
     pub(crate) replicas: BTreeMap<Address, Finding>,
+    /// The step that ignores the replicas that follow the master although the sentinels cannot reach them.
+    pub(crate) ignore_step: Option<Step>,
     /// The master answers as a replica. It counts as down, but the advice for lost servers does not apply.
     pub(crate) master_is_replica: bool,
     /// A server that answers has keys of the group.

@@ -189,6 +189,9 @@ pub struct GroupStatus {
     pub summary: String,
     /// Replicas that count for WAIT and promotion.
     pub sync_set: Vec<Address>,
+    /// In `sync-disk`: after a power cut, the group need not wait for every server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sync_set_on_disk: bool,
     /// Number of replicas that must acknowledge a write for it to survive a failover.
     pub sync_quorum: usize,
     pub failover: Option<FailoverStatus>,

@@ -137,14 +137,13 @@ pub(in crate::cli) fn check_quorum(assignments: &[Assignment], voters: usize) ->
     }
 }
 
-/// Refuses a change of the zones after which no server is in the preferred one, as the file does. `current` has the
-/// settings of an existing group.
+/// Refuses a preferred zone without a server, as the file does. `current` has the settings of an existing group.
 pub(in crate::cli) fn check_zones(
     assignments: &[Assignment],
     current: Option<&Values>,
 ) -> Result<(), Failure> {
     let assigned = |key: &str| assignments.iter().rfind(|(other, _)| other == key).map(|(_, value)| value);
-    if assigned("zones").or(assigned("prefer-zone")).is_none() {
+    if assigned("prefer-zone").is_none() {
         return Ok(());
     }
     let value = |key: &str| assigned(key).or(current.and_then(|values| values.get(key))).cloned();
@@ -235,7 +234,7 @@ mod tests {
         assert!(check(&[pair("prefer-zone", "west")]).is_ok());
         assert!(check(&[pair("prefer-zone", "north"), pair("zones", "a:1=north")]).is_ok());
         assert!(check(&[pair("prefer-zone", ""), pair("zones", "")]).is_ok());
-        assert!(check(&[pair("zones", "b:1=west")]).is_err());
+        assert!(check(&[pair("zones", "b:1=west")]).is_ok());
         assert!(check(&[pair("prefer-zone", "north")]).unwrap_err().message.contains("(zones: east, west)"));
     }
 }

@@ -47,7 +47,8 @@ enum Action {
         /// The group or cluster [default: the only one]
         name: Option<String>,
         /// A setting such as quorum or maxmemory [default: all, each after its key]
-        key: Option<String>,
+        #[arg(value_name = "KEY")]
+        setting: Option<String>,
     },
     /// Change replicated settings of a group, a cluster or the fleet
     ///
@@ -109,7 +110,7 @@ pub(in crate::cli) fn run(ConfigOptions { action, json, to }: &ConfigOptions) ->
     match action {
         Action::Show { name, file } => show::show(session, name.as_deref(), file.as_deref(), *json),
         Action::Diff { file } => show::diff(session, file.as_deref(), *json),
-        Action::Get { name, key } => get::run(session, name.as_deref(), key.as_deref(), *json),
+        Action::Get { name, setting } => get::run(session, name.as_deref(), setting.as_deref(), *json),
         Action::Set { name, words, auth_pass_file, scope, yes } => {
             set::run(session, &joined(name, words), *scope, auth_pass_file.as_deref(), *yes, *json)
         }

@@ -156,7 +156,7 @@ fn next_steps(groups: &[GroupSummary], connect: &str) -> String {
          2. Check the groups:\n       vedette status {connect}\n     \
          A group whose master is lost together with in-sync replicas waits for you to accept the loss:\n       \
          vedette failover {group} --force {connect}\n  \
-         3. Start the replacements for the lost sentinels with their old configuration and\n     \
-         empty directories. They rejoin automatically.\n"
+         3. While this sentinel runs and can reach their addresses, start the replacements for the\n     \
+         lost sentinels with their old configuration and empty directories. They rejoin automatically.\n"
     )
 }

@@ -369,6 +369,7 @@ pub(crate) mod tests {
                 durability: Default::default(),
                 missing_conditions: Vec::new(),
                 diagnosis: None,
+                sync_set_on_disk: false,
                 abandoned: false,
                 restore: None,
                 differences: Default::default(),

@@ -5,8 +5,10 @@ use super::engine::Engine;
 use super::file_writer::FileWriter;
 use super::snapshot_writer::SnapshotJob;
 use super::state_writer;
+use crate::base::model::RunId;
 use crate::base::session::SessionId;
 use crate::data::store::garbage::Garbage;
+use crate::io::disk::aof::writer_file::WriterFile;
 use crate::io::disk::divergent;
 use crate::io::net::replica_link::ReplicaLink;
 use crate::io::process::clock;
@@ -29,6 +31,7 @@ pub(super) struct Workers {
     pub(super) snapshot: String,
     /// Name of the AOF directory in `dir`.
     pub(super) log_folder: String,
+    pub(super) log_writer_file: WriterFile,
     pub(super) link: ReplicaLink,
     pub(super) cluster_links: LinkWorker,
     pub(super) snapshot_jobs: Sender<SnapshotJob>,
@@ -74,6 +77,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
                     drop(unsent);
                 }
             }
+            Action::RecordLogWriter(run_id) => record_log_writer(workers, run_id, logger),
             Action::PurgeMemory => {
                 memory_meter::purge();
                 (workers.on_io_threads)(memory_meter::purge);
@@ -143,4 +147,18 @@ fn migrate(engine: &Arc<Engine>, transport: MigrateTransport, session: SessionId
         let failed = Some(format!("IOERR cannot start the MIGRATE thread: {error}"));
         engine.send_input(Input::Migrated { session, outcome: Outcome { failed, ..Outcome::default() } });
     }
+}
+
+/// No request waits for this, because a missing file only makes the sentinels more careful.
+fn record_log_writer(workers: &Workers, run_id: RunId, logger: &slog::Logger) {
+    let report = {
+        let logger = logger.clone();
+        move |error: std::io::Error| {
+            warn!(logger, "cannot write the AOF's writer file, so after a power cut the group may wait for all servers";
+                "error" => %error);
+        }
+    };
+    let (file, on_error) = (workers.log_writer_file.clone(), report.clone());
+    let write = move || file.write(&run_id).unwrap_or_else(on_error);
+    std::thread::Builder::new().name("aof-writer-file".into()).spawn(write).map_or_else(report, drop);
 }

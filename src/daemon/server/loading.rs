@@ -9,6 +9,7 @@ use crate::base::config::server::ServerConfig;
 use crate::base::stdx::time::Duration;
 use crate::data::rdb::{Position, RdbError, SkippedModules};
 use crate::io::disk::aof::Log;
+use crate::io::disk::aof::writer_file::WriterFile;
 use crate::io::disk::damaged;
 use crate::io::disk::position_file::PositionFile;
 use crate::io::process::clock;
@@ -64,7 +65,23 @@ impl Loading {
 impl Loader {
     fn load(self) -> Result<(), ServerError> {
         let engine = &self.engine;
+        let folder = aof_start::folder(&self.config);
+        let writer_file = WriterFile::of(&folder);
+        let distrust = || {
+            writer_file.remove().map_err(|error| {
+                let dir = self.config.dir.display();
+                ServerError(format!(
+                    "the AOF's writer file in {dir} cannot be removed ({error}); give this user access"
+                ))
+            })
+        };
+        if !self.config.aof.enabled || !folder.manifest_path().exists() {
+            distrust()?;
+        }
         let loaded = if self.config.aof.enabled { aof_start::open(&self) } else { self.load_snapshot() };
+        if loaded.is_err() {
+            distrust()?;
+        }
         let Opened { log, position } = loaded.or_else(|error| self.start_without_data(error))?;
         if let Err(reason) = self.check_shutdown_position(position.as_ref()) {
             warn!(engine.logger, "{reason}; remove the file, which holds no data");
@@ -77,8 +94,10 @@ impl Loader {
         .map_err(|error| ServerError(format!("cannot start the AOF writer thread: {error}")))?;
         // Cannot fail: the writer is set only here.
         let _ = engine.log.set(writer);
+        let previous_writer = writer_file.read();
         let mut server = engine.server.lock();
         let now = clock::now();
+        server.log_written_by(previous_writer);
         if let Some(log_bytes) = log_bytes {
             server.log_opened(log_bytes);
         }

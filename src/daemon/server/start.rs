@@ -11,6 +11,7 @@ use super::{aof_start, lazy_free, migration, snapshot_writer, state_writer};
 use crate::base::config::server::{ServerConfig, group_settings};
 use crate::base::model::cluster::ClusterMap;
 use crate::base::model::{GroupId, installation};
+use crate::io::disk::aof::writer_file::WriterFile;
 use crate::io::disk::map_file::{MapFile, MapFileError};
 use crate::io::disk::state_file::StateFile;
 use crate::io::net::io_threads::IoThreads;
@@ -201,6 +202,7 @@ pub(super) fn start_workers(
         dir: config.dir.clone(),
         snapshot: config.dbfilename.clone(),
         log_folder: config.aof.directory.clone(),
+        log_writer_file: WriterFile::of(&aof_start::folder(config)),
         link,
         cluster_links: LinkWorker::new(engine.clone(), credentials.clone()),
         snapshot_jobs: orders,

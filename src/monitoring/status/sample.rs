@@ -83,6 +83,7 @@ pub(crate) fn group(name: &str, subnet: &str) -> GroupStatus {
         durability: Default::default(),
         missing_conditions: Vec::new(),
         diagnosis: None,
+        sync_set_on_disk: false,
         abandoned: false,
         restore: None,
         differences: Default::default(),

@@ -9,7 +9,6 @@ use crate::base::model::condition::{
 };
 use crate::base::model::remedy::{Action, Step};
 use crate::base::model::{Address, Durability};
-use crate::base::stdx::text::shell_word;
 use crate::base::stdx::time::Instant;
 use crate::sentinel::failover::modified_master;
 use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, Ledger, quorum_for};
@@ -135,11 +134,13 @@ fn identical_data(facts: &Facts<'_>) -> Option<MissingCondition> {
         let arguments = ["verify", name, "--repair", "--replica", &replicas];
         (CHOSEN_DATA, repair("Then copy the master's data with").command(&arguments))
     } else if facts.group.differs(&facts.group.master) {
-        let text = format!(
-            "If a replica has the right data, run `vedette failover {} --to HOST:PORT`",
-            shell_word(name)
-        );
-        ("the master was promoted after a verification found its data different", configure(&text))
+        let step = configure("If a replica has the right data, run").template(&[
+            "failover",
+            name,
+            "--to",
+            "HOST:PORT",
+        ]);
+        ("the master was promoted after a verification found its data different", step)
     } else {
         (
             "the last verification found that master and replica hold different data",
@@ -368,13 +369,14 @@ fn reachable_replicas(facts: &Facts<'_>) -> Option<MissingCondition> {
     let servers = non_empty(acknowledgers::unreachable_quorum(facts.group).into_iter())
         .filter(|_| facts.group.settings.safe())?;
     let problem = "a replica that the sentinels cannot reach confirms writes, so a failover would be refused";
-    Some(facts.lacks(
-        "reachable-replicas",
-        "P6",
-        servers,
-        problem,
-        [Step::new(Action::RepairNetwork, "Let the sentinels reach it, or stop it")],
-    ))
+    let steps = [
+        Step::new(Action::RepairNetwork, "Let the sentinels reach it, or stop it"),
+        super::diagnosis::ignore_step(facts.group, &servers),
+    ];
+    Some(MissingCondition {
+        critical: true,
+        ..facts.lacks("reachable-replicas", "P6", servers, problem, steps)
+    })
 }
 
 fn min_replicas(facts: &Facts<'_>) -> Option<MissingCondition> {
@@ -413,7 +415,8 @@ fn config_rewrite(facts: &Facts<'_>) -> Option<MissingCondition> {
 /// For example the old replicas of a master that lost its directory while the sentinels were reinstalled.
 fn supervised_servers(facts: &Facts<'_>) -> Option<MissingCondition> {
     let master = facts.server(&facts.group.master)?.current()?.bundled.as_ref()?;
-    let servers = non_empty(master.refused_replicas.iter().filter(|server| !facts.group.knows(server)))?;
+    let is_unknown = |server: &&Address| !facts.group.knows(server) && !facts.group.ignores(server);
+    let servers = non_empty(master.refused_replicas.iter().filter(is_unknown))?;
     let problem = "a running server is not supervised: it has another group id, so the master refuses it with \
                    WRONGGROUP, and it may hold the group's earlier data";
     let steps = [
@@ -421,7 +424,8 @@ fn supervised_servers(facts: &Facts<'_>) -> Option<MissingCondition> {
             Action::Other,
             "Send it SAVE and keep its files, which `vedette restore` can load into the group",
         ),
-        Step::new(Action::Replace, "Then start it with an empty directory"),
+        Step::new(Action::Wipe, "Then start it with an empty directory")
+            .losing("the data that was not saved"),
     ];
     Some(MissingCondition {
         critical: true,

@@ -1,10 +1,11 @@
 //! The findings behind a group's summary and its problems: the situation, and the facts that hold beside it.
 
+use crate::base::config::ignored_replicas::{self, IGNORE_REPLICAS};
 use crate::base::model::Address;
 use crate::base::model::remedy::{Action, Diagnosis, Finding, Step};
 use crate::base::stdx::time::Instant;
-use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::policy::Guard;
+use crate::sentinel::ledger::{Group, ServerRecord};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::{misplaced, naming};
@@ -23,6 +24,7 @@ pub(super) fn of_group(group: &Group, registry: &Registry, situation: &Situation
         let info = server.filter(|server| !sdown::down(server, group, now)).and_then(Instance::latest_info);
         info.is_some_and(|info| info.keys > 0 || info.loading) && !group.foreign.contains(address)
     };
+    let followers = unreachable_followers(group, registry);
     Diagnosis {
         situation: match situation {
             Situation::FailingOver(_) if group.slow_switchover().is_some() => {
@@ -32,9 +34,38 @@ pub(super) fn of_group(group: &Group, registry: &Registry, situation: &Situation
         },
         notes: server_notes(group, registry, situation).into_iter().chain(policy_notes(group)).collect(),
         replicas: replicas.collect(),
+        ignore_step: (!followers.is_empty()).then(|| ignore_step(group, &followers)),
         master_is_replica: matches!(situation, Situation::MasterIsReplica(_)),
         has_copy: group.replicas.iter().any(has_keys),
     }
+}
+
+/// The replicas that still acknowledge the master's stream although the sentinels cannot reach them.
+fn unreachable_followers(group: &Group, registry: &Registry) -> Vec<Address> {
+    let master = registry.get(&group.master).and_then(Instance::current);
+    let follows = |address: &&Address| {
+        group.servers.get(*address).is_some_and(ServerRecord::confirms_while_absent)
+            && master.is_some_and(|master| master.is_acknowledged_by(listed_as(group, address)))
+    };
+    group.replicas.iter().filter(follows).cloned().collect()
+}
+
+fn listed_as<'a>(group: &'a Group, address: &'a Address) -> &'a Address {
+    group.servers.get(address).and_then(|record| record.listed_as.as_ref()).unwrap_or(address)
+}
+
+/// The command replaces the whole list, so it repeats the current entries. It names each replica as the master
+/// lists it, because discovery would add that address again.
+pub(super) fn ignore_step(group: &Group, replicas: &[Address]) -> Step {
+    let mut entries = group.settings.ignore_replicas.clone();
+    entries.extend(replicas.iter().map(|address| listed_as(group, address).to_string()));
+    let list = ignored_replicas::to_text(&entries);
+    let names = Vec::from_iter(replicas.iter().map(Address::to_string)).join(" and ");
+    let confirmed = if group.bundled { "" } else { ", even if WAIT confirmed them" };
+    Step::new(Action::Configure, format!("To leave {names} out of the group for good, run"))
+        .command(&["config", "set", group.name.as_str(), IGNORE_REPLICAS, list.as_str()])
+        .on(replicas)
+        .losing(format!("the writes that no other replica has at a failover{confirmed}"))
 }
 
 fn apply_error<'a>(registry: &'a Registry, address: &Address) -> Option<&'a str> {

@@ -143,6 +143,7 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
         },
         policy: policy_status(group),
         sync_set: set.members.keys().cloned().collect(),
+        sync_set_on_disk: set.on_disk && group.has_writes_on_disk(),
         sync_quorum: set.quorum,
         failover: group.failover.as_ref().map(|failover| FailoverStatus {
             epoch: failover.epoch,

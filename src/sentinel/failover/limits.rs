@@ -1,23 +1,15 @@
-//! The limits on automatic failovers: the fleet-wide blast-radius guard, and the exceptions to a group's failover
-//! limit. `rule::hold` applies them.
+//! The fleet-wide blast-radius guard, which `rule::hold` applies.
 //!
 //! A failover that has begun is never held, because a half-finished one is worse than either outcome. Neither
-//! is one that an operator requested. The failover limit does not apply to a restarted master that holds
-//! everything its replicas have, since it just keeps its role. Nor does it apply to a restarted stock master,
-//! which must be handled before its replicas sync from it.
+//! is one that an operator requested.
 
-use super::loss::OffsetHistory;
-use super::preview::preview_failover;
-use super::successor;
 use crate::base::model::Address;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
+use crate::sentinel::ledger::policy::PolicyDecision;
 use crate::sentinel::ledger::{Group, Ledger};
-use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::odown::Verdict;
-use crate::sentinel::rule::GroupView;
-use crate::sentinel::rule::hold::{FleetView, active_hold, limited_until};
+use crate::sentinel::rule::hold::FleetView;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Masters lost within this window count as one incident. It exceeds the longest default time from first
@@ -130,26 +122,6 @@ impl FleetGuard {
 
 fn exceeds(lost: usize, total: usize, percent: u64) -> bool {
     lost as u64 * 100 > percent * total as u64
-}
-
-/// Whether the automatic failover limit is reached, so that a restarted bundled master can at most keep
-/// its role. Stock masters are exempt: they serve their data at once, and their replicas would sync from
-/// them during the wait.
-pub(super) fn can_only_keep_master(view: &GroupView) -> bool {
-    view.group.bundled && limited_until(view.group, view.wall_ms).is_some()
-}
-
-/// Whether only the failover limit blocks handling a restarted master, and the limit protects nothing:
-/// either the master would keep its role, so no client is redirected, or waiting would lose data.
-pub(super) fn can_skip_failover_limit(view: &GroupView, offsets: &OffsetHistory) -> bool {
-    let hold = active_hold(view.group, view.fleet, view.wall_ms);
-    if hold.is_none_or(|hold| hold.guard != Guard::AntiFlap) {
-        return false;
-    }
-    let master = view.master_info().and_then(FrozenReplica::from_facts);
-    let preview = preview_failover(view.group, view.registry, offsets, view.now);
-    let stays = |master: FrozenReplica| successor::may_stay(view.group, &master, &preview.candidates);
-    !view.group.bundled || master.is_some_and(stays)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use super::*;
 use crate::sentinel::ledger::decision::Entry;
 use crate::sentinel::ledger::settings::group::Settings;
+use crate::sentinel::rule::hold::active_hold;
 
 fn fleet(groups: u16) -> Ledger {
     let mut ledger = Ledger::default();

@@ -4,16 +4,17 @@
 //! |---|---|---|
 //! | before | `trigger` | decides that a failover is due, or why it is refused |
 //! | | `retry` | backoff, and attempts that would fail again |
-//! | | `limits`, `maintenance` | the failover limit and the blast-radius guard; expiry of maintenance |
+//! | | `limits`, `maintenance` | the blast-radius guard; expiry of maintenance |
 //! | | `hold_replicas` | protects the data while a failover is held back |
 //! | | `preview`, `loss` | what a failover would choose and lose |
-//! | | `lossless` | whether restarted servers have every write of a synchronous group |
+//! | | `refusal` | why a failover does not happen, and what an operator can do |
 //! | | `external`, `unknown_master` | a role change made by someone else; a master that was never seen |
 //! | | `modified_master` | a master whose data files changed while it was stopped |
 //! | during | `attempt` | runs the phases of the open failover |
 //! | | `pre_hook` | calls the pre-failover hook |
 //! | | `freeze` | stops the old master and the replicas |
-//! | | `selection`, `successor` | when to choose, and which replica |
+//! | | `selection`, `next_step` | whether to wait, keep the master, promote or refuse |
+//! | | `successor`, `promotion` | which replica, and the last checks before it is proposed |
 //! | | `catch_up` | copies writes that only an ineligible replica holds |
 //! | | `differing_replica` | avoids promoting a replica that failed its verification or cannot write |
 //! | | `forced` | the choice and the retries of a forced failover |
@@ -28,11 +29,12 @@ mod freeze;
 pub(crate) mod hold_replicas;
 pub(crate) mod limits;
 pub(crate) mod loss;
-mod lossless;
 pub(crate) mod maintenance;
 pub(crate) mod modified_master;
+mod next_step;
 pub(crate) mod pre_hook;
 pub(crate) mod preview;
+mod promotion;
 pub(crate) mod refusal;
 mod restarted_master;
 pub(crate) mod retry;

@@ -79,7 +79,7 @@ pub(super) fn loss_limit(view: &GroupView, preview: &FailoverPreview) -> Option<
 
 fn start_or_force(view: &GroupView, preview: &FailoverPreview, reason: &str) -> Finding {
     let cause = if view.master_restarted() { Cause::Restarted } else { Cause::Silent };
-    let start = start_step(master_to_start(view, cause), " and ");
+    let start = start_step(master_to_start(view, cause));
     let force = force_step(view, &preview.candidates, start.is_none());
     Finding { steps: start.into_iter().chain(force).collect(), ..Finding::new(reason) }
 }
@@ -115,11 +115,11 @@ pub(super) fn unmet_rule(
         };
         finding.evidence += "; no replica answers";
         let gone = group.replicas.iter().chain(master_to_start(view, cause)).filter(is_gone);
-        finding.steps.extend(start_step(gone, " or "));
+        finding.steps.extend(start_step(gone));
     } else {
         missing.retain(|address| !awaited.contains(address));
         missing.extend(awaited.into_iter().filter(|address| !is_damaged(view, address)));
-        finding.steps.extend(start_step(missing.iter().chain(master_to_start(view, cause)), " and "));
+        finding.steps.extend(start_step(missing.iter().chain(master_to_start(view, cause))));
         let damaged = Vec::from_iter(group.replicas.iter().filter(|address| is_damaged(view, address)));
         if !view.master_matches_ledger() && !damaged.is_empty() {
             let text = "Stop the damaged servers, repair their files as their logs describe, and restart them so \
@@ -191,9 +191,9 @@ fn master_to_start<'a>(view: &GroupView<'a>, cause: Cause) -> Option<&'a Address
     Some(&view.group.master).filter(|master| !runs && !master_may_stay(view, cause) && !loads(view, master))
 }
 
-fn start_step<'a>(servers: impl IntoIterator<Item = &'a Address>, between: &str) -> Option<Step> {
+fn start_step<'a>(servers: impl IntoIterator<Item = &'a Address>) -> Option<Step> {
     let servers = Vec::from_iter(servers);
-    let names = Vec::from_iter(servers.iter().take(SERVERS_NAMED_MAX).map(ToString::to_string)).join(between);
+    let names = Vec::from_iter(servers.iter().take(SERVERS_NAMED_MAX).map(ToString::to_string)).join(" and ");
     (!servers.is_empty()).then(|| Step::new(Action::Start, format!("Start {names}")).on(servers))
 }
 
@@ -212,6 +212,13 @@ fn force_step(view: &GroupView, copies: &Copies, is_only_step: bool) -> Option<S
     }
     let with_data = copies.iter().filter(|(_, copy)| copy.holds(group).is_some() || copy.keys > 0);
     let (address, copy) = with_data.max_by_key(|(_, copy)| (copy.holds(group), copy.keys))?;
+    if group.policy.instances.contains_key(address) {
+        let resume = ["resume", &group.name, "--server", &address.to_string()];
+        return Some(
+            Step::new(Action::Configure, format!("To let {address} take over, end its maintenance with"))
+                .command(&resume),
+        );
+    }
     let why = successor::ineligible_reason(group, address, copy)?;
     let lead = format!("The replica {address} has data, but is not promoted automatically ({why})");
     Some(match successor::may_be_forced(group, copy) {

@@ -11,7 +11,7 @@ use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::{Instance, Registry};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(10);
@@ -109,6 +109,8 @@ pub(super) struct AttemptInputs {
     replicas: BTreeMap<Address, (bool, Option<CandidateState>)>,
     /// A restarted master may turn out to hold the best copy.
     master: Option<CandidateState>,
+    /// In `available` mode, these are no longer awaited.
+    given_up: BTreeSet<Address>,
 }
 
 impl AttemptInputs {
@@ -141,6 +143,7 @@ pub(super) fn inputs(
         settings: group.settings.clone(),
         replicas: group.replicas.iter().map(|a| (a.clone(), (paused(a), shown(a)))).collect(),
         master: master.and_then(FrozenReplica::from_facts).as_ref().map(CandidateState::from),
+        given_up: if group.settings.safe() { BTreeSet::new() } else { group.down.clone() },
     }
 }
 
@@ -170,6 +173,7 @@ mod tests {
             apply_failed: false,
             began_empty: false,
             forgets_history: false,
+            log_written_by: None,
             has_damaged_files: false,
             cluster_mode: false,
             durability_limit: None,
@@ -195,6 +199,7 @@ mod tests {
                 (address(3), (true, Some(CandidateState::from(&frozen)))),
             ]),
             master: None,
+            given_up: BTreeSet::new(),
         };
         assert!(!inputs.all_answered(&BTreeMap::new(), false));
         inputs.master = Some(CandidateState::from(&frozen));

@@ -1,19 +1,15 @@
-//! Selects the successor among the frozen replicas. The attempt may instead abort, or keep a restarted
-//! master.
-//!
-//! Replicas that could still answer are awaited for a limited time. Invariant: no successor is chosen while
-//! the old master may still hold a write lease.
+//! Selects the successor among the frozen replicas. The attempt may instead abort, or keep a restarted master.
+//! `next_step` decides which, from the facts that are gathered here.
 
 use super::attempt::{Dependencies, FailoverAttempt};
-use super::differing_replica;
-use super::limits::can_only_keep_master;
-use super::loss::{self, OffsetHistory};
-use super::lossless;
+use super::loss::OffsetHistory;
+use super::next_step::{MasterCopy, NextStep, Readings, Waited, next_step};
+use super::promotion::Successor;
 use super::refusal;
 use super::restarted_master::incomparable_copy;
 use super::successor::{self, Choice};
 use crate::base::model::incident::format_byte_count;
-use crate::base::model::{Address, Offset, RunId, lease};
+use crate::base::model::{Address, Offset, RunId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL, LAST_COPY_LEVEL, Rule};
@@ -24,7 +20,6 @@ use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
 use crate::sentinel::monitor::servers::{acknowledgers, misplaced};
 use crate::sentinel::replicas::foreign_data::is_foreign_replica;
-use crate::sentinel::replicas::lease::{LeaseTracker, with_margin};
 use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
 
@@ -32,11 +27,6 @@ use std::collections::BTreeMap;
 const LATE_REPLICA_WAIT: Duration = Duration::from_millis(500);
 /// How long to wait for enough frozen replicas before aborting the attempt.
 const FREEZE_LIMIT: Duration = Duration::from_secs(3);
-
-/// Long enough for a reconnect, an INFO and the freeze command.
-fn freeze_limit(attempt: &FailoverAttempt) -> Duration {
-    attempt.timeout(FREEZE_LIMIT, 10)
-}
 
 impl FailoverAttempt {
     pub(super) fn choose(
@@ -46,230 +36,184 @@ impl FailoverAttempt {
         deps: &mut Dependencies,
         failover: &Failover,
     ) {
-        let holding: BTreeMap<Address, RunId> = self
-            .frozen
-            .iter()
-            .filter(|(_, frozen)| frozen.holds(view.group).is_some())
-            .map(|(address, frozen)| (address.clone(), frozen.run_id.clone()))
-            .collect();
-        let rule = if view.bugs.rule_ignored && !holding.is_empty() {
+        let rule = self.promotion_rule(view);
+        if self.is_kept_by_injected_bug(view) {
+            return self.keep_master(view, out, deps.offsets, failover, None);
+        }
+        let began_at = *self.freeze_began.get_or_insert(view.now);
+        let forced_choice =
+            (failover.cause == Cause::Forced).then(|| self.forced_choice(view.group, failover));
+        // Only a slow replica can still make this attempt succeed.
+        if matches!(forced_choice, Some(Choice::Nobody(_)))
+            && self.has_pending_replica(view)
+            && self.waited(view, began_at) < Waited::Fully
+        {
+            return;
+        }
+        let since = if rule == Rule::Met { *self.rule_met_at.get_or_insert(view.now) } else { began_at };
+        let last_resort = self.last_resort(view, failover);
+        let incomparable = incomparable_copy(view, self.stopped_master.as_ref(), &self.frozen);
+        let readings = Readings {
+            has_candidate: last_resort.is_some() || !self.holders(view).is_empty(),
+            has_incomparable_copy: incomparable.is_some(),
+            ..self.readings(view, failover, &rule, since)
+        };
+        let risk = match next_step(&readings) {
+            NextStep::Wait => return,
+            NextStep::KeepMaster => return self.reconfirm(view, out, deps.offsets, failover),
+            NextStep::KeepMasterByForce => {
+                return self.keep_master(view, out, deps.offsets, failover, Some(rule.explain()));
+            }
+            NextStep::RefuseIncomparable => {
+                return self.refuse(view, out, deps, failover, incomparable.unwrap_or_default().to_string());
+            }
+            NextStep::RefuseUnmetRule => {
+                let finding = refusal::unmet_rule(view, deps.refusals, &rule, &self.frozen, failover.cause);
+                return self.refuse(view, out, deps, failover, finding.to_string());
+            }
+            NextStep::Promote { is_at_risk } => is_at_risk.then(|| rule.explain()),
+        };
+        let choose =
+            || successor::choose(view.group, &self.frozen, failover.wanted(), readings.prefers_availability);
+        let (address, offset) = match (forced_choice.unwrap_or_else(choose), last_resort) {
+            (Choice::Promote(address, offset), _) | (Choice::Nobody(_), Some((address, offset))) => {
+                (address, offset)
+            }
+            (Choice::Nobody(reason), None) => {
+                if !self.catch_up_from_ineligible(view, out, deps.corrections, failover) {
+                    self.refuse(view, out, deps, failover, reason);
+                }
+                return;
+            }
+        };
+        // If the promotion rule is met, a synchronous master has not acknowledged what only it holds.
+        let has_every_write = readings.is_lossless && readings.is_rule_met;
+        self.propose_promotion(
+            view,
+            out,
+            deps,
+            failover,
+            Successor { address, offset, risk, has_every_write },
+        );
+    }
+
+    fn readings(&self, view: &GroupView, failover: &Failover, rule: &Rule, since: Instant) -> Readings {
+        let (is_rule_met, is_lossless) = (*rule == Rule::Met, self.is_lossless(view));
+        let has_restarted = failover.cause == Cause::Restarted;
+        let master = master_may_stay(view, failover.cause).then(|| match &self.stopped_master {
+            None => MasterCopy::Unread,
+            Some(master) if self.may_keep(view, failover, master) => MasterCopy::Best,
+            Some(_) if self.master_holds_most(view) => MasterCopy::BestOfThoseRead,
+            Some(_) => MasterCopy::Behind,
+        });
+        // With the rule met, only a restarted master that is about to answer is worth a wait.
+        let will_answer = has_restarted && view.master_info().is_some_and(|info| !info.loading);
+        // A master that cannot provide the group's durability is not kept for unacknowledged writes.
+        let is_unfit = self.stopped_master.as_ref().is_some_and(|m| m.lacks_durability(view.group).is_some());
+        // The replicas may be arbitrarily stale if the master wrote without them. Only an operator accepts that.
+        let may_be_stale = view.group.may_have_acknowledged_alone() && !is_lossless;
+        Readings {
+            is_rule_met,
+            is_lossless,
+            is_all_read: self.all_copies_read(view, failover) && !may_be_stale,
+            has_awaited: !self.unread_replicas(view).awaited.is_empty(),
+            is_forced: failover.cause == Cause::Forced,
+            prefers_availability: !view.group.settings.safe(),
+            master: master.filter(|copy| *copy != MasterCopy::Unread || !is_rule_met || will_answer),
+            prefers_master: (has_restarted || self.master_is_newest(view)) && !(is_unfit && is_lossless),
+            has_pending_replica: self.has_pending_replica(view),
+            has_silent_replica: self.has_unfrozen_connected_replicas(view),
+            waited: self.waited(view, since),
+            ..Readings::default()
+        }
+    }
+
+    fn waited(&self, view: &GroupView, since: Instant) -> Waited {
+        match view.now.since(since) {
+            time if time < self.timeout(LATE_REPLICA_WAIT, 3) => Waited::Briefly,
+            // Long enough for a reconnect, an INFO and the freeze command.
+            time if time < self.timeout(FREEZE_LIMIT, 10) => Waited::ForLateReplicas,
+            _ => Waited::Fully,
+        }
+    }
+
+    /// The frozen replicas that hold part of the group's replication history.
+    fn holders(&self, view: &GroupView) -> BTreeMap<Address, RunId> {
+        let holders = self.frozen.iter().filter(|(_, frozen)| frozen.holds(view.group).is_some());
+        holders.map(|(address, frozen)| (address.clone(), frozen.run_id.clone())).collect()
+    }
+
+    fn promotion_rule(&self, view: &GroupView) -> Rule {
+        let holders = self.holders(view);
+        if view.bugs.rule_ignored && !holders.is_empty() {
             Rule::Met
         } else if view.bugs.restarted_members_count {
             let named = |(a, run): (&Address, &RunId)| {
                 let known = view.group.sets.iter().find_map(|set| set.members.get(a));
                 (a.clone(), known.unwrap_or(run).clone())
             };
-            view.group.promotion_rule(&holding.iter().map(named).collect())
+            view.group.promotion_rule(&holders.iter().map(named).collect())
         } else {
-            acknowledgers::promotion_rule(view.group, view.registry, &holding, &self.frozen)
-        };
-        if view.bugs.restarted_master_kept && self.reconfirm(view, out, deps.offsets, failover) {
-            return;
+            acknowledgers::promotion_rule(view.group, view.registry, &holders, &self.frozen)
         }
-        if view.bugs.old_master_competes {
-            let best = self.frozen.values().map(|frozen| frozen.offset).max();
-            if self.stopped_master.as_ref().is_some_and(|master| Some(master.offset) >= best) {
-                return self.keep_master(view, out, deps.offsets, failover, None);
-            }
-        }
-        if failover.cause == Cause::Restarted && can_only_keep_master(view) {
-            return self.keep_master_or_abort(view, out, deps.offsets, failover);
-        }
+    }
+
+    fn is_kept_by_injected_bug(&self, view: &GroupView) -> bool {
+        let best = || self.frozen.values().map(|frozen| frozen.offset).max();
+        self.stopped_master.as_ref().is_some_and(|master| {
+            view.bugs.restarted_master_kept
+                || (view.bugs.old_master_competes && Some(master.offset) >= best())
+        })
+    }
+
+    fn has_pending_replica(&self, view: &GroupView) -> bool {
+        let is_reachable =
+            |server: &Instance| server.may_answer() && !sdown::down(server, view.group, view.now);
+        (view.group.replicas.iter()).any(|address| {
+            view.registry.get(address).is_some_and(is_reachable) && !self.frozen.contains_key(address)
+        })
+    }
+
+    /// The successor if no replica holds the committed replication history, and no better copy will be found.
+    fn last_resort(&self, view: &GroupView, failover: &Failover) -> Option<(Address, Offset)> {
+        let group = view.group;
         // By forcing the failover, an operator accepts the loss: a server with some data is better than none.
         let forced = failover.cause == Cause::Forced;
-        let is_foreign = |master: &Instance| master.ownership.foreign().is_some();
-        let no_better_copy = match view.group.bundled {
-            true => forced || self.all_copies_read(view, failover),
-            // A stock replica without the group's replication ID may have resynced from an unrelated server
-            // that took over the master's address.
-            false => forced || (!view.group.settings.safe() && !view.master().is_some_and(is_foreign)),
+        // A stock replica without the group's replication ID may have resynced from an unrelated server that took over
+        // the master's address.
+        let is_available =
+            !group.settings.safe() && view.master().is_none_or(|master| master.ownership.foreign().is_none());
+        // An empty master is better than none once the absent servers are down.
+        let gives_up = is_available
+            && group.down.contains(&group.master)
+            && self.unread_replicas(view).awaited.is_empty();
+        let no_better_copy = forced
+            || gives_up
+            || (is_available && !group.bundled)
+            || (self.all_copies_read(view, failover)
+                && (group.bundled || self.uncommitted_copy_has_more(view)));
+        if !no_better_copy || !self.holders(view).is_empty() {
+            return None;
+        }
+        let mut own = self.candidates(failover);
+        let is_ours = |address: &Address| {
+            !is_foreign_replica(view, address) || (forced && may_be_last_copy(view, address))
         };
-        let no_better_copy =
-            no_better_copy || (self.all_copies_read(view, failover) && self.uncommitted_copy_has_more(view));
-        let last_resort = (no_better_copy && holding.is_empty())
-            .then(|| {
-                let mut own = self.candidates(failover);
-                let is_ours = |address: &Address| {
-                    !is_foreign_replica(view, address) || (forced && may_be_last_copy(view, address))
-                };
-                own.retain(|address, copy| is_ours(address) && !took_foreign_data(view, copy));
-                successor::last_resort(view.group, &own)
-            })
-            .flatten();
-        let waited = view.now.since(*self.freeze_began.get_or_insert(view.now));
-        let (late_wait, freeze_limit) = (self.timeout(LATE_REPLICA_WAIT, 3), freeze_limit(self));
-        let replicas_pending = view.group.replicas.iter().any(|address| {
-            let reachable = view
-                .registry
-                .get(address)
-                .is_some_and(|i| i.may_answer() && !sdown::down(i, view.group, view.now));
-            reachable && !self.frozen.contains_key(address)
-        });
-        let forced_choice = forced.then(|| self.forced_choice(view.group, failover));
-        // Only a slow replica can still make this attempt succeed.
-        if matches!(forced_choice, Some(Choice::Nobody(_))) && replicas_pending && waited < freeze_limit {
-            return;
-        }
-        let take_risk = !view.group.settings.safe() || failover.cause == Cause::Forced;
-        let is_lossless = self.is_lossless(view);
-        let risk = match &rule {
-            Rule::Met => {
-                let met_at = *self.rule_met_at.get_or_insert(view.now);
-                // A restarted master may hold more than its replicas. WAIT never acknowledged that data, but
-                // it is still kept.
-                let restarted = failover.cause == Cause::Restarted;
-                let answers = view.master_info().is_some_and(|info| !info.loading);
-                let silent_master = restarted && answers && self.stopped_master.is_none();
-                if (replicas_pending || silent_master) && view.now.since(met_at) < late_wait {
-                    return;
-                }
-                // The same applies to a master that was made a replica by mistake.
-                let ahead = master_may_stay(view, failover.cause) && self.master_is_newest(view);
-                // A master that cannot provide the group's durability is not kept for unacknowledged writes.
-                let is_unfit =
-                    self.stopped_master.as_ref().is_some_and(|m| m.lacks_durability(view.group).is_some());
-                if (restarted || ahead)
-                    && !(is_unfit && is_lossless)
-                    && self.reconfirm(view, out, deps.offsets, failover)
-                {
-                    return;
-                }
-                None
-            }
-            unmet_rule => {
-                // The restarted master's data counts as much as the replicas' data.
-                let may_stay = master_may_stay(view, failover.cause);
-                let silent_master = may_stay && self.stopped_master.is_none();
-                let silent = silent_master || (may_stay && replicas_pending);
-                if silent && waited < late_wait {
-                    return;
-                }
-                if !forced
-                    && let Some(finding) = incomparable_copy(view, self.stopped_master.as_ref(), &self.frozen)
-                {
-                    let reason = finding.to_string();
-                    deps.retry.note_no_eligible_replica(&self.frozen, self.stopped_master.is_some());
-                    return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
-                }
-                if may_stay && self.reconfirm(view, out, deps.offsets, failover) {
-                    return;
-                }
-                // The replicas may be arbitrarily stale if the master wrote without them. Only an operator accepts that.
-                let may_be_stale = view.group.may_have_acknowledged_alone() && !is_lossless;
-                let take_risk = take_risk || (self.all_copies_read(view, failover) && !may_be_stale);
-                // If no promotion is possible anyway, a connected replica is awaited even after a long
-                // silence: it may be busy, or its reply may be queued behind many others here.
-                let may_answer = replicas_pending || self.has_unfrozen_connected_replicas(view);
-                let wait_limit = if take_risk || !may_answer { late_wait } else { freeze_limit };
-                if (replicas_pending || !take_risk) && waited < wait_limit {
-                    return;
-                }
-                let forced = failover.cause == Cause::Forced && may_stay;
-                if forced && self.master_holds_most(view) {
-                    // The master holds at least as much as the replicas that answered, but one that just went
-                    // silent may hold more.
-                    if waited < freeze_limit && !self.unread_replicas(view).awaited.is_empty() {
-                        return;
-                    }
-                    return self.keep_master(view, out, deps.offsets, failover, Some(unmet_rule.explain()));
-                }
-                if !take_risk || (holding.is_empty() && last_resort.is_none()) {
-                    let reason =
-                        refusal::unmet_rule(view, deps.refusals, unmet_rule, &self.frozen, failover.cause)
-                            .to_string();
-                    deps.retry.note_no_eligible_replica(&self.frozen, self.stopped_master.is_some());
-                    return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
-                }
-                (!is_lossless).then(|| unmet_rule.explain())
-            }
-        };
-        let choice = forced_choice
-            .unwrap_or_else(|| successor::choose(view.group, &self.frozen, failover.wanted(), take_risk));
-        let (address, offset) = match choice {
-            Choice::Promote(address, offset) => (address, offset),
-            Choice::Nobody(reason) => match last_resort {
-                Some(choice) => choice,
-                None if self.catch_up_from_ineligible(view, out, deps.corrections, failover) => return,
-                None => {
-                    deps.retry.note_no_eligible_replica(&self.frozen, self.stopped_master.is_some());
-                    return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
-                }
-            },
-        };
-        if self.catch_up_from_differing(view, out, deps.corrections, failover, &address) {
-            return;
-        }
-        if failover.cause == Cause::Silent
-            && view.master().is_some_and(sdown::is_refusing_service)
-            && view.registry.get(&address).is_some_and(Instance::disk_refuses_writes)
-        {
-            let reason = format!(
-                "{address} has the newest writes but cannot save to its disk; free or repair that disk"
-            );
-            return self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
-        }
-        let risk = risk.or_else(|| successor::loss_to_ineligible_replica(view.group, &self.frozen, offset));
-        let risk = risk.or_else(|| self.loss_to_other_replica(view.group, offset));
-        let least = self.frozen.iter().filter_map(|(a, f)| Some((f.holds(view.group)?, a.clone()))).min();
-        let (address, offset) = match least.filter(|_| view.bugs.least_is_chosen) {
-            Some((offset, address)) => (address, offset),
-            None => (address, offset),
-        };
-        let loss = deps.offsets.loss(view.group, offset, view.now);
-        if failover.cause != Cause::Forced
-            && let Some(reason) = loss::exceeded_limit(view.group, loss)
-        {
-            return self.abort(view, out, failover, AbortKind::NoGoodReplica, format!("{address}: {reason}"));
-        }
-        if self.blocked_by_hook(view, out, deps.offsets, failover, true) {
-            return;
-        }
-        let until = self.old_master_lease_end(view, deps.lease);
-        if until > view.now {
-            out.check_again_at(until);
-            return;
-        }
-        if view.bugs.told_before_agreed && self.should_send(view, &address) {
-            out.send(view, &address, view.promote_request(&address, failover.epoch));
-        }
-        let Some(chosen) = self.frozen.get(&address) else { return };
-        if failover.standby.as_ref().is_some_and(|standby| standby.run_id != chosen.run_id) {
-            let reason = format!("{address} restarted before its promotion completed");
-            return self.abort(view, out, failover, AbortKind::ReplicaTimeout, reason);
-        }
-        // If the promotion rule is met, a synchronous master has not acknowledged what only it holds.
-        let has_every_write = is_lossless && rule == Rule::Met;
-        let risk = risk.or_else(|| self.newer_copy(view, failover, chosen).filter(|_| !has_every_write));
-        let risk = risk.or_else(|| risk_of_stale_sync_set(view));
-        let risks = risk.into_iter().chain(differing_replica::risk(view.group, failover, &address));
-        let risk = risks.reduce(|first, second| format!("{first}; {second}"));
-        let holds = |frozen: &FrozenReplica| frozen.holds(view.group);
-        let equals = self
-            .frozen
-            .iter()
-            .filter(|(a, frozen)| **a != address && holds(frozen) == Some(offset))
-            .filter(|(_, frozen)| frozen.beyond(view.group) >= chosen.beyond(view.group))
-            .filter(|(_, frozen)| frozen.lacks_durability(view.group).is_none())
-            .map(|(a, frozen)| (a.clone(), frozen.run_id.clone()))
-            .collect();
-        let offsets: Vec<(Address, Offset)> =
-            self.frozen.iter().map(|(a, frozen)| (a.clone(), frozen.offset)).collect();
-        out.propose(Decision::Promote {
-            group: view.group.name.clone(),
-            epoch: failover.epoch,
-            successor: address.clone(),
-            run_id: chosen.run_id.clone(),
-            offset,
-            equals,
-            offsets,
-            risk,
-            branch: chosen
-                .history
-                .clone()
-                .filter(|history| view.group.history.as_ref() != Some(history) && holds(chosen).is_some()),
-            apart: holds(chosen).is_none(),
-        });
-        self.remember_preferred(view, out, failover, &address, offset);
+        own.retain(|address, copy| is_ours(address) && !took_foreign_data(view, copy));
+        successor::last_resort(group, &own)
+            .or_else(|| successor::empty_replica(group, &own).filter(|_| gives_up))
+    }
+
+    fn refuse(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        deps: &mut Dependencies,
+        failover: &Failover,
+        reason: String,
+    ) {
+        deps.retry.note_no_eligible_replica(&self.frozen, self.stopped_master.is_some());
+        self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
     }
 
     /// Whether a stock master restarted with less than a replica has under an uncommitted replication ID. This
@@ -290,7 +234,7 @@ impl FailoverAttempt {
 
     /// Whether the best server that was read has every write that a synchronous master acknowledged.
     fn is_lossless(&self, view: &GroupView) -> bool {
-        lossless::hold_every_acknowledged_write(view.group, self.stopped_master.as_ref(), &self.frozen)
+        copies::hold_every_acknowledged_write(view.group, self.stopped_master.as_ref(), &self.frozen)
     }
 
     fn unread_replicas(&self, view: &GroupView) -> UnreadReplicas {
@@ -304,7 +248,12 @@ impl FailoverAttempt {
     }
 
     /// Describes a copy that will be overwritten although it holds writes that the successor lacks.
-    fn newer_copy(&self, view: &GroupView, failover: &Failover, chosen: &FrozenReplica) -> Option<String> {
+    pub(super) fn newer_copy(
+        &self,
+        view: &GroupView,
+        failover: &Failover,
+        chosen: &FrozenReplica,
+    ) -> Option<String> {
         let master = self.stopped_master.as_ref().filter(|_| master_may_stay(view, failover.cause));
         let (had, has) = (master.and_then(|master| master.holds(view.group)), chosen.holds(view.group));
         if let Some((had, has)) = had.zip(has).filter(|(had, has)| had > has) {
@@ -332,29 +281,6 @@ impl FailoverAttempt {
         view.group.replicas.iter().any(|address| linked(address) && !self.frozen.contains_key(address))
     }
 
-    /// When the old master's write lease has certainly expired, whether granted by a sentinel or renewed by
-    /// acknowledgements of the now frozen replicas. A fenced master acknowledges nothing, so it needs no
-    /// wait.
-    fn old_master_lease_end(&self, view: &GroupView, lease: &LeaseTracker) -> Instant {
-        if !view.group.bundled || self.stopped_master.is_some() || view.bugs.lease_not_awaited {
-            return view.now;
-        }
-        let Some(authority) = view.authority else { return view.now };
-        let by_replicas = self.frozen.values().filter_map(|f| f.heard_at).max();
-        // In `available` mode, a replica may have renewed the lease and then restarted, losing the time of
-        // that renewal. The freeze time is used instead.
-        let fenced = self.frozen.values().filter(|f| !f.has_damaged_files);
-        let restarted = fenced.map(|f| f.at).min().filter(|_| !view.group.settings.safe());
-        let by_replicas = by_replicas.or(restarted);
-        // The master uses the last lease length it received, possibly from another leader.
-        let granted = authority.lease + lease.earlier_excess();
-        let lease_length =
-            if lease.has_acknowledged(&view.group.master) { granted } else { authority.longest };
-        let validity = lease::ack_validity_in(view.group.certain_durability(), lease_length);
-        let renewed_until = by_replicas.map(|at| at + with_margin(validity));
-        lease.end().max(renewed_until.unwrap_or(view.now))
-    }
-
     /// Whether every server that may hold acknowledged writes, including the restarted master, was read after
     /// its restart or freeze. Data that none of them has is gone, so waiting is pointless: the best copy is
     /// taken and the risk is reported.
@@ -364,48 +290,21 @@ impl FailoverAttempt {
             && self.unread_replicas(view).awaited.is_empty()
     }
 
-    /// Keeps the restarted master in its role if it holds at least as much as every relevant replica. Returns
-    /// whether it did.
-    fn reconfirm(
-        &self,
-        view: &GroupView,
-        out: &mut Output,
-        offsets: &OffsetHistory,
-        failover: &Failover,
-    ) -> bool {
-        let Some(master) = &self.stopped_master else { return false };
+    /// Whether the master holds at least as much as every relevant replica.
+    fn may_keep(&self, view: &GroupView, failover: &Failover, master: &FrozenReplica) -> bool {
         // A master that was made a replica may be behind another replica of the same new master.
         let behind = |replica: &FrozenReplica| replica.recency(view.group) > master.recency(view.group);
         let overtaken = failover.cause == Cause::WrongRole && self.frozen.values().any(behind);
-        let stays = view.bugs.restarted_master_kept
-            || (!overtaken
-                && !self.uncommitted_copy_has_more(view)
-                && successor::may_stay(view.group, master, &self.frozen));
-        if stays {
-            // Unreachable replicas may hold more than the master loaded from disk.
-            let risk = self.unread_replicas(view).risk().or_else(|| self.newer_copy(view, failover, master));
-            self.keep_master(view, out, offsets, failover, risk);
-        }
-        stays
+        !overtaken
+            && !self.uncommitted_copy_has_more(view)
+            && successor::may_stay(view.group, master, &self.frozen)
     }
 
-    /// With the automatic failover limit reached, either the restarted master keeps its role or the attempt
-    /// aborts.
-    fn keep_master_or_abort(
-        &mut self,
-        view: &GroupView,
-        out: &mut Output,
-        offsets: &OffsetHistory,
-        failover: &Failover,
-    ) {
-        let all_read = self.stopped_master.is_some() && self.unread_replicas(view).awaited.is_empty();
-        if (!all_read && view.now.since(self.since) < freeze_limit(self))
-            || self.reconfirm(view, out, offsets, failover)
-        {
-            return;
-        }
-        let reason = "the restarted master has less data than its replicas, and the automatic failover limit is reached";
-        self.abort(view, out, failover, AbortKind::NoGoodReplica, reason);
+    fn reconfirm(&self, view: &GroupView, out: &mut Output, offsets: &OffsetHistory, failover: &Failover) {
+        let Some(master) = &self.stopped_master else { return };
+        // Unreachable replicas may hold more than the master loaded from disk.
+        let risk = self.unread_replicas(view).risk().or_else(|| self.newer_copy(view, failover, master));
+        self.keep_master(view, out, offsets, failover, risk);
     }
 
     fn keep_master(
@@ -485,14 +384,6 @@ pub(super) fn master_may_stay(view: &GroupView, cause: Cause) -> bool {
     let forced = cause == Cause::Forced && view.master_info().is_some_and(other);
     let restarted = cause == Cause::Restarted || forced;
     !view.master_is_foreign() && (restarted || (cause == Cause::WrongRole && !view.group.bundled))
-}
-
-/// After a recovery, the sync set may lack changes that the lost majority committed. The promotion rule then
-/// does not guarantee that writes confirmed by `WAIT` survive.
-fn risk_of_stale_sync_set(view: &GroupView) -> Option<String> {
-    view.group
-        .has_recovered_sync_set()
-        .then(|| "the sync set is from before the recovery and may be out of date".to_owned())
 }
 
 /// Whether a forced failover may promote this replica although its data looks foreign. A stock replica that

@@ -149,6 +149,9 @@ pub fn ineligible_reason(group: &Group, address: &Address, frozen: &FrozenReplic
     if frozen.priority == 0 {
         return Some("replica-priority 0".to_owned());
     }
+    if group.ignores(address) {
+        return Some("listed in ignore-replicas".to_owned());
+    }
     if lacks_cluster_mode(group, frozen) {
         return Some("not in cluster mode".to_owned());
     }
@@ -194,7 +197,12 @@ pub fn loss_on_other_branch<'a>(
 /// Why the replica holds none of the group's replication history, if so.
 pub fn holds_nothing(group: &Group, frozen: &FrozenReplica) -> Option<String> {
     if !frozen.synced {
-        return Some("never completed a sync".to_owned());
+        // An append-only file restores the keys, but not the replication ID and offset.
+        let reason = match frozen.forgets_history && frozen.keys > 0 {
+            true => "has keys but no replication offset, as after a restart from an append-only file",
+            false => "never completed a sync",
+        };
+        return Some(reason.to_owned());
     }
     frozen.holds(group).is_none().then(|| "has a different replication history".to_owned())
 }
@@ -242,6 +250,17 @@ pub fn last_resort(group: &Group, frozen: &BTreeMap<Address, FrozenReplica>) -> 
     let most = |f: &FrozenReplica| (whole(f), f.offset, f.keys);
     let best = candidates.max_by_key(|(address, f)| (most(f), std::cmp::Reverse((*address).clone())))?;
     Some((best.0.clone(), best.1.offset))
+}
+
+/// The preferred eligible replica, for a group that continues without its data.
+pub(super) fn empty_replica(
+    group: &Group,
+    frozen: &BTreeMap<Address, FrozenReplica>,
+) -> Option<(Address, Offset)> {
+    let candidates =
+        frozen.iter().filter(|(a, f)| !f.has_damaged_files && ineligible_reason(group, a, f).is_none());
+    let (address, copy) = candidates.min_by_key(|(a, f)| (preference(group, a, f.priority), *a))?;
+    Some((address.clone(), copy.offset))
 }
 
 #[cfg(test)]

@@ -37,6 +37,7 @@ fn frozen(port: u16, history: &str, offset: Offset) -> (Address, FrozenReplica) 
         apply_failed: false,
         began_empty: false,
         forgets_history: false,
+        log_written_by: None,
         has_damaged_files: false,
         cluster_mode: false,
         durability_limit: None,

@@ -1,7 +1,6 @@
 //! Decides whether a group needs a failover now, and whether an attempt justifies freezing its replicas.
 
 use super::external::{self, Change};
-use super::limits::can_skip_failover_limit;
 use super::loss::OffsetHistory;
 use super::modified_master;
 use super::preview::preview_failover;
@@ -20,6 +19,7 @@ use crate::sentinel::monitor::reboot_grace::in_reboot_grace;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
 use crate::sentinel::replicas::refusals::Refusals;
+use crate::sentinel::rule::hold::STALL_GRACE;
 use crate::sentinel::rule::{GroupView, Output};
 
 /// Starts automatic failovers.
@@ -80,9 +80,12 @@ impl FailoverTrigger {
             }
             _ => return,
         };
-        let waits = retry.is_backing_off(view.now);
-        let skip_limit = !waits && cause == Cause::Restarted && can_skip_failover_limit(view, offsets);
-        if (!skip_limit && out.held_back(view, "the master is lost and a failover is due")) || waits {
+        let stalled_for = wrong_for.or_else(|| Some(view.master()?.silence(view.now))).unwrap_or_default();
+        let is_dead = matches!(cause, Cause::Crashed | Cause::Restarted)
+            || stalled_for > view.group.settings.down_after() + STALL_GRACE;
+        let held_back = if is_dead { Output::held_back_despite_dead_master } else { Output::held_back };
+        if held_back(out, view, "the master is lost and a failover is due") || retry.is_backing_off(view.now)
+        {
             return;
         }
         // Preview the outcome first, to avoid freezing the replicas for nothing.

@@ -3,7 +3,6 @@
 
 use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::{Address, Epoch};
-use crate::base::stdx::text::shell_word;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::{Bundled, BundledRole, InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, Registry};
@@ -127,10 +126,9 @@ pub(super) fn refusal(view: &GroupView) -> Option<Finding> {
             "{master} was never seen as the master of {name}, so it is unknown what data its replicas should have"
         );
         let step = Step::new(Action::Configure, "Make one of them master (REPLICAOF NO ONE), then run")
-            .then(&format!(
-                " `vedette group remove {0}` and `vedette group add {0} HOST:PORT`",
-                shell_word(name)
-            ))
+            .template(&["group", "remove", name])
+            .then(" and")
+            .template(&["group", "add", name, "HOST:PORT"])
             .then(" with its address");
         Finding::new(evidence).about([master]).step(step)
     };

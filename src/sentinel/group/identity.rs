@@ -104,12 +104,13 @@ fn master_has_latest_epoch(view: &GroupView) -> bool {
 }
 
 /// Commits the group's id and any changed server records.
-pub(crate) fn update_server_records(view: &GroupView, out: &mut Output) {
+pub(crate) fn update_server_records(view: &GroupView, out: &mut Output, wait_unused: Option<bool>) {
     if view.feature_level < IDENTITY_LEVEL {
         return;
     }
     let master = view.master_info().filter(|_| view.master_matches_ledger());
-    let changed = records::changed(view.group, view.registry, master, view.feature_level, view.now);
+    let changed =
+        records::changed(view.group, view.registry, master, wait_unused, view.feature_level, view.now);
     let all_known = master.is_some_and(|master| {
         master.bundled.is_some() || undiscovered(view, master.replicas.iter()).is_empty()
     });

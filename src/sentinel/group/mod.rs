@@ -130,6 +130,7 @@ impl GroupRuntime {
             self.trigger.tick(view, out, &mut leader.retry, &leader.refusals, &self.offsets, verdict);
             self.replica_freezer.tick(view, out, corrections, &leader.refusals, &self.offsets, verdict);
             hold_replicas::fence_emptied_master(view, out, corrections);
+            foreign_data::freeze_old_masters(view, out, corrections, &leader.refusals);
             scheduled::run_scheduled_switchover(view, out, situation, verdict);
             leader.shutdown_switchover.tick(view, out, corrections, situation, verdict);
             leader.slow_master.tick(view, out, verdict);
@@ -147,7 +148,8 @@ impl GroupRuntime {
 
         // 6. Maintain the replicas.
         if !view.group.failing_over() {
-            identity::update_server_records(view, out);
+            leader.wait_usage.tick(view, out);
+            identity::update_server_records(view, out, leader.wait_usage.is_unused());
             commit_announcements(view, out);
             discovery::discover_replicas(view, out, &leader.lease, configured);
             leader.sync_set.tick(view, out, &leader.lease, &self.master_sample);

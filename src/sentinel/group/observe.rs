@@ -37,7 +37,8 @@ impl GroupRuntime {
         changes::report_changes(view, out);
         foreign_data::report_foreign_data(view, out);
         identity::record_master_identity(view, out);
-        identity::update_server_records(view, out);
+        leader.wait_usage.tick(view, out);
+        identity::update_server_records(view, out, leader.wait_usage.is_unused());
         discovery::discover_replicas(view, out, &leader.lease, configured);
         leader.sync_set.tick(view, out, &leader.lease, &self.master_sample);
         expiry::forget_absent_replicas(view, out, configured);

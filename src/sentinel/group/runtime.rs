@@ -32,6 +32,7 @@ use crate::sentinel::replicas::retired::RetiredWatcher;
 use crate::sentinel::replicas::script_kill::ScriptKiller;
 use crate::sentinel::replicas::stock_settings::StockSettings;
 use crate::sentinel::replicas::sync_set::SyncSetTracker;
+use crate::sentinel::replicas::wait_usage::WaitUsage;
 use crate::sentinel::rule::Corrections;
 
 /// Time for connected sentinels to learn of a new master.
@@ -74,6 +75,7 @@ pub(super) struct LeaderState {
     pub slow_master: SlowMasterSwitchover,
     pub lease: LeaseTracker,
     pub sync_set: SyncSetTracker,
+    pub wait_usage: WaitUsage,
     pub min_replicas: MinReplicasManager,
     pub stock_settings: StockSettings,
     pub reconciler: Reconciler,
@@ -96,6 +98,7 @@ impl LeaderState {
             slow_master: SlowMasterSwitchover::default(),
             lease,
             sync_set: SyncSetTracker::default(),
+            wait_usage: WaitUsage::default(),
             min_replicas: MinReplicasManager::default(),
             stock_settings: StockSettings::default(),
             reconciler: Reconciler::default(),

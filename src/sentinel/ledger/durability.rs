@@ -58,6 +58,11 @@ impl Group {
         if self.has_recovered_sync_set() { Durability::Async } else { self.durability_in_force() }
     }
 
+    /// Whether every acknowledged write is on the master's disk, and on the disks of a sync quorum of an open set.
+    pub(crate) fn has_writes_on_disk(&self) -> bool {
+        self.certain_durability() == Durability::SyncDisk && self.sets.first().is_some_and(|set| set.on_disk)
+    }
+
     /// Whether the master may have acknowledged writes that no replica had to confirm.
     pub(crate) fn may_have_acknowledged_alone(&self) -> bool {
         let may_degrade = !self.sync_set().durability.is_async() && !self.settings.when_degraded.is_refuse();

@@ -18,6 +18,8 @@ pub const DURABILITY_LEVEL: u16 = 7;
 pub(crate) const LAST_COPY_LEVEL: u16 = 8;
 /// Adds shared states that exceed a log entry, and lets the leader decide which tombstones of users are dropped.
 pub(crate) const LARGE_STATE_LEVEL: u16 = 9;
+/// Adds the setting `ignore-replicas`, and `wait_unused` in server records.
+pub(crate) const IGNORED_REPLICAS_LEVEL: u16 = 9;
 
 // The command line cannot import the ledger, so it has its own constant.
 const _: () = assert!(super::decision::LOG_VERSION == NEWEST_LEVEL);

@@ -194,6 +194,10 @@ pub struct SyncSet {
     /// The master may acknowledge writes with fewer members than `quorum`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub degraded: bool,
+    /// In `sync-disk`: the master and `quorum` members have fsynced every write from before this version. Every
+    /// acknowledged write is then on their disks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub on_disk: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -447,7 +451,7 @@ impl Group {
         // The leader adjusts the quorum with its next sync set; it knows which replicas are alive.
         let quorum = if level >= IDENTITY_LEVEL { self.sync_set().quorum } else { self.wanted_quorum() };
         let durability = self.required_durability();
-        self.sets = vec![SyncSet { version, quorum, members, durability, degraded: false }];
+        self.sets = vec![SyncSet { version, quorum, members, durability, ..SyncSet::default() }];
     }
 
     /// Whether the address is a member of a sync set that still counts for promotions.

@@ -7,14 +7,16 @@
 
 use super::decision::{AbortKind, Decision, Entry};
 use super::events::{EventWriter, detail};
-use super::{EVENTS_MAX, Group, IDENTITY_LEVEL, Ledger, Member, MemberDecision, Voter};
+use super::{EVENTS_MAX, Group, IDENTITY_LEVEL, LARGE_STATE_LEVEL, Ledger, Member, MemberDecision, Voter};
 use crate::base::model::event::EventKind;
 use crate::base::model::{Address, Epoch, NodeId, ReplId, recovery};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// More log entries or events than a fleet produces while one of its sentinels is down.
 const JUMP: u64 = 10_000_000;
+/// An address that stays unused for this long is no longer dialled.
+const INVITE_FOR_MS: u64 = 30 * 86_400_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FleetRecovery {
@@ -23,6 +25,16 @@ pub(crate) struct FleetRecovery {
     nonce: u32,
     /// Voters that were dropped and have no replacement yet.
     lost: BTreeSet<NodeId>,
+    /// Where the replacements of lost voters are expected, from feature level 9.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    invitations: BTreeMap<NodeId, Invitation>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Invitation {
+    address: Address,
+    /// Unix time in milliseconds.
+    until_ms: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +71,16 @@ impl Ledger {
         self.recovery.iter().flat_map(|recovery| &recovery.lost).copied()
     }
 
+    /// The addresses of lost voters at which a replacement may still start.
+    pub(crate) fn invited_addresses(&self, now_ms: u64) -> impl Iterator<Item = &Address> {
+        let members = &self.membership.members;
+        let invitations = self.recovery.iter().flat_map(|recovery| recovery.invitations.values());
+        invitations
+            .filter(move |invitation| now_ms < invitation.until_ms)
+            .map(|invitation| &invitation.address)
+            .filter(move |address| members.values().all(|member| member.address != **address))
+    }
+
     /// Makes the survivor the only member. The result is the state at `index`, the first index of the new fleet.
     pub(crate) fn recover(&mut self, survivor: Survivor, index: u64, at_ms: u64, nonce: u32) {
         let Survivor { id, address, voter } = survivor;
@@ -70,10 +92,19 @@ impl Ledger {
 
         let earlier = self.recovery.take();
         let generation = earlier.as_ref().map_or(1, |earlier| earlier.generation.saturating_add(1));
-        let mut lost = earlier.map(|earlier| earlier.lost).unwrap_or_default();
+        let (mut lost, mut invitations) =
+            earlier.map(|earlier| (earlier.lost, earlier.invitations)).unwrap_or_default();
         lost.extend(self.membership.voters());
         lost.extend(&self.admissions.rejoining);
         lost.remove(&id);
+        // An older sentinel would drop the field, and its state would then differ from the leader's.
+        if self.feature_level() >= LARGE_STATE_LEVEL {
+            let until_ms = at_ms.saturating_add(INVITE_FOR_MS);
+            invitations.extend(lost.iter().filter_map(|voter| {
+                let address = self.membership.address(*voter)?.clone();
+                Some((*voter, Invitation { address, until_ms }))
+            }));
+        }
         let dropped: Vec<NodeId> = self.membership.members.keys().copied().filter(|m| *m != id).collect();
 
         let removals = dropped.iter().map(|id| Decision::Member(MemberDecision::Gone { id: *id }));
@@ -88,7 +119,7 @@ impl Ledger {
         self.membership.members.insert(id, Member { address, learner: false });
         self.voters.clear();
         self.voters.insert(id, voter);
-        self.recovery = Some(FleetRecovery { generation, nonce, lost });
+        self.recovery = Some(FleetRecovery { generation, nonce, lost, invitations });
 
         let epoch_floor = self.epoch_at(index);
         let (mut last_id, level) = (self.last_event_id, self.feature_level());
@@ -118,6 +149,7 @@ impl Ledger {
         let Some(recovery) = &mut self.recovery else { return };
         let voters: BTreeSet<NodeId> = self.membership.voters().collect();
         recovery.lost.retain(|id| !self.membership.used.contains(id));
+        recovery.invitations.retain(|id, _| recovery.lost.contains(id));
         for group in self.groups.values_mut() {
             group.fit_quorum(voters.len(), writer);
         }

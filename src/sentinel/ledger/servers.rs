@@ -3,6 +3,7 @@
 
 use super::Group;
 use super::events::{EventWriter, detail};
+use crate::base::config::ignored_replicas;
 use crate::base::model::event::EventKind;
 use crate::base::model::{Address, Offset, RunId};
 use serde::{Deserialize, Serialize};
@@ -36,12 +37,20 @@ pub struct ServerRecord {
     /// The process here that ran at the same time as another server with its node uuid.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) duplicate: Option<RunId>,
+    /// No client had called `WAIT` when its stock master was last read, so it has confirmed no write.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) wait_unused: bool,
 }
 
 impl ServerRecord {
     /// Whether it acknowledges writes to the master although the sentinels cannot reach it.
     pub(crate) fn confirms_while_absent(&self) -> bool {
         !self.chained && self.absence.is_some_and(|absence| absence.up_to == Offset::MAX)
+    }
+
+    /// False once it is known to receive nothing from the master directly.
+    pub(crate) fn may_be_connected(&self) -> bool {
+        self.absence.is_none() || self.confirms_while_absent()
     }
 }
 
@@ -61,6 +70,20 @@ impl Group {
 
     pub(crate) fn absence(&self, address: &Address) -> Option<Absence> {
         self.servers.get(address)?.absence
+    }
+
+    pub(crate) fn may_be_connected_non_member(&self, address: &Address) -> bool {
+        !self.in_open_set(address) && self.servers.get(address).is_none_or(ServerRecord::may_be_connected)
+    }
+
+    /// Whether `ignore-replicas` excludes this address. It excludes neither the master, nor an old master that
+    /// has yet to be demoted.
+    pub(crate) fn ignores(&self, address: &Address) -> bool {
+        let record = self.servers.get(address);
+        let is_listed = |name: &Address| ignored_replicas::matches(&self.settings.ignore_replicas, name);
+        (is_listed(address) || record.and_then(|record| record.listed_as.as_ref()).is_some_and(is_listed))
+            && *address != self.master
+            && !record.is_some_and(|record| record.was_master)
     }
 
     /// The address under which the master lists this process, which is how it counts it for WAIT.

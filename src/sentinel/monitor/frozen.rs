@@ -38,6 +38,8 @@ pub struct FrozenReplica {
     pub(crate) forgets_history: bool,
     /// It is empty because its files are damaged. What they hold is unknown.
     pub(crate) has_damaged_files: bool,
+    /// The earlier process whose fsynced writes it has loaded completely.
+    pub(crate) log_written_by: Option<RunId>,
     pub(crate) cluster_mode: bool,
     pub(crate) durability_limit: Option<DurabilityLimit>,
 }
@@ -66,6 +68,7 @@ impl FrozenReplica {
             apply_failed: facts.apply_error().is_some(),
             began_empty: facts.began_empty.is_some(),
             forgets_history: facts.forgets_history,
+            log_written_by: log_written_by(facts),
             has_damaged_files: false,
             cluster_mode: facts.cluster().is_some(),
             durability_limit: facts.durability_limit(),
@@ -104,6 +107,7 @@ impl FrozenReplica {
             apply_failed: facts.apply_error().is_some(),
             began_empty: facts.began_empty.is_some(),
             forgets_history: facts.forgets_history,
+            log_written_by: log_written_by(facts),
             has_damaged_files: facts.has_damaged_files(),
         })
     }
@@ -151,6 +155,10 @@ impl FrozenReplica {
     pub fn recency(&self, group: &Group) -> Option<(Offset, Offset)> {
         Some((self.holds(group)?, self.beyond(group)))
     }
+}
+
+fn log_written_by(facts: &InstanceInfo) -> Option<RunId> {
+    RunId::parse(facts.bundled.as_ref()?.log_written_by.as_deref()?)
 }
 
 fn replid(reply: &Reply) -> Option<ReplId> {

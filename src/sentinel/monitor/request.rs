@@ -178,6 +178,8 @@ pub enum Request {
         pairs: Vec<(String, String)>,
         invalid: &'static str,
     },
+    /// Stock: shows whether clients call WAIT.
+    ReadCommandStats,
 }
 
 impl Request {
@@ -218,7 +220,7 @@ impl Request {
 
     /// It changes nothing, so it may be sent to a server that is not known to belong to the group.
     pub(crate) fn is_probe(&self) -> bool {
-        matches!(self, Request::Ping | Request::Info | Request::ListClients)
+        matches!(self, Request::Ping | Request::Info | Request::ListClients | Request::ReadCommandStats)
     }
 
     /// A `VEDETTE` command.
@@ -265,6 +267,7 @@ impl Request {
             }
             Request::SampleUsage { by_section: false } => vec!["INFO".into(), "all".into()],
             Request::Info => vec!["INFO".into()],
+            Request::ReadCommandStats => vec!["INFO".into(), "commandstats".into()],
             Request::Hello { payload } => {
                 vec!["PUBLISH".into(), "__sentinel__:hello".into(), payload.clone()]
             }

@@ -296,10 +296,12 @@ impl Situation {
 
 fn foreign_data(name: &str, master: &Address, addresses: &[Address]) -> Finding {
     let servers = Vec::from_iter(addresses.iter().map(Address::to_string)).join(", ");
-    let evidence = format!("{servers} holds data that does not belong to this group and is not reconfigured");
+    let evidence = format!("{servers} holds data that does not belong to this group and is not overwritten");
     let keep = addresses.iter().take(1).map(|address| {
         let forget = ["replica", "forget", name, &address.to_string()];
-        Step::new(Action::Configure, "To keep its data, stop it and run").command(&forget)
+        let text = "To keep its data, stop it (if it was made read-only, a restart or REPLICAOF NO ONE undoes that) \
+                    and run";
+        Step::new(Action::Configure, text).command(&forget)
     });
     let discard = format!(
         "To make it a replica, start it with an empty directory, or send a stock server REPLICAOF {} {}",

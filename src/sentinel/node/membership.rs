@@ -70,6 +70,17 @@ impl Sentinel {
         self.membership.join_replied(now, &view!(self), address, reply);
     }
 
+    /// Returns the addresses of lost voters that are due for an invitation to this recovered fleet. The sentinel at
+    /// each address passes this one's address to [`Self::invited`].
+    pub fn invitations(&mut self, now: Now) -> Vec<Address> {
+        self.membership.invitations(now, &view!(self))
+    }
+
+    /// Records an invitation from the member of a recovered fleet at this address.
+    pub fn invited(&mut self, now: Instant, member: Address) {
+        self.membership.invited(now, &view!(self), member);
+    }
+
     /// Why this sentinel has not been admitted, with the remedy.
     pub fn join_obstacle(&self, now: Instant) -> Option<String> {
         self.membership.join_obstacle(now, &view!(self))

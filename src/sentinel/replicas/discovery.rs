@@ -143,7 +143,8 @@ pub(crate) fn undiscovered<'a>(
     let known = |address: &Address| {
         view.group.knows(address) || view.registry.get(address).is_some() || has_a_name(address)
     };
-    let new: BTreeSet<&Address> = listed.map(|listed| &listed.address).filter(|at| !known(at)).collect();
+    let new: BTreeSet<&Address> =
+        listed.map(|listed| &listed.address).filter(|at| !known(at) && !view.group.ignores(at)).collect();
     new.into_iter().cloned().collect()
 }
 

@@ -143,9 +143,11 @@ fn resume_reported_mode(view: &GroupView, out: &mut Output) -> bool {
     true
 }
 
-/// Whether the group's mode keeps this replica out of the sync set.
+/// Whether the group's mode or `ignore-replicas` keeps this replica out of the sync set.
 pub(super) fn is_excluded(view: &GroupView, replica: &Address) -> bool {
-    view.info(replica).is_some_and(|info| info.lacks_durability(view.group.required_durability()).is_some())
+    let mode = view.group.required_durability();
+    view.group.ignores(replica)
+        || view.info(replica).is_some_and(|info| info.lacks_durability(mode).is_some())
 }
 
 /// The live replicas outside the sync set that can be expected to catch up.

@@ -147,8 +147,30 @@ fn remove_obsolete_replicas(view: &GroupView, out: &mut Output, configured: &[Ad
     }
 }
 
+/// Removes the replicas that `ignore-replicas` lists, once the remaining members hold their confirmed writes. Without
+/// a working master they stay, because one may have the only copy.
+fn remove_ignored_replicas(view: &GroupView, out: &mut Output) {
+    let group = view.group;
+    let is_due = |replica: &&Address| group.ignores(replica) && !group.in_open_set(replica);
+    let replicas: Vec<Address> = group.replicas.iter().filter(is_due).cloned().collect();
+    if replicas.is_empty() || !view.master_matches_ledger() {
+        return;
+    }
+    for replica in &replicas {
+        if group.unheard.contains(replica) {
+            out.propose(Decision::ReplicaLost { group: group.name.clone(), replica: replica.clone() });
+        }
+        if group.foreign.contains(replica) {
+            out.propose_event(view, replica, EventKind::ForeignDataEnd, "");
+        }
+    }
+    let reason = "it is listed in ignore-replicas".to_owned();
+    out.propose(Decision::Dismiss { group: group.name.clone(), replicas, reason });
+}
+
 pub(crate) fn forget_absent_replicas(view: &GroupView, out: &mut Output, configured: &[Address]) {
     if view.group.failover.is_none() {
+        remove_ignored_replicas(view, out);
         remove_obsolete_replicas(view, out, configured);
     }
     if view.group.failover.is_some() || view.group.down.is_empty() || !list_is_fresh(view) {

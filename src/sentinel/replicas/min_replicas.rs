@@ -15,6 +15,7 @@ use crate::sentinel::monitor::info::Role;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::acknowledgers;
 use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
 
@@ -214,7 +215,11 @@ pub(crate) fn wanted_min_replicas(view: &GroupView) -> (usize, u64) {
     let master = view.master_info();
     let counted = master.map_or(0, |info| info.replicas_with_lag_up_to(lag_s - LAG_SPARE_S));
     let streaming = streaming.min(counted);
-    (streaming.min(set.quorum), lag_s)
+    // A failover does not wait for these, so they must not keep a replaced master writable. The value stays within
+    // the members, so that the master does not refuse writes when such a replica leaves.
+    let listed = master.into_iter().flat_map(|info| &info.replicas);
+    let exempt = listed.filter(|it| it.online && acknowledgers::is_exempt(view.group, &it.address)).count();
+    (streaming.min(set.quorum + exempt), lag_s)
 }
 
 pub(super) fn set_min_replicas(

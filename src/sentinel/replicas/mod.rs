@@ -6,6 +6,7 @@
 //! | `min_replicas` | manages `min-replicas-to-write` on a stock master |
 //! | `sync_set`, `master_sample` | which replicas count for WAIT and promotion; when one has caught up |
 //! | `acknowledgements` | connected replicas that do not acknowledge writes |
+//! | `wait_usage` | whether clients call WAIT on a stock master |
 //! | `durability`, `durability_replies` | the mode of the next sync set; the reply to a change of mode |
 //! | `reconcile`, `persist_role` | repoints replicas and demotes old masters; CONFIG REWRITE |
 //! | `discovery`, `expiry`, `reset` | adds replicas; removes them; protects them from SENTINEL RESET |
@@ -37,3 +38,4 @@ pub(crate) mod script_kill;
 pub(crate) mod setting_checks;
 pub(crate) mod stock_settings;
 pub(crate) mod sync_set;
+pub(crate) mod wait_usage;

@@ -104,6 +104,7 @@ pub(crate) fn release_requests<'a>(group: &'a Group, registry: &Registry) -> Vec
         registry.get(address).and_then(|instance| instance.current()).is_some_and(|info| info.is_frozen())
     };
     let unfreeze = |address| (address, Request::ReplicaOf { master: group.master.clone() });
-    let frozen = group.replicas.iter().filter(is_frozen).map(unfreeze);
+    // A sync would overwrite foreign data.
+    let frozen = group.replicas.difference(&group.foreign).filter(is_frozen).map(unfreeze);
     group.instances().filter(may_release).map(|address| (address, release())).chain(frozen).collect()
 }

@@ -169,8 +169,9 @@ fn identify(view: &GroupView, server: &RetiredServer, instance: &Instance, info:
     if has_own_id || has_group_repl_id(group, info) {
         return Identity::OldServer;
     }
-    let is_outside =
-        |address: &Address| !group.knows(address) && !group.retired.watched.contains_key(address);
+    let is_outside = |address: &Address| {
+        !group.knows(address) && !group.ignores(address) && !group.retired.watched.contains_key(address)
+    };
     let has_outside_replica = info.replicas.iter().any(|listed| is_outside(&listed.address));
     // An append-only file stores no replication ID, so the key count decides, as it does for a member.
     let loaded_similar_data = info.forgets_history

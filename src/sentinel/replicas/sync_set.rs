@@ -13,10 +13,10 @@ use super::foreign_data::is_foreign_replica;
 use super::lease::LeaseTracker;
 use super::master_sample::MasterSample;
 use crate::base::model::safeguard::Safeguard;
-use crate::base::model::{Address, Epoch, Offset, RunId};
+use crate::base::model::{Address, Durability, Epoch, Offset, RunId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::ledger::quorum_for;
+use crate::sentinel::ledger::{LARGE_STATE_LEVEL, quorum_for};
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::rule::{GroupView, Output};
@@ -71,6 +71,7 @@ impl SyncSetTracker {
         self.note_adoption(view, lease);
         self.acknowledgements.observe(view, out);
         self.settle(view, out);
+        self.record_fsync(view, out);
         self.poll_awaited_servers(view, out);
         if view.group.sets.len() >= OPEN_MAX && !self.is_stuck(view, out) {
             return;
@@ -121,6 +122,10 @@ impl SyncSetTracker {
         let mut awaited: Vec<&Address> = Vec::new();
         if set.members.len() < set.quorum {
             awaited.extend(joining_replicas(view));
+        }
+        if awaits_fsync(view) {
+            let servers = std::iter::once(&view.group.master).chain(set.members.keys());
+            awaited.extend(servers.filter(|server| self.has_fsynced(view, server) == Some(false)));
         }
         if (view.group.has_set_to_settle() || set.members.is_empty()) && self.settling.adopted_at.is_some() {
             match self.settling.offset {
@@ -248,6 +253,40 @@ impl SyncSetTracker {
             out.propose(Decision::SyncSetSettled { group: view.group.name.clone(), version: set.version });
         }
     }
+
+    /// Whether this server has fsynced every write from before the newest version. `None` if it does not report that.
+    fn has_fsynced(&self, view: &GroupView, address: &Address) -> Option<bool> {
+        let info = view.info(address)?;
+        let fsynced = info.bundled.as_ref()?.fsynced_offset?;
+        let is_counted = *address == view.group.master
+            || view
+                .group
+                .sync_set()
+                .members
+                .get(address)
+                .is_some_and(|run_id| info.run_id.as_ref() == Some(run_id));
+        let is_enough = self.settling.offset.is_some_and(|needed| fsynced >= needed);
+        Some(is_counted && is_enough && info.history == view.group.history)
+    }
+
+    /// Members and successors are accepted by the offset that they have applied, so that no fsync prolongs an outage.
+    /// Their disks count only from this entry on.
+    fn record_fsync(&self, view: &GroupView, out: &mut Output) {
+        let set = view.group.sync_set();
+        let has_fsynced = |address: &Address| self.has_fsynced(view, address) == Some(true);
+        if awaits_fsync(view)
+            && has_fsynced(&view.group.master)
+            && set.members.keys().filter(|member| has_fsynced(member)).count()
+                >= set.quorum.min(set.members.len())
+        {
+            out.propose(Decision::SyncSetOnDisk { group: view.group.name.clone(), version: set.version });
+        }
+    }
+}
+
+fn awaits_fsync(view: &GroupView) -> bool {
+    let set = view.group.sync_set();
+    set.durability == Durability::SyncDisk && !set.on_disk && view.feature_level >= LARGE_STATE_LEVEL
 }
 
 /// The sync quorum to propose. Unless it is configured, only new members raise it. A live replica that is

@@ -3,6 +3,7 @@
 //! report the same state and a new leader keeps them.
 
 use super::{GroupView, Output};
+use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
@@ -25,6 +26,10 @@ pub(crate) struct FleetView {
     pub blast: Option<(BTreeSet<String>, String)>,
 }
 
+/// With the failover limit reached, how much longer than down-after a master may stall before it counts as dead. A
+/// lost host cannot be told from a slow command.
+pub(crate) const STALL_GRACE: Duration = Duration::from_secs(30);
+
 /// The hold that applies to an automatic failover of this group now, if any. `wall_ms` is the current
 /// wall-clock time.
 pub(crate) fn active_hold(group: &Group, fleet: &FleetView, wall_ms: u64) -> Option<Hold> {
@@ -40,16 +45,18 @@ pub(crate) fn active_hold(group: &Group, fleet: &FleetView, wall_ms: u64) -> Opt
     let limits = &group.settings.policy;
     let until_ms = limited_until(group, wall_ms)?;
     let reason = format!(
-        "{} automatic failovers within {} s reached the limit; SENTINEL ACKNOWLEDGE {} releases the hold",
+        "{} automatic failovers within {} s reached the limit, so a stalled master gets {} s more; SENTINEL \
+         ACKNOWLEDGE {} releases the hold",
         limits.failovers_max,
         limits.failovers_window_ms / 1000,
+        STALL_GRACE.as_secs(),
         group.name
     );
     Some(Hold { guard: Guard::AntiFlap, reason, until_ms: Some(until_ms) })
 }
 
 /// When the group's automatic failover limit ends. `None` if the limit is not reached.
-pub(crate) fn limited_until(group: &Group, wall_ms: u64) -> Option<u64> {
+fn limited_until(group: &Group, wall_ms: u64) -> Option<u64> {
     group.policy.next_failover_ms(&group.settings.policy).filter(|until| wall_ms < *until)
 }
 
@@ -75,7 +82,17 @@ impl Output {
 
     /// Whether a guard holds back an automatic action now. `would` describes the action for operators.
     pub(crate) fn held_back(&mut self, view: &GroupView, would: &str) -> bool {
-        let Some(hold) = active_hold(view.group, view.fleet, view.wall_ms) else {
+        self.apply_hold(active_hold(view.group, view.fleet, view.wall_ms), would)
+    }
+
+    /// Like [`Self::held_back`], for the replacement of a dead master. The failover limit only protects a live one.
+    pub(crate) fn held_back_despite_dead_master(&mut self, view: &GroupView, would: &str) -> bool {
+        let hold = active_hold(view.group, view.fleet, view.wall_ms);
+        self.apply_hold(hold.filter(|hold| hold.guard != Guard::AntiFlap), would)
+    }
+
+    fn apply_hold(&mut self, hold: Option<Hold>, would: &str) -> bool {
+        let Some(hold) = hold else {
             self.hold.guards_passed = true;
             return false;
         };

@@ -322,6 +322,13 @@ fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     let (fleet, is_pending) = (server.supervisor.fleet(now.mono), server.has_pending_replies(now.mono));
     server.replication.info(&server.cx.config, now, fleet, is_pending, write_refusal(server, now), out);
     server.commits.info(&server.cx.config, &server.replication, out);
+    let fsynced = server.persistence.aof().reported_fsynced_offset(server.cx.gate.durable());
+    if let Some(offset) = fsynced.filter(|_| server.commits.syncs_every_write(&server.replication)) {
+        out.field("vedette_fsynced_offset", offset);
+    }
+    if let Some(run_id) = &server.persistence.aof().previous_writer {
+        out.field("vedette_log_written_by", run_id);
+    }
     if server.cx.config.aof.enabled && !server.persistence.is_loading() {
         out.field("vedette_replayed_keys", server.persistence.replayed_keys());
     }

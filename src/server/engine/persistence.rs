@@ -3,12 +3,14 @@
 
 use super::Server;
 use crate::base::model::Offset;
+use crate::base::model::RunId;
 use crate::base::model::carrier::StateRecord;
 use crate::base::model::verify::Marker;
 use crate::base::resp::Writer;
 use crate::base::stdx::time::Now;
 use crate::data::commands::CommandError;
 use crate::data::store::{Keyspace, SliceSize};
+use crate::server::Action;
 use crate::server::admin::verify::{self, Request};
 use crate::server::persistence::aof::AofWriterEvent;
 use crate::server::persistence::aof::queue::Queue;
@@ -176,6 +178,17 @@ impl Server {
     pub(crate) fn log_policy_changed(&mut self) {
         let syncs_every_write = self.commits.syncs_every_write(&self.replication);
         self.persistence.apply_fsync_policy(&self.cx, syncs_every_write, self.commits.is_active());
+        if syncs_every_write
+            && self.cx.config.aof.enabled
+            && !std::mem::replace(&mut self.persistence.aof_mut().is_writer_recorded, true)
+        {
+            self.cx.actions.push(Action::RecordLogWriter(self.cx.run_id.clone()));
+        }
+    }
+
+    /// Names the process that last wrote the loaded AOF, if the files have everything that it fsynced.
+    pub fn log_written_by(&mut self, run_id: Option<RunId>) {
+        self.persistence.aof_mut().previous_writer = run_id;
     }
 
     /// Applies a runtime change of `appendonly`. During loading, that waits for [`Server::loading_ends`].

@@ -295,3 +295,14 @@ fn retired_addresses_keep_their_bytes_and_their_effect() {
     }
     assert_eq!(events[2..], ["", "+retired-master", "-retired-master", ""]);
 }
+
+#[test]
+fn the_fsync_of_a_sync_set_keeps_its_bytes_and_its_effect() {
+    let mut ledger = Ledger::default();
+    for (index, line) in (1..).zip(include_str!("../../released/level-9/on-disk.bin").lines()) {
+        let entry = Entry::decode(line.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(entry.encode().unwrap()).unwrap(), line);
+        ledger.apply(index, &entry);
+    }
+    assert!(Ledger::decode(&ledger.encode()).unwrap().groups["orders"].sync_set().on_disk);
+}

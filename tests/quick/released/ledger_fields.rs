@@ -1,4 +1,4 @@
-//! Optional ledger fields that feature level 8 added to existing records.
+//! Optional ledger fields that feature levels 8 and 9 added to existing records.
 
 use vedette::sentinel::ledger::Ledger;
 use vedette::sentinel::ledger::decision::Entry;
@@ -39,4 +39,12 @@ fn chained_replica_records_keep_their_bytes_and_their_effect() {
         stored_values(include_str!("../../released/level-8/chained-replica.bin"), "chained"),
         ["", "", "", "true", ""]
     );
+}
+
+#[test]
+fn ignored_replicas_and_unused_wait_keep_their_bytes_and_their_effect() {
+    let entries = include_str!("../../released/level-9/ignored-replicas.bin");
+    assert_eq!(stored_values(entries, "wait_unused"), ["", "", "", "true", "", "", ""]);
+    let (host, address) = (r#"["10.0.0.9"]"#, r#"["10.0.0.2:6379"]"#);
+    assert_eq!(stored_values(entries, "ignore_replicas"), ["", host, host, host, host, address, ""]);
 }

@@ -368,3 +368,16 @@ fn problems_beyond_the_limit_share_one_alert() {
     assert_eq!(open.len(), 1025);
     assert!(open.contains_key("too-many-problems/problem"));
 }
+
+#[test]
+fn the_alert_of_a_dead_replica_stays_open_when_the_other_one_dies_too() {
+    let mut world = fleet();
+    let is_open = |world: &World| incidents(world).1.keys().any(|key| key.contains("6381"));
+    world.kill(&server(6381));
+    world.run(DUE_MS);
+    assert!(is_open(&world), "{:?}", incidents(&world));
+    world.kill(&server(6380));
+    world.run(3 * DUE_MS);
+    assert!(is_open(&world), "{:?}", incidents(&world));
+    assert!(chat(&world).iter().all(|text| !text.contains("resolved")), "{:?}", chat(&world));
+}

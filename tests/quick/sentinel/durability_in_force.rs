@@ -190,8 +190,8 @@ fn hidden_stock_replica_is_reported_while_it_confirms_writes() {
     let replica = Address::new("127.0.0.1", 6380);
     world.nodes.get_mut(&replica).unwrap().hidden = true;
     world.run(5000);
-    assert_eq!(missing(&world, false), ["reachable-replicas", "stock-down-after"]);
+    assert_eq!(missing(&world, true), ["reachable-replicas"]);
     world.nodes.get_mut(&replica).unwrap().paused = true;
     world.run(6000);
-    assert_eq!(missing(&world, false), ["stock-down-after"]);
+    assert_eq!(missing(&world, true), [""; 0]);
 }

@@ -9,6 +9,7 @@ mod feature_level;
 mod incidents;
 mod live_master;
 mod node;
+mod old_master;
 mod overload;
 mod problems;
 mod server_faults;
@@ -17,6 +18,7 @@ mod silence;
 mod slow_master;
 mod slowdown;
 mod storm;
+mod unreachable_replicas;
 mod world;
 
 use std::collections::BTreeSet;
@@ -117,6 +119,7 @@ fn step(world: &mut Option<World>, line: &str) -> Vec<String> {
         // The host disappears without closing its connections.
         ["vanish", port] => world.vanish(&address(port)),
         ["clock", step] => world.step_clock(step.parse().unwrap()),
+        ["repaired", port] => world.nodes.get_mut(&address(port)).unwrap().is_log_repaired = true,
         ["behind", port, bytes] => {
             let node = world.nodes.get_mut(&address(port)).unwrap();
             node.offset -= bytes.parse::<u64>().unwrap();

@@ -6,6 +6,14 @@ use vedette::base::model::Address;
 use vedette::base::model::info::InfoWriter;
 use vedette::base::resp::Reply;
 
+/// The reply to `INFO commandstats`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CommandStats {
+    WithWait,
+    WithoutWait,
+    Missing,
+}
+
 #[derive(Clone, Debug)]
 pub struct Node {
     pub address: Address,
@@ -74,8 +82,10 @@ pub struct Node {
     pub node_id: Option<String>,
     /// The `DURABILITY` option of the last LEASE, if it had one.
     pub durability: Option<String>,
+    pub is_log_repaired: bool,
     /// Enough members of a synchronous sync set were attached at the last LEASE.
     pub renewed_by_replicas: bool,
+    pub command_stats: CommandStats,
 }
 
 impl Node {
@@ -126,7 +136,9 @@ impl Node {
             older_release: false,
             node_id: None,
             durability: None,
+            is_log_repaired: false,
             renewed_by_replicas: false,
+            command_stats: CommandStats::WithWait,
         }
     }
 
@@ -236,6 +248,11 @@ impl Node {
             "PING" => Reply::Simple("PONG".into()),
             "PUBLISH" => Reply::Integer(self.listeners),
             "PUBSUB" => Reply::Array(vec![Reply::Bulk(word(2).into()), Reply::Integer(self.listeners)]),
+            "INFO" if word(1) == "commandstats" => Reply::Bulk(Vec::from(match self.command_stats {
+                CommandStats::WithWait => "# Commandstats\r\ncmdstat_wait:calls=1,usec=1\r\n",
+                CommandStats::WithoutWait => "# Commandstats\r\ncmdstat_set:calls=1,usec=1\r\n",
+                CommandStats::Missing => "",
+            })),
             "INFO" => Reply::Bulk(self.info(now).into_bytes()),
             "REPLICAOF" | "SLAVEOF" if word(1) == "NO" => {
                 self.become_master();
@@ -450,6 +467,13 @@ impl Node {
             }
             if let Some((mode, _acks)) = self.durability.as_ref().and_then(|option| option.split_once(' ')) {
                 info.field("vedette_durability", mode);
+            }
+            if self.append_only && !self.older_release {
+                info.field("vedette_fsynced_offset", self.offset);
+                if self.incarnation > 1 && !self.is_log_repaired {
+                    let previous = (self.incarnation - 1) * 100_000 + u64::from(self.address.port);
+                    info.field("vedette_log_written_by", format!("{previous:040x}"));
+                }
             }
             if let Some(id) = &self.node_id {
                 info.field("vedette_node", id);

@@ -271,3 +271,17 @@ fn cluster_problems_yield_to_the_outage_of_a_shard() {
     status.clusters[0].shards.clear();
     assert_eq!(keys(&problems::of(&status)), ["cluster-not-created/c"]);
 }
+
+#[test]
+fn a_group_whose_replicas_are_all_in_maintenance_is_not_healthy() {
+    let mut world = started(2);
+    for replica in ["127.0.0.1:6380", "127.0.0.1:6381"] {
+        send(&mut world, &["PAUSE", "m", "INSTANCE", replica]);
+    }
+    world.run(1000);
+    assert!(!problems::is_healthy(&world.status(1)));
+    world.kill(&at(6379));
+    world.run(5000);
+    let problem = alerting(&world, 1).remove(0);
+    assert_eq!(problem.commands, ["vedette resume m --server 127.0.0.1:6381"], "{problem:?}");
+}

@@ -5,7 +5,7 @@ use super::modified_fleet::{await_state, cli, dir, entries};
 use super::{files, last_increment};
 use crate::replication::info;
 use crate::support::fleet::{Fleet, GROUP};
-use crate::support::{Process, Wire, eventually, vedette};
+use crate::support::{DEADLINE, Process, Wire, eventually, vedette};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -195,5 +195,66 @@ fn a_group_waits_for_a_damaged_replica_that_has_the_last_copy() {
                 assert!(output.contains("writes may be lost"), "{output}");
             }
         }
+    }
+}
+
+#[test]
+fn a_stale_replica_does_not_replace_a_damaged_member() {
+    let mut fleet = Fleet::builder().sentinels(1).append_only().start();
+    let [master, member, _] = [0, 1, 2].map(|index| fleet.data[index].port);
+    let confirm = |key: &str, replicas: &str| {
+        let mut client = Wire::connect(master);
+        assert_eq!(client.line(&format!("SET {key} 1")).error(), None);
+        assert_eq!(client.line(&format!("WAITAOF 1 {replicas} 0")).error(), None);
+    };
+    confirm("old", "2");
+    fleet.data[2].terminate();
+    fleet.await_sync_set(&[member]);
+    confirm("new", "1");
+    let [lost, damaged] = [0, 1].map(|index| dir(&fleet, index).join("appendonlydir"));
+    fleet.sentinels.iter_mut().chain(&mut fleet.data[..2]).for_each(|process| process.kill());
+    fs::remove_dir_all(lost).unwrap();
+    edit(&entries(damaged.clone(), ".incr.")[0], |text| format!("{text}???"));
+    fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(|process| process.start());
+    eventually("a repair is suggested", || cli(&fleet, "status").1.contains("Stop the damaged servers"));
+    fleet.data[1].kill();
+    assert_outcome("check-aof --fix --yes", &damaged, 0, "is valid");
+    fleet.data[1].start();
+    eventually("every server has both keys", || {
+        let keys = |port: u16| Wire::once(port, &["DBSIZE"]).and_then(|reply| reply.as_integer());
+        fleet.data.iter().all(|server| keys(server.port) == Some(2))
+    });
+}
+
+/// Each change leaves valid files that lack acknowledged writes.
+#[test]
+fn a_sync_disk_master_with_repaired_or_replaced_files_waits_for_its_replicas() {
+    for is_repaired in [true, false] {
+        let mut fleet =
+            Fleet::builder().extra("    durability: sync-disk\n").sentinels(1).append_only().start();
+        fleet.wait("the sync set is on disk", DEADLINE, || {
+            let group = fleet.group_status();
+            group.sync_set.len() == 2 && group.sync_set_on_disk
+        });
+        let master = fleet.data[0].port;
+        for line in [&["SET", "a", "1"][..], &["SAVE"], &["SET", "b", "2"], &["WAITAOF", "1", "2", "0"]] {
+            fleet.write(master, line);
+        }
+        let log = dir(&fleet, 0).join("appendonlydir");
+        fleet.sentinels.iter_mut().chain(&mut fleet.data).for_each(|process| process.kill());
+        if is_repaired {
+            edit(&entries(log.clone(), ".incr.")[0], |text| text.replace("$1\r\nb\r\n", "??\r\nb\r\n"));
+            assert_outcome("check-aof --fix --yes", &log, 0, "is valid");
+        } else {
+            fs::remove_dir_all(&log).unwrap();
+        }
+        fleet.data[..2].iter_mut().chain(&mut fleet.sentinels).for_each(|process| process.start());
+        eventually("the group waits", || cli(&fleet, "status").1.contains("failover-refused"));
+        fleet.data[2].start();
+        eventually("every server has both keys", || {
+            fleet.data.iter().all(|server| {
+                Wire::once(server.port, &["DBSIZE"]).and_then(|reply| reply.as_integer()) == Some(2)
+            })
+        });
     }
 }

@@ -72,12 +72,7 @@ fn both_copies_stay_until_an_operator_chooses_one() {
         let fleet = rescue_on(0);
         let to_master = format!("failover {GROUP} --force --to 127.0.0.1:{}", fleet.data[0].port);
         let to_replica = format!("failover {GROUP} --force");
-        await_state(
-            &fleet,
-            [2, 1],
-            1,
-            &format!("`vedette {to_master}`, or theirs with `vedette {to_replica}`"),
-        );
+        await_state(&fleet, [2, 1], 1, &format!("Or keep theirs with `vedette {to_replica}"));
         let (command, keys, replaced) = if keeps_master { (&to_master, 2, 1) } else { (&to_replica, 1, 0) };
         let (code, output) = cli(&fleet, command);
         assert_eq!(code, Some(0), "{output}");
@@ -105,7 +100,7 @@ fn a_rescue_survives_restarts_of_the_master_and_the_sentinel() {
     let keys = || Wire::once(master, &["DBSIZE"])?.as_integer();
     fleet.wait("the master has loaded", DEADLINE, || keys() == Some(2));
     fleet.sentinels[0].start();
-    await_state(&fleet, [2, 1], 1, "or theirs with");
+    await_state(&fleet, [2, 1], 1, "Or keep theirs with");
 
     fleet.sentinels[0].kill();
     fleet.data[0].terminate();

@@ -164,3 +164,24 @@ fn sync_disk_group_recovers_without_a_risk_when_every_server_restarts() {
     assert!(counter(&fleet) >= acknowledged);
     assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
 }
+
+#[test]
+fn sync_disk_group_recovers_from_a_power_cut_without_its_third_machine() {
+    for absent in [0, 2] {
+        let mut fleet = plan("durability: sync-disk").append_only().start();
+        await_mode(&fleet, "sync-disk");
+        fleet.wait("the sync set is on disk", DEADLINE, || {
+            let group = fleet.group_status();
+            group.sync_set.len() == 2 && group.sync_set_on_disk
+        });
+        let acknowledged = count_until(fleet.data[0].port, || {
+            fleet.sentinels.iter_mut().chain(&mut fleet.data).for_each(|process| process.kill());
+        });
+        for index in (0..3).filter(|index| *index != absent) {
+            fleet.data[index].start();
+            fleet.sentinels[index].start();
+        }
+        assert!(counter(&fleet) >= acknowledged);
+        assert!(!fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
+    }
+}

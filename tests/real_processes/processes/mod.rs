@@ -35,4 +35,5 @@ mod swapped_addresses;
 mod switchover;
 mod takeover;
 mod under_redis_sentinel;
+mod unreachable_replicas;
 mod writer;

@@ -1,7 +1,7 @@
 //! `vedette recover` with real processes: two of three machines are lost for good.
 
-use crate::support::fleet::{Data, Fleet, GROUP, peers};
-use crate::support::{DEADLINE, Wire, vedette};
+use crate::support::fleet::{Daemon, Data, Fleet, GROUP, peers};
+use crate::support::{DEADLINE, Wire, free_port, vedette};
 use std::fs;
 use std::process::{Command, Stdio};
 
@@ -195,6 +195,39 @@ fn replacements_with_empty_directories_get_their_votes_and_the_quorum_returns() 
     fleet.sentinels[0].kill();
     fleet.data[0].kill();
     fleet.await_switch(master, DEADLINE);
+}
+
+/// Adds a fourth sentinel, which the files of the first three do not list.
+fn add_unlisted_sentinel(fleet: &mut Fleet) {
+    let (name, port) = ("sentinel-4", free_port());
+    let config = serde_json::json!({
+        "id": 4, "bind": "127.0.0.1", "port": port, "dir": fleet.dir.path().join(name),
+        "join": [format!("127.0.0.1:{}", fleet.sentinels[0].port)],
+        "masters": [{ "name": GROUP, "address": format!("127.0.0.1:{}", fleet.data[0].port), "quorum": 2 }],
+    });
+    let file = fleet.dir.path().join(format!("{name}.yaml"));
+    fs::write(&file, config.to_string()).unwrap();
+    fleet.sentinels.push(Daemon::with_config("sentinel", name, port, &file));
+    fleet.wait("the added sentinel has joined", DEADLINE, || fleet.named_by(&fleet.sentinels[3]).is_some());
+}
+
+#[test]
+fn replacements_join_a_survivor_that_their_files_do_not_list() {
+    for data in [Data::Bundled, Data::Stock] {
+        let mut fleet = Fleet::builder().data(data).nodes(2).start();
+        add_unlisted_sentinel(&mut fleet);
+        fleet.sentinels.iter_mut().for_each(Daemon::kill);
+        for lost in &fleet.sentinels[..3] {
+            fs::remove_dir_all(fleet.dir.path().join(&lost.name)).unwrap();
+        }
+        expect(recover(&fleet, 3, &["--yes"]), 0, "Recovered.");
+        fleet.sentinels[3].start();
+        fleet.wait("the survivor leads", DEADLINE, || fleet.named_by(&fleet.sentinels[3]).is_some());
+        fleet.sentinels[..3].iter_mut().for_each(Daemon::start);
+        fleet.await_sentinels("all four vote in one fleet", |port| {
+            peers(port).iter().filter(|(_, _, state)| state == "voter").count() == 4
+        });
+    }
 }
 
 #[test]

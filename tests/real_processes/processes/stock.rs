@@ -175,32 +175,14 @@ fn after_a_power_cut_the_newest_master_has_its_role_and_every_write() {
     fleet.await_replicas(new);
 }
 
-/// The failover limit is reached, so a dead master is not replaced and restarts from an older snapshot.
+/// The group is in maintenance, so a dead master is not replaced and restarts from an older snapshot.
 /// Unprotected, its replicas would sync from it within milliseconds.
 #[test]
 fn replicas_keep_newer_data_when_master_restarts_without_failover() {
     let mut fleet = Fleet::builder().data(Data::Stock).start();
     let first = fleet.master().unwrap();
     let index = fleet.index_of(first);
-    for (name, value) in [("failovers-max", "1"), ("failovers-window", "600000")] {
-        fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, name, value]);
-    }
-    // Use a hang, because a failover no longer counts toward the limit once the old process is gone and all
-    // servers are back.
-    fleet.data[index].stop();
-    let (successor, _) = fleet.await_switch(first, DEADLINE);
-    fleet.data[index].resume();
-    let others: Vec<u16> =
-        fleet.data.iter().map(|process| process.port).filter(|p| *p != successor).collect();
-    fleet.await_sync_set(&others);
-    // Switch back, because only the first server restarts as a master from its command line.
-    let to = format!("127.0.0.1:{first}");
-    let back = ["SENTINEL", "FAILOVER", GROUP, "COORDINATED", "TO", &to];
-    fleet.wait("the failover has ended and the next request is accepted", DEADLINE, || {
-        Wire::once(fleet.sentinels[0].port, &back).is_some_and(|reply| reply.is_ok())
-    });
-    fleet.await_switch(successor, DEADLINE);
-    fleet.await_replicas(first);
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "PAUSE", GROUP]);
     let fill = |fleet: &Fleet, keys: std::ops::Range<usize>| {
         keys.for_each(|key| fleet.write(first, &["SET", &format!("key:{key}"), "v"]));
     };
@@ -222,6 +204,7 @@ fn replicas_keep_newer_data_when_master_restarts_without_failover() {
         "no failover took place"
     );
     fleet.data[index].start();
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "RESUME", GROUP]);
     fleet.wait("the master has everything", DEADLINE, || fleet.master().and_then(keys) == Some(200));
     fleet.await_replicas(fleet.master().unwrap());
     assert!(fleet.data.iter().all(|process| keys(process.port) == Some(200)), "{}", fleet.logs());

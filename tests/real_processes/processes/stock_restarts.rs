@@ -100,6 +100,35 @@ fn an_old_master_that_returns_after_a_migration_is_made_read_only() {
 }
 
 #[test]
+fn an_old_master_with_an_implausible_key_count_is_frozen_and_keeps_its_data() {
+    let mut pair = Pair::start(&["--appendonly", "yes", "--appendfsync", "always"]);
+    let fill = "for i = 1, 200 do redis.call('SET', 'job' .. i, 'v') end return 1";
+    assert_eq!(Wire::once(pair.first.port, &["EVAL", fill, "0"]), Some(Reply::Integer(1)));
+    pair.first.kill();
+    pair.await_status("the failover", |group| {
+        group.master.address.port == pair.second.port && group.failover.is_none()
+    });
+    pair.wait("the successor is emptied", || {
+        Wire::once(pair.second.port, &["FLUSHALL"]).is_some_and(|reply| reply.is_ok())
+    });
+    pair.sentinel.kill();
+    pair.sentinel.start();
+    pair.first.restart();
+    pair.wait("the old master is frozen", || is_frozen(&pair.first));
+
+    pair.sentinel.kill();
+    pair.sentinel.start();
+    pair.await_status("the report", |group| group.situation == "foreign-data");
+    // Long enough for an election and a demotion.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    assert!(is_frozen(&pair.first) && has_key(&pair.first));
+
+    pair.run(&format!("replica forget m {}", pair.first.address()));
+    assert!(pair.first.connect().line("REPLICAOF NO ONE").is_ok());
+    assert!(pair.first.connect().line("SET k2 v").is_ok() && has_key(&pair.first));
+}
+
+#[test]
 fn a_paused_group_survives_an_empty_restart_of_its_master() {
     let mut pair = Pair::start(&["--save", "3600 1"]);
     pair.run("pause m");

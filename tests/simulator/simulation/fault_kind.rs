@@ -86,7 +86,8 @@ pub enum Kind {
     CutReplication,
     /// Maximum duration of an fsync of the append-only file, in ms. The server keeps running meanwhile.
     SlowFsync,
-    /// All servers and sentinels stop at once, and lose what they have not fsynced.
+    /// All servers and sentinels stop at once, and lose what they have not fsynced. As a lasting fault, it leaves its
+    /// target down.
     PowerCut,
     /// Changes `durability` or `when-degraded`. The size selects the setting.
     SetDurability,

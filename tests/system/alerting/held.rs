@@ -1,5 +1,4 @@
-//! A group that reached its automatic failover limit: what load balancers and operators see, and manual
-//! recovery.
+//! A group whose failover is held: what load balancers and operators see, and manual recovery.
 
 use super::tools::{get, get_json, http_port};
 use crate::support::fleet::{Fleet, GROUP};
@@ -10,17 +9,11 @@ use std::time::Instant;
 fn held_group_gets_no_clients_until_manual_failover() {
     let mut fleet = Fleet::start();
     let (sentinel, http) = (fleet.sentinels[0].port, http_port(&fleet, 0));
-    fleet.sentinel_command(sentinel, &["SENTINEL", "SET", GROUP, "failovers-max", "1"]);
-    // A hang counts towards the limit; a restart after which the group fully recovers does not.
-    fleet.data[0].stop();
-    let (first, _) = fleet.await_switch(fleet.data[0].port, DEADLINE);
-    fleet.data[0].resume();
-    fleet.await_replicas(first);
-    fleet.await_ready(2);
+    fleet.sentinel_command(sentinel, &["SENTINEL", "PAUSE", GROUP]);
     let master = fleet.master().unwrap();
     let index = fleet.index_of(master);
     let path = format!("/master/{GROUP}?address=127.0.0.1:{master}");
-    fleet.wait("the new master is offered to clients", DEADLINE, || {
+    fleet.wait("the master is offered to clients", DEADLINE, || {
         get(http, &path).is_some_and(|(code, _)| code == 200)
     });
 

@@ -129,7 +129,11 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
     if problem.servers.is_empty() && kind == ProblemKind::MasterSuspect {
         problem.servers.push(master.address.clone());
     }
-    Some(if is_outage { with_state_file_faults(problem, group) } else { problem })
+    Some(if is_outage || kind == ProblemKind::CommandRefused {
+        with_state_file_faults(problem, group)
+    } else {
+        problem
+    })
 }
 
 /// The steps for the situation, followed by those for its notes.
@@ -137,7 +141,10 @@ fn steps(group: &GroupStatus, kind: ProblemKind) -> Vec<Step> {
     let name = &group.name;
     let of_notes = || group.diagnosis.iter().flat_map(|it| &it.notes).flat_map(|note| &note.steps);
     let own = match (kind, group.policy.held.as_ref().map(|held| held.guard.as_str())) {
-        (ProblemKind::Held, Some("pause")) => Some(ProblemKind::Maintenance.steps(name)),
+        (ProblemKind::Held, Some("pause")) => Some(vec![
+            Step::new(Action::Configure, "To end the maintenance and allow this, run")
+                .command(&["resume", name]),
+        ]),
         (ProblemKind::Held, Some("blast-radius")) => Some(ProblemKind::FailoversHeld.steps(name)),
         (ProblemKind::MasterRefusesUs, _) => {
             login::refusal(group, &group.master).map(|refusal| refusal.steps)
@@ -271,8 +278,7 @@ fn policy(group: &GroupStatus) -> Option<Problem> {
     } else if policy.paused.is_some() {
         Some(Problem::new(ProblemKind::Maintenance, name, "In maintenance: there is no automatic failover."))
     } else {
-        let window_s = policy.failovers_window_ms / 1000;
-        let evidence = || format!("Flapping: limited to one automatic failover per {window_s} s.");
-        policy.flapping.then(|| Problem::new(ProblemKind::Flapping, name, evidence()))
+        let evidence = "The failover limit is reached, so a stalled master gets more time to return.";
+        policy.flapping.then(|| Problem::new(ProblemKind::Flapping, name, evidence))
     }
 }

@@ -4,7 +4,6 @@ use super::{Problem, ProblemKind, Severity};
 use crate::base::model::remedy::{Action, Step};
 use crate::base::model::server_fault::LoginFault;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
-use crate::base::stdx::text::shell_word;
 
 /// Why a server refuses new clients.
 pub(super) struct Refusal {
@@ -24,11 +23,9 @@ pub(super) fn refusal(group: &GroupStatus, server: &InstanceStatus) -> Option<Re
                     "If the server lacks the sentinels' user or password, define it in the server's own files and \
                      reload them",
                 ),
-                configure(&format!(
-                    "If the sentinels' login is wrong, correct their auth-pass-file, or run `vedette config set {} \
-                     auth-user USER --auth-pass-file FILE`",
-                    shell_word(&group.name)
-                )),
+                configure("If the sentinels' login is wrong, correct their auth-pass-file, or run").template(
+                    &["config", "set", &group.name, "auth-user", "USER", "--auth-pass-file", "FILE"],
+                ),
             ],
         ),
         LoginFault::ProtectedMode => (

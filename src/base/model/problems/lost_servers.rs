@@ -3,7 +3,6 @@
 use super::{Problem, ProblemKind};
 use crate::base::model::remedy::{Action, Step};
 use crate::base::model::status::{GroupStatus, InstanceStatus};
-use crate::base::stdx::text::shell_word;
 
 fn is_gone(server: &InstanceStatus) -> bool {
     server.sdown && server.fault.is_none()
@@ -63,7 +62,9 @@ fn abandon(name: &str, cluster: Option<&str>) -> Step {
             .then(", after you have stopped any that still run and added a shard if it is the only one"),
         None => Step::new(Action::Abandon, "If every server that had the data is gone for good, run")
             .command(&["group", "remove", name])
-            .then(&format!(", then `vedette group add {} HOST:PORT` with a new server", shell_word(name)))
+            .then(", then")
+            .template(&["group", "add", name, "HOST:PORT"])
+            .then(" with a new server")
             .losing(format!("every key of {name}")),
     }
 }

@@ -145,7 +145,7 @@ impl Problem {
 
     /// Adds `arguments` to each command that asks the sentinels, so that it reaches the same fleet.
     pub(crate) fn add_connection_arguments(&mut self, arguments: &[String]) {
-        for command in self.steps.iter().flat_map(|step| &step.commands) {
+        for command in self.steps.iter().flat_map(|step| step.commands.iter().chain(&step.templates)) {
             if !matches!(command.first().map(String::as_str), Some("recover" | "check")) {
                 let complete = command_line(&[command.as_slice(), arguments].concat());
                 self.remedy =

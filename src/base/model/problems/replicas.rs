@@ -42,10 +42,29 @@ pub(super) fn problems(group: &GroupStatus, cluster: Option<&str>) -> Vec<Proble
 }
 
 fn no_candidate(group: &GroupStatus) -> Option<Problem> {
-    let is_excluded = |replica: &InstanceStatus| replica.priority == Some(0);
-    (!group.replicas.is_empty() && group.replicas.iter().all(is_excluded)).then(|| Problem {
+    let is_excluded = |replica: &InstanceStatus| replica.priority == Some(0) || replica.paused.is_some();
+    if group.replicas.is_empty() || !group.replicas.iter().all(is_excluded) {
+        return None;
+    }
+    let paused = group.replicas.iter().find(|replica| replica.priority != Some(0));
+    let problem = match paused {
+        None => {
+            Problem::new(NoCandidate, &group.name, "Every replica has priority 0, so none can be promoted.")
+        }
+        Some(replica) => {
+            let evidence = "Every replica is in maintenance or has priority 0, so none can be promoted.";
+            let resume = Step::new(Action::Configure, "When the work is done, run").command(&[
+                "resume",
+                &group.name,
+                "--server",
+                &replica.address.to_string(),
+            ]);
+            Problem::new(NoCandidate, &group.name, evidence).with_step(resume).silence()
+        }
+    };
+    Some(Problem {
         servers: group.replicas.iter().map(|replica| replica.address.clone()).collect(),
-        ..Problem::new(NoCandidate, &group.name, "Every replica has priority 0, so none can be promoted.")
+        ..problem
     })
 }
 
@@ -66,15 +85,22 @@ fn unavailable(group: &GroupStatus, replica: &InstanceStatus, may_forget: bool) 
         None => problem(&format!("{address} does not answer")),
     };
     let start = Step::new(Action::Start, format!("Start {address}")).on([address]);
+    let ignore = group.diagnosis.as_ref().and_then(|diagnosis| diagnosis.ignore_step.as_ref());
+    let ignore = ignore.filter(|step| step.servers.contains(address)).cloned();
     if replica.fault == Some(ServerFault::ClosesConnections) {
-        return problem
-            .with_step(start.then(", and check that both it and the sentinels use TLS, or neither"));
+        let check_tls = start.then(", and check that both it and the sentinels use TLS, or neither");
+        return problem.with_steps([check_tls].into_iter().chain(ignore));
     }
     if let Some(finding) = finding.filter(|finding| !finding.steps.is_empty()) {
         return problem.with_steps(finding.steps.clone());
     }
     if replica.reachable {
         return problem;
+    }
+    // `replica forget` would never finish, because the master keeps listing this replica.
+    if let Some(ignore) = ignore {
+        let text = format!("It follows the master, so let the sentinels reach {address}");
+        return problem.with_steps([Step::new(Action::RepairNetwork, text).on([address]), ignore]);
     }
     let network = Step::new(Action::RepairNetwork, format!("If it runs, repair the network to {address}"));
     let forget = Step::new(Action::Configure, "If it is gone for good, run").command(&[

@@ -70,8 +70,14 @@ impl Shell {
         }
     }
 
-    /// Sends the join requests that are due, and logs once why they are not granted.
+    /// Sends the invitations and join requests that are due, and logs once why the requests are not granted.
     pub(crate) fn poll_join(&mut self, now: Now) {
+        for address in self.core.invitations(now) {
+            self.peers.invite(address);
+        }
+        if let Some(member) = self.peers.take_inviter() {
+            self.core.invited(now.mono, member);
+        }
         for (address, request) in self.core.join_requests(now.mono) {
             self.peers.request_join(address, request);
         }

@@ -10,6 +10,7 @@ mod log;
 pub mod manifest;
 pub(crate) mod read;
 pub(crate) mod repair;
+pub(crate) mod writer_file;
 
 #[cfg(test)]
 mod tests;

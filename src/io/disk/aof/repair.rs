@@ -4,6 +4,7 @@ use super::Folder;
 use super::folder::{create, remove, sync_dir};
 use super::manifest::Manifest;
 use super::read::Cut;
+use super::writer_file::WriterFile;
 use crate::io::disk::{atomic_file, damaged};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -18,6 +19,7 @@ pub(crate) fn repair(
     cut: Cut,
     keep_in: &Path,
 ) -> io::Result<PathBuf> {
+    WriterFile::of(folder).remove()?;
     let original = damaged::keep(keep_in, &folder.paths(manifest))?;
     let temporary = folder.new_increment_path();
     copy_prefix(path, &temporary, cut.intact_bytes).inspect_err(|_| drop(remove(&temporary)))?;

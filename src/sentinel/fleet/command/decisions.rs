@@ -5,6 +5,7 @@
 
 use super::Command;
 use super::failover_args::FailoverRequest;
+use crate::base::config::ignored_replicas::IGNORE_REPLICAS;
 use crate::base::config::limits::NAME_BYTES_MAX;
 use crate::base::model::event::EventKind;
 use crate::base::model::message::Message;
@@ -13,7 +14,9 @@ use crate::base::model::{Address, NodeId};
 use crate::base::stdx::glob;
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::settings::group::{SWITCHOVER_WHEN_SLOW, Settings, is_durability_key};
-use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, LAST_COPY_LEVEL, Ledger, RetiredChange};
+use crate::sentinel::ledger::{
+    DURABILITY_LEVEL, Group, IGNORED_REPLICAS_LEVEL, LAST_COPY_LEVEL, Ledger, RetiredChange,
+};
 
 const OPTIONS_MAX: usize = 64;
 
@@ -167,6 +170,9 @@ fn set_group_options(
     }
     if ledger.feature_level() < LAST_COPY_LEVEL && trial.switchover_when_slow {
         options.retain(|(name, _)| !name.eq_ignore_ascii_case(SWITCHOVER_WHEN_SLOW));
+    }
+    if ledger.feature_level() < IGNORED_REPLICAS_LEVEL && trial.ignore_replicas.is_empty() {
+        options.retain(|(name, _)| !name.eq_ignore_ascii_case(IGNORE_REPLICAS));
     }
     Ok(vec![Decision::Set { group: name.to_owned(), options }])
 }

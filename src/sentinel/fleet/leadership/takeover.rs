@@ -1,6 +1,7 @@
 //! The decisions that a new leader proposes first: its `Lead` entry, the initial membership, the feature
 //! level, the groups and settings of its configuration file, and the records of the connected sentinels.
 
+use crate::base::config::ignored_replicas::{self, IGNORE_REPLICAS};
 use crate::sentinel::fleet::feature_level;
 use crate::sentinel::fleet::membership::voter_decision;
 use crate::sentinel::fleet::view::NodeView;
@@ -10,7 +11,7 @@ use crate::sentinel::ledger::settings::file_durability::FileDurability;
 use crate::sentinel::ledger::settings::fleet::{BLAST_RADIUS, LONGEST_LEASE, RESOLVE_HOSTNAMES};
 use crate::sentinel::ledger::settings::group::{DURABILITY, SWITCHOVER_WHEN_SLOW, Settings, WHEN_DEGRADED};
 use crate::sentinel::ledger::{
-    ClusterDecision, DURABILITY_LEVEL, LAST_COPY_LEVEL, MemberDecision, groups_max,
+    ClusterDecision, DURABILITY_LEVEL, IGNORED_REPLICAS_LEVEL, LAST_COPY_LEVEL, MemberDecision, groups_max,
 };
 
 /// Approximate limit on decisions per entry when importing groups from the configuration file.
@@ -91,6 +92,9 @@ fn import_file(node: &NodeView<'_>, raise: Option<Decision>) -> Vec<Decision> {
     if before < LAST_COPY_LEVEL && level >= LAST_COPY_LEVEL {
         decisions.extend(postponed_slow_master_settings(node));
     }
+    if before < IGNORED_REPLICAS_LEVEL && level >= IGNORED_REPLICAS_LEVEL {
+        decisions.extend(postponed_ignored_replicas(node));
+    }
     decisions
 }
 
@@ -127,6 +131,16 @@ fn postponed_slow_master_settings(node: &NodeView<'_>) -> Vec<Decision> {
     decisions.collect()
 }
 
+/// The file's `ignore-replicas` for groups that were imported at a lower level.
+fn postponed_ignored_replicas(node: &NodeView<'_>) -> Vec<Decision> {
+    let known = node.config.masters.iter().filter(|master| node.ledger.group(&master.name).is_some());
+    let decisions = known.filter(|master| !master.ignore_replicas.is_empty()).map(|master| Decision::Set {
+        group: master.name.clone(),
+        options: vec![(IGNORE_REPLICAS.to_owned(), ignored_replicas::to_text(&master.ignore_replicas))],
+    });
+    decisions.collect()
+}
+
 /// Marks the file's mode as overridden in groups that have a weaker one, so that an upgrade changes no mode. Lower
 /// levels did not record that. For an existing group, `Monitor` changes no setting.
 fn earlier_overrides(node: &NodeView<'_>) -> Vec<Decision> {
@@ -157,6 +171,9 @@ fn configured_groups(node: &NodeView<'_>, level: u16) -> Vec<Decision> {
     let decisions = new.take(room).flat_map(|master| {
         let mut settings = Settings::from_config(master);
         settings.switchover_when_slow |= level < LAST_COPY_LEVEL;
+        if level < IGNORED_REPLICAS_LEVEL {
+            settings.ignore_replicas.clear();
+        }
         if level < DURABILITY_LEVEL {
             // The group is monitored meanwhile. `postponed_durability` adds these settings later.
             (settings.durability, settings.when_degraded) = Default::default();

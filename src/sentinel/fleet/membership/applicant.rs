@@ -3,17 +3,23 @@
 //! An empty log can mean a first start or a lost directory, and only the peers know which. So a sentinel with
 //! an empty log asks them before it votes. Once any of them has reported a fleet, it does not help to
 //! bootstrap another one.
+//!
+//! After `vedette recover`, the fleet may consist of sentinels that the configured peers do not include. Its leader
+//! therefore invites the addresses of the lost voters, and a sentinel waits for an invitation before it bootstraps.
 
 use super::MembershipManager;
 use super::join::{JoinReply, JoinRequest, JoinVerdict};
 use crate::base::model::{Address, NodeId};
-use crate::base::stdx::time::{Duration, Instant};
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::consensus::MessageClass;
 use crate::sentinel::fleet::view::NodeView;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long unreachable peers delay the first election. Covers a host name that does not resolve at the first try.
 const UNREACHABLE_WAIT: Duration = Duration::from_secs(2);
+const INVITATION_INTERVAL: Duration = Duration::from_millis(250);
+/// The least delay of the first election. Covers an `INVITATION_INTERVAL` and a peer handshake between regions.
+const INVITATION_WAIT: Duration = Duration::from_secs(1);
 const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 /// After this long, joining probably needs an operator, so requests are sent less often.
 const FAST_PERIOD: Duration = Duration::from_secs(10);
@@ -42,6 +48,8 @@ pub(super) struct Applicant {
     next_request: Option<Instant>,
     /// The peers to bootstrap a fleet with. Empty with `--join`.
     bootstrap_peers: BTreeMap<NodeId, Address>,
+    /// The member of a recovered fleet that sent the last invitation, unless it has lost its directory since.
+    inviter: Option<Address>,
     /// The latest reply from each address; `None`: unreachable.
     replies: BTreeMap<Address, Option<JoinReply>>,
     /// The verdict that blocks admission, and when it was first received.
@@ -61,7 +69,10 @@ impl Applicant {
     }
 
     fn note_reply(&mut self, now: Instant, address: Address, reply: Option<JoinReply>) {
-        use JoinVerdict::{Accepted, Duplicate, Founder, Full, NoMajority, Removed, Unsupported};
+        use JoinVerdict::{Accepted, Duplicate, Founder, Full, NoFleet, NoMajority, Removed, Unsupported};
+        if reply.as_ref().is_some_and(|reply| reply.verdict == NoFleet) {
+            self.inviter.take_if(|inviter| *inviter == address);
+        }
         self.replies.insert(address, reply);
         self.update_mode(now);
         // The most informative verdict wins: one member without a majority says nothing about the others.
@@ -72,14 +83,22 @@ impl Applicant {
         }
     }
 
+    fn note_invitation(&mut self, now: Instant, member: Address) {
+        self.inviter = Some(member);
+        self.update_mode(now);
+    }
+
     fn update_mode(&mut self, now: Instant) {
         use JoinVerdict::{Founder, NoFleet, Unsupported};
         let replies = || self.bootstrap_peers.values().map(|address| self.replies.get(address));
         let all_without_fleet = replies().all(|reply| matches!(reply, Some(Some(r)) if r.verdict == NoFleet));
         let all_answered = replies().all(|reply| matches!(reply, Some(Some(_))));
-        let waited = self.since.is_some_and(|since| now.since(since) >= UNREACHABLE_WAIT);
-        let probed = all_answered || (waited && replies().all(|reply| reply.is_some()));
+        let waited = |period: Duration| self.since.is_some_and(|since| now.since(since) >= period);
+        let has_fleet = self.has_verdict(|verdict| *verdict != NoFleet);
+        let probed = (all_answered && (has_fleet || waited(INVITATION_WAIT)))
+            || (waited(UNREACHABLE_WAIT) && replies().all(|reply| reply.is_some()));
         self.mode = match self.mode {
+            _ if self.inviter.is_some() => Mode::Joining,
             _ if self.has_verdict(|verdict| !matches!(verdict, NoFleet | Founder | Unsupported)) => {
                 Mode::Joining
             }
@@ -87,7 +106,7 @@ impl Applicant {
             // Every directory is lost, so there is no state left to protect.
             _ if all_without_fleet && !self.bootstrap_peers.is_empty() => Mode::Bootstrapping,
             Mode::Joining => Mode::Joining,
-            _ if self.has_verdict(|verdict| *verdict != NoFleet) => Mode::LateInitialVoter,
+            _ if has_fleet => Mode::LateInitialVoter,
             Mode::Probing => Mode::Bootstrapping,
             mode => mode,
         };
@@ -107,6 +126,11 @@ impl Applicant {
             }
             Mode::Joining => class == MessageClass::Replication,
         }
+    }
+
+    /// The inviter, if the last request to it got no reply.
+    fn silent_inviter(&self) -> Option<&Address> {
+        self.inviter.as_ref().filter(|inviter| matches!(self.replies.get(*inviter), Some(None)))
     }
 
     fn begin_request_round(&mut self, now: Instant) -> bool {
@@ -167,6 +191,7 @@ impl MembershipManager {
             .into_values()
             .flatten()
             .chain(node.config.join.clone())
+            .chain(self.applicant.inviter.clone().filter(|_| empty_log))
             .collect();
         self.applicant.replies.retain(|address, _| targets.contains(address));
         targets.into_iter().map(|target| (target, request.clone())).collect()
@@ -187,8 +212,31 @@ impl MembershipManager {
         }
     }
 
+    /// Returns the addresses that are due for an invitation.
+    pub(crate) fn invitations(&mut self, now: Now, node: &NodeView<'_>) -> Vec<Address> {
+        if !node.is_active_leader() || self.next_invitation.is_some_and(|at| now.mono < at) {
+            return Vec::new();
+        }
+        self.next_invitation = Some(now.mono + INVITATION_INTERVAL);
+        node.ledger.invited_addresses(now.wall.as_millis()).cloned().collect()
+    }
+
+    /// Records an invitation from the member at this address. A sentinel that has a log ignores it.
+    pub(crate) fn invited(&mut self, now: Instant, node: &NodeView<'_>, member: Address) {
+        if node.has_empty_log() {
+            self.version += u64::from(!self.awaits_admission(node));
+            self.applicant.note_invitation(now, member);
+        }
+    }
+
     /// Why this sentinel has not been admitted, with the remedy.
     pub(crate) fn join_obstacle(&self, now: Instant, node: &NodeView<'_>) -> Option<String> {
+        if let Some(inviter) = self.applicant.silent_inviter().filter(|_| node.has_empty_log()) {
+            return Some(format!(
+                "this sentinel has an empty directory and waits to join: {inviter} invited it to a recovered fleet, \
+                 but does not answer. Start or reconnect that sentinel. If its fleet is gone for good, restart this one"
+            ));
+        }
         let (verdict, since) = self.applicant.obstacle.as_ref()?;
         if !node.has_empty_log() || node.local.is_removed() || now.since(*since) < REPORT_AFTER {
             return None;
@@ -254,6 +302,29 @@ mod tests {
         assert!(!applicant.accepts(2, Bootstrap) && !applicant.accepts(2, Response));
         assert!(applicant.accepts(1, Replication));
         reply(&mut applicant, 61_000, 1, Some(JoinVerdict::NoFleet));
+        assert!(applicant.accepts(2, Bootstrap));
+    }
+
+    #[test]
+    fn bootstrap_waits_for_an_invitation() {
+        let mut applicant = third_of_three();
+        reply(&mut applicant, 10, 1, Some(JoinVerdict::NoFleet));
+        reply(&mut applicant, 900, 2, Some(JoinVerdict::NoFleet));
+        assert!(!applicant.accepts(2, Bootstrap));
+        reply(&mut applicant, 1000, 2, Some(JoinVerdict::NoFleet));
+        assert!(applicant.accepts(2, Bootstrap));
+    }
+
+    #[test]
+    fn an_invitation_prevents_bootstrap_until_its_sender_is_empty_too() {
+        let mut applicant = third_of_three();
+        reply(&mut applicant, 10, 1, Some(JoinVerdict::NoFleet));
+        applicant.note_invitation(Instant::from_millis(200), address(4));
+        reply(&mut applicant, 5000, 2, Some(JoinVerdict::NoFleet));
+        reply(&mut applicant, 60_000, 4, None);
+        assert_eq!(applicant.silent_inviter(), Some(&address(4)));
+        assert!(!applicant.accepts(2, Bootstrap) && applicant.accepts(4, Replication));
+        reply(&mut applicant, 61_000, 4, Some(JoinVerdict::NoFleet));
         assert!(applicant.accepts(2, Bootstrap));
     }
 

@@ -43,6 +43,7 @@ pub(crate) struct MembershipManager {
     known: Members,
     applicant: applicant::Applicant,
     requests: admission::RecentRequests,
+    next_invitation: Option<Instant>,
     next_record_check: Option<Instant>,
 }
 

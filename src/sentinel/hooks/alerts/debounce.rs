@@ -100,7 +100,14 @@ impl Debounce {
         }
 
         let listed: BTreeSet<&String> = problems.iter().map(|problem| &problem.key).collect();
-        let absent = alerts.keys().filter(|key| check.can_commit && !listed.contains(key));
+        // The alert about one server lasts while a problem of the whole group has taken its place.
+        let is_covered = |alert: &Alert| {
+            let own = alert.servers.first().filter(|server| alert.key.ends_with(&format!("/{server}")));
+            let mut of_group = problems.iter().filter(|problem| problem.group.as_ref() == Some(&alert.group));
+            own.is_some_and(|server| of_group.any(|problem| problem.servers.contains(server)))
+        };
+        let is_absent = |key: &&String| !listed.contains(key) && !is_covered(&alerts[*key].alert);
+        let absent = alerts.keys().filter(|key| check.can_commit && is_absent(key));
         let longer = |key: &String| self.absent.get(key).map_or(Duration::ZERO, |time| *time + check.step);
         self.absent = absent.map(|key| (key.clone(), longer(key))).collect();
         self.ended_at.retain(|key, at| alerts.contains_key(key) || check.now.mono.since(*at) < FLAP_WINDOW);

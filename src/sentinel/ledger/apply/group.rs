@@ -88,6 +88,9 @@ impl Group {
                 let newest = self.sync_set().version;
                 self.sets.retain(|set| set.version >= (*version).min(newest));
             }
+            Decision::SyncSetOnDisk { version, .. } => {
+                self.sets.iter_mut().filter(|set| set.version == *version).for_each(|set| set.on_disk = true);
+            }
             Decision::Begin { .. } => self.apply_begin(epoch, decision, writer),
             Decision::Manage { .. }
             | Decision::Unmanage { .. }
@@ -191,6 +194,7 @@ impl Group {
                 members: members.clone(),
                 durability: *durability,
                 degraded: *degraded,
+                on_disk: false,
             };
             let names: Vec<String> = set.members.keys().map(Address::to_string).collect();
             let quorum_before = self.sync_set().quorum;

@@ -149,6 +149,7 @@ impl Ledger {
             | Decision::Flag { group, .. }
             | Decision::SyncSet { group, .. }
             | Decision::SyncSetSettled { group, .. }
+            | Decision::SyncSetOnDisk { group, .. }
             | Decision::Begin { group, .. }
             | Decision::StandBy { group, .. }
             | Decision::Manage { group, .. }

@@ -145,6 +145,11 @@ pub enum Decision {
         group: String,
         version: u64,
     },
+    /// The master and enough members of this sync set version have fsynced every write from before it.
+    SyncSetOnDisk {
+        group: String,
+        version: u64,
+    },
     Begin {
         group: String,
         after: Epoch,

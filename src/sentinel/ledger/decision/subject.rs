@@ -12,6 +12,12 @@ impl Decision {
     /// The minimum feature level at which this decision may be proposed.
     pub(crate) fn feature_level(&self) -> u16 {
         match self {
+            Decision::Monitor { settings, .. } if !settings.ignore_replicas.is_empty() => {
+                crate::sentinel::ledger::IGNORED_REPLICAS_LEVEL
+            }
+            Decision::Server { record, .. } if record.wait_unused => {
+                crate::sentinel::ledger::IGNORED_REPLICAS_LEVEL
+            }
             Decision::Monitor { settings, .. } if !settings.switchover_when_slow => {
                 crate::sentinel::ledger::LAST_COPY_LEVEL
             }
@@ -25,6 +31,7 @@ impl Decision {
             Decision::Shared { change: SharedChange::Forget { .. } | SharedChange::MergePart(_), .. } => {
                 LARGE_STATE_LEVEL
             }
+            Decision::SyncSetOnDisk { .. } => LARGE_STATE_LEVEL,
             Decision::Shard(_)
             | Decision::Archive(_)
             | Decision::Retired { .. }
@@ -105,6 +112,7 @@ impl Decision {
             | Decision::Flag { group, .. }
             | Decision::SyncSet { group, .. }
             | Decision::SyncSetSettled { group, .. }
+            | Decision::SyncSetOnDisk { group, .. }
             | Decision::Begin { group, .. }
             | Decision::StandBy { group, .. }
             | Decision::Manage { group, .. }

@@ -1,13 +1,15 @@
 //! Per-group settings that operators can change at run time, with one table row each. They are replicated, so
 //! all sentinels use the same values. Passwords are stored only in encrypted form (see `ledger::seal`).
 
+use crate::base::config::ignored_replicas::{self, IGNORE_REPLICAS};
 use crate::base::config::policy::{self, Policy};
 use crate::base::config::renames::Renames;
 use crate::base::config::sentinel::{MasterConfig, Mode};
 use crate::base::model::{Durability, WhenDegraded};
 use crate::base::stdx::time::Duration;
-use crate::sentinel::ledger::{DURABILITY_LEVEL, LAST_COPY_LEVEL, seal};
+use crate::sentinel::ledger::{DURABILITY_LEVEL, IGNORED_REPLICAS_LEVEL, LAST_COPY_LEVEL, seal};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
@@ -51,6 +53,9 @@ pub struct Settings {
         skip_serializing_if = "crate::base::config::sentinel::defaults::is_yes"
     )]
     pub switchover_when_slow: bool,
+    /// Hosts and addresses of replicas that are not part of the group. See `Group::ignores`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub ignore_replicas: BTreeSet<String>,
 }
 
 pub(crate) const DURABILITY: &str = "durability";
@@ -67,6 +72,8 @@ pub(crate) fn required_level(name: &str, value: &str) -> u16 {
         DURABILITY_LEVEL
     } else if name.eq_ignore_ascii_case(SWITCHOVER_WHEN_SLOW) {
         LAST_COPY_LEVEL
+    } else if name.eq_ignore_ascii_case(IGNORE_REPLICAS) {
+        IGNORED_REPLICAS_LEVEL
     } else {
         seal::required_level(name, value)
     }
@@ -94,6 +101,7 @@ impl Settings {
             durability: Durability::default(),
             when_degraded: WhenDegraded::default(),
             switchover_when_slow: defaults::yes(),
+            ignore_replicas: BTreeSet::new(),
         }
     }
 
@@ -116,6 +124,7 @@ impl Settings {
             durability: config.durability,
             when_degraded: config.when_degraded,
             switchover_when_slow: config.switchover_when_slow,
+            ignore_replicas: config.ignore_replicas.clone(),
         }
     }
 
@@ -411,6 +420,13 @@ pub const ROWS: &[Row] = &[
         expected: "yes or no",
         set: |s, v| yes_or_no(v).map(|v| s.switchover_when_slow = v),
         get: |s| if s.switchover_when_slow { "yes" } else { "no" }.to_owned(),
+        secret: false,
+    },
+    Row {
+        name: IGNORE_REPLICAS,
+        expected: "up to 64 of HOST or HOST:PORT with commas between them, or an empty text",
+        set: |s, v| ignored_replicas::from_text(v).map(|v| s.ignore_replicas = v),
+        get: |s| ignored_replicas::to_text(&s.ignore_replicas),
         secret: false,
     },
 ];

@@ -62,6 +62,10 @@ pub struct Bundled {
     /// Its mode as master, which survives a restart. On a replica, the mode of its master.
     pub(crate) durability: Durability,
     pub(crate) aof_enabled: bool,
+    /// In a `sync-disk` group: the offset up to which its data is on its disk.
+    pub(crate) fsynced_offset: Option<Offset>,
+    /// The earlier process whose fsynced writes it has loaded completely.
+    pub(crate) log_written_by: Option<Box<str>>,
     pub(crate) slow_fsyncs: u64,
     /// `None` from an earlier release without an AOF, which may or may not save snapshots.
     pub(crate) persistence: Option<Persistence>,
@@ -167,6 +171,8 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         epoch: info.offset("vedette_epoch").unwrap_or(0),
         role,
         vouched: info.get("vedette_vouched") == Some("yes"),
+        log_written_by: info.get("vedette_log_written_by").map(Box::from),
+        fsynced_offset: info.offset("vedette_fsynced_offset"),
         set_version: info.offset("vedette_set_version").unwrap_or(0),
         silence: silence.map(Duration::from_millis),
         synced: info.get("vedette_synced") == Some("1"),

@@ -1,7 +1,7 @@
 //! Extends the promotion rule to every replica that can confirm a write. A bundled master counts only the sync set
 //! for `WAIT`. A stock master counts every connected replica, also one that the sentinels cannot reach.
 
-use super::copies::UnreadReplicas;
+use super::copies::{UnreadReplicas, members_prove_by_disk};
 use crate::base::model::safeguard::Safeguard;
 use crate::base::model::{Address, Offset, RunId};
 use crate::sentinel::ledger::{Group, Rule, ServerRecord};
@@ -20,6 +20,9 @@ pub(crate) fn promotion_rule(
 ) -> Rule {
     let counted = &intact_processes(group, registry, counted, copies);
     let rule = group.promotion_rule(counted);
+    if rule != Rule::Met && members_prove_by_disk(group, copies) {
+        return Rule::Met;
+    }
     if rule != Rule::Met || !counts_non_members(group) {
         return rule;
     }
@@ -67,14 +70,21 @@ fn intact_processes(
 /// The replicas that confirm writes although the sentinels cannot reach them, if they alone make a sync quorum.
 /// A failover would be refused.
 pub(crate) fn unreachable_quorum(group: &Group) -> Vec<&Address> {
-    let is_connected =
-        |address: &&Address| group.servers.get(*address).is_some_and(ServerRecord::confirms_while_absent);
+    let is_connected = |address: &&Address| {
+        group.servers.get(*address).is_some_and(ServerRecord::confirms_while_absent)
+            && !is_exempt(group, address)
+    };
     let connected: Vec<&Address> = group.replicas.iter().filter(is_connected).collect();
     if counts_non_members(group) && connected.len() >= group.sync_set().quorum {
         connected
     } else {
         Vec::new()
     }
+}
+
+/// Whether no failover waits for this replica: it has confirmed no write, or the operator accepts their loss.
+pub(crate) fn is_exempt(group: &Group, address: &Address) -> bool {
+    group.ignores(address) || group.servers.get(address).is_some_and(|record| record.wait_unused)
 }
 
 /// A group without an ID has no server records yet, so its dead replicas cannot be told from connected ones.
@@ -92,7 +102,7 @@ fn may_hold_unread_write(
 ) -> bool {
     let record = group.servers.get(address);
     // An old master confirms nothing until it follows its successor, nor does the replica of a replica.
-    if record.is_some_and(|record| record.was_master || record.chained) {
+    if record.is_some_and(|record| record.was_master || record.chained) || is_exempt(group, address) {
         return false;
     }
     match group.absence(address) {

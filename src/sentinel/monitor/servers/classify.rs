@@ -293,7 +293,7 @@ impl Rules<'_> {
         if !facts.is_master() || (*address != self.group.master && address.is_ip()) {
             return Some(false);
         }
-        let unknown = facts.replicas.iter().filter(|listed| !self.is_known(&listed.address)).count();
+        let unknown = facts.replicas.iter().filter(|listed| self.is_outside_replica(&listed.address)).count();
         let others =
             self.group.replicas.iter().filter(|other| *other != address && !self.group.is_replaced(other));
         let silent: Vec<&Instance> = others
@@ -340,7 +340,7 @@ impl Rules<'_> {
             return Some(format!("it follows {master}, which is not in this group"));
         }
         let outside =
-            facts.replicas.iter().find(|listed| !listed.awaiting && !self.is_known(&listed.address));
+            facts.replicas.iter().find(|listed| !listed.awaiting && self.is_outside_replica(&listed.address));
         outside.map(|listed| format!("it is followed by {}, which is not in this group", listed.address))
     }
 
@@ -356,6 +356,11 @@ impl Rules<'_> {
             false => self.registry.get(address).is_some_and(|known| known.ownership.foreign().is_some()),
         };
         self.is_known(address) && !is_foreign
+    }
+
+    /// An ignored replica is expected to follow our servers, so it does not make them foreign.
+    fn is_outside_replica(&self, address: &Address) -> bool {
+        !self.is_known(address) && !self.group.ignores(address)
     }
 
     fn is_known(&self, address: &Address) -> bool {

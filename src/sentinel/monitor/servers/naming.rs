@@ -13,6 +13,10 @@ pub(crate) fn withheld(group: &Group, registry: &Registry) -> Option<&'static st
     if master.ownership.foreign().is_some() {
         return Some("another server answers at its address");
     }
+    // The address is then only the one in the configuration file, which may predate a failover.
+    if group.run_id.is_none() && master.ownership.fleet_conflict().is_some() {
+        return Some("another fleet supervises the group");
+    }
     is_emptied(group, registry).then_some("it restarted without its data")
 }
 

@@ -11,11 +11,12 @@ use crate::sentinel::monitor::sdown;
 
 /// The records that differ from the committed ones. `master`: its INFO, if it matches the ledger. Without
 /// such a master, identities are not updated, because a failover needs to know which server was at which
-/// address before.
+/// address before. `wait_unused`: whether that master shows that `WAIT` is unused, or `None` without a reading.
 pub(crate) fn changed(
     group: &Group,
     registry: &Registry,
     master: Option<&InstanceInfo>,
+    wait_unused: Option<bool>,
     level: u16,
     now: Instant,
 ) -> Vec<(Address, ServerRecord)> {
@@ -27,11 +28,12 @@ pub(crate) fn changed(
         if let Some(facts) = instance.current() {
             record.apply_error = facts.apply_error().filter(|_| *address != group.master).map(str::to_owned);
             record.replaced &= master.is_none();
-            record.was_master &= facts.is_master();
+            // The freeze of a server with foreign data does not outlast its next restart.
+            record.was_master &= facts.is_master() || (facts.is_frozen() && group.foreign.contains(address));
         }
         match (master, instance.current()) {
             (Some(_), Some(facts)) => {
-                (record.absence, record.chained) = (None, false);
+                (record.absence, record.chained, record.wait_unused) = (None, false, false);
                 note_identity(group, registry, address, facts, &mut record);
             }
             (Some(master), None) => {
@@ -55,6 +57,9 @@ pub(crate) fn changed(
                     record.run_id = record.run_id.or(last_seen);
                     record.was_master = false;
                 }
+                record.wait_unused = !group.bundled
+                    && !group.in_open_set(address)
+                    && is_wait_unused(&committed, &record, wait_unused);
             }
             // It may have returned and synced just before the master was lost.
             (None, Some(facts)) => {
@@ -76,6 +81,17 @@ pub(crate) fn changed(
         }
     }
     changed
+}
+
+/// The new `wait_unused` of a replica that does not answer and is in no open sync set.
+fn is_wait_unused(committed: &ServerRecord, record: &ServerRecord, reading: Option<bool>) -> bool {
+    if !record.may_be_connected() {
+        // The current counters say nothing about what it confirmed under an earlier master.
+        return committed.wait_unused && reading != Some(false);
+    }
+    // A new leader keeps the committed value until its first reading. A replica that reconnects needs a new one,
+    // because the master was not read while it was away.
+    reading.unwrap_or(committed.wait_unused && committed.may_be_connected())
 }
 
 /// Whether another replica passes the master's stream on to this address, as an old master does after a switchover.

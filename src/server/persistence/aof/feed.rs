@@ -128,6 +128,12 @@ impl Aof {
         self.synced_offset
     }
 
+    /// The same for INFO. `None` without a valid AOF.
+    pub(crate) fn reported_fsynced_offset(&self, durable: u64) -> Option<Offset> {
+        let newest = self.stamps.iter().take_while(|(position, _)| *position <= durable).last();
+        self.is_on().then(|| newest.map_or(self.synced_offset, |(_, offset)| *offset))
+    }
+
     fn stamp(&mut self, offset: Offset) {
         let full = self.stamps.len() >= STAMPS_MAX;
         match self.stamps.back_mut() {

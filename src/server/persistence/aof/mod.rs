@@ -21,6 +21,7 @@ pub mod waits;
 
 use super::Persistence;
 use crate::base::config::server::aof::Fsync;
+use crate::base::model::RunId;
 use crate::base::model::{Offset, ReplId};
 use crate::base::session::outbox::Hold;
 use crate::base::stdx::time::{Duration, Instant, Now};
@@ -102,6 +103,9 @@ pub struct Aof {
     disk_monitor: DiskMonitor,
     /// This is a master whose commits wait for fsyncs.
     commits_await_fsync: bool,
+    /// The process whose fsynced writes were all in the loaded files.
+    pub(crate) previous_writer: Option<RunId>,
+    pub(crate) is_writer_recorded: bool,
     pub waits: waits::Waits,
 }
 
@@ -129,6 +133,8 @@ impl Default for Aof {
             error: None,
             disk_monitor: DiskMonitor::default(),
             commits_await_fsync: false,
+            previous_writer: None,
+            is_writer_recorded: false,
             waits: waits::Waits::default(),
         }
     }

@@ -24,6 +24,7 @@ const LOGS: &[&str] = &[
     "level-7/entries.bin",
     "34b65939/level-8.entries",
     "level-9/shared-state.bin",
+    "level-9/on-disk.bin",
 ];
 
 /// Returns the digest after each entry, and all events.

@@ -1,4 +1,4 @@
-//! Shows that the checks of P16 and P17 notice wrong output. Each defect falsifies what the sentinels report.
+//! Shows that the checks of P16 and P17 notice wrong output. These defects falsify what the sentinels report.
 
 use super::CombinedPlan;
 use crate::simulation::schedule::{Plan, read};
@@ -21,6 +21,8 @@ pub enum Defect {
     NoServersNamed,
     /// The only remedy for a problem of the third server is to promote it.
     HarmfulCommand,
+    /// For I50: the fleet stays at a feature level that cannot record fsyncs, so it waits for every disk.
+    FsyncsNotRecorded,
 }
 
 impl Defect {

@@ -8,6 +8,7 @@ use crate::simulation::cluster::draw::{FIRST_KEY_FACTOR, fault};
 use crate::simulation::cluster::{ClusterPlan, STEPS};
 use crate::simulation::process::Persistence;
 use crate::simulation::schedule::{Fault, Kind, Plan, When, Who, draw_timed};
+use vedette::base::config::policy::Policy;
 use vedette::base::model::{Durability, WhenDegraded};
 use vedette::base::stdx::Rng;
 
@@ -72,6 +73,8 @@ impl Plan {
             Persistence::AppendOnly if rng.bool() => Durability::SyncDisk,
             _ => Durability::Sync,
         };
+        // A separate generator leaves the other choices of a seed unchanged.
+        let has_failover_limit = Rng::with_seed(seed ^ 0x5be0_cd19_137e_2179).u32(0..4) > 0;
         let combined = CombinedPlan {
             mode,
             when_degraded: pick(rng, &[WhenDegraded::Refuse, WhenDegraded::Continue]),
@@ -80,6 +83,7 @@ impl Plan {
             is_named: rng.bool(),
             has_fixed_config: !bundled && rng.bool(),
             has_early_faults: rng.u32(0..10) == 0,
+            failovers_max: if has_failover_limit { Policy::default().failovers_max } else { 0 },
             ..CombinedPlan::default()
         };
         let cluster = ClusterPlan {
@@ -137,7 +141,7 @@ pub fn draw(plan: &Plan, cluster: &ClusterPlan, combined: &CombinedPlan) -> Vec<
     }
     faults.sort_by_key(|fault| fault.at_ms);
     if combined.operator.is_some() && !is_fault_free {
-        faults.extend(super::lasting::draw(plan, cluster, rng));
+        faults.extend(super::lasting::draw(plan, cluster, combined, rng));
     }
     faults
 }

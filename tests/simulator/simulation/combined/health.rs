@@ -18,6 +18,8 @@ const LAG_US: u64 = 3 * SECOND;
 pub const RECURRENCE_US: u64 = 30 * SECOND;
 /// A key counts as served after this long without an interruption. A longer interruption is more than a switchover.
 const STEADY_US: u64 = 5 * SECOND;
+/// With the failover limit reached, a silent master is replaced this much later.
+pub const STALL_GRACE_US: u64 = 30 * SECOND;
 /// Longer than a request to a working master takes.
 const REQUEST_US: u64 = SECOND / 2;
 pub const NO_MAJORITY: &str = "no-majority";
@@ -58,6 +60,7 @@ pub struct Observation {
     pub alerts: BTreeMap<String, Alert>,
     /// By key, the group that owns its slot.
     pub owners: Vec<usize>,
+    pub groups_at_failover_limit: BTreeSet<usize>,
 }
 
 #[derive(Clone, Default)]
@@ -65,6 +68,8 @@ struct KeyHistory {
     /// The first attempt since the last acknowledgement.
     waiting_since_us: Option<u64>,
     served_since_us: u64,
+    /// The owner has been at its failover limit during the current wait.
+    has_reached_failover_limit: bool,
     /// The last remedy that was applied while the key was served.
     remedy: Option<String>,
 }
@@ -134,6 +139,7 @@ impl HealthChecker {
 
     pub fn record_acknowledgement(&mut self, key: Key, now_us: u64) {
         let history = self.keys.entry(key).or_default();
+        history.has_reached_failover_limit = false;
         if history.waiting_since_us.take().is_some_and(|since_us| now_us > since_us + REQUEST_US) {
             history.served_since_us = now_us;
         }
@@ -184,7 +190,7 @@ impl HealthChecker {
             return Err(omissions[finding].clone());
         }
         self.check_ended(now_us, seen)?;
-        self.check_remedies_did_no_harm(now_us)
+        self.check_remedies_did_no_harm(now_us, seen)
     }
 
     /// I40.
@@ -218,10 +224,12 @@ impl HealthChecker {
     }
 
     /// I43. No fault begins after the first remedy, so only a remedy can have stopped the writes.
-    fn check_remedies_did_no_harm(&self, now_us: u64) -> Verdict {
-        for (key, history) in &self.keys {
+    fn check_remedies_did_no_harm(&mut self, now_us: u64, seen: &Observation) -> Verdict {
+        for (key, history) in &mut self.keys {
+            history.has_reached_failover_limit |= seen.groups_at_failover_limit.contains(&seen.owners[*key]);
+            let grace_us = if history.has_reached_failover_limit { STALL_GRACE_US } else { 0 };
             if let Some(remedy) = &history.remedy
-                && history.has_waited(self.down_after_us + STEADY_US, now_us)
+                && history.has_waited(self.down_after_us + STEADY_US + grace_us, now_us)
             {
                 return Err(format!("I43: key {key} was served until the remedy `{remedy}`"));
             }

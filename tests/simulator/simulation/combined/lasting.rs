@@ -5,6 +5,7 @@ use super::{CombinedPlan, Preference};
 use crate::simulation::cluster::ClusterPlan;
 use crate::simulation::cluster::draw::fault;
 use crate::simulation::schedule::{Fault, Kind, Plan, When, Who};
+use vedette::base::model::Durability;
 use vedette::base::stdx::Rng;
 
 const FOR_SERVERS: &[Kind] = &[
@@ -20,6 +21,8 @@ const FOR_SERVERS: &[Kind] = &[
 ];
 const FOR_BUNDLED_SERVERS: &[Kind] = &[Kind::DiskFull, Kind::DiskFull, Kind::Maxmemory, Kind::SwapAddresses];
 const FOR_SENTINELS: &[Kind] = &[Kind::Destroy, Kind::Destroy, Kind::Kill, Kind::IsolateWithClients];
+/// Late enough for a group to have recovered from the earlier faults, and to have a stable sync set.
+const POWER_CUT_AT_MS: u64 = 6_000;
 
 impl Plan {
     pub fn lasting(seed: u64) -> Self {
@@ -32,7 +35,10 @@ impl Plan {
     }
 }
 
-pub(super) fn draw(plan: &Plan, cluster: &ClusterPlan, rng: &mut Rng) -> Vec<Fault> {
+pub(super) fn draw(plan: &Plan, cluster: &ClusterPlan, combined: &CombinedPlan, rng: &mut Rng) -> Vec<Fault> {
+    if let Some(power_cut) = draw_power_cut(plan, combined) {
+        return vec![power_cut];
+    }
     let mut faults = Vec::new();
     // The earlier faults may or may not have been overcome.
     let mut at_ms = pick(rng, &[100, 2_000, 3_000]);
@@ -56,6 +62,18 @@ pub(super) fn draw(plan: &Plan, cluster: &ClusterPlan, rng: &mut Rng) -> Vec<Fau
         at_ms += pick(rng, &[0, 1, 3]) * rng.u64(..plan.down_after_ms);
     }
     faults
+}
+
+/// All machines lose power, and one server stays away. A separate generator leaves the other seeds unchanged.
+fn draw_power_cut(plan: &Plan, combined: &CombinedPlan) -> Option<Fault> {
+    let rng = &mut Rng::with_seed(plan.seed ^ 0xcbbb_9d5d_c105_9ed8);
+    let percent = if combined.mode == Durability::SyncDisk { 75 } else { 6 };
+    if rng.u32(0..100) >= percent {
+        return None;
+    }
+    let (node, for_ms) = (Who::Node(rng.usize(..plan.nodes)), rng.u64(100..1_000));
+    let absent = pick(rng, &[Who::Master, node, node]);
+    Some(Fault { when: When::Lasting, ..fault(POWER_CUT_AT_MS, for_ms, Kind::PowerCut, absent, 0) })
 }
 
 fn draw_for_sentinels(plan: &Plan, rng: &mut Rng) -> (Kind, Vec<Who>) {

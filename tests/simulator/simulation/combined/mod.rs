@@ -9,6 +9,7 @@ pub mod health;
 mod lasting;
 pub mod safeguards;
 mod sweep;
+mod waits;
 
 use super::process::Persistence;
 pub use defects::Defect;
@@ -33,6 +34,8 @@ pub struct CombinedPlan {
     pub has_fixed_config: bool,
     /// The schedule begins with the first start, before any group has formed.
     pub has_early_faults: bool,
+    /// The `failovers-max` of every group. 0 is no limit.
+    pub failovers_max: u64,
     /// Set if the world has a pager, and ends with an operator who follows the remedies for the lasting faults.
     pub operator: Option<Preference>,
     pub disabled: Option<Safeguard>,
@@ -70,6 +73,7 @@ impl CombinedPlan {
         "named",
         "fixed-config",
         "early-faults",
+        "failovers-max",
     ];
 
     /// Reads one `NAME=VALUE` of a schedule's plan line.
@@ -92,6 +96,7 @@ impl CombinedPlan {
             "named" => self.is_named = truth()?,
             "fixed-config" => self.has_fixed_config = truth()?,
             "early-faults" => self.has_early_faults = truth()?,
+            "failovers-max" => self.failovers_max = value.parse().map_err(|_| invalid("a number"))?,
             _ => return Err(format!("a plan has no `{name}`")),
         }
         Ok(())
@@ -107,6 +112,9 @@ impl fmt::Display for CombinedPlan {
         }
         if self.has_large_syncs {
             f.write_str("large-syncs=true ")?;
+        }
+        if self.failovers_max > 0 {
+            write!(f, "failovers-max={} ", self.failovers_max)?;
         }
         let Self { mode, when_degraded, persistence, .. } = self;
         write!(f, "file-mode={mode} file-degraded={when_degraded} persistence={persistence} ")?;
@@ -139,6 +147,17 @@ pub enum Exemption {
     UndiscoveredReplica,
 }
 
+/// How an observer of only the reachable servers can know that they hold every confirmed write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Proof {
+    /// R - n + 1 of the R members of the sync set have run without a restart.
+    RunningReplicas,
+    /// In `sync-disk`: the undamaged disks of the master and a member, or those of R - n + 1 members.
+    SyncedDisks,
+    /// Every server of the group, with undamaged files.
+    AllServers,
+}
+
 /// Totals that show whether a run tested what it was meant to test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Count {
@@ -160,6 +179,8 @@ pub enum Count {
     RetiredServersExempt,
     /// Worlds in which every group had a master at the end.
     Serving,
+    /// Periods without a master that I50 timed, because this proof held.
+    Proved(Proof),
     /// Impairments that lasted beyond the deadline of P16, and were in every status and at the receiver.
     Reported(health::Impairment),
     ResolvedAlerts,

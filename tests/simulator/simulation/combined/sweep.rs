@@ -1,7 +1,7 @@
 //! The seed sweep of combined worlds.
 
 use super::health::Impairment;
-use super::{Count, Counts, Repair};
+use super::{Count, Counts, Proof, Repair};
 use crate::simulation::schedule::{Plan, draw, read, write};
 use crate::simulation::sweep::{Totals, fail_with_schedule, number, sweep, sweep_all};
 use crate::simulation::{Outcome, run};
@@ -73,6 +73,8 @@ fn problems_are_reported_and_remedies_work() {
         (Count::CalmWorlds, seeds / 40),
         (Count::RestoredByRemedies, seeds / 2),
         (Count::ServedDuringRemedy, seeds),
+        (Count::Proved(Proof::RunningReplicas), seeds / 50),
+        (Count::Proved(Proof::SyncedDisks), seeds / 200),
         (Count::Repaired(Repair::Network), seeds / 10),
         (Count::Repaired(Repair::Disk), seeds / 50),
         (Count::Repaired(Repair::Memory), seeds / 50),
@@ -96,6 +98,7 @@ fn last_copy_is_never_destroyed() {
         (Count::VerifiedOnDisk, seeds * 20),
         (Count::ComparedPositions, seeds * 5),
         (Count::PlannedRequests, seeds * 5),
+        (Count::Proved(Proof::AllServers), seeds / 100),
         (Count::Clones, seeds / 200),
         (Count::RetiredServers, seeds / 200),
     ];

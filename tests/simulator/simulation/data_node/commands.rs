@@ -17,6 +17,10 @@ impl DataNode {
                 Reply::Error("MISCONF Errors writing to the AOF file: No space left on device".into())
             }
             [name, ..] if name == "PING" => Reply::Simple("PONG".into()),
+            // The simulated clients use WAIT.
+            [name, section] if name == "INFO" && section == "COMMANDSTATS" => {
+                Reply::Bulk(b"# Commandstats\r\ncmdstat_wait:calls=1,usec=1\r\n".to_vec())
+            }
             [name, ..] if name == "INFO" => Reply::Bulk(self.info(now_us).into_bytes()),
             [name, ..] if name == "PUBLISH" => Reply::Integer(0),
             [name, pause, ms, ..] if name == "CLIENT" && pause == "PAUSE" => {

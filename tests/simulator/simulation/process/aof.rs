@@ -28,6 +28,8 @@ struct Increment {
 pub(super) struct AofFiles {
     base: Option<Vec<u8>>,
     increments: Vec<Increment>,
+    /// The content of the writer file.
+    pub(super) writer: Option<vedette::base::model::RunId>,
 }
 
 impl AofFiles {
@@ -88,6 +90,7 @@ impl AofFiles {
         if self.increments.is_empty() {
             self.increments.push(Increment::default());
         }
+        server.log_written_by(self.writer.clone());
         server.log_opened(self.total_bytes());
         replay.position()
     }
@@ -235,7 +238,7 @@ impl AofWriter {
             DiskOperation::Fsync { length, position } => (length, position),
             DiskOperation::InstallBase => {
                 let kept = self.unlisted.take().or_else(|| files.increments.pop());
-                *files = AofFiles { base: self.new_base.take(), increments: kept.into_iter().collect() };
+                (files.base, files.increments) = (self.new_base.take(), kept.into_iter().collect());
                 events.push(AofWriterEvent::Rewritten(Ok(files.total_bytes())));
                 (self.current(files).bytes.len(), self.written)
             }

@@ -197,6 +197,9 @@ impl Process {
         if let Some(staged) = &directory.staged {
             server.recover_staged_restore(now, staged.id, staged.merges);
         }
+        if directory.is_corrupt {
+            directory.aof.writer = None;
+        }
         let awaits_resync = std::mem::take(&mut directory.is_corrupt) && server.await_resync(now);
         let position = if awaits_resync { None } else { directory.load(now, &mut server, options) };
         directory
@@ -435,6 +438,7 @@ impl Process {
         match action {
             Action::Log { level: Level::Debug, .. } | Action::Free(_) | Action::PurgeMemory => {}
             Action::Log { message, .. } => self.out.effects.push(Effect::Log(message)),
+            Action::RecordLogWriter(run_id) => self.directory.aof.writer = disk.ok().map(|()| run_id),
             Action::Respond { session, reply } => self.server.respond(session, reply),
             Action::Keep { ticket, record } => return Some(self.store_state(ticket, (record, None), disk)),
             Action::KeepWithGroupId { ticket, record, group_id } => {

@@ -29,6 +29,7 @@ pub struct Joining {
 pub enum JoinEvent {
     Request { from: usize, life: u64, to: usize, request: JoinRequest },
     Reply { to: usize, life: u64, address: Address, reply: Option<JoinReply> },
+    Invitation { to: usize, life: u64, member: Address },
 }
 
 impl Joining {
@@ -62,7 +63,7 @@ impl Joining {
 
 impl JoinEvent {
     pub fn receiver(&self) -> usize {
-        let (JoinEvent::Request { to, .. } | JoinEvent::Reply { to, .. }) = self;
+        let (Self::Request { to, .. } | Self::Reply { to, .. } | Self::Invitation { to, .. }) = self;
         *to
     }
 }
@@ -132,14 +133,15 @@ impl World {
         }
         let (now, life) = (self.sentinel_now(from), self.sentinels[from].life);
         let Some(core) = &mut self.sentinels[from].core else { return };
-        for (address, request) in core.join_requests(now.mono) {
-            let answers = |to: &usize| {
-                self.joining.address(*to) == address
-                    && self.sentinels[*to].core.is_some()
-                    && self.network.reachable(from, *to)
-                    && self.network.reachable(*to, from)
-            };
-            match (0..self.sentinels.len()).find(answers) {
+        let (invitations, requests) = (core.invitations(now), core.join_requests(now.mono));
+        for address in invitations {
+            if let Some(to) = self.reachable_sentinel(from, &address) {
+                let (life, member) = (self.sentinels[to].life, self.joining.address(from));
+                self.send(PEERS, from, to, Event::Join(JoinEvent::Invitation { to, life, member }));
+            }
+        }
+        for (address, request) in requests {
+            match self.reachable_sentinel(from, &address) {
                 Some(to) => {
                     self.send(PEERS, from, to, Event::Join(JoinEvent::Request { from, life, to, request }))
                 }
@@ -149,6 +151,16 @@ impl World {
                 }
             }
         }
+    }
+
+    /// The running sentinel at this address, if `from` can exchange messages with it.
+    fn reachable_sentinel(&self, from: usize, address: &Address) -> Option<usize> {
+        (0..self.sentinels.len()).find(|to| {
+            self.joining.address(*to) == *address
+                && self.sentinels[*to].core.is_some()
+                && self.network.reachable(from, *to)
+                && self.network.reachable(*to, from)
+        })
     }
 
     pub(super) fn on_join(&mut self, event: JoinEvent) {
@@ -168,6 +180,12 @@ impl World {
                 let host = &mut self.sentinels[to];
                 if let Some(core) = host.core.as_mut().filter(|_| host.life == life) {
                     core.join_replied(now.mono, address, reply);
+                }
+            }
+            JoinEvent::Invitation { to, life, member } => {
+                let host = &mut self.sentinels[to];
+                if let Some(core) = host.core.as_mut().filter(|_| host.life == life) {
+                    core.invited(now.mono, member);
                 }
             }
         }

@@ -3,12 +3,16 @@
 
 use super::{Event, FIRST_LINK, GROUP, MS, PEERS, World, node_address, sentinel_address};
 use crate::simulation::adapter;
+use crate::simulation::combined::Defect;
 use vedette::base::config::sentinel::{MasterConfig, Mode, PeerConfig, SentinelConfig};
 use vedette::base::model::Address;
 use vedette::base::model::event::{Event as ModelEvent, EventKind};
 use vedette::base::resp::Reply;
 use vedette::sentinel::ledger::decision::LOG_VERSION;
 use vedette::sentinel::{Action, Identity, Input, LinkError, Sentinel};
+
+/// The last feature level without `SyncSet::on_disk`.
+const LEVEL_WITHOUT_FSYNC_RECORDS: u16 = 8;
 
 impl World {
     pub(super) fn config(&self, index: usize) -> SentinelConfig {
@@ -20,12 +24,14 @@ impl World {
         let text =
             format!("{{ id: 1, dir: /nowhere, peers: [{{ id: 1, address: 127.0.0.1:1 }}], {groups} }}");
         let defaults = vedette::base::config::sentinel::parse(&text).unwrap();
+        let combined = self.plan.combined.as_ref();
+        let omits_fsyncs = combined.is_some_and(|plan| plan.defect == Some(Defect::FsyncsNotRecorded));
         let master = |master: &MasterConfig| MasterConfig {
             quorum: self.plan.sentinels / 2 + 1,
             down_after_milliseconds: self.plan.down_after_ms,
             failover_timeout: 10_000,
-            // Faults here exceed the failover rate limit, which has its own tests.
-            failovers_max: 0,
+            // The other worlds are meant to have far more failovers than the limit allows.
+            failovers_max: combined.map_or(0, |plan| plan.failovers_max),
             mode: if self.plan.safe { Mode::Safe } else { Mode::Available },
             ..master.clone()
         };
@@ -46,6 +52,7 @@ impl World {
                 .filter(|peer| !is_founder && *peer != index)
                 .map(|peer| self.joining.address(peer))
                 .collect(),
+            feature_level_max: omits_fsyncs.then_some(LEVEL_WITHOUT_FSYNC_RECORDS),
             masters: defaults.masters.iter().map(master).collect(),
             ..defaults
         }

@@ -113,6 +113,8 @@ struct Shared {
     join_targets: Mutex<BTreeSet<Address>>,
     /// The address of the last fleet member that connected while this node had no fleet.
     last_member: Mutex<Option<Address>>,
+    /// The sender of the last invitation, until the daemon takes it.
+    inviter: Mutex<Option<Address>>,
     /// Ends the retry delay after a refusal, because the admission check may now give a different result.
     redial: Notify,
     statement: Mutex<Vec<u8>>,
@@ -148,6 +150,7 @@ impl PeerLinks {
             is_joining: AtomicBool::new(!join.is_empty()),
             join_targets: Mutex::default(),
             last_member: Mutex::default(),
+            inviter: Mutex::default(),
             redial: Notify::new(),
             statement: Mutex::new(statement),
             check,

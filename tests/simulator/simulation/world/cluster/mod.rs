@@ -336,6 +336,7 @@ impl World {
         }
         if self.is_combined() {
             self.follow_slot_owners();
+            self.record_committed_groups();
         }
         if let Some((source, target)) = queued {
             // The source may also have a running attempt, whose target later steps must still find.

@@ -40,6 +40,8 @@ impl World {
                     self.is_destroyed(self.node_host(node)) || self.group_of(node) != printed_group(name)
                 })
             }
+            // It is offered only for replicas that still follow the master, so their hosts are not lost.
+            ["config", "set", _, "ignore-replicas", _] => false,
             ["group", "remove", name] | ["cluster", "abandon-shard", _, name] => {
                 // What the other servers hold is lost too, so it must include no write that P15 protects.
                 let group = printed_group(name);

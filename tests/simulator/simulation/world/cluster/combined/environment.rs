@@ -1,5 +1,6 @@
 //! The faults of a combined world that stop servers, damage their directories or separate them from the sentinels.
 
+use super::lasting::FOREVER_MS;
 use crate::simulation::combined::Exemption;
 use crate::simulation::network::{Host, NetworkFault};
 use crate::simulation::process::Directory;
@@ -51,7 +52,7 @@ impl World {
             (Kind::SwapAddresses | Kind::StaleDns, Some(node)) => self.rotate_addresses(node, fault),
             (Kind::DnsDown, _) => self.stop_dns(fault),
             (Kind::CloneServer, Some(node)) => self.start_clone(node),
-            (Kind::PowerCut, _) => self.cut_power_everywhere(for_us),
+            (Kind::PowerCut, _) => self.cut_power_everywhere(for_us, None),
             (Kind::CutSentinels, Some(node)) => {
                 self.cut_off(self.node_host(node), 0..self.sentinels.len(), fault)
             }
@@ -73,6 +74,9 @@ impl World {
             return;
         }
         self.combined_mut().operator.stopping.remove(&node);
+        if !matches!(damage, Damage::None | Damage::PowerLoss) {
+            self.combined_mut().waits.damaged.insert(node);
+        }
         self.destroy_copies(node, Exemption::Environment, |world| {
             if world.has_real_servers() {
                 world.kill_node(node, true);
@@ -121,11 +125,13 @@ impl World {
         self.combined_mut().backups.insert(node, copy);
     }
 
-    fn cut_power_everywhere(&mut self, for_us: u64) {
+    /// The `absent` host stays down until an operator starts it.
+    pub(super) fn cut_power_everywhere(&mut self, for_us: u64, absent: Option<Host>) {
         // The check needs a running sentinel to tell which servers are unknown.
         self.check_copies();
         for host in 0..self.node_host(self.plan.nodes) {
-            let down_us = self.rng.u64(for_us / 2..=for_us);
+            let down_us =
+                if absent == Some(host) { FOREVER_MS * MS } else { self.rng.u64(for_us / 2..=for_us) };
             match host.checked_sub(self.sentinels.len()) {
                 Some(node) => self.crash(node, Damage::PowerLoss, down_us),
                 None => {

@@ -54,6 +54,7 @@ impl World {
             is_intact: self.is_intact(),
             alerts: self.combined().pager.open.clone(),
             owners: self.combined().checker.owners.clone(),
+            groups_at_failover_limit: self.groups_at_failover_limit(),
         };
         let groups = self.newest_ledger().into_iter().flat_map(|ledger| ledger.groups.values());
         let down_after_ms =
@@ -154,7 +155,7 @@ impl World {
         })
     }
 
-    fn has_failed_to_persist(&mut self, node: usize) -> bool {
+    pub(super) fn has_failed_to_persist(&mut self, node: usize) -> bool {
         self.query_process(node, &["INFO", "persistence"]).is_some_and(|reply| {
             let info = Info::parse(reply.as_str().unwrap_or_default());
             ["rdb_last_bgsave_status", "aof_last_write_status", "aof_last_bgrewrite_status"]

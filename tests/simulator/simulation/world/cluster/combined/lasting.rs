@@ -8,7 +8,7 @@ use crate::simulation::world::{MS, World};
 use vedette::base::model::info::Info;
 
 /// Longer than any run.
-const FOREVER_MS: u64 = 3_600_000;
+pub(super) const FOREVER_MS: u64 = 3_600_000;
 const MAXMEMORY: u64 = 1 << 30;
 /// The option of `move_server` that discards the directory.
 const WITHOUT_DIRECTORY: i64 = 1;
@@ -51,6 +51,7 @@ impl World {
                 }
                 self.destroy_host(host, node);
             }
+            (Kind::PowerCut, _) => self.cut_power_everywhere(fault.for_ms * MS, Some(host)),
             (Kind::Maxmemory, Some(node)) => {
                 self.set_maxmemory(node, MAXMEMORY);
                 self.at_process(node, |process, now| process.set_used_memory(now, 2 * MAXMEMORY));

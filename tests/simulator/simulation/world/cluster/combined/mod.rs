@@ -1,5 +1,5 @@
-//! Runs a combined world. `observe`, `health`, `pager` and `clients` decide what the checkers learn; the other files act
-//! on the world.
+//! Runs a combined world. `observe`, `health`, `waits`, `pager` and `clients` decide what the checkers learn; the other
+//! files act on the world.
 
 mod clients;
 mod clone;
@@ -14,6 +14,7 @@ mod remedies;
 mod retirement;
 mod stock;
 mod swaps;
+mod waits;
 
 use crate::simulation::combined::checker::Checker;
 use crate::simulation::combined::health::HealthChecker;
@@ -36,6 +37,7 @@ pub(super) struct Combined {
     checker: Checker,
     health: HealthChecker,
     pager: pager::Pager,
+    waits: waits::Waits,
     /// By lasting network fault, the host whose links it affects.
     lasting_links: BTreeMap<u64, Host>,
     /// Servers that the current fleet has known at some time.
@@ -67,6 +69,7 @@ impl Combined {
             checker: Checker::new(groups, keys),
             health: HealthChecker::default(),
             pager: pager::Pager::default(),
+            waits: waits::Waits::default(),
             lasting_links: BTreeMap::new(),
             discovered: BTreeSet::new(),
             clients: Vec::new(),
@@ -151,6 +154,10 @@ impl World {
         while self.now_us < deadline_us && !self.checkers.failed() && !self.is_settled() {
             self.run_until(self.now_us + STEP_US);
         }
+        // The deadline of I50 is longer.
+        while self.is_master_due() && !self.checkers.failed() {
+            self.run_until(self.now_us + STEP_US);
+        }
     }
 
     fn is_settled(&mut self) -> bool {
@@ -179,6 +186,7 @@ impl World {
         } else {
             self.combined_mut().has_fault = true;
         }
+        self.combined_mut().waits.record_fault(fault);
         self.stop_ambiguous_clone(fault);
         self.inject_environment_fault(fault, node)
             || self.run_operator_action(fault, node)

@@ -126,6 +126,7 @@ impl World {
         if self.has_lasting_faults() {
             self.probe_health();
         }
+        self.probe_waits();
         self.check_clone();
         self.apply_stock_save_rules();
         self.continue_retirement();

@@ -40,7 +40,7 @@ pub(super) struct Operator {
     pub(super) retirement: Option<super::retirement::Retirement>,
     /// Shards that were given up.
     pub(super) abandoned: BTreeSet<usize>,
-    has_replaced_fleet: bool,
+    pub(super) has_replaced_fleet: bool,
 }
 
 impl Operator {

@@ -121,6 +121,10 @@ impl World {
 
     /// Takes at most one step for each group, and one for the fleet.
     fn take_steps(&mut self, progress: &mut Progress) {
+        // A forced failover, a removal or a repair would hide a needless wait from I50.
+        if self.is_master_due() {
+            return;
+        }
         let mut statuses: Vec<_> =
             self.running_sentinels().into_iter().map(|index| (index, self.problems_at(index))).collect();
         self.rng.shuffle(&mut statuses);

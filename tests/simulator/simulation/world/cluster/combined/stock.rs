@@ -55,6 +55,8 @@ impl World {
         self.kill_node(node, false);
         let combined = self.combined_mut();
         combined.stock.remove(&node);
+        // After its restart it may connect to a replaced master, which the leader cannot read.
+        combined.stock.values_mut().for_each(|report| report.replicas.retain(|replica| *replica != node));
         if matches!(damage, Damage::DataFilesLost | Damage::DirectoryLost) {
             combined.stock_snapshots.remove(&node);
         }

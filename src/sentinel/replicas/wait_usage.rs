@@ -1,0 +1,74 @@
+//! Finds out whether clients call `WAIT` on a stock master. If none does, a replica that the sentinels cannot reach
+//! confirms no write, and a failover need not wait for it. The master is asked only while it has such a replica.
+
+use crate::base::model::Address;
+use crate::base::model::info::Info;
+use crate::base::resp::Reply;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::ledger::IGNORED_REPLICAS_LEVEL;
+use crate::sentinel::monitor::request::Request;
+use crate::sentinel::rule::{GroupView, Output};
+
+const READ_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(crate) struct WaitUsage {
+    /// The master and the generation of its connection, and when it was last asked.
+    asked: Option<(Address, u64, Instant)>,
+    /// Whether the last reply on that connection proved that no call was made.
+    is_unused: Option<bool>,
+    /// It outlasts `CONFIG RESETSTAT` and a change of master, which reset the counters but not the clients.
+    has_seen_call: bool,
+}
+
+impl WaitUsage {
+    /// Whether `WAIT` is known to be unused. `None` without a current reading.
+    pub(crate) fn is_unused(&self) -> Option<bool> {
+        if self.has_seen_call { Some(false) } else { self.is_unused }
+    }
+
+    pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output) {
+        let group = view.group;
+        let is_needed = !self.has_seen_call
+            && !group.bundled
+            && view.feature_level >= IGNORED_REPLICAS_LEVEL
+            && view.master_matches_ledger()
+            && group
+                .replicas
+                .iter()
+                .any(|at| view.info(at).is_none() && group.may_be_connected_non_member(at));
+        let Some(master) = view.master().filter(|_| is_needed) else {
+            (self.asked, self.is_unused) = (None, None);
+            return;
+        };
+        if ["WAIT", "WAITAOF"].into_iter().any(|name| group.settings.renames.of(name) != name) {
+            self.is_unused = Some(false);
+            return;
+        }
+        if !self.has_asked(&group.master, master.generation) {
+            (self.asked, self.is_unused) = (None, None);
+        }
+        let due = self.asked.as_ref().map_or(view.now, |(_, _, at)| *at + READ_EVERY);
+        if due > view.now {
+            out.check_again_at(due);
+        } else if out.send(view, &group.master, Request::ReadCommandStats) {
+            self.asked = Some((group.master.clone(), master.generation, view.now));
+            out.check_again_at(view.now + READ_EVERY);
+        }
+    }
+
+    /// Records the reply to `INFO commandstats`. An error, or a reply without that section, proves nothing.
+    pub(crate) fn on_reply(&mut self, from: &Address, generation: u64, reply: &Reply) {
+        if !self.has_asked(from, generation) {
+            return;
+        }
+        let info = Info::parse(reply.as_str().unwrap_or_default());
+        let called = || info.fields().filter_map(|(field, _)| field.strip_prefix("cmdstat_"));
+        self.has_seen_call |= called().any(|name| matches!(name, "wait" | "waitaof"));
+        self.is_unused = Some(!self.has_seen_call && called().next().is_some());
+    }
+
+    fn has_asked(&self, master: &Address, generation: u64) -> bool {
+        self.asked.as_ref().is_some_and(|(address, asked, _)| address == master && *asked == generation)
+    }
+}

@@ -1,0 +1,341 @@
+//! I50 (P11): a group does not wait for an operator if the reachable servers provably hold every confirmed write.
+//!
+//! The proofs use the true state of processes, disks and links. The committed log only says what the masters were told,
+//! and what an operator has paused. No verdict or refusal of a sentinel is read.
+
+use crate::simulation::SECOND;
+use crate::simulation::adapter;
+use crate::simulation::cluster::group_name;
+use crate::simulation::combined::health::STALL_GRACE_US;
+use crate::simulation::combined::{Count, Proof};
+use crate::simulation::schedule::{Fault, Kind};
+use crate::simulation::values::Values;
+use crate::simulation::world::cluster::processes::Endpoint;
+use crate::simulation::world::{MS, PROBE_US, World};
+use std::collections::{BTreeMap, BTreeSet};
+use vedette::base::model::info::Info;
+use vedette::base::model::{Durability, RunId};
+use vedette::sentinel::ledger::Group;
+
+const CHECK_PERIOD_US: u64 = 200 * MS;
+/// Allowed beyond down-after: the longest retry backoff of 10 s, and time for an election and the failover.
+const WAIT_MAX_US: u64 = 15 * SECOND;
+/// After this long without a fault, the sentinels must know that a sync set's earlier writes are fsynced.
+const STABLE_US: u64 = 3 * SECOND;
+
+/// The only open sync set, which the master has acknowledged.
+struct AdoptedSet {
+    version: u64,
+    master_run_id: Option<RunId>,
+    master: Endpoint,
+    members: Vec<Endpoint>,
+    healthy_since_us: Option<u64>,
+    is_on_disk: bool,
+}
+
+/// The hosts that can take part in a failover.
+#[derive(PartialEq, Eq)]
+struct Reachable {
+    sentinels: Vec<usize>,
+    servers: Vec<Endpoint>,
+}
+
+/// A group has no master although a proof holds.
+struct Wait {
+    reachable: Reachable,
+    since_us: u64,
+    has_reached_failover_limit: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Waits {
+    /// By group, the newest state that any sentinel has applied, even if that sentinel has died.
+    committed: BTreeMap<usize, Group>,
+    is_fleet_held: bool,
+    adopted: BTreeMap<usize, AdoptedSet>,
+    open: BTreeMap<usize, Wait>,
+    /// Servers that have ever lost more than their unsynced writes.
+    pub(super) damaged: BTreeSet<usize>,
+    /// An address may have led to another server, or a server was retired.
+    has_changed_addresses: bool,
+}
+
+impl Waits {
+    pub(super) fn record_fault(&mut self, fault: &Fault) {
+        self.has_changed_addresses |=
+            matches!(fault.kind, Kind::Move | Kind::SwapAddresses | Kind::StaleDns | Kind::Retire);
+    }
+}
+
+impl AdoptedSet {
+    /// Whether no server can have been given another set, or the master's role.
+    fn is_current(&self, group: &Group) -> bool {
+        group.sync_set().version == self.version
+            && group.run_id == self.master_run_id
+            && !has_successor(group)
+    }
+}
+
+fn has_successor(group: &Group) -> bool {
+    group.failover.as_ref().is_some_and(|failover| failover.successor.is_some() || failover.standby.is_some())
+}
+
+/// A degraded master may have acknowledged writes that no other server has.
+fn is_degraded(group: &Group) -> bool {
+    group.degraded_since_ms.is_some() || group.sets.iter().any(|set| set.degraded)
+}
+
+impl World {
+    fn waits(&mut self) -> &mut Waits {
+        &mut self.combined_mut().waits
+    }
+
+    /// Called whenever a sentinel is the first to apply an entry.
+    pub(in crate::simulation::world::cluster) fn record_committed_groups(&mut self) {
+        let committed: BTreeMap<usize, Group> = (0..self.group_count())
+            .filter_map(|group| Some((group, self.committed_group(group)?.clone())))
+            .collect();
+        let is_fleet_held = self.newest_ledger().is_some_and(|ledger| ledger.holds_all());
+        let waits = self.waits();
+        waits.adopted.retain(|group, set| committed.get(group).is_some_and(|group| set.is_current(group)));
+        (waits.committed, waits.is_fleet_held) = (committed, is_fleet_held);
+    }
+
+    pub(super) fn groups_at_failover_limit(&self) -> BTreeSet<usize> {
+        let committed = self.combined().waits.committed.iter();
+        committed.filter(|(_, group)| group.policy.flapping).map(|(group, _)| *group).collect()
+    }
+
+    /// Whether a group must get a master by itself, and has not reached its deadline yet.
+    pub(super) fn is_master_due(&self) -> bool {
+        !self.combined().waits.open.is_empty()
+    }
+
+    pub(super) fn probe_waits(&mut self) {
+        if self.now_us % CHECK_PERIOD_US >= PROBE_US {
+            return;
+        }
+        for group in 0..self.group_count() {
+            let earlier = self.waits().open.remove(&group);
+            if !self.observe_master(group) && self.chained_faults.over {
+                self.check_wait(group, earlier);
+            }
+        }
+    }
+
+    fn check_wait(&mut self, group: usize, earlier: Option<Wait>) {
+        let Some(reachable) = self.reachable_hosts(group) else { return };
+        let proofs = self.proofs(group, &reachable.servers);
+        if proofs.is_empty() || !self.has_complete_copy(group, &reachable.servers) {
+            return;
+        }
+        let mut wait = match earlier {
+            Some(wait) if wait.reachable == reachable => wait,
+            _ => {
+                for proof in &proofs {
+                    self.checker().counts.increase(Count::Proved(*proof), 1);
+                }
+                Wait { reachable, since_us: self.now_us, has_reached_failover_limit: false }
+            }
+        };
+        let committed = &self.combined().waits.committed[&group];
+        wait.has_reached_failover_limit |= committed.policy.flapping;
+        let grace_us = if wait.has_reached_failover_limit { STALL_GRACE_US } else { 0 };
+        let waited_us = self.now_us - wait.since_us;
+        if waited_us > committed.settings.down_after_ms * MS + WAIT_MAX_US + grace_us {
+            let (name, seconds) = (group_name(group), waited_us / SECOND);
+            self.note_problems();
+            self.checkers.fail(format!(
+                "I50: {name} has had no master for {seconds} s, although {proofs:?} shows that the reachable \
+                 servers hold every confirmed write"
+            ));
+        }
+        self.waits().open.insert(group, wait);
+    }
+
+    /// Records the master's sync set, and returns whether the group has a master that is not cut off.
+    fn observe_master(&mut self, group: usize) -> bool {
+        let run_id = self.combined().waits.committed.get(&group).and_then(|group| group.run_id.as_ref());
+        let master = run_id.and_then(|run_id| self.node_running(group, run_id));
+        let text = master.filter(|node| !self.nodes[*node].paused).and_then(|node| self.server_info(node));
+        let info = Info::parse(text.as_deref().unwrap_or_default());
+        let master = master.filter(|_| info.get("role") == Some("master"));
+        if let Some(master) = master
+            && !self.combined().waits.adopted.contains_key(&group)
+            && let Some(set) = self.adopted_set(group, master, info.offset("vedette_set_version"))
+        {
+            self.waits().adopted.insert(group, set);
+        }
+        self.track_fsyncs(group);
+        master.is_some_and(|master| {
+            // Replicas keep a master in its role while they hear from it.
+            let replicas = self.group_servers(master).filter(|node| *node != master && self.is_up(*node));
+            let mut hosts = replicas.map(|node| self.node_host(node)).chain(self.running_sentinels());
+            hosts.any(|host| self.network.reachable(host, self.node_host(master)))
+        })
+    }
+
+    fn is_up(&self, node: usize) -> bool {
+        self.nodes[node].node.alive && !self.nodes[node].paused
+    }
+
+    fn node_running(&self, group: usize, run_id: &RunId) -> Option<usize> {
+        let wanted = run_id.to_string();
+        self.cluster().plan.nodes_of(group).find(|node| {
+            let server = &self.nodes[*node].node;
+            let own = self.process_run_id(*node).map_or_else(|| server.run_id(), ToString::to_string);
+            server.alive && own == wanted
+        })
+    }
+
+    fn adopted_set(&self, group: usize, master: usize, reported_version: Option<u64>) -> Option<AdoptedSet> {
+        let committed = self.combined().waits.committed.get(&group)?;
+        let [set] = committed.sets.as_slice() else { return None };
+        let is_adopted = match self.plan.bundled {
+            true => reported_version == Some(set.version),
+            // A stock master counts every replica.
+            false => set.members.len() + 1 == self.cluster().plan.group_size,
+        };
+        if !is_adopted || has_successor(committed) || is_degraded(committed) || set.members.len() < set.quorum
+        {
+            return None;
+        }
+        let member = |run_id: &RunId| self.node_running(group, run_id).map(|node| self.endpoint(node));
+        Some(AdoptedSet {
+            version: set.version,
+            master_run_id: committed.run_id.clone(),
+            master: self.endpoint(master),
+            members: set.members.values().map(member).collect::<Option<_>>()?,
+            healthy_since_us: None,
+            is_on_disk: false,
+        })
+    }
+
+    fn track_fsyncs(&mut self, group: usize) {
+        let waits = &self.combined().waits;
+        let Some(set) = waits.adopted.get(&group) else { return };
+        let leader = self.sentinels.iter().position(adapter::is_leader);
+        let is_working = |server: &Endpoint| {
+            self.is_running(*server)
+                && self.is_up(server.0)
+                && self.has_working_disk(server.0)
+                && leader.is_some_and(|leader| self.is_connected(leader, server.0))
+        };
+        let is_healthy = waits.committed[&group].sync_set().durability == Durability::SyncDisk
+            && self.network_faults.is_empty()
+            && self.sentinels.iter().all(|host| !host.disk.full)
+            && set.members.iter().chain([&set.master]).all(is_working);
+        let now_us = self.now_us;
+        if let Some(set) = self.waits().adopted.get_mut(&group) {
+            set.healthy_since_us = is_healthy.then_some(set.healthy_since_us.unwrap_or(now_us));
+            set.is_on_disk |= set.healthy_since_us.is_some_and(|since_us| now_us >= since_us + STABLE_US);
+        }
+    }
+
+    fn has_working_disk(&self, node: usize) -> bool {
+        !self.nodes[node].node.disk_full && self.nodes[node].stutter_us == 0
+    }
+
+    /// Whether the operator or a change of addresses may rightly keep the group waiting.
+    fn is_exempt_from_serving(&self, group: usize) -> bool {
+        let (combined, waits) = (self.combined(), &self.combined().waits);
+        let is_paused = |group: &Group| group.policy.pause.is_some() || !group.policy.instances.is_empty();
+        waits.committed.get(&group).is_none_or(is_paused)
+            || waits.is_fleet_held
+            || waits.has_changed_addresses
+            || combined.operator.has_replaced_fleet
+            || combined.operator.abandoned.contains(&group)
+            || combined.checker.accepts_loss(group)
+            || (0..self.plan.nodes).any(|node| self.nodes[node].node.address != self.initial_address(node))
+            // The host after the last server runs the clone.
+            || self.nodes[self.plan.nodes].node.alive
+    }
+
+    /// A majority of sentinels that have their logs, and no faults between them.
+    fn connected_sentinels(&self) -> Option<Vec<usize>> {
+        let mut running = self.running_sentinels();
+        running.retain(|index| self.joining.directory(*index) == 0 && !self.sentinels[*index].disk.full);
+        let peers_of = |index: &usize| -> Vec<usize> {
+            running.iter().copied().filter(|peer| self.network.is_fault_free(*index, *peer)).collect()
+        };
+        running.iter().map(peers_of).find(|peers| {
+            peers.len() * 2 > self.plan.sentinels
+                && peers.iter().all(|a| peers.iter().all(|b| self.network.is_fault_free(*a, *b)))
+        })
+    }
+
+    /// `None` if a precondition is not met. Each server must be either absent, or eligible and fully connected.
+    fn reachable_hosts(&mut self, group: usize) -> Option<Reachable> {
+        if self.is_exempt_from_serving(group) {
+            return None;
+        }
+        let sentinels = self.connected_sentinels()?;
+        let is_present = |node: &usize| {
+            self.is_up(*node)
+                && sentinels.iter().any(|index| self.network.reachable(*index, self.node_host(*node)))
+        };
+        let present: Vec<usize> = self.cluster().plan.nodes_of(group).filter(is_present).collect();
+        let hosts = present.iter().map(|node| self.node_host(*node)).chain(sentinels.iter().copied());
+        let hosts: Vec<usize> = hosts.collect();
+        let is_connected = hosts.iter().all(|a| hosts.iter().all(|b| self.network.is_fault_free(*a, *b)));
+        if !is_connected || !present.iter().all(|node| self.is_eligible(*node)) {
+            return None;
+        }
+        Some(Reachable { sentinels, servers: present.iter().map(|node| self.endpoint(*node)).collect() })
+    }
+
+    fn is_eligible(&mut self, node: usize) -> bool {
+        let Some(text) = self.server_info(node) else { return false };
+        let (info, combined) = (Info::parse(&text), self.combined());
+        let is_member = combined.waits.committed[&self.group_of(node)].knows(&self.nodes[node].node.address)
+            && !combined.operator.removed.contains(&node)
+            && !combined.operator.stopping.contains_key(&node);
+        is_member
+            && self.has_working_disk(node)
+            && info.get("vedette_state").is_none()
+            && !matches!(info.get("vedette_modified_files"), Some("damaged" | "loaded"))
+            && !self.is_at_maxmemory(node)
+            && !self.has_failed_to_persist(node)
+    }
+
+    fn proofs(&self, group: usize, servers: &[Endpoint]) -> Vec<Proof> {
+        let waits = &self.combined().waits;
+        let committed = &waits.committed[&group];
+        let (quorum, durability) = (committed.sync_set().quorum, committed.sync_set().durability);
+        let are_files_intact = servers.iter().all(|(node, _)| !waits.damaged.contains(node));
+        let mut proofs = Vec::new();
+        if let Some(set) = waits.adopted.get(&group)
+            && (durability.is_async() || servers.len() > quorum)
+        {
+            let needed = set.members.len() + 1 - quorum;
+            // The replicas of a restarted stock master may have copied it.
+            let may_have_resynced = !self.plan.bundled && self.endpoint(set.master.0) != set.master;
+            let running = set.members.iter().filter(|member| servers.contains(member)).count();
+            if running >= needed && !may_have_resynced {
+                proofs.push(Proof::RunningReplicas);
+            }
+            let has_disk = |server: &Endpoint| servers.iter().any(|(node, _)| *node == server.0);
+            let disks = set.members.iter().copied().filter(has_disk).count();
+            if set.is_on_disk && are_files_intact && ((has_disk(&set.master) && disks > 0) || disks >= needed)
+            {
+                proofs.push(Proof::SyncedDisks);
+            }
+        }
+        // A restarted stock server cannot show that it is the one that had its address.
+        let are_identified = self.plan.bundled && committed.run_id.is_some();
+        let are_all_present = servers.len() == self.cluster().plan.group_size;
+        if are_identified && are_all_present && are_files_intact && !is_degraded(committed) {
+            proofs.push(Proof::AllServers);
+        }
+        proofs
+    }
+
+    /// No proof covers an exception of P2, such as a replica that has freed its data for a full sync.
+    fn has_complete_copy(&mut self, group: usize, servers: &[Endpoint]) -> bool {
+        let all = self.copies(group).anywhere;
+        servers.iter().any(|(node, _)| {
+            let missing: Values = all.without(&self.writes_in_memory(*node)).collect();
+            !self.combined().checker.protects_any(&missing)
+        })
+    }
+}
