@@ -15,6 +15,7 @@ A request without a normal reply also gets an error record (errors.py): `refused
 
 import contextlib
 import json
+import os
 import random
 import select
 import sys
@@ -133,6 +134,8 @@ class Client:
 
     def wait(self):
         """Whether a replica confirmed what this connection wrote last."""
+        if os.environ.get("CHAOS_NO_WAIT"):
+            return False
         try:
             return self.call("WAIT", 1, WAIT_MS) >= 1
         except (OSError, ReplyError, ValueError):
