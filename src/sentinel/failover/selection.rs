@@ -183,9 +183,11 @@ impl FailoverAttempt {
         // the master's address.
         let is_available =
             !group.settings.safe() && view.master().is_none_or(|master| master.ownership.foreign().is_none());
-        // An empty master is better than none once the absent servers are down.
+        // An empty master is better than none once the absent servers are down. A master that answers with errors is
+        // not absent, and still has the data.
         let gives_up = is_available
             && group.down.contains(&group.master)
+            && !view.master().is_some_and(sdown::is_refusing_service)
             && self.unread_replicas(view).awaited.is_empty();
         let no_better_copy = forced
             || gives_up

@@ -40,6 +40,10 @@ pub struct Checkers {
     bundled: bool,
     safe: bool,
     quorum: usize,
+    /// When each server was last stopped or cut off from a sentinel.
+    absent_at_us: BTreeMap<usize, u64>,
+    /// In `available` mode: the servers without which the group has continued.
+    given_up: BTreeSet<usize>,
     failure: Option<String>,
     masters: BTreeMap<u64, usize>,
     /// Committed address per epoch, and when a sentinel first applied it.
@@ -91,6 +95,8 @@ impl Checkers {
             bundled: plan.bundled,
             safe: plan.safe,
             quorum: plan.sync_quorum(),
+            absent_at_us: BTreeMap::new(),
+            given_up: BTreeSet::new(),
             failure: None,
             masters: BTreeMap::new(),
             committed: BTreeMap::new(),
@@ -221,6 +227,19 @@ impl Checkers {
         }
     }
 
+    pub fn absent(&mut self, now_us: u64, node: usize) {
+        self.absent_at_us.insert(node, now_us);
+    }
+
+    /// In `available` mode, a master may be empty if it reports the risk and the servers with data were absent since
+    /// `since_us`.
+    pub fn give_up_absent(&mut self, epoch: u64, since_us: u64) {
+        if !self.safe && self.risky.contains(&epoch) {
+            self.given_up
+                .extend(self.absent_at_us.iter().filter(|(_, at)| **at >= since_us).map(|(node, _)| *node));
+        }
+    }
+
     /// I5: a full resync never drops a write that WAIT confirmed.
     pub fn resynced(&mut self, node: usize, before: &[u64], after: &Rc<Vec<u64>>) {
         if !self.bundled {
@@ -228,7 +247,8 @@ impl Checkers {
         }
         // Writes taken by an unsupervised server that lost its directory do not belong to this group.
         let held = before.iter().any(|value| self.acknowledged.contains(*value));
-        if held && after.iter().all(|&entry| entry == 0) {
+        let was_given_up = self.given_up.remove(&node);
+        if held && !was_given_up && after.iter().all(|&entry| entry == 0) {
             self.fail(format!("I5: node {node} held {} writes and was wiped", before.len()));
         }
         let after: Values = after.iter().copied().collect();

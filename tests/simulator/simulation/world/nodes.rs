@@ -62,6 +62,8 @@ impl World {
                     let data = self.nodes[node].node.data.clone();
                     let held = self.held_anywhere();
                     self.checkers.became_master(node, epoch, &data, &held);
+                    // The sentinels notice a return only with their next probe and commit.
+                    self.checkers.give_up_absent(epoch, self.now_us.saturating_sub(500_000));
                     self.check_handover(node, epoch);
                     self.check_old_lease_expired(node, epoch);
                 }

@@ -26,6 +26,16 @@ impl World {
     }
 
     pub(super) fn probe(&mut self) {
+        for node in 0..if self.plan.safe { 0 } else { self.plan.nodes } {
+            let is_reached =
+                |index| self.network.is_fault_free(self.sentinel_host(index), self.node_host(node));
+            if !self.nodes[node].node.alive
+                || self.nodes[node].paused
+                || !(0..self.sentinels.len()).all(is_reached)
+            {
+                self.checkers.absent(self.now_us, node);
+            }
+        }
         for index in 0..self.sentinels.len() {
             if let Some((address, epoch)) = self.committed_master(index) {
                 self.checkers.committed(self.now_us, index, &address, epoch);
