@@ -112,7 +112,7 @@ fn a_rescue_survives_restarts_of_the_master_and_the_sentinel() {
     assert!(cli(&fleet, &keep_master).1.contains("start it"));
 
     fleet.data[0].start();
-    await_state(&fleet, [2, 1], 1, "To keep that data");
+    await_state(&fleet, [2, 1], 1, "The master's data files changed");
     assert!(cli(&fleet, &format!("explain {GROUP}")).1.contains("changed while it was stopped"));
     let replica = fleet.group_status().replicas.remove(0);
     assert_eq!((replica.in_sync_set, replica.lag_bytes, replica.stats.unwrap().keys.count), (false, None, 1));
