@@ -37,7 +37,7 @@ pub(crate) struct FleetClient {
     interrupt: Interrupt,
     /// The error reply to the last command of `send`, or empty.
     last_error: String,
-    /// The start of the last wait that the user was told about.
+    /// The start of the last wait that was reported to the user.
     reported_wait: Option<Instant>,
 }
 

@@ -69,7 +69,7 @@ pub(super) fn next_step(read: &Readings) -> NextStep {
     let is_master_unread = read.master == Some(MasterCopy::Unread);
     let is_master_best = read.master == Some(MasterCopy::Best);
     if read.is_rule_met {
-        // A restarted master may hold more than its replicas. No client was told so, but the data is still kept.
+        // A restarted master may hold more than its replicas. Those writes are unconfirmed, but are still kept.
         return match is_master_best && read.prefers_master {
             _ if is_early && (read.has_pending_replica || is_master_unread) => NextStep::Wait,
             true => NextStep::KeepMaster,

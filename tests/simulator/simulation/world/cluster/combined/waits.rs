@@ -1,6 +1,6 @@
 //! I50 (P11): a group does not wait for an operator if the reachable servers provably hold every confirmed write.
 //!
-//! The proofs use the true state of processes, disks and links. The committed log only says what the masters were told,
+//! The proofs use the true state of processes, disks and links. The committed log only says what the masters were sent,
 //! and what an operator has paused. No verdict or refusal of a sentinel is read.
 
 use crate::simulation::SECOND;
