@@ -28,6 +28,7 @@ use vedette::base::model::Address;
 use vedette::base::resp::Reply;
 use vedette::base::stdx::Rng;
 use vedette::base::stdx::time::{Instant, Now, Wall};
+use vedette::sentinel::ledger::Ledger;
 use vedette::sentinel::{Command, Input, LinkError, PeerMessage, Sentinel};
 
 pub const GROUP: &str = "mymaster";
@@ -132,6 +133,8 @@ pub struct World {
     addresses: addresses::Addresses,
     other: other_installation::OtherInstallation,
     newest_copy: NewestCopy,
+    /// The last state that I12 has checked. Encoding an equal one again would be slow and show nothing.
+    compared_ledger: Option<Ledger>,
     pub cluster: Option<Box<cluster::Cluster>>,
 }
 
@@ -193,6 +196,7 @@ impl World {
             addresses: Default::default(),
             other: Default::default(),
             newest_copy: NewestCopy::new(&plan),
+            compared_ledger: None,
             cluster: None,
             plan,
         };

@@ -64,7 +64,10 @@ impl World {
     /// IDs.
     pub fn compare(&mut self) {
         for index in 0..self.sentinels.len() {
-            if let Some(core) = &self.sentinels[index].core {
+            if let Some(core) = &self.sentinels[index].core
+                && self.compared_ledger.as_ref() != Some(core.ledger())
+            {
+                self.compared_ledger = Some(core.ledger().clone());
                 let (applied, state) = (core.ledger().applied, core.ledger().encode());
                 self.checkers.applied(index, applied, &state);
             }
