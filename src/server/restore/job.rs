@@ -69,6 +69,11 @@ impl DataSet {
     fn new((loaded, rdb_bytes): (Loaded, u64)) -> Self {
         DataSet { loaded: Moved::new(Box::new(loaded)), rdb_bytes, linked_base: None }
     }
+
+    /// The keys that the server will install.
+    pub fn keyspace(&mut self) -> &Keyspace {
+        &self.loaded.0.get_mut().unwrap_or_else(PoisonError::into_inner).keyspace
+    }
 }
 
 /// The measurements that a verification needs from the shell.

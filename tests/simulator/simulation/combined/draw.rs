@@ -79,6 +79,7 @@ impl Plan {
             mode,
             when_degraded: pick(rng, &[WhenDegraded::Refuse, WhenDegraded::Continue]),
             persistence,
+            features: super::features::Features::draw(seed, bundled),
             is_cache: bundled && rng.u32(0..8) == 0,
             is_named: rng.bool(),
             has_fixed_config: !bundled && rng.bool(),
@@ -139,6 +140,7 @@ pub fn draw(plan: &Plan, cluster: &ClusterPlan, combined: &CombinedPlan) -> Vec<
         let ordinary = draw_timed(plan, rng, 300, 2_500).into_iter();
         faults.extend(ordinary.filter(|fault| !matches!(fault.kind, Kind::DiskLies | Kind::Rogue)));
     }
+    combined.features.extend_schedule(plan.seed, &mut faults);
     faults.sort_by_key(|fault| fault.at_ms);
     if combined.operator.is_some() && !is_fault_free {
         faults.extend(super::lasting::draw(plan, cluster, combined, rng));

@@ -28,9 +28,15 @@ impl Plan {
     pub fn lasting(seed: u64) -> Self {
         let (plan, rng) = (Plan::combined(seed), &mut Rng::with_seed(seed ^ 0x1f83_d9ab_fb41_bd6b));
         let operator = Some(pick(rng, &[Preference::Repairs, Preference::Commands]));
+        // The operator knows no remedy for a stalled restore, and these long worlds would make the features costly.
+        let features = Default::default();
         // A simulated cache frees memory only after a command, so it refuses some writes without any fault.
-        let combined =
-            plan.combined.clone().map(|combined| CombinedPlan { operator, is_cache: false, ..combined });
+        let combined = plan.combined.clone().map(|combined| CombinedPlan {
+            operator,
+            features,
+            is_cache: false,
+            ..combined
+        });
         Plan { chaos_ms: plan.chaos_ms / 2, combined, ..plan }
     }
 }

@@ -5,6 +5,7 @@ pub mod checker;
 mod corruption;
 mod defects;
 pub mod draw;
+pub mod features;
 pub mod health;
 mod lasting;
 pub mod safeguards;
@@ -38,6 +39,7 @@ pub struct CombinedPlan {
     pub failovers_max: u64,
     /// Set if the world has a pager, and ends with an operator who follows the remedies for the lasting faults.
     pub operator: Option<Preference>,
+    pub features: features::Features,
     pub disabled: Option<Safeguard>,
     pub defect: Option<Defect>,
 }
@@ -64,6 +66,7 @@ pub enum Repair {
 
 impl CombinedPlan {
     pub const OPTIONS: &[&str] = &[
+        "features",
         "operator",
         "file-mode",
         "file-degraded",
@@ -81,6 +84,7 @@ impl CombinedPlan {
         let invalid = |expected: &str| format!("`{name}={value}`: {expected}");
         let truth = || value.parse::<bool>().map_err(|_| invalid("true or false"));
         match name {
+            "features" => self.features = value.parse().map_err(invalid)?,
             "file-mode" => self.mode = value.parse().map_err(invalid)?,
             "file-degraded" => self.when_degraded = value.parse().map_err(invalid)?,
             "persistence" => self.persistence = value.parse().map_err(invalid)?,
@@ -105,6 +109,9 @@ impl CombinedPlan {
 
 impl fmt::Display for CombinedPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.features.is_empty() {
+            write!(f, "features={} ", self.features)?;
+        }
         match self.operator {
             Some(Preference::Repairs) => f.write_str("operator=repairs ")?,
             Some(Preference::Commands) => f.write_str("operator=commands ")?,
@@ -196,6 +203,7 @@ pub enum Count {
     Ran(&'static str),
     /// Keys that were served when a remedy was applied, and so had to stay served.
     ServedDuringRemedy,
+    Feature(features::FeatureCount),
 }
 
 #[derive(Clone, Debug, Default)]

@@ -89,6 +89,7 @@ fn problems_are_reported_and_remedies_work() {
 fn last_copy_is_never_destroyed() {
     let Totals { seeds, failovers, switchovers, cluster, combined: counts, .. } =
         run_sweep(Plan::combined, USUAL_SEEDS);
+    super::features::assert_coverage(&counts, seeds);
     let moves = cluster.moves_committed;
     assert!(counts.get(Count::Verified) * 3 > counts.get(Count::Confirmed) * 2, "too many writes are exempt");
     assert!(counts.get(Count::Serving) * 4 > seeds * 3, "too many worlds end without a master");

@@ -3,7 +3,7 @@
 use super::{Directory, Options, Persistence, Process};
 use crate::simulation::values::Values;
 use vedette::base::stdx::time::Now;
-use vedette::data::store::Keyspace;
+use vedette::data::store::{Keyspace, Value};
 use vedette::server::Server;
 
 /// Precedes the ID of the write in the name of its key.
@@ -14,14 +14,31 @@ pub(super) fn write_id(key: &[u8]) -> Option<u64> {
     Some(key[start..].iter().fold(0, |id, digit| id * 10 + u64::from(digit - b'0')))
 }
 
-fn writes_of(keyspace: &Keyspace) -> Values {
+pub(super) fn writes_of(keyspace: &Keyspace) -> Values {
     keyspace.iter(0).filter_map(|entry| write_id(entry.key())).collect()
 }
 
 impl Process {
     pub fn writes_in_memory(&self) -> Values {
+        // The offset is already that of the restored data.
+        if let Some(load) = &self.restore.load {
+            return load.writes.clone();
+        }
         // A stored snapshot lasts exactly as long as the process.
         writes_of(self.out.load.as_ref().map_or(self.server.keyspace(), |load| &load.snapshot.keyspace))
+    }
+
+    pub fn key_count(&self) -> usize {
+        self.server.key_count()
+    }
+
+    /// Each execution of a proxied write appends one byte.
+    pub fn repeated_writes(&self) -> Values {
+        let entries = self.server.keyspace().iter(0);
+        entries
+            .filter(|entry| matches!(entry.value(), Value::Str(text) if text.len() > 1))
+            .filter_map(|entry| write_id(entry.key()))
+            .collect()
     }
 
     /// Whether the append-only file has everything that the core has executed.

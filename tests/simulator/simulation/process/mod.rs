@@ -7,6 +7,7 @@ mod aof;
 mod connection;
 mod contents;
 mod options;
+mod replay;
 mod replica_link;
 mod restore;
 
@@ -16,6 +17,8 @@ use aof::{AofFiles, AofWriter};
 use connection::Connection;
 pub use contents::ID_SEPARATOR;
 pub use options::{Options, Persistence};
+pub use replay::replayed_writes;
+pub use replica_link::take_line;
 use replica_link::{DiskLoad, ReplicaLink};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -239,6 +242,10 @@ impl Process {
         std::mem::take(&mut self.out.effects)
     }
 
+    pub fn has_replica_link(&self) -> bool {
+        !self.replica_links.is_empty()
+    }
+
     pub fn is_supervised(&self) -> bool {
         self.server.gate().is_supervised()
     }
@@ -255,7 +262,7 @@ impl Process {
             .map(ReplicaLink::deadline)
             .chain(self.server.next_wakeup(now))
             .chain(disk)
-            .chain(self.restore.load.as_ref().map(|(done_at, _)| *done_at))
+            .chain(self.restore.load.as_ref().map(|load| load.done_at))
             .chain(self.out.load.as_ref().map(|load| load.done_at))
             .min()
     }

@@ -333,7 +333,7 @@ impl ReplicaLink {
 }
 
 /// Removes and returns the next line. Empty lines are keepalives.
-fn take_line(buffer: &mut Vec<u8>) -> Option<Vec<u8>> {
+pub fn take_line(buffer: &mut Vec<u8>) -> Option<Vec<u8>> {
     loop {
         let end = buffer.iter().position(|byte| *byte == b'\n')?;
         let line: Vec<u8> = buffer.drain(..=end).collect();

@@ -1,9 +1,11 @@
 //! The simulator's counterpart of `daemon/server/restore_worker`. Loads take virtual time.
 
+use super::contents::writes_of;
 use super::{DISK_FULL, Process};
+use crate::simulation::values::Values;
 use vedette::base::stdx::time::{Duration, Instant, Now};
 use vedette::server::Input;
-use vedette::server::restore::job::{Event, Gauges, Job, LinkedBase, Load, Stage};
+use vedette::server::restore::job::{DataSet, Event, Gauges, Job, LinkedBase, Stage};
 
 #[derive(Clone)]
 pub(super) struct StagedFile {
@@ -15,7 +17,15 @@ pub(super) struct StagedFile {
 #[derive(Default)]
 pub(super) struct RestoreWorker {
     upload: Option<(Box<Stage>, Vec<u8>)>,
-    pub(super) load: Option<(Instant, Box<Load>)>,
+    pub(super) load: Option<RunningLoad>,
+}
+
+/// The data is built at once, so that the checkers can read it, and reaches the core at `done_at`.
+pub(super) struct RunningLoad {
+    pub(super) done_at: Instant,
+    pub(super) writes: Values,
+    data: DataSet,
+    may_link_base: bool,
 }
 
 struct Unlimited;
@@ -37,6 +47,10 @@ impl Gauges for Unlimited {
 impl Process {
     pub fn has_staged_file(&self) -> bool {
         self.directory.staged.is_some()
+    }
+
+    pub fn is_loading_restore(&self) -> bool {
+        self.restore.load.is_some()
     }
 
     /// Runs a command and the work that it causes, and drops its reply.
@@ -66,7 +80,12 @@ impl Process {
             Job::Load(load) => {
                 // Each host has its own clock, which varies the duration without a draw from the world's RNG.
                 let took_ms = [1, 50, 400, 3000][now.mono.as_micros() as usize % 4];
-                self.restore.load = Some((now.mono + Duration::from_millis(took_ms), load));
+                let (done_at, may_link_base) =
+                    (now.mono + Duration::from_millis(took_ms), load.may_link_base);
+                let bytes = &self.directory.staged.as_ref().expect("only a staged file is loaded").bytes;
+                let mut data = load.run(&bytes[..]).expect("the staged file was verified");
+                let writes = writes_of(data.keyspace());
+                self.restore.load = Some(RunningLoad { done_at, writes, data, may_link_base });
             }
             Job::Discard => (self.restore.upload, self.directory.staged) = (None, None),
             other => unreachable!("{other:?}"),
@@ -75,10 +94,10 @@ impl Process {
     }
 
     pub(super) fn finish_restore_load(&mut self, now: Now) {
-        let Some((_, load)) = self.restore.load.take_if(|(done_at, _)| *done_at <= now.mono) else { return };
+        let Some(load) = self.restore.load.take_if(|load| load.done_at <= now.mono) else { return };
         let bytes = &self.directory.staged.as_ref().expect("only a staged file is loaded").bytes;
         let links_base = load.may_link_base && !self.is_disk_full;
-        let mut data = load.run(&bytes[..]).expect("the staged file was verified");
+        let mut data = load.data;
         if let Some(writer) = self.aof_writer.as_mut().filter(|_| links_base) {
             (writer.new_base, data.linked_base) = (Some(bytes.clone()), Some(LinkedBase::Portable));
         }

@@ -5,7 +5,7 @@ mod application;
 mod connection;
 pub mod draw;
 mod every_byte;
-mod link;
+pub mod link;
 mod planted;
 mod run;
 mod stale_topology;

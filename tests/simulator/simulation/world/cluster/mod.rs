@@ -10,6 +10,7 @@ mod faults;
 mod processes;
 mod proxy;
 mod restore;
+mod shared_change;
 mod shared_state;
 mod transport;
 
@@ -70,6 +71,7 @@ pub enum ClusterEvent {
     WorkloadTurn {
         client: usize,
     },
+    FeatureTurn,
     ClientSegment(transport::ClientSegment),
 }
 
@@ -257,6 +259,7 @@ impl World {
             ClusterEvent::Wake { node, at_us } => self.wake_process(node, at_us),
             ClusterEvent::WorkloadTurn { client } if self.is_combined() => self.writer_turn(client),
             ClusterEvent::WorkloadTurn { client } => self.workload_turn(client),
+            ClusterEvent::FeatureTurn => self.feature_turn(),
             ClusterEvent::ClientSegment(segment) => self.on_client_segment(segment),
             ClusterEvent::MoveServer { .. } if self.chained_faults.over => {}
             ClusterEvent::MoveServer { node, options, down_us } => self.move_server(node, options, down_us),
@@ -352,6 +355,7 @@ impl World {
         if self.is_combined() {
             // A move may rightly fail here, because some faults never end.
             self.on_combined_event(event);
+            self.note_restore_event(event.kind);
         } else {
             self.check(verdict);
         }

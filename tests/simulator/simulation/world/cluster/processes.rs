@@ -276,6 +276,7 @@ impl World {
             process.finish_files(now);
         }
         let (effects, has_exited) = (process.take_effects(), process.has_exited);
+        self.observe_features(node);
         // A fault at a step of a move precedes the messages that announce the step.
         self.observe_export(node, &effects);
         for effect in effects {

@@ -1,12 +1,10 @@
-//! Restore worlds (P19): production sentinels and servers, a restore, and faults during it. A reader asks every
-//! server for its shard's keys every few milliseconds. `VEDETTE_SEED` replays one world, and `VEDETTE_SEEDS` sets their
-//! number.
+//! Directed tests of the restore (P19) with production sentinels and servers. A reader asks every server for its
+//! shard's keys every few milliseconds. Combined worlds add random faults.
 
 use crate::simulation::cluster::draw::fault;
 use crate::simulation::cluster::{CLUSTER, ClusterPlan, group_name, key_name};
 use crate::simulation::process::Persistence;
-use crate::simulation::schedule::{Fault, Kind, Plan, Who};
-use crate::simulation::sweep::number;
+use crate::simulation::schedule::{Kind, Plan, Who};
 use crate::simulation::world::{GROUP, MS, World};
 use crate::simulation::{SECOND, outcome, report};
 use std::collections::BTreeMap;
@@ -213,26 +211,6 @@ impl Run {
         });
     }
 
-    /// At most what a group of this shape survives without losing data.
-    fn draw_server_faults(&mut self, persistence: Persistence) -> Vec<Fault> {
-        let nodes = self.world.cluster().plan.nodes_of(self.rng.usize(..self.world.group_count()));
-        let node = if self.rng.bool() { nodes.start } else { self.rng.usize(nodes.clone()) };
-        let (for_ms, has_files) = (self.rng.u64(50..4000), persistence != Persistence::None);
-        let kind = match self.rng.u32(..8) {
-            0 | 1 if has_files => {
-                return nodes
-                    .map(|node| fault(0, self.rng.u64(50..2000), Kind::Kill, Who::Node(node), 0))
-                    .collect();
-            }
-            0..4 if has_files || nodes.len() > 1 => Kind::Kill,
-            4 => Kind::DiskFull,
-            5 => Kind::Switchover,
-            6 => Kind::Pause,
-            _ => Kind::Isolate,
-        };
-        vec![fault(0, for_ms, kind, Who::Node(node), 0)]
-    }
-
     /// Waits until every server has left the restore and every master serves what the status says.
     fn finish(mut self) -> Result<RestorePhase, String> {
         self.wait("end", |run| {
@@ -256,56 +234,41 @@ impl Run {
     }
 }
 
-fn run_seed(seed: u64) -> Result<RestorePhase, String> {
-    let mut rng = Rng::with_seed(seed);
-    let mode =
-        [Durability::Async, Durability::Async, Durability::Sync, Durability::SyncDisk][seed as usize % 4];
-    let kinds = [Persistence::AppendOnly, Persistence::Snapshots { period_s: 1 }, Persistence::None];
-    let persistence = if mode == Durability::SyncDisk { kinds[0] } else { kinds[seed as usize % 3] };
-    let group_size = if mode == Durability::Async { rng.usize(1..=3) } else { 3 };
-    let mut run = Run::start(seed, [0, 2, 2][rng.usize(..3)], group_size, mode, persistence);
-    let mut faults = run.draw_server_faults(persistence);
-    if rng.bool() {
-        let kind = [Kind::Kill, Kind::Isolate, Kind::Pause][rng.usize(..3)];
-        faults.insert(0, fault(0, rng.u64(50..4000), kind, Who::Leader, 0));
-    }
-    let id = run.stage();
-    let strikes_staging = seed % 5 == 4;
-    if !strikes_staging {
-        run.commit(&id);
-        run.pass([0, 20, 60, 200, 500, 3100][rng.usize(..6)]);
-    }
-    for fault in &faults {
-        run.world.inject_fault(fault);
-        run.pass(rng.u64(..60));
-    }
-    // In the other half of these worlds, the command was killed too.
-    if seed % 10 == 4 {
-        run.commit(&id);
-    }
-    run.pass(4000);
-    run.finish()
-}
-
 fn passed(result: Result<RestorePhase, String>) -> RestorePhase {
     result.unwrap_or_else(|report| panic!("{report}"))
 }
 
 #[test]
-fn clients_see_the_old_or_the_restored_data_under_every_seed() {
-    if let Some(seed) = number("VEDETTE_SEED") {
-        passed(run_seed(seed));
-        return;
+fn a_restore_whose_command_has_stopped_is_aborted() {
+    let mut run = Run::start(0, 2, 1, Durability::Async, Persistence::AppendOnly);
+    run.stage();
+    assert_eq!(passed(run.finish()), RestorePhase::Aborted);
+}
+
+/// The command is not needed after the commit.
+fn restart_shard_during_switch(seed: u64) -> Result<RestorePhase, String> {
+    let persistence = [Persistence::AppendOnly, Persistence::Snapshots { period_s: 1 }][seed as usize % 2];
+    let mut run = Run::start(seed, 2, 2, Durability::Async, persistence);
+    let id = run.stage();
+    run.commit(&id);
+    run.pass(60);
+    for who in [Who::Leader, Who::Node(0), Who::Node(1)] {
+        run.world.inject_fault(&fault(0, 500, Kind::Kill, who, 0));
     }
-    let ends = Vec::from_iter((0..number("VEDETTE_SEEDS").unwrap_or(24)).map(run_seed).map(passed));
-    let done = ends.iter().filter(|phase| **phase == RestorePhase::Done).count();
-    assert!(done > ends.len() / 2 && done < ends.len(), "{ends:?}");
+    run.finish()
+}
+
+#[test]
+fn a_switch_outlasts_the_leader_and_all_servers_of_a_shard() {
+    for seed in 0..2 {
+        assert_eq!(passed(restart_shard_during_switch(seed)), RestorePhase::Done);
+    }
 }
 
 #[test]
 fn the_reader_notices_servers_that_do_not_hold_their_clients() {
     Safeguard::disable_on_this_thread(Some(Safeguard::RestoreHold));
-    let failure = (0..5).find_map(|seed| run_seed(seed).err());
+    let failure = (0..5).find_map(|seed| restart_shard_during_switch(seed).err());
     Safeguard::disable_on_this_thread(None);
     assert!(failure.is_some_and(|report| report.contains("P19: server")));
 }

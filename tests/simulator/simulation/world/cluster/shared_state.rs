@@ -1,6 +1,7 @@
-//! Shared-state worlds (P18): production sentinels and servers, clients that change users on any server, an operator
-//! who changes settings, and faults. `VEDETTE_SEED` replays one world, and `VEDETTE_SEEDS` sets their number.
+//! Directed tests of shared users and settings (P18) with production sentinels and servers. Combined worlds add random
+//! faults. `VEDETTE_SEED` replays one world, and `VEDETTE_SEEDS` sets their number.
 
+use super::shared_change::{Change, SETTINGS};
 use crate::simulation::cluster::draw::fault;
 use crate::simulation::cluster::{CLUSTER, ClusterPlan, group_name};
 use crate::simulation::process::Persistence;
@@ -16,43 +17,6 @@ use vedette::base::stdx::Rng;
 use vedette::sentinel::Command;
 
 const STEP_US: u64 = 50 * MS;
-/// Each is set once, because a command without a reply may still be committed after a later one.
-const SETTINGS: [&str; 3] = ["slowlog-max-len", "acllog-max-len", "hash-max-listpack-entries"];
-const VALUE: &str = "777";
-/// Five such users exceed a log entry.
-const LARGE_USER_BYTES: usize = 60_000;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
-    /// Adds a key pattern to the one user that all clients change.
-    Grant(u64),
-    Create(u64),
-    CreateLarge(u64),
-    Delete(u64),
-    Set(&'static str),
-}
-
-impl Change {
-    fn command(self) -> String {
-        match self {
-            Change::Grant(n) => format!("ACL SETUSER app ~key{n}:"),
-            Change::Create(n) => format!("ACL SETUSER temp{n} on >secret{n}"),
-            Change::CreateLarge(n) => format!("ACL SETUSER large{n} ~{}", "k".repeat(LARGE_USER_BYTES)),
-            Change::Delete(n) => format!("ACL DELUSER temp{n}"),
-            Change::Set(name) => format!("SENTINEL SHARED SET {GROUP} {name} {VALUE}"),
-        }
-    }
-
-    fn is_in(self, state: &str) -> bool {
-        match self {
-            Change::Grant(n) => state.contains(&format!("~key{n}:")),
-            Change::Create(n) => state.contains(&format!("user temp{n} ")),
-            Change::CreateLarge(n) => state.contains(&format!("user large{n} ")),
-            Change::Delete(n) => !Change::Create(n).is_in(state),
-            Change::Set(name) => state.contains(&format!("{name} {VALUE}")),
-        }
-    }
-}
 
 struct Run {
     world: World,
@@ -80,10 +44,6 @@ impl Run {
     fn first_servers(&self) -> usize {
         let plan = &self.world.cluster().plan;
         plan.shards.max(1) * plan.group_size
-    }
-
-    fn master(&self) -> usize {
-        self.world.committed_master_for(0)
     }
 
     fn inject(&mut self, kind: Kind, who: Who, for_ms: u64, size: i64) {
@@ -123,16 +83,6 @@ impl Run {
         self.send(node, change);
     }
 
-    /// The users and settings as clients see them.
-    fn read(&mut self, node: usize) -> Option<String> {
-        let mut words = Vec::new();
-        for argv in [&["ACL", "LIST"][..], &[&["CONFIG", "GET"][..], &SETTINGS].concat()] {
-            let reply = self.world.query_process(node, argv)?;
-            words.extend(reply.as_array()?.iter().filter_map(Reply::as_str).map(str::to_owned));
-        }
-        Some(words.join(" "))
-    }
-
     fn has_slots(&self, node: usize) -> bool {
         let shard = self.world.cluster().checker.shard(self.world.group_of(node));
         node < self.first_servers() || shard.is_some_and(|shard| !shard.slots.is_empty())
@@ -160,7 +110,9 @@ impl Run {
             }
         }
         for node in 0..self.world.plan.nodes {
-            let Some(state) = self.is_serving_master(node).then(|| self.read(node)).flatten() else {
+            let Some(state) =
+                self.is_serving_master(node).then(|| self.world.read_shared_state(node)).flatten()
+            else {
                 continue;
             };
             if let Some(change) = self.acknowledged.iter().find(|change| !change.is_in(&state)) {
@@ -203,7 +155,8 @@ impl Run {
     fn set(&mut self, name: &'static str) {
         let change = Change::Set(name);
         self.wait("new setting", |run| {
-            let states = Vec::from_iter((0..run.first_servers()).filter_map(|node| run.read(node)));
+            let states =
+                Vec::from_iter((0..run.first_servers()).filter_map(|node| run.world.read_shared_state(node)));
             let is_done = !states.is_empty() && states.iter().all(|state| change.is_in(state));
             if !is_done && run.rng.u32(..4) == 0 {
                 run.operate(&change.command());
@@ -213,32 +166,17 @@ impl Run {
         self.acknowledged.push(change);
     }
 
-    fn inject_random_fault(&mut self) {
-        let (servers, for_ms) = (self.first_servers(), self.rng.u64(50..3000));
-        let server = Who::Node(if self.rng.bool() { self.master() } else { self.rng.usize(..servers) });
-        let kind = [Kind::Kill, Kind::Kill, Kind::Isolate, Kind::Pause][self.rng.usize(..4)];
-        match self.rng.u32(..10) {
-            0 => self.inject(Kind::DiskFull, server, for_ms, 0),
-            1 => self.inject(Kind::Switchover, server, 0, 0),
-            2 => self.inject(Kind::Loss, Who::Nobody, for_ms, 5),
-            3 => {
-                let mut cut = fault(0, for_ms, Kind::Cut, server, 0);
-                cut.with = Who::Leader;
-                self.world.inject_fault(&cut);
-            }
-            4 | 5 => self.inject(kind, Who::Leader, for_ms, 0),
-            _ => self.inject(kind, server, for_ms, 0),
-        }
-    }
-
     fn converge(&mut self, servers: usize) {
         self.wait("convergence", |run| {
             let masters = (0..servers).filter(|node| run.is_serving_master(*node)).count();
-            let first = run.read(0).filter(|state| run.acknowledged.iter().all(|change| change.is_in(state)));
+            let first = run
+                .world
+                .read_shared_state(0)
+                .filter(|state| run.acknowledged.iter().all(|change| change.is_in(state)));
             run.open.is_empty()
                 && masters == servers / run.world.cluster().plan.group_size
                 && first.is_some()
-                && (1..servers).all(|node| run.read(node) == first)
+                && (1..servers).all(|node| run.world.read_shared_state(node) == first)
         });
     }
 
@@ -263,23 +201,6 @@ impl Run {
         let plan = self.world.plan.clone();
         if self.world.checkers.failed() { Err(report(&plan, &outcome(self.world))) } else { Ok(()) }
     }
-}
-
-fn run_seed(seed: u64) -> Result<(), String> {
-    let mode = [Durability::Async, Durability::Sync, Durability::SyncDisk][seed as usize % 3];
-    let group_size = if mode == Durability::Async { Rng::with_seed(seed).usize(1..=3) } else { 3 };
-    let mut run = Run::start(seed, 2 * (seed as usize % 2), group_size, mode);
-    for name in SETTINGS {
-        for _ in 0..2 {
-            // The fault falls between the steps of these requests.
-            (0..2).for_each(|_| run.send_random_change());
-            run.world.run_until(run.world.now_us + run.rng.u64(..10 * MS));
-            run.inject_random_fault();
-            run.change_users_for(1000);
-        }
-        run.set(name);
-    }
-    run.finish()
 }
 
 #[derive(Clone, Copy)]
@@ -322,11 +243,6 @@ fn passed(result: Result<(), String>) {
 
 fn seeds(default: u64) -> std::ops::Range<u64> {
     number("VEDETTE_SEED").map_or(0..number("VEDETTE_SEEDS").unwrap_or(default), |seed| seed..seed + 1)
-}
-
-#[test]
-fn acknowledged_changes_are_on_every_master_under_every_seed() {
-    seeds(6).map(run_seed).for_each(passed);
 }
 
 #[test]

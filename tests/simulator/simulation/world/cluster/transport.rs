@@ -77,11 +77,13 @@ impl World {
         }
     }
 
-    /// The kernel resets the connections that a killed process had not accepted. Only the proxy depends on that.
+    /// The kernel resets the connections that a killed process had not accepted. Only the proxy and the
+    /// archiver depend on that.
     pub(in crate::simulation::world) fn reset_unaccepted_link(&mut self, deferred: Event) {
         if let Event::Cluster(ClusterEvent::ClientSegment(segment)) = deferred
             && matches!(segment.content, Content::Open)
-            && self.plan.proxy.is_some()
+            && (self.plan.proxy.is_some()
+                || self.plan.combined.as_ref().is_some_and(|plan| !plan.features.is_empty()))
         {
             self.send_to_client(segment.connection, Content::Close);
         }
@@ -95,7 +97,9 @@ impl World {
             (None, content) if self.plan.proxy.is_some() => {
                 self.cluster_mut().proxy_inbox.push_back((client, connection, content))
             }
-            (None, content) if self.is_combined() => self.writer_receives(client, connection, content),
+            (None, content) if self.is_combined() => {
+                self.combined_client_receives(client, connection, content)
+            }
             (None, Content::Data(bytes)) => self.client_receives(client, connection, &bytes),
             (None, _) => self.on_closed_by_server(client, connection),
             _ if server_closed_us.is_some() => {}

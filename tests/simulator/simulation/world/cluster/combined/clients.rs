@@ -121,9 +121,8 @@ impl World {
             self.disconnect_writer(client);
         }
         let sent_us = self.now_us;
-        let id = self.checker().begin_write(key, sent_us);
-        self.note_write_during_move(id);
-        let has_ttl = self.combined().plan.is_cache && id.is_multiple_of(3);
+        let id = self.begin_client_write(key);
+        let has_ttl = self.may_be_evicted(id);
         self.writer(client).pending = Some(Request { id, node, sent_us, has_ttl });
         let wait = self.writer(client).sends_wait.then(|| self.confirming_replicas());
         if !self.has_real_servers() {
@@ -141,7 +140,24 @@ impl World {
         self.send_to_server(connection, Content::Data(bytes));
     }
 
-    fn note_write_during_move(&mut self, id: u64) {
+    pub(super) fn begin_client_write(&mut self, key: Key) -> u64 {
+        let sent_us = self.now_us;
+        let id = self.checker().begin_write(key, sent_us);
+        self.note_write_during_move(id);
+        self.note_write_during_restore(id);
+        id
+    }
+
+    pub(super) fn may_be_evicted(&self, id: u64) -> bool {
+        self.combined().plan.is_cache && id.is_multiple_of(3)
+    }
+
+    /// Whether an acknowledgement confirms a write that was sent at this time.
+    pub(super) fn is_synchronous_since(&self, sent_us: u64) -> bool {
+        self.combined().operator.synchronous_since_us.is_some_and(|since_us| since_us <= sent_us)
+    }
+
+    pub(super) fn note_write_during_move(&mut self, id: u64) {
         let has_snapshots = matches!(self.combined().plan.persistence, Persistence::Snapshots { .. });
         if has_snapshots && self.cluster().checker.is_moving(self.combined().checker.key_of(id)) {
             self.checker().record_write_during_move(id);
@@ -156,12 +172,7 @@ impl World {
         }
     }
 
-    pub(in crate::simulation::world::cluster) fn writer_receives(
-        &mut self,
-        client: usize,
-        connection: ConnectionId,
-        content: Content,
-    ) {
+    pub(super) fn writer_receives(&mut self, client: usize, connection: ConnectionId, content: Content) {
         let state = self.writer(client);
         if state.connection.is_none_or(|(open, _)| open != connection) {
             return;
@@ -211,10 +222,8 @@ impl World {
         };
         combined.health.record_acknowledgement(combined.checker.key_of(id), now_us);
         combined.last_acknowledged.insert(group, (node, sent_us));
-        let is_synchronous =
-            combined.operator.synchronous_since_us.is_some_and(|since_us| since_us <= sent_us);
-        if !has_ttl && (is_synchronous || acks >= quorum) {
-            combined.checker.confirm(id);
+        if !has_ttl && (self.is_synchronous_since(sent_us) || acks >= quorum) {
+            self.checker().confirm(id);
         }
     }
 }

@@ -5,6 +5,7 @@ mod clients;
 mod clone;
 mod command_line;
 mod environment;
+mod features;
 mod health;
 mod lasting;
 mod observe;
@@ -35,6 +36,7 @@ const STEP_US: u64 = 200 * MS;
 pub(super) struct Combined {
     plan: CombinedPlan,
     checker: Checker,
+    features: features::FeatureState,
     health: HealthChecker,
     pager: pager::Pager,
     waits: waits::Waits,
@@ -67,6 +69,7 @@ impl Combined {
     pub(super) fn new(plan: CombinedPlan, groups: usize, keys: usize) -> Self {
         Combined {
             checker: Checker::new(groups, keys),
+            features: Default::default(),
             health: HealthChecker::default(),
             pager: pager::Pager::default(),
             waits: waits::Waits::default(),
@@ -126,6 +129,7 @@ impl World {
     /// Clients write from the first moment, because a mode in a file must protect the first write too.
     pub(in crate::simulation) fn play_combined(&mut self) {
         self.start_writers();
+        self.start_features();
         if !self.combined().plan.has_early_faults {
             self.await_start();
             self.run_until(self.now_us + STEP_US);
@@ -142,6 +146,7 @@ impl World {
             self.follow_remedies();
         } else {
             self.settle();
+            self.finish_features();
         }
         let settled_us = self.now_us;
         self.run_until(settled_us + 2 * STEP_US);

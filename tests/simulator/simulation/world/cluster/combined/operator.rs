@@ -5,6 +5,7 @@ use crate::simulation::adapter;
 use crate::simulation::checkers::Checkers;
 use crate::simulation::cluster::checker::ClusterChecker;
 use crate::simulation::cluster::{CLUSTER, group_name, group_named};
+use crate::simulation::combined::features::Feature;
 use crate::simulation::combined::{Count, Exemption};
 use crate::simulation::durability::draw::SETTINGS;
 use crate::simulation::process::{Persistence, Process};
@@ -66,6 +67,7 @@ impl World {
                 self.at_process(node, Process::terminate);
             }
             (Kind::Save, Some(node)) => self.save(node),
+            (Kind::Restore, _) if self.has_feature(Feature::Restore) => self.begin_atomic_restore(fault),
             (Kind::Restore, Some(node)) => self.restore_backup(node),
             (Kind::Retire, Some(node)) => self.retire(node, for_us),
             // A fleet needs much of a short run to form, so a second replacement would leave little to check.
@@ -198,7 +200,7 @@ impl World {
         }
     }
 
-    /// Like `vedette restore`, deletes all keys and writes those of a backup, here the older half.
+    /// Like `vedette restore` with older servers, deletes all keys and writes those of a backup, here the older half.
     fn restore_backup(&mut self, node: usize) {
         let before = self.writes_in_memory(node);
         self.query_process(node, &["FLUSHALL"]);
@@ -239,6 +241,7 @@ impl World {
         if !self.is_combined() {
             return;
         }
+        self.interrupt_restore();
         self.combined_mut().discovered.clear();
         if survivor.is_none() {
             let orphaned = std::mem::take(&mut self.combined_mut().pager.open);

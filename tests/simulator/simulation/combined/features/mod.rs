@@ -1,0 +1,137 @@
+//! The optional features of a combined world: the proxy, the atomic restore, shared users and the archive. This file
+//! has their plan and their totals. `world/cluster/combined/features` runs them.
+
+mod planted;
+
+use super::draw::pick;
+use super::{Count, Counts};
+use crate::simulation::cluster::draw::fault;
+use crate::simulation::schedule::{Fault, Kind, When, Who};
+pub use planted::Bug;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::str::FromStr;
+use vedette::base::stdx::Rng;
+
+/// The size of a `restore` line that keeps the keys which the backup lacks.
+pub const MERGE: i64 = 1;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Feature {
+    Proxy,
+    /// Without it, a `restore` line sends FLUSHALL and the keys, as the command does with older servers.
+    Restore,
+    Users,
+    Archive,
+}
+
+const NAMES: [(Feature, &str); 4] = [
+    (Feature::Proxy, "proxy"),
+    (Feature::Restore, "restore"),
+    (Feature::Users, "users"),
+    (Feature::Archive, "archive"),
+];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Features {
+    enabled: BTreeSet<Feature>,
+    pub bug: Option<Bug>,
+}
+
+impl Features {
+    /// The features share a third of the worlds, so that they often meet and most worlds stay cheap. Modelled stock
+    /// servers have none of the commands that they need.
+    pub fn draw(seed: u64, is_bundled: bool) -> Self {
+        let mut rng = Rng::with_seed(seed ^ 0xcbbb_9d5d_c105_9ed8);
+        let has_any = is_bundled && rng.u32(..3) == 0;
+        let enabled = NAMES.iter().map(|(feature, _)| *feature).filter(|_| has_any && rng.u32(..5) < 3);
+        Features { enabled: enabled.collect(), bug: None }
+    }
+
+    /// Adds a restore shortly before one of the faults, which then interrupts its upload or its switch.
+    pub fn extend_schedule(&self, seed: u64, faults: &mut Vec<Fault>) {
+        if self.has(Feature::Restore) {
+            let rng = &mut Rng::with_seed(seed ^ 0x629a_292a_367c_d507);
+            let timed = faults.iter().filter(|fault| fault.when == When::At).map(|fault| fault.at_ms);
+            let fault_ms = rng.choice(Vec::from_iter(timed)).unwrap_or(0);
+            let at_ms = fault_ms.saturating_sub(pick(rng, &[30, 80, 120, 200, 500, 1000]));
+            faults.push(fault(at_ms, 0, Kind::Restore, Who::Nobody, pick(rng, &[0, 0, MERGE])));
+        }
+    }
+
+    pub fn has(&self, feature: Feature) -> bool {
+        self.enabled.contains(&feature)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.enabled.is_empty()
+    }
+}
+
+impl FromStr for Features {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let named = |word| NAMES.iter().find(|(_, name)| *name == word).map(|(feature, _)| *feature);
+        let enabled = text.split(',').map(named).collect::<Option<_>>();
+        Ok(Features { enabled: enabled.ok_or("a list of proxy, restore, users and archive")?, bug: None })
+    }
+}
+
+impl fmt::Display for Features {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names = NAMES.iter().filter(|(feature, _)| self.has(*feature)).map(|(_, name)| *name);
+        f.write_str(&Vec::from_iter(names).join(","))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FeatureCount {
+    ProxiedWrites,
+    ResumedSessions,
+    /// Replies that the proxy got from a completion record.
+    RecoveredReplies,
+    /// Proxied writes that ran twice within an exception of P20.
+    RepeatedWritesExempt,
+    ServedRestores,
+    AbortedRestores,
+    /// The operator replaced the fleet during the switch.
+    InterruptedRestores,
+    /// Acknowledged changes of users and settings.
+    SharedChanges,
+    /// Acknowledged changes that a process had when it first served as master.
+    InheritedChanges,
+    /// Changes that some server may have lacked when the sentinels lost their state.
+    SharedChangesExempt,
+    /// Moments of the archive that were compared with the masters' data.
+    RestoredMoments,
+    /// Later answers for those moments that were compared with the first.
+    RepeatedMoments,
+    /// Moments before the end of the archive that it never restored.
+    MomentsInGaps,
+    ArchivedBranches,
+}
+
+pub(super) fn assert_coverage(counts: &Counts, seeds: u64) {
+    let get = |count| counts.get(Count::Feature(count));
+    for (count, minimum) in [
+        (FeatureCount::ProxiedWrites, seeds * 3),
+        (FeatureCount::ResumedSessions, seeds / 5),
+        (FeatureCount::RecoveredReplies, seeds / 20),
+        (FeatureCount::ServedRestores, seeds / 25),
+        (FeatureCount::AbortedRestores, seeds / 200),
+        (FeatureCount::SharedChanges, seeds / 2),
+        (FeatureCount::InheritedChanges, seeds / 20),
+        (FeatureCount::RestoredMoments, seeds / 2),
+        (FeatureCount::RepeatedMoments, seeds),
+        (FeatureCount::ArchivedBranches, seeds / 50),
+    ] {
+        assert!(get(count) >= minimum, "too little was checked: {count:?} is below {minimum}");
+    }
+    for (unchecked, checked) in [
+        (FeatureCount::MomentsInGaps, FeatureCount::RestoredMoments),
+        (FeatureCount::SharedChangesExempt, FeatureCount::SharedChanges),
+    ] {
+        assert!(get(unchecked) * 3 <= get(checked), "{unchecked:?} exceeds a third of {checked:?}");
+    }
+}

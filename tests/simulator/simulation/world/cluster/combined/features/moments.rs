@@ -1,0 +1,225 @@
+//! Restores past moments from the archive with the production timeline. I63: each slot gets what its master held
+//! within a second of that moment. I64: a later restore of the moment gives the same data.
+
+use super::archiver::clock;
+use crate::simulation::SECOND;
+use crate::simulation::cluster::Key;
+use crate::simulation::combined::features::{Bug, FeatureCount};
+use crate::simulation::process::replayed_writes;
+use crate::simulation::values::Values;
+use crate::simulation::world::cluster::processes::Endpoint;
+use crate::simulation::world::{MS, World};
+use std::collections::BTreeMap;
+use vedette::archive::format::{ObjectKind, ObjectName, Segment, ShardPath};
+use vedette::archive::moment::Target;
+use vedette::archive::record::Inventory;
+use vedette::archive::timeline::{Chain, Timeline};
+
+const PRECISION_US: u64 = SECOND;
+/// The longest time between two samples of a running master whose number of keys is constant.
+const SAMPLE_US: u64 = 100 * MS;
+
+struct Sample {
+    at_us: u64,
+    key_count: usize,
+    writes: Values,
+    /// By key, the group that owns its slot.
+    owners: Vec<usize>,
+}
+
+/// What each process held while it followed no other server.
+#[derive(Default)]
+pub(super) struct MasterHistory(BTreeMap<Endpoint, Vec<Sample>>);
+
+impl World {
+    pub(super) fn record_master_data(&mut self, node: usize) {
+        let Some(process) = self.process_on(node).filter(|it| !it.has_replica_link()) else { return };
+        let (endpoint, key_count, combined) = (self.endpoint(node), process.key_count(), self.combined());
+        let last = combined.features.master_history.0.get(&endpoint).and_then(|samples| samples.last());
+        if last.is_none_or(|last| last.key_count != key_count || last.at_us + SAMPLE_US <= self.now_us) {
+            let (writes, owners) = (process.writes_in_memory(), combined.checker.owners.clone());
+            let sample = Sample { at_us: self.now_us, key_count, writes, owners };
+            self.features().master_history.0.entry(endpoint).or_default().push(sample);
+        }
+    }
+}
+
+pub(super) enum Object {
+    Snapshot(Vec<u8>),
+    Branch,
+    Segment(Segment),
+}
+
+struct Moment {
+    at_us: u64,
+    unix_ms: u64,
+    /// By key, when its group last took a write. During an outage, the archive restores the state before it.
+    served_us: Vec<u64>,
+    first_answer: Option<Values>,
+}
+
+impl Moment {
+    /// One input can have several writes, so the data may lie between two consecutive samples.
+    fn was_on_master(&self, world: &World, key: Key, restored: &Values) -> bool {
+        let is_compared = |id: u64| world.combined().checker.key_of(id) == key && !world.may_be_evicted(id);
+        world.combined().features.master_history.0.iter().any(|((node, _), samples)| {
+            samples.iter().zip(&samples[1..]).any(|(before, after)| {
+                before.at_us <= self.at_us + PRECISION_US
+                    && after.at_us + PRECISION_US >= self.served_us[key]
+                    && [before, after].iter().any(|sample| sample.owners[key] == world.group_of(*node))
+                    && !restored
+                        .without(&after.writes)
+                        .any(|id| !before.writes.contains(id) && is_compared(id))
+                    && !before.writes.without(restored).any(|id| after.writes.contains(id) && is_compared(id))
+            })
+        })
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Archive {
+    objects: Vec<(ObjectName, Object)>,
+    moments: Vec<Moment>,
+    /// By snapshot and stream, the result of their replay.
+    replays: BTreeMap<(Vec<u8>, Vec<u8>), Values>,
+}
+
+impl Archive {
+    pub(super) fn put(
+        &mut self,
+        world: &mut World,
+        path: &ShardPath,
+        created_ms: u64,
+        kind: ObjectKind,
+        mut object: Object,
+    ) {
+        let name = ObjectName { shard: path.clone(), created_ms, writer: 1, is_encrypted: false, kind };
+        world.note(format!("archiver: stores {name}"));
+        match &mut object {
+            Object::Branch if world.has_bug(Bug::ArchiveDropsOldBranches) => self.objects.clear(),
+            Object::Branch => world.count_feature(FeatureCount::ArchivedBranches, 1),
+            Object::Segment(segment) if world.has_bug(Bug::ArchiveAltersKeys) => {
+                memchr::memmem::find(&segment.stream, b"}@")
+                    .into_iter()
+                    .for_each(|at| segment.stream[at + 1] = b'#');
+            }
+            _ => {}
+        }
+        self.objects.push((name, object));
+    }
+
+    pub(super) fn inventory(&self, path: &ShardPath) -> Inventory {
+        let mut inventory = Inventory::default();
+        for (name, _) in self.objects.iter().filter(|(name, _)| name.shard == *path) {
+            inventory.add(name.created_ms, name.kind.clone());
+        }
+        inventory
+    }
+
+    pub(super) fn add_moment(&mut self, world: &World) {
+        let combined = world.combined();
+        let served_us = |group| combined.last_acknowledged.get(group).map_or(0, |(_, sent_us)| *sent_us);
+        self.moments.push(Moment {
+            at_us: world.now_us,
+            unix_ms: clock(world).wall.0,
+            served_us: combined.checker.owners.iter().map(served_us).collect(),
+            first_answer: None,
+        });
+    }
+
+    pub(super) fn check(&mut self, world: &mut World) {
+        let names = self.objects.iter().map(|(name, _)| (name.clone(), 1));
+        let timelines = Timeline::from_objects_at(names, clock(world).wall.0);
+        let mut moments = std::mem::take(&mut self.moments);
+        for moment in &mut moments {
+            let verdict = self.check_moment(world, &timelines, moment);
+            world.check(verdict);
+        }
+        self.moments = moments;
+    }
+
+    pub(super) fn count_gaps(&self, world: &mut World) {
+        let is_refused = |moment: &&Moment| moment.first_answer.is_none();
+        let first = self.moments.iter().take_while(is_refused).count();
+        let gaps = self.moments[first..].iter().rev().skip_while(is_refused).filter(is_refused).count();
+        world.count_feature(FeatureCount::MomentsInGaps, gaps as u64);
+    }
+
+    fn check_moment(
+        &mut self,
+        world: &mut World,
+        timelines: &[Timeline],
+        moment: &mut Moment,
+    ) -> Result<(), String> {
+        let at = moment.at_us as f64 / 1e6;
+        match (&moment.first_answer, self.restore(world, timelines, moment.unix_ms)) {
+            (None, Err(_)) => {}
+            (None, Ok(restored)) => {
+                let mut keys = 0..world.cluster().plan.keys;
+                if let Some(key) = keys.find(|key| !moment.was_on_master(world, *key, &restored)) {
+                    let writes = Vec::from_iter(
+                        restored.newest().filter(|id| world.combined().checker.key_of(*id) == key),
+                    );
+                    return Err(format!(
+                        "I63: {at:.3} restores key {key} as {writes:?}, which no master had then"
+                    ));
+                }
+                moment.first_answer = Some(restored);
+                world.count_feature(FeatureCount::RestoredMoments, 1);
+            }
+            (Some(first), Ok(later)) => {
+                if let Some(id) = first.without(&later).chain(later.without(first)).next() {
+                    return Err(format!("I64: two restores of {at:.3} differ in write {id}"));
+                }
+                world.count_feature(FeatureCount::RepeatedMoments, 1);
+            }
+            (Some(_), Err(reason)) => {
+                return Err(format!("I64: {at:.3} can no longer be restored: {reason}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn restore(&mut self, world: &World, timelines: &[Timeline], unix_ms: u64) -> Result<Values, String> {
+        let chosen = Timeline::choose(timelines, Target::Time(unix_ms), &mut |name| {
+            Ok(self.segment(name).header.clone())
+        });
+        let (_, plan) = chosen.map_err(|directories| format!("it is in one of {directories:?}"))?;
+        let slot_of = |id: u64| world.cluster().plan.slot_of(world.combined().checker.key_of(id));
+        let mut restored = Values::default();
+        for part in plan.map_err(|error| error.to_string())?.parts {
+            let writes = self.replay(world, &part.chain);
+            match &part.slots {
+                Some(slots) => restored.extend(writes.newest().filter(|id| slots.contains(slot_of(*id)))),
+                None => restored.add(writes),
+            }
+        }
+        Ok(restored)
+    }
+
+    fn object(&self, name: &ObjectName) -> &Object {
+        let found =
+            self.objects.iter().find(|(known, _)| known.created_ms == name.created_ms && known == name);
+        &found.expect("a plan names only stored objects").1
+    }
+
+    fn segment(&self, name: &ObjectName) -> &Segment {
+        let Object::Segment(segment) = self.object(name) else { panic!("{name} is not a segment") };
+        segment
+    }
+
+    fn replay(&mut self, world: &World, chain: &Chain) -> &Values {
+        let Object::Snapshot(snapshot) = self.object(&chain.snapshot) else { panic!("not a snapshot") };
+        let (snapshot, mut stream) = (snapshot.clone(), Vec::new());
+        for step in &chain.steps {
+            let segment = self.segment(&step.segment);
+            let [start, end] =
+                [step.range.start, step.range.end].map(|it| (it - segment.name.start) as usize);
+            stream.extend_from_slice(&segment.stream[start..end]);
+        }
+        self.replays.entry((snapshot, stream)).or_insert_with_key(|(snapshot, stream)| {
+            replayed_writes(clock(world), chain.snapshot.shard.is_cluster, snapshot, stream)
+                .expect("archived objects can be replayed")
+        })
+    }
+}
