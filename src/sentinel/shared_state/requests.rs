@@ -226,9 +226,10 @@ fn lacks(context: &Context<'_>, member: Member<'_>, revision: Revision) -> bool 
     !has_it && !context.is_unsupported(member)
 }
 
-/// A silent master may still serve, and during a failover any server may have been promoted. A stopped server gets
-/// the state before its next role.
+/// A silent master may still serve, and during a failover any server may have been promoted. Until new sentinels
+/// have identified the master, any server may still have that role from their predecessors. A stopped server gets the
+/// state before its next role.
 fn may_serve_writes(context: &Context<'_>, member: Member<'_>) -> bool {
-    (*member.address == member.group.master || member.group.failing_over())
+    (*member.address == member.group.master || member.group.failing_over() || member.group.run_id.is_none())
         && context.instance(member).is_some_and(|server| !server.is_port_closed)
 }
