@@ -53,8 +53,10 @@ impl Features {
         if self.has(Feature::Restore) {
             let rng = &mut Rng::with_seed(seed ^ 0x629a_292a_367c_d507);
             let timed = faults.iter().filter(|fault| fault.when == When::At).map(|fault| fault.at_ms);
-            let fault_ms = rng.choice(Vec::from_iter(timed)).unwrap_or(0);
-            let at_ms = fault_ms.saturating_sub(pick(rng, &[30, 80, 120, 200, 500, 1000]));
+            // Later in a schedule, some server is usually unreachable, so most restores would be aborted.
+            let fault_ms =
+                if rng.bool() { timed.min() } else { rng.choice(Vec::from_iter(timed)) }.unwrap_or(0);
+            let at_ms = fault_ms.saturating_sub(pick(rng, &[80, 120, 150, 200, 500, 1000]));
             faults.push(fault(at_ms, 0, Kind::Restore, Who::Nobody, pick(rng, &[0, 0, MERGE])));
         }
     }
