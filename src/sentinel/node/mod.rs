@@ -205,7 +205,7 @@ impl Sentinel {
             }
         }
         self.advance_durability_changes(now.mono, actions);
-        self.track_fleet_problems(now);
+        self.track_fleet_problems(now, actions);
     }
 
     /// The latest time at which `handle` must be called with [`Input::Tick`].

@@ -113,6 +113,7 @@ impl Sentinel {
                     self.monitor.record_slow_reports(now.mono, from, reports);
                 }
             }
+            PeerMessage::ClientLimit(limit) => self.note_peer_client_limit(now.mono, from, limit),
             PeerMessage::Join(request) => self.admit(now, &request, actions),
             PeerMessage::Forwarded { id, error } => {
                 self.proposals.on_leader_reply(

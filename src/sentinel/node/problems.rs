@@ -1,23 +1,27 @@
 //! Keeps the open problems of this sentinel up to date. The rules are in `base::model::problems`.
 
 use super::Sentinel;
-use crate::base::model::Address;
-use crate::base::model::alert::Alert;
 use crate::base::model::certificate::{CertificateFile, ServerCertificate};
 use crate::base::model::commit_stats::CommitState;
 use crate::base::model::problems::{self, GroupContext, Problem, ProblemKind};
 use crate::base::model::status::{Status, WebhookStatus};
+use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::api::status;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::situation::Situation;
+use crate::sentinel::{Action, PeerMessage};
 use std::collections::BTreeMap;
 
 const FLEET_INTERVAL: Duration = Duration::from_secs(1);
 const GROUP_INTERVAL: Duration = Duration::from_millis(250);
 /// For a group that looks healthy. Only missing conditions and certificates are found this late.
 const HEALTHY_GROUP_INTERVAL: Duration = Duration::from_millis(3500);
+/// Outlasts one lost report.
+const CLIENT_LIMIT_AGE_MAX: Duration = Duration::from_millis(2500);
+/// An older peer closes the link on [`PeerMessage::ClientLimit`].
+const CLIENT_LIMIT_LOG_VERSION: u16 = 9;
 
 /// The facts that only the daemon knows.
 #[derive(Debug, Default)]
@@ -26,14 +30,22 @@ pub(crate) struct ProcessReport {
     /// Only those that fail or are due for renewal.
     pub server_certificates: BTreeMap<Address, ServerCertificate>,
     pub webhooks: Vec<WebhookStatus>,
-    pub reached_client_limit: Option<usize>,
     pub config_path: Option<String>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct ProblemInputs {
     process: ProcessReport,
+    reached_client_limit: Option<usize>,
+    /// The limit that each peer has reached, and when it last said so.
+    peer_client_limits: BTreeMap<NodeId, (u64, Instant)>,
     fleet_checked_at: Option<Instant>,
+}
+
+impl ProblemInputs {
+    fn of_peers(&self) -> impl Iterator<Item = Problem> {
+        self.peer_client_limits.iter().map(|(id, (limit, _))| problems::client_limit(*id, *limit))
+    }
 }
 
 impl Sentinel {
@@ -52,18 +64,43 @@ impl Sentinel {
         self.problem_inputs.process = report;
     }
 
+    /// Records the limit on clients while this sentinel has reached it.
+    #[doc(hidden)]
+    pub fn note_client_limit(&mut self, reached: Option<usize>) {
+        self.problem_inputs.reached_client_limit = reached;
+    }
+
+    pub(super) fn note_peer_client_limit(&mut self, now: Instant, id: NodeId, limit: u64) {
+        self.problem_inputs.peer_client_limits.insert(id, (limit, now));
+    }
+
+    /// Only the leader alerts, and an operator can ask only the sentinels that still accept clients.
+    fn report_client_limit(&self, actions: &mut Vec<Action>) {
+        let Some(limit) = self.problem_inputs.reached_client_limit else { return };
+        for (id, peer) in self.peers.iter() {
+            if peer.connected && peer.log_version >= CLIENT_LIMIT_LOG_VERSION {
+                actions.push(Action::SendPeer { to: *id, message: PeerMessage::ClientLimit(limit as u64) });
+            }
+        }
+    }
+
     /// Fills in the problems of an otherwise complete snapshot, so that they agree with its other fields.
     pub(crate) fn list_problems(&self, status: &mut Status) {
-        status.reached_client_limit = self.problem_inputs.process.reached_client_limit;
+        status.reached_client_limit = self.problem_inputs.reached_client_limit;
         status.config_path.clone_from(&self.problem_inputs.process.config_path);
         status.problems = problems::derive(status);
+        status.problems.extend(self.problem_inputs.of_peers());
         if status.fresh && !view!(self).is_active_leader() {
             let alerts = self.ledger.alerts.values().map(|open| &open.alert);
             let of_leader =
                 alerts.filter(|it| problems::is_seen_only_by_leader(&it.kind, &it.key, status.node));
-            status.problems.extend(of_leader.map(Alert::fleet_problem));
-            problems::sort(&mut status.problems);
+            for alert in of_leader {
+                if !status.problems.iter().any(|problem| problem.key == alert.key) {
+                    status.problems.push(alert.fleet_problem());
+                }
+            }
         }
+        problems::sort(&mut status.problems);
         self.problems.set_start_times(&mut status.problems, status.time_ms);
         // An alert outlives this process, so it may show an earlier start.
         for problem in &mut status.problems {
@@ -113,15 +150,19 @@ impl Sentinel {
             && !self.problems.of_group(&group.name).iter().any(Problem::is_unhealthy)
     }
 
-    pub(super) fn track_fleet_problems(&mut self, now: Now) {
+    pub(super) fn track_fleet_problems(&mut self, now: Now, actions: &mut Vec<Action>) {
         let tick = Some(now.mono.down_to(FLEET_INTERVAL));
         if std::mem::replace(&mut self.problem_inputs.fleet_checked_at, tick) == tick {
             return;
         }
+        self.report_client_limit(actions);
+        self.problem_inputs
+            .peer_client_limits
+            .retain(|_, (_, at)| now.mono.since(*at) < CLIENT_LIMIT_AGE_MAX);
         let process = &self.problem_inputs.process;
         let mut status = status::sentinels_status(&self.state_view(), now);
         status.certificates.clone_from(&process.certificate_files);
-        status.reached_client_limit = process.reached_client_limit;
+        status.reached_client_limit = self.problem_inputs.reached_client_limit;
         status.config_path.clone_from(&process.config_path);
         for webhook in &mut status.webhooks {
             if let Some(own) = process.webhooks.iter().find(|own| own.name == webhook.name) {
@@ -129,6 +170,7 @@ impl Sentinel {
             }
         }
         let mut found = problems::of_fleet(&status);
+        found.extend(self.problem_inputs.of_peers());
         let has_outage = |shard: &str| self.problems.of_group(shard).iter().any(Problem::is_outage);
         for (cluster, warnings) in self.described_clusters(now.mono) {
             found.extend(problems::of_cluster(&cluster, Some(&warnings), status.time_ms, &has_outage));

@@ -381,3 +381,19 @@ fn the_alert_of_a_dead_replica_stays_open_when_the_other_one_dies_too() {
     assert!(is_open(&world), "{:?}", incidents(&world));
     assert!(chat(&world).iter().all(|text| !text.contains("resolved")), "{:?}", chat(&world));
 }
+
+#[test]
+fn a_follower_at_its_client_limit_alerts() {
+    let mut world = fleet();
+    let follower = world.leader() % 3 + 1;
+    let key = format!("sentinel-max-clients/{follower}");
+    world.sentinels.get_mut(&follower).unwrap().note_client_limit(Some(99));
+    world.run(DUE_MS);
+    assert_eq!(Vec::from_iter(incidents(&world).1.into_keys()), [format!("{key}/problem")]);
+    for id in 1..=3 {
+        assert_eq!(world.status(id).problems.iter().filter(|problem| problem.key == key).count(), 1);
+    }
+    world.sentinels.get_mut(&follower).unwrap().note_client_limit(None);
+    world.run(DUE_MS);
+    assert_resolved(&world, &key);
+}

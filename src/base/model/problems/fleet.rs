@@ -16,13 +16,7 @@ const DIFFERENCES_SHOWN_MAX: usize = 4;
 
 pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
     let mut found = sentinels(status);
-    found.extend(status.reached_client_limit.map(|limit| {
-        let evidence = format!(
-            "Sentinel {} is at its limit of {limit} connections, so new clients cannot ask it for a master.",
-            status.node
-        );
-        Problem::new(ProblemKind::SentinelMaxClients, &status.node.to_string(), evidence)
-    }));
+    found.extend(status.reached_client_limit.map(|limit| client_limit(status.node, limit as u64)));
     found.extend(status.held.iter().map(|held| {
         Problem::new(
             ProblemKind::FailoversHeld,
@@ -60,7 +54,14 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
     found
 }
 
-/// Whether the sentinel `node` cannot see a problem for itself, unless it is the leader.
+pub(crate) fn client_limit(node: NodeId, limit: u64) -> Problem {
+    let evidence = format!(
+        "Sentinel {node} is at its limit of {limit} connections, so new clients cannot ask it for a master."
+    );
+    Problem::new(ProblemKind::SentinelMaxClients, &node.to_string(), evidence)
+}
+
+/// Whether the sentinel `node` may not see a problem for itself, unless it is the leader.
 pub(crate) fn is_seen_only_by_leader(kind: &str, key: &str, node: NodeId) -> bool {
     match ProblemKind::named(kind) {
         Some(ProblemKind::WebhookFailing) => true,

@@ -90,11 +90,11 @@ impl Shell {
             self.served.cut_off_the_stuck();
             self.run_verify_schedule(now);
             self.tls.certificates.check_next_server(now);
+            self.core.note_client_limit(self.clients.reached_limit());
             self.core.note_process_report(ProcessReport {
                 certificate_files: self.tls.certificates.files(),
                 server_certificates: self.tls.certificates.with_problems(now.wall.as_millis()),
                 webhooks: self.alert_status.borrow().clone(),
-                reached_client_limit: self.clients.reached_limit(),
                 config_path: self.config_file.path(),
             });
             for (peer, silence) in self.peers.silences() {

@@ -107,6 +107,10 @@ pub fn encode(message: &PeerMessage) -> Vec<u8> {
                 put_slow_report(&mut out, report);
             }
         }
+        PeerMessage::ClientLimit(limit) => {
+            out.put_u8(41);
+            out.put_u64(*limit);
+        }
         PeerMessage::Join(request) => {
             out.put_u8(30);
             out.put_bytes(&request.encode());
@@ -174,6 +178,7 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
                 (0..count).map(|_| read_slow_report(&mut reader)).collect::<Result<_, _>>()?,
             )
         }
+        41 => PeerMessage::ClientLimit(reader.u64()?),
         kind => return Err(Malformed::NewerKind(kind)),
     };
     reader.end()?;
@@ -282,6 +287,7 @@ mod tests {
                 }
             ),
             "[0-9a-z.]{1,20}".prop_map(PeerMessage::Version),
+            any::<u64>().prop_map(PeerMessage::ClientLimit),
             (view(), "[ -~]{0,99}", 0..3usize).prop_map(|(View { group, instance, .. }, evidence, count)| {
                 let better = vec![Address::new("replica", 1); count];
                 PeerMessage::SlowMasters(vec![SlowReport { group, master: instance, evidence, better }])

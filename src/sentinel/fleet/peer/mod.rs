@@ -43,4 +43,6 @@ pub enum PeerMessage {
     Version(String),
     /// Follower to leader, from feature level 8 on: follows each `BeatAck` while the follower finds a master slow.
     SlowMasters(Vec<SlowReport>),
+    /// The sender has reached this limit on clients. Repeated every second, to peers of log version 9 or later.
+    ClientLimit(u64),
 }
