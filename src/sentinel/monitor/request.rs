@@ -180,6 +180,8 @@ pub enum Request {
     },
     /// Stock: shows whether clients call WAIT.
     ReadCommandStats,
+    /// Stock: shows the commands in which clients are blocked.
+    ListBlockedClients,
 }
 
 impl Request {
@@ -220,7 +222,14 @@ impl Request {
 
     /// It changes nothing, so it may be sent to a server that is not known to belong to the group.
     pub(crate) fn is_probe(&self) -> bool {
-        matches!(self, Request::Ping | Request::Info | Request::ListClients | Request::ReadCommandStats)
+        matches!(
+            self,
+            Request::Ping
+                | Request::Info
+                | Request::ListClients
+                | Request::ReadCommandStats
+                | Request::ListBlockedClients
+        )
     }
 
     /// A `VEDETTE` command.
@@ -313,7 +322,7 @@ impl Request {
                 vec!["VEDETTE".into(), "FENCE".into(), group.clone(), epoch.to_string()]
             }
             Request::KillClient { id } => vec!["CLIENT".into(), "KILL".into(), "ID".into(), id.to_string()],
-            Request::ListClients | Request::ListClientOutput => {
+            Request::ListClients | Request::ListClientOutput | Request::ListBlockedClients => {
                 vec!["CLIENT".into(), "LIST".into(), "TYPE".into(), "normal".into()]
             }
             Request::Supply { group, epoch } => {

@@ -2,11 +2,13 @@
 //!
 //! The server's state shows most refusals even without traffic. Its error counters show the rest: stock servers do
 //! not report `min-replicas-to-write`, and a server just below `maxmemory` exceeds it only during a write. A paused
-//! stock server shows neither, but it holds the hello message, because PUBLISH is replicated.
+//! stock server shows neither, but it holds the hello message, because PUBLISH is replicated. Without a hello,
+//! the pause shows in the INFO of Valkey 8.1 and later, and otherwise in CLIENT LIST.
 
 use super::request::Request;
 use crate::base::model::info::Info;
 use crate::base::model::server_fault::{INFO_FIELD, ServerFault};
+use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
 
 /// A shorter burst is normal, for example when the only replica of a stock master dies.
@@ -15,6 +17,13 @@ const ERRORS_LAST_MIN: Duration = Duration::from_millis(1500);
 const ERROR_GAP_MAX: Duration = Duration::from_secs(15);
 /// One hello can time out because a stall or a partition began just then.
 const HELD_HELLOS_MIN: u8 = 2;
+/// Idle workers can look like a pause for hours, and the cost of CLIENT LIST grows with the clients.
+const LIST_INTERVAL: Duration = Duration::from_secs(1);
+const LIST_INTERVAL_PER_CLIENT: Duration = Duration::from_millis(1);
+/// Each refusal adds to the server's ACL LOG.
+const LIST_INTERVAL_REFUSED: Duration = Duration::from_secs(60);
+/// Prefixes of the commands that can block without a pause. So can those of modules, whose names contain a dot.
+const BLOCKING_COMMANDS: &[&str] = &["bl", "br", "bz", "xread", "wait", "flush", "sflush", "vadd", "vsim"];
 
 #[derive(Clone, Debug, Default)]
 pub struct WriteErrors {
@@ -27,21 +36,47 @@ pub struct WriteErrors {
     /// Consecutive connections on which the server answered everything up to a hello.
     held_hellos: u8,
     may_be_paused: bool,
+    is_hello_refused: bool,
+    /// `None` if the server's INFO does not report pauses.
+    reports_pause: Option<bool>,
+    /// The last CLIENT LIST showed a client that only a pause can block.
+    lists_paused_client: bool,
+    next_list: Option<Instant>,
     fault: Option<ServerFault>,
 }
 
 impl WriteErrors {
     pub(crate) fn fault(&self) -> Option<ServerFault> {
-        self.fault
+        let shows_pause = self.reports_pause.unwrap_or(self.lists_paused_client);
+        shows_pause.then_some(ServerFault::Paused).or(self.fault)
     }
 
     pub(crate) fn is_paused(&self) -> bool {
         self.held_hellos >= HELD_HELLOS_MIN
     }
 
-    /// Clients are blocked and nothing is written. Only a hello tells a pause from idle workers in BRPOP.
-    pub(super) fn may_be_paused(&self) -> bool {
-        self.may_be_paused
+    /// Clients are blocked and nothing is written. A hello tells a pause from idle workers in BRPOP.
+    pub(super) fn needs_hello(&self) -> bool {
+        self.may_be_paused && !self.is_hello_refused
+    }
+
+    /// Whether CLIENT LIST must be sent now in place of that hello. An observer publishes nothing.
+    pub(super) fn begin_client_list(&mut self, now: Instant, is_observer: bool, clients: u32) -> bool {
+        let is_needed =
+            self.may_be_paused && self.reports_pause.is_none() && (self.is_hello_refused || is_observer);
+        self.lists_paused_client &= is_needed;
+        let is_due = is_needed && self.next_list.is_none_or(|at| at <= now);
+        if is_due {
+            self.next_list = Some(now + LIST_INTERVAL.max(LIST_INTERVAL_PER_CLIENT * clients));
+        }
+        is_due
+    }
+
+    pub(super) fn clients_listed(&mut self, now: Instant, reply: &Reply) {
+        self.lists_paused_client = reply.as_str().is_some_and(|list| list.lines().any(is_paused_client));
+        if reply.error().is_some() {
+            self.next_list = Some(now + LIST_INTERVAL_REFUSED);
+        }
     }
 
     /// `timed_out` is the oldest open request, if this sentinel closed the link for lack of a reply.
@@ -50,7 +85,8 @@ impl WriteErrors {
         self.held_hellos = if is_hello { self.held_hellos.saturating_add(1) } else { 0 };
     }
 
-    pub(super) fn hello_answered(&mut self) {
+    pub(super) fn hello_answered(&mut self, reply: &Reply) {
+        self.is_hello_refused = reply.error().is_some();
         self.held_hellos = 0;
     }
 
@@ -63,6 +99,7 @@ impl WriteErrors {
         let (changes, evicted) = (info.offset("rdb_changes_since_last_save"), info.offset("evicted_keys"));
         let has_written = std::mem::replace(&mut self.changes, changes) < changes;
         self.may_be_paused = !has_written && info.offset("blocked_clients") > Some(0);
+        self.reports_pause = info.get("paused_actions").map(|actions| actions != "none" && !has_written);
         let has_evicted = std::mem::replace(&mut self.evicted_keys, evicted) != evicted;
         let replies_oom = self.out_of_memory.keeps_rising(info.get("errorstat_OOM"), has_written, now);
         // A synchronous master uses the same error, and its commit state is more exact.
@@ -87,6 +124,14 @@ impl WriteErrors {
             _ => state_file,
         };
     }
+}
+
+/// Whether a line of CLIENT LIST shows a client that is blocked in a command such as SET.
+fn is_paused_client(line: &str) -> bool {
+    let field = |name: &str| line.split(' ').find_map(|field| field.strip_prefix(name));
+    let can_block =
+        |command: &str| command.contains('.') || BLOCKING_COMMANDS.iter().any(|it| command.starts_with(it));
+    field("flags=").is_some_and(|flags| flags.contains('b')) && !field("cmd=").is_none_or(can_block)
 }
 
 /// Replicas count towards `maxclients`, but not as `connected_clients`.

@@ -60,7 +60,7 @@ impl Sentinel {
                 self.monitor.on_sample_reply(now, &self.ledger, address, &asked, reply, actions);
                 false
             }
-            Request::Hello { .. } | Request::CountListeners => {
+            Request::Hello { .. } | Request::CountListeners | Request::ListBlockedClients => {
                 self.monitor.on_probe_reply(now, &self.ledger, address, &asked, reply)
             }
             Request::Info => {
@@ -70,6 +70,7 @@ impl Sentinel {
                     self.monitor.measure_master(now, &self.ledger, address);
                 }
                 let verdict_changed = self.monitor.identify_servers(now, &self.ledger, &group, actions);
+                self.monitor.check_pause(now, &self.ledger, address, actions);
                 self.monitor.read_configuration(now, &self.ledger, address, actions);
                 self.on_shared_reply(now, address, &asked.request, reply, actions);
                 self.on_cluster_reply(now, address, &asked.request, reply, actions);

@@ -397,3 +397,21 @@ fn a_follower_at_its_client_limit_alerts() {
     world.run(DUE_MS);
     assert_resolved(&world, &key);
 }
+
+#[test]
+fn the_pause_of_a_stock_master_that_refuses_publish_alerts() {
+    for is_valkey in [false, true] {
+        let mut world = World::new(3, 2, false, "safe", 1, 0);
+        add_receivers(&mut world);
+        for is_paused in [false, true, false] {
+            let master = world.nodes.get_mut(&server(6379)).unwrap();
+            master.forbidden = vec!["PUBLISH".to_owned()];
+            master.blocked = vec!["brpop", "xreadgroup", "wait", "FT.SEARCH"];
+            master.blocked.extend((is_paused && !is_valkey).then_some("set"));
+            master.paused_actions = is_valkey.then_some(if is_paused { "write" } else { "none" });
+            world.run(DUE_MS);
+            let open = incidents(&world).1;
+            assert_eq!(open.keys().any(|key| key.contains("writes-paused")), is_paused, "{open:#?}");
+        }
+    }
+}

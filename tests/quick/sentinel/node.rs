@@ -64,6 +64,10 @@ pub struct Node {
     pub diverged: Option<String>,
     /// Writes block until this time, as do PUBLISH and the commands queued behind it.
     pub writes_wait_until: u64,
+    /// The command of each blocked client.
+    pub blocked: Vec<&'static str>,
+    /// Reported in INFO, if set.
+    pub paused_actions: Option<&'static str>,
     pub fault: ServerFault,
     pub min_replicas: (String, String),
     /// Lists its replicas but has not counted them since their sync. Redis counts every 100 ms.
@@ -126,6 +130,8 @@ impl Node {
             draining: false,
             diverged: None,
             writes_wait_until: 0,
+            blocked: Vec::new(),
+            paused_actions: None,
             fault: ServerFault::None,
             min_replicas: ("0".into(), "10".into()),
             slow_to_count: false,
@@ -283,6 +289,10 @@ impl Node {
                 }
                 Reply::Simple("OK".into())
             }
+            "CLIENT" if word(1) == "LIST" && !self.blocked.is_empty() => {
+                let blocked = self.blocked.iter().map(|command| format!("id=1 flags=b cmd={command}\n"));
+                Reply::Bulk((String::from_iter(blocked) + "id=2 flags=N cmd=set\n").into_bytes())
+            }
             "CLIENT" if word(1) == "PAUSE" => {
                 self.writes_wait_until = self.writes_wait_until.max(now + word(2).parse::<u64>().unwrap());
                 Reply::Simple("OK".into())
@@ -422,6 +432,12 @@ impl Node {
         info.field("loading", u8::from(self.fault == ServerFault::Loading));
         if self.append_only && self.fault == ServerFault::CannotPersist {
             info.field("aof_last_write_status", "err");
+        }
+        if !self.blocked.is_empty() {
+            info.field("blocked_clients", self.blocked.len());
+        }
+        if let Some(actions) = self.paused_actions {
+            info.field("paused_actions", actions);
         }
         info.section("Replication").field("role", if self.master { "master" } else { "slave" });
         if let Some(master) = &self.follows {

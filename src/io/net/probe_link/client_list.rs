@@ -1,7 +1,8 @@
 //! Shortens a reply to CLIENT LIST while it arrives, because its size grows with the server's clients.
 //!
-//! Sentinels, clients with unsent output and other clients each have their own limit. The result therefore shows
-//! whether a kind exists, and a caller that disconnects the listed clients gets the next ones with its next request.
+//! Sentinels, clients with unsent output, blocked clients and other clients each have their own limit. The result
+//! therefore shows whether a kind exists, and a caller that disconnects the listed clients gets the next ones with its
+//! next request.
 
 const KIND_BYTES_MAX: usize = 256 * 1024;
 /// Clients choose their names, so a long name must not displace the fields after it.
@@ -17,6 +18,7 @@ pub(super) struct ClientListReader {
     field_bytes: usize,
     sentinels: String,
     slow_readers: String,
+    blocked: String,
     others: String,
 }
 
@@ -52,7 +54,8 @@ impl ClientListReader {
 
     /// `None` until the whole reply has been read.
     pub(super) fn result(&self) -> Option<String> {
-        (self.bytes_left == 0).then(|| [&*self.sentinels, &self.slow_readers, &self.others].concat())
+        (self.bytes_left == 0)
+            .then(|| [&*self.sentinels, &self.slow_readers, &self.blocked, &self.others].concat())
     }
 
     fn end_line(&mut self) {
@@ -61,6 +64,8 @@ impl ClientListReader {
             &mut self.slow_readers
         } else if line.contains(" name=sentinel-") {
             &mut self.sentinels
+        } else if line.contains(" flags=b") || line.contains(" flags=xb") {
+            &mut self.blocked
         } else {
             &mut self.others
         };

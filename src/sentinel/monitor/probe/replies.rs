@@ -10,6 +10,7 @@ use crate::base::model::server_stats::{PersistenceStats, ServerStats};
 use crate::base::model::{Address, GroupId};
 use crate::base::resp::{RedisError, Reply};
 use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::Action;
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::hello::{on_hello_reply, on_numsub_reply};
 use crate::sentinel::monitor::info::{InstanceInfo, Role};
@@ -49,8 +50,8 @@ impl Monitor {
         }
     }
 
-    /// Records the reply to PING, INFO, a hello or PUBSUB NUMSUB. Returns whether the group must be checked at
-    /// once.
+    /// Records the reply to PING, INFO, a hello, PUBSUB NUMSUB or CLIENT LIST. Returns whether the group must be
+    /// checked at once.
     pub(crate) fn on_probe_reply(
         &mut self,
         now: Instant,
@@ -79,11 +80,33 @@ impl Monitor {
                 changed
             }
             Request::Hello { .. } => {
-                instance.write_errors.hello_answered();
+                instance.write_errors.hello_answered(reply);
                 on_hello_reply(instance, reply)
             }
             Request::CountListeners => on_numsub_reply(instance, reply),
+            Request::ListBlockedClients => {
+                instance.write_errors.clients_listed(now, reply);
+                false
+            }
             _ => false,
+        }
+    }
+
+    /// Asks a stock master for its clients if nothing else can show whether it is paused. Call it after each INFO.
+    pub(crate) fn check_pause(
+        &mut self,
+        now: Instant,
+        ledger: &Ledger,
+        address: &Address,
+        actions: &mut Vec<Action>,
+    ) {
+        let Some(instance) = self.registry.get_mut(address) else { return };
+        let Some(info) = instance.current().filter(|info| info.bundled.is_none()) else { return };
+        let clients = info.connected_clients.and_then(|count| u32::try_from(count).ok()).unwrap_or(0);
+        if instance.write_errors.begin_client_list(now, instance.read_only, clients)
+            && let Some(group) = ledger.group(&instance.group).filter(|group| !group.failing_over())
+        {
+            self.send(now, group, address, Request::ListBlockedClients, actions);
         }
     }
 }
@@ -177,7 +200,7 @@ fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply,
     }
     instance.write_errors.observe(&info, facts.is_master(), now);
     let before = instance.facts.take();
-    if facts.bundled.is_none() && instance.write_errors.may_be_paused() {
+    if facts.bundled.is_none() && instance.write_errors.needs_hello() {
         instance.next_hello = instance.next_hello.min(now + PAUSE_CHECK_DELAY);
     }
     if instance.whole_info.is_some_and(|(id, _)| id == asked.id) {
