@@ -169,6 +169,12 @@ class Hosts:
                 f"add rule {table} in ip {'daddr' if receiver == host else 'saddr'} {host} numgen random mod 100 < {percent} drop",
             )
 
+    def limit_bandwidth(self, host: str, mbit: int) -> None:
+        """Limits both directions of the host's link, each with a queue of 200 ms."""
+        queue = f"root tbf rate {mbit}mbit burst 32k latency 200ms"
+        run(f"tc -n {host} qdisc replace dev eth0 {queue}")
+        run(f"tc qdisc replace dev v{host} {queue}")
+
     def close(self) -> None:
         for process in self.processes.values():
             process.kill()

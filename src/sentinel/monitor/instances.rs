@@ -11,6 +11,7 @@ use super::overload::Overload;
 use super::request::{Request, RequestId};
 use super::servers::{Forks, Ownership};
 use super::shared_state::SharedProgress;
+use super::slow_master::PeakTraffic;
 use super::write_errors::WriteErrors;
 use crate::base::model::server_fault::ServerFault;
 use crate::base::model::server_stats::ServerStats;
@@ -125,6 +126,7 @@ pub struct Instance {
     /// Consecutive connections that were accepted, but ended before a valid reply.
     pub closed_connections: u8,
     pub write_errors: WriteErrors,
+    pub traffic: PeakTraffic,
     pub configuration: ServerConfiguration,
     pub shared: SharedProgress,
     /// Estimated round-trip time of a request.
@@ -192,6 +194,7 @@ impl Instance {
             dial_failures: 0,
             closed_connections: 0,
             write_errors: WriteErrors::default(),
+            traffic: PeakTraffic::default(),
             configuration: ServerConfiguration::default(),
             shared: SharedProgress::new(0, now),
             latency: Latency::default(),

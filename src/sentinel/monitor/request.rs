@@ -182,6 +182,8 @@ pub enum Request {
     ReadCommandStats,
     /// Stock: shows the commands in which clients are blocked.
     ListBlockedClients,
+    /// Like `SampleDelay`, but the reply has the server's time.
+    SampleClock,
 }
 
 impl Request {
@@ -275,6 +277,7 @@ impl Request {
                 ["INFO", "cpu", "persistence", "stats", "commandstats"].map(String::from).into()
             }
             Request::SampleUsage { by_section: false } => vec!["INFO".into(), "all".into()],
+            Request::SampleClock => vec!["INFO".into(), "server".into()],
             Request::Info => vec!["INFO".into()],
             Request::ReadCommandStats => vec!["INFO".into(), "commandstats".into()],
             Request::Hello { payload } => {

@@ -56,7 +56,7 @@ impl Sentinel {
                 self.monitor.measure_if_late(now, &self.ledger, address, &asked);
                 self.monitor.on_probe_reply(now, &self.ledger, address, &asked, reply)
             }
-            Request::SampleDelay | Request::SampleUsage { .. } => {
+            Request::SampleDelay | Request::SampleClock | Request::SampleUsage { .. } => {
                 self.monitor.on_sample_reply(now, &self.ledger, address, &asked, reply, actions);
                 false
             }

@@ -22,6 +22,11 @@ fn lossy(loss_percent: u64) -> Slowdown {
     Slowdown { loss_percent, ..healthy() }
 }
 
+/// Replies fill a link of 50 Mbit/s.
+fn full_link() -> Slowdown {
+    Slowdown { bytes_per_ms: 6000, delays_replies: true, ..starved() }
+}
+
 fn slow_disk() -> Slowdown {
     Slowdown { fsync_ms: 300, ..healthy() }
 }
@@ -110,6 +115,36 @@ fn load_distance_and_light_loss_are_ignored() {
         let mut world = fleet(2, true, "");
         slow_down_master(&mut world, slowdown, 0);
         assert_ignored(&mut world, what);
+    }
+}
+
+#[test]
+fn load_that_fills_a_narrow_link_is_ignored() {
+    for (what, bytes_per_ms, slowdown) in [
+        ("sudden reads", 0, full_link()),
+        ("growing reads", 5500, full_link()),
+        ("bursts", 6000, Slowdown { bytes_per_ms: 3600, duty_cycle: Some((200, 500)), ..full_link() }),
+        ("a queue that drops packets", 0, Slowdown { bytes_per_ms: 6000, ..lossy(25) }),
+        ("writes", 0, Slowdown { input_bytes_per_ms: 6000, bytes_per_ms: 6000, ..starved() }),
+    ] {
+        let mut world = fleet(2, true, "");
+        slow_down_master(&mut world, Slowdown { bytes_per_ms, ..healthy() }, 20_000);
+        slow_down_master(&mut world, slowdown, 0);
+        assert_ignored(&mut world, what);
+    }
+}
+
+#[test]
+fn a_degraded_master_is_replaced_despite_its_traffic() {
+    for (what, bytes_per_ms, slowdown) in [
+        ("a link that has carried more", 30_000, full_link()),
+        ("a starved CPU", 6000, Slowdown { bytes_per_ms: 6000, ..starved() }),
+        ("a slow disk", 6000, Slowdown { bytes_per_ms: 6000, loop_ms: 200, ..healthy() }),
+    ] {
+        let mut world = fleet(2, false, "");
+        slow_down_master(&mut world, Slowdown { bytes_per_ms, ..healthy() }, 20_000);
+        slow_down_master(&mut world, slowdown, 12_000);
+        assert_eq!(master(&world), 6380, "{what}");
     }
 }
 

@@ -199,6 +199,7 @@ fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply,
         facts.bundled = None;
     }
     instance.write_errors.observe(&info, facts.is_master(), now);
+    instance.traffic.record(asked.at, now, &info);
     let before = instance.facts.take();
     if facts.bundled.is_none() && instance.write_errors.needs_hello() {
         instance.next_hello = instance.next_hello.min(now + PAUSE_CHECK_DELAY);

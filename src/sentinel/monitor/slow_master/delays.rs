@@ -21,6 +21,8 @@ struct Sample {
     round_trip: Duration,
     /// The shorter of this round trip and that of a request sent right after it.
     shortest: Duration,
+    /// The time from the command's execution to `answered_at`, plus the unknown offset between the two clocks.
+    return_us: Option<i128>,
 }
 
 #[derive(Debug, Default)]
@@ -47,13 +49,14 @@ impl DelayWindow {
         self.samples.retain(|sample| now.since(sample.answered_at) <= SAMPLE_AGE_MAX);
     }
 
-    pub(super) fn end_wait(&mut self, now: Instant) {
+    pub(super) fn end_wait(&mut self, now: Instant, server_time_us: Option<u64>) {
         let Some(since) = self.waiting_since.take() else { return };
         if self.samples.len() == SAMPLES_MAX {
             self.samples.pop_front();
         }
         let round_trip = now.since(since);
-        self.samples.push_back(Sample { answered_at: now, round_trip, shortest: round_trip });
+        let return_us = server_time_us.map(|time| i128::from(now.as_micros()) - i128::from(time));
+        self.samples.push_back(Sample { answered_at: now, round_trip, shortest: round_trip, return_us });
     }
 
     /// A server that runs in rare, short bursts shows its distance only to a request that directly follows a reply.
@@ -72,6 +75,18 @@ impl DelayWindow {
     pub(super) fn is_overdue(&self, now: Instant, path: Duration) -> bool {
         let wait = self.waiting_since.map(|since| now.since(since));
         wait.is_some_and(|wait| is_late(wait, path) && wait <= SAMPLE_AGE_MAX)
+    }
+
+    /// Whether most of the delay is known to arise before the server executes a request. A server that cannot run
+    /// delays requests, whereas its outgoing traffic delays only replies.
+    pub(super) fn delays_requests(&self) -> bool {
+        let timed = || self.samples.iter().filter_map(|sample| Some((sample.round_trip, sample.return_us?)));
+        let Some(fastest_us) = timed().map(|(_, return_us)| return_us).min() else { return false };
+        let of_replies_us: i128 = timed().map(|(_, return_us)| return_us - fastest_us).sum();
+        let total: Duration = timed().map(|(round_trip, _)| round_trip).sum();
+        // The fastest reply may have been delayed too, so only the time beyond the fastest sample is compared.
+        let shortest = timed().map(|(round_trip, _)| round_trip).min().unwrap_or_default();
+        of_replies_us * 2 < (total - shortest * timed().count() as u32).as_micros() as i128
     }
 
     /// The shortest round trip is taken for the distance, unless `is_blocked`: such a server delays every reply.

@@ -34,6 +34,8 @@ const BUSY_MACHINE_DELAY: Duration = Duration::from_millis(2);
 const BUSY_MACHINE_JITTER: Duration = Duration::from_millis(50);
 /// This much traffic may saturate a link or a disk, and would do so on any server.
 const HEAVY_TRAFFIC_BYTES_PER_S: f64 = 10e6;
+/// Traffic explains the delays if its share of the link's capacity is at least this part of the share of late replies.
+const TRAFFIC_PART: f64 = 0.5;
 /// If every replica has this delay, they wait for CPU time too, and much less traffic would saturate them.
 const CONTENDED_DELAY: Duration = Duration::from_millis(1);
 const HEAVY_TRAFFIC_CONTENDED_BYTES_PER_S: f64 = 1e6;
@@ -43,11 +45,26 @@ pub(super) struct Samples {
     pub delays: DelayWindow,
     pub usage: UsageWindow,
     pub next_usage: Option<Instant>,
+    /// In bytes per second.
+    pub link_capacity: f64,
 }
 
 impl Samples {
     fn summary(&self) -> Delays {
         self.delays.summary(self.usage.is_loop_blocked())
+    }
+
+    /// Whether the server sends so much that it matters in which direction the delays arise.
+    pub(super) fn needs_server_time(&self) -> bool {
+        let relevant = self.link_capacity * LATE_SHARE_MIN * TRAFFIC_PART;
+        self.usage.since(Instant::ZERO).is_some_and(|usage| usage.output_bytes_per_s >= relevant)
+    }
+
+    /// The replicas' links are idle, so their prompt replies do not show that they could carry more.
+    fn may_saturate_link(&self, usage: &Usage, late_share: f64) -> bool {
+        let output = if self.delays.delays_requests() { 0.0 } else { usage.output_bytes_per_s };
+        output.max(usage.input_bytes_per_s) >= self.link_capacity * late_share * TRAFFIC_PART
+            && !self.usage.is_loop_blocked()
     }
 
     fn has_slow_fsync_since(&self, start: Instant) -> bool {
@@ -119,7 +136,8 @@ impl Measurement {
         let usage = master.usage.since(first).filter(|usage| is_slow && usage.span >= USAGE_SPAN_MIN)?;
         let is_prompt = |replica: Duration| replica * BETTER_FACTOR <= delays.mean;
         let waits_for_snapshot = usage.was_saving && master.usage.is_loop_blocked();
-        if !best.is_none_or(is_prompt) || waits_for_snapshot || self.is_load(&usage, late_share) {
+        let is_load = self.is_load(&usage, late_share) || master.may_saturate_link(&usage, late_share);
+        if !best.is_none_or(is_prompt) || waits_for_snapshot || is_load {
             return None;
         }
         let better = self.replicas().filter(|(_, samples, replica)| {
@@ -150,7 +168,7 @@ impl Measurement {
             if is_contended { HEAVY_TRAFFIC_CONTENDED_BYTES_PER_S } else { HEAVY_TRAFFIC_BYTES_PER_S };
         usage.cpu_share >= late_share * cpu_part
             || usage.slow_command_share >= late_share * LOAD_PART
-            || usage.network_bytes_per_s >= heavy_traffic
+            || usage.network_bytes_per_s() >= heavy_traffic
     }
 
     /// Returns the evidence and the better replicas.
@@ -160,7 +178,7 @@ impl Measurement {
         let is_slow = usage.span >= SLOW_FOR
             && fsyncs.slow_calls >= (SLOW_SAMPLES_MIN as u64).max(fsyncs.calls / 2)
             && master.has_slow_fsync_since(now.earlier_by(QUIET_FOR));
-        if !is_slow || usage.was_saving || usage.network_bytes_per_s >= HEAVY_TRAFFIC_BYTES_PER_S {
+        if !is_slow || usage.was_saving || usage.network_bytes_per_s() >= HEAVY_TRAFFIC_BYTES_PER_S {
             return None;
         }
         let fsync_time = |samples: &Samples| samples.usage.since(self.began)?.fsyncs.mean();

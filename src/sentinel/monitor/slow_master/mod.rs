@@ -6,6 +6,7 @@
 
 mod delays;
 mod measurement;
+mod traffic;
 mod usage;
 
 use super::instances::{Instance, PendingRequest};
@@ -20,6 +21,7 @@ use crate::sentinel::Action;
 use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
 use measurement::Measurement;
 use std::collections::BTreeMap;
+pub(super) use traffic::PeakTraffic;
 
 /// Linux enforces CPU quotas in periods of this length.
 const THROTTLING_PERIOD: Duration = Duration::from_millis(100);
@@ -168,8 +170,11 @@ impl Monitor {
             let Some(instance) = registry.get_mut(address) else { continue };
             let samples = measurement.servers.entry(address.clone()).or_default();
             samples.delays.begin_wait(now);
-            if !instance.awaits(|request| *request == Request::SampleDelay) {
-                probe::send(instance, address, now, Request::SampleDelay, group, next_request, actions);
+            samples.link_capacity = instance.traffic.capacity();
+            if !instance.awaits(|request| matches!(request, Request::SampleDelay | Request::SampleClock)) {
+                let needs_time = *address == group.master && samples.needs_server_time();
+                let request = if needs_time { Request::SampleClock } else { Request::SampleDelay };
+                probe::send(instance, address, now, request, group, next_request, actions);
             }
         }
     }
@@ -188,11 +193,12 @@ impl Monitor {
         let measurement = self.slow_masters.measurements.get_mut(&instance.group);
         let samples = measurement.and_then(|measurement| measurement.servers.get_mut(address));
         let Some((samples, group)) = samples.zip(ledger.group(&instance.group)) else { return };
-        if asked.request != Request::SampleDelay {
+        let info = Info::parse(reply.as_str().unwrap_or_default());
+        if matches!(asked.request, Request::SampleUsage { .. }) {
             samples.delays.record_follow_up(now.since(asked.at));
-            return samples.usage.record(now, &Info::parse(reply.as_str().unwrap_or_default()));
+            return samples.usage.record(now, &info);
         }
-        samples.delays.end_wait(now);
+        samples.delays.end_wait(now, info.offset("server_time_usec"));
         if samples.next_usage.is_none_or(|at| at <= now) && !group.failing_over() {
             samples.next_usage = Some(now + interval * SAMPLES_PER_USAGE);
             let by_section = instance.facts.as_ref().is_some_and(|info| info.sections().is_some());

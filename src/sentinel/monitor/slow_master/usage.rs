@@ -18,7 +18,8 @@ struct Reading {
     cpu_s: f64,
     /// Since the first reading.
     slow_commands_us: u64,
-    network_bytes: u64,
+    input_bytes: u64,
+    output_bytes: u64,
     fsyncs: FsyncStats,
     /// Stock servers from 7.2 on: iterations of the event loop, and their time outside commands.
     loop_cycles: u64,
@@ -39,9 +40,16 @@ pub(super) struct Usage {
     pub span: Duration,
     pub cpu_share: f64,
     pub slow_command_share: f64,
-    pub network_bytes_per_s: f64,
+    pub input_bytes_per_s: f64,
+    pub output_bytes_per_s: f64,
     pub fsyncs: FsyncStats,
     pub was_saving: bool,
+}
+
+impl Usage {
+    pub(super) fn network_bytes_per_s(&self) -> f64 {
+        self.input_bytes_per_s + self.output_bytes_per_s
+    }
 }
 
 impl UsageWindow {
@@ -56,7 +64,8 @@ impl UsageWindow {
             at: now,
             cpu_s: system_s + user_s,
             slow_commands_us: last.map_or(0, |last| last.slow_commands_us.saturating_add(slow_us)),
-            network_bytes: count("total_net_input_bytes").saturating_add(count("total_net_output_bytes")),
+            input_bytes: count("total_net_input_bytes"),
+            output_bytes: count("total_net_output_bytes"),
             fsyncs: FsyncStats::read(info),
             loop_cycles: count("eventloop_cycles"),
             loop_overhead_us: count("eventloop_duration_sum")
@@ -64,7 +73,7 @@ impl UsageWindow {
             is_saving: count("rdb_bgsave_in_progress") > 0 || count("aof_rewrite_in_progress") > 0,
         };
         // CONFIG RESETSTAT would hide the load.
-        if last.is_some_and(|last| last.network_bytes > reading.network_bytes) {
+        if last.is_some_and(|last| last.output_bytes > reading.output_bytes) {
             self.readings.clear();
         } else if self.readings.len() == READINGS_MAX {
             self.readings.pop_front();
@@ -100,7 +109,8 @@ impl UsageWindow {
             span,
             cpu_share: (last.cpu_s - first.cpu_s).max(0.0) / span.as_secs_f64(),
             slow_command_share: per_second(first.slow_commands_us, last.slow_commands_us) / 1e6,
-            network_bytes_per_s: per_second(first.network_bytes, last.network_bytes),
+            input_bytes_per_s: per_second(first.input_bytes, last.input_bytes),
+            output_bytes_per_s: per_second(first.output_bytes, last.output_bytes),
             fsyncs: last.fsyncs.since(first.fsyncs),
             was_saving: self.readings.range(from..).any(|reading| reading.is_saving),
         })
