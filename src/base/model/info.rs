@@ -3,6 +3,8 @@
 
 use std::fmt::{Display, Write};
 
+const LINE_BYTES_TYPICAL: usize = 24;
+
 /// Builds INFO: sections of `field:value` lines, CRLF-terminated, a blank line between sections.
 #[derive(Default)]
 pub struct InfoWriter {
@@ -32,30 +34,45 @@ impl InfoWriter {
 /// not `field:value` are skipped. The caller limits the input size.
 #[derive(Debug, Default, Clone)]
 pub struct Info<'a> {
-    /// In input order. Only about 20 of 200 fields are looked up, so a linear search is cheaper than building
-    /// an index.
+    /// In input order.
     fields: Vec<(&'a str, &'a str)>,
+    /// The [`name_hash`] of each field. A sentinel looks up about 60 of 200 fields, many of them absent. Scanning
+    /// these bytes is cheaper than comparing the names, and than building a hash table.
+    hashes: Vec<u8>,
+}
+
+/// Names share long prefixes, so their length, middle and end tell them apart best.
+fn name_hash(name: &str) -> u8 {
+    let bytes @ [.., last] = name.as_bytes() else { return 0 };
+    (bytes.len() as u8).wrapping_mul(37) ^ bytes[bytes.len() / 2].rotate_left(3) ^ last
 }
 
 impl<'a> Info<'a> {
     pub fn parse(text: &'a str) -> Self {
-        let mut fields = Vec::with_capacity(256);
-        let mut rest = text;
-        while !rest.is_empty() {
-            let end = memchr::memchr(b'\n', rest.as_bytes()).unwrap_or(rest.len());
-            let line = rest[..end].trim_end_matches('\r');
-            rest = rest.get(end + 1..).unwrap_or("");
-            if !line.starts_with('#')
-                && let Some(colon) = memchr::memchr(b':', line.as_bytes())
-            {
-                fields.push((&line[..colon], &line[colon + 1..]));
+        let bytes = text.as_bytes();
+        let lines = bytes.len() / LINE_BYTES_TYPICAL;
+        let (mut fields, mut hashes) = (Vec::with_capacity(lines), Vec::with_capacity(lines));
+        let mut start = 0;
+        for line_end in memchr::memchr_iter(b'\n', bytes).chain([bytes.len()]) {
+            let mut end = line_end;
+            while end > start && bytes[end - 1] == b'\r' {
+                end -= 1;
             }
+            if let Some(length) = memchr::memchr(b':', &bytes[start..end])
+                && bytes[start] != b'#'
+            {
+                let name = &text[start..start + length];
+                fields.push((name, &text[start + length + 1..end]));
+                hashes.push(name_hash(name));
+            }
+            start = line_end + 1;
         }
-        Info { fields }
+        Info { fields, hashes }
     }
 
     pub fn get(&self, field: &str) -> Option<&'a str> {
-        self.fields.iter().rev().find(|(name, _)| *name == field).map(|(_, value)| *value)
+        let mut candidates = memchr::memrchr_iter(name_hash(field), &self.hashes).map(|at| self.fields[at]);
+        candidates.find(|(name, _)| *name == field).map(|(_, value)| value)
     }
 
     /// All fields in input order, including duplicates.

@@ -74,6 +74,8 @@ impl Fatal {
 
 /// Time allowed at exit for flushing output to peers and clients.
 const EXIT_FLUSH_TIME: Duration = Duration::from_millis(100);
+/// Login checks that start together share their wakeups.
+const LOGIN_BATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs a sentinel until it is asked to stop (`Ok`) or cannot go on.
 pub fn run(config: SentinelConfig, logger: Logger) -> Result<(), Fatal> {
@@ -205,7 +207,8 @@ impl Shell {
                 return Ok(());
             }
             self.links.flush();
-            self.links.check_logins(now.mono);
+            // Halfway between the probes, whose replies must not wait for TLS handshakes.
+            self.links.check_logins((now.mono + LOGIN_BATCH_INTERVAL / 2).down_to(LOGIN_BATCH_INTERVAL));
             self.collect_batch(now).await?;
         }
     }
