@@ -99,6 +99,8 @@ pub enum FeatureCount {
     AbortedRestores,
     /// The operator replaced the fleet during the switch.
     InterruptedRestores,
+    /// Reads in which a replica without the staged file served all restored data before the restore was done.
+    EarlyReplicaReads,
     /// Acknowledged changes of users and settings.
     SharedChanges,
     /// Acknowledged changes that a process had when it first served as master.

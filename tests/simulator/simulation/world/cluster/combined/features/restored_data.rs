@@ -6,6 +6,7 @@
 use crate::simulation::SECOND;
 use crate::simulation::combined::Exemption;
 use crate::simulation::combined::features::FeatureCount;
+use crate::simulation::process::Process;
 use crate::simulation::values::Values;
 use crate::simulation::world::World;
 use vedette::base::model::event::EventKind;
@@ -58,9 +59,6 @@ impl RestoredData {
         if restored.is_empty() {
             return check_old_data(world, node, &old.iter().map(|slot| slot.marker).collect());
         }
-        if self.outcome != Some(EventKind::RestoreDone) && !self.is_interrupted {
-            return Err("serves restored data before the restore is done".into());
-        }
         for slot in restored.iter().chain(&old) {
             if let Some(id) = slot.in_backup.without(&held).next() {
                 return Err(format!("serves a part of the backup, without write {id}"));
@@ -68,6 +66,9 @@ impl RestoredData {
             if let Some(id) = slot.replaced.newest().find(|id| held.contains(*id)) {
                 return Err(format!("serves the old write {id} beside the restored data"));
             }
+        }
+        if self.outcome != Some(EventKind::RestoreDone) && !self.is_interrupted {
+            return check_early_data(world, node);
         }
         if !self.is_served() {
             self.stage = Stage::Served { since_us: world.now_us };
@@ -79,6 +80,15 @@ impl RestoredData {
         }
         Ok(())
     }
+}
+
+/// A replica without the staged file gets the data by a full sync, and holds its clients only on a sentinel's order.
+fn check_early_data(world: &mut World, node: usize) -> Result<(), String> {
+    if world.process_on(node).is_some_and(Process::has_staged_file) || world.is_master_with_lease(node) {
+        return Err("serves restored data before the restore is done".into());
+    }
+    world.count_feature(FeatureCount::EarlyReplicaReads, 1);
+    Ok(())
 }
 
 /// Replicas and deposed masters may be stale.
