@@ -150,6 +150,9 @@ INCIDENTS = {
     "reboot-all-replica-away": Incident(
         "all hosts shut down cleanly together; a replica's host stays away",
         partial(stop_together, stopped=[0, 1, 2], returning=[0, 1], clean=True)),
+    "reboot-all-master-away": Incident(
+        "all hosts shut down cleanly together; the master's host stays away",
+        partial(stop_together, stopped=[0, 1, 2], returning=[1, 2], clean=True)),
     "reclaim-master": Incident("the master's host shuts down cleanly and never returns", reclaim(0, clean=True)),
     "reclaim-master-abruptly": Incident("the master's host disappears and never returns", reclaim(0, clean=False)),
     "reclaim-replica-abruptly": Incident("a replica's host disappears and never returns", reclaim(1, clean=False)),

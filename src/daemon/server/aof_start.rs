@@ -171,6 +171,7 @@ fn load(
     engine.server.lock().replay_begins();
     progress.expect(folder.bytes_of(manifest));
     if let Err(fault) = read(folder, manifest, &mut replay, &mut Replayer { loader, now }) {
+        engine.server.lock().set_repairable(replay.last_position());
         let Some(cut) = fault.cut.filter(|cut| cut.later_files == 0) else {
             return Err(describe(folder, &fault));
         };

@@ -1,5 +1,5 @@
 //! `vedette-PORT.position`: written at a clean shutdown and removed at the next start. Without it, a server starts
-//! as after a crash.
+//! as after a crash. `vedette-PORT.saved` is written with it if the data files have every write.
 
 use super::atomic_file;
 use crate::server::persistence::integrity::ShutdownPosition;
@@ -23,16 +23,29 @@ impl PositionFile {
             .map_err(|error| format!("{path} cannot be read: {error}"))?;
         let Some(bytes) = bytes else { return Ok(None) };
         let position = ShutdownPosition::decode(&String::from_utf8_lossy(&bytes));
-        position.map(Some).ok_or_else(|| format!("{path} is damaged or from a newer version"))
+        let position = position.ok_or_else(|| format!("{path} is damaged or from a newer version"))?;
+        // Without the proof, the sentinels only wait for more servers.
+        let proof = atomic_file::read(&self.proof_path(), BYTES_MAX).ok().flatten().unwrap_or_default();
+        Ok(Some(position.with_saved_by(&String::from_utf8_lossy(&proof))))
     }
 
     pub(crate) fn store(&self, position: &ShutdownPosition) -> Result<(), String> {
-        atomic_file::replace(&self.path, position.encode().as_bytes())
-            .map_err(|error| format!("{} cannot be written: {error}", self.path.display()))
+        let write = |path: &Path, text: String| {
+            atomic_file::replace(path, text.as_bytes())
+                .map_err(|error| format!("{} cannot be written: {error}", path.display()))
+        };
+        write(&self.path, position.encode())?;
+        position.encode_saved_by().map_or(Ok(()), |proof| write(&self.proof_path(), proof))
     }
 
     pub(crate) fn remove(&self) -> Result<(), String> {
-        atomic_file::remove(&self.path)
-            .map_err(|error| format!("{} cannot be removed: {error}", self.path.display()))
+        [self.proof_path(), self.path.clone()].iter().filter(|path| path.exists()).try_for_each(|path| {
+            atomic_file::remove(path)
+                .map_err(|error| format!("{} cannot be removed: {error}", path.display()))
+        })
+    }
+
+    fn proof_path(&self) -> PathBuf {
+        self.path.with_extension("saved")
     }
 }

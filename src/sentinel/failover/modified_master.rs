@@ -8,7 +8,6 @@ use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Failover, Group, LAST_COPY_LEVEL};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
-use crate::sentinel::monitor::servers::copies::UnreadReplicas;
 use crate::sentinel::rule::{GroupView, Output};
 
 fn is_modified(view: &GroupView) -> bool {
@@ -103,7 +102,7 @@ impl FailoverAttempt {
         let has_no_alternative = failover.cause == Cause::Restarted
             && master.keys > 0
             && !has_unmodified_replica(view.group, view.registry)
-            && UnreadReplicas::of(view.group, Some(master), &self.frozen).awaited.is_empty();
+            && !self.coverage(view).awaits_replicas();
         if !is_chosen && !has_no_alternative {
             return false;
         }

@@ -10,7 +10,7 @@ use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::servers::acknowledgers;
+use crate::sentinel::monitor::servers::coverage::{self, Coverage, Evidence};
 use std::collections::BTreeMap;
 
 #[derive(Debug)]
@@ -48,7 +48,7 @@ pub(crate) fn preview_failover(
             candidates.insert(address.clone(), frozen);
         }
     }
-    let rule = acknowledgers::promotion_rule(group, registry, &reachable, &candidates);
+    let rule = preview_coverage(group, registry, None, &candidates).rule;
     let choice = match successor::choose(group, &candidates, None, !group.settings.safe()) {
         // The failover would first copy the writes that only an ineligible replica holds.
         Choice::Nobody(reason) => successor::tail_transfer(group, &candidates, None)
@@ -68,4 +68,17 @@ pub(crate) fn preview_failover(
         Choice::Nobody(_) => (None, None),
     };
     FailoverPreview { reachable, rule, candidates, choice, loss, loss_refusal: loss_error }
+}
+
+/// What an attempt would find if the servers were frozen in these states.
+pub(super) fn preview_coverage(
+    group: &Group,
+    registry: &Registry,
+    master: Option<&FrozenReplica>,
+    replicas: &BTreeMap<Address, FrozenReplica>,
+) -> Coverage {
+    coverage::assess(
+        group,
+        &Evidence { is_preview: true, ..Evidence::new(group, registry, master, replicas) },
+    )
 }

@@ -118,8 +118,11 @@ impl FailoverAttempt {
         // used instead, where such a replica can be promoted.
         let fenced = self.frozen.values().filter(|f| !f.has_damaged_files);
         let restarted = fenced.clone().map(|f| f.at).min().filter(|_| !view.group.settings.safe());
-        let by_disk =
-            fenced.filter(|f| view.group.has_writes_on_disk() && f.heard_at.is_none()).map(|f| f.at).max();
+        let counts_by_disk = |f: &FrozenReplica| {
+            view.group.has_writes_on_disk()
+                || f.files.saved_by.as_ref().is_some_and(|run_id| view.group.counts_process(run_id))
+        };
+        let by_disk = fenced.filter(|f| counts_by_disk(f) && f.heard_at.is_none()).map(|f| f.at).max();
         let by_replicas = by_replicas.or(restarted).max(by_disk);
         // The master uses the last lease length it received, possibly from another leader.
         let granted = authority.lease + lease.earlier_excess();

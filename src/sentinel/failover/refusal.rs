@@ -1,7 +1,7 @@
 //! Explains why a needed failover does not happen, and what an operator can do.
 
 use super::loss::OffsetHistory;
-use super::preview::{FailoverPreview, preview_failover};
+use super::preview::{FailoverPreview, preview_coverage, preview_failover};
 use super::restarted_master::incomparable_copy;
 use super::selection::master_may_stay;
 use super::successor::{self, Choice};
@@ -12,16 +12,13 @@ use crate::sentinel::ledger::Rule;
 use crate::sentinel::ledger::decision::Cause;
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::servers::copies::UnreadReplicas;
+use crate::sentinel::monitor::servers::coverage::Copies;
 use crate::sentinel::monitor::{disks, sdown};
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::rule::GroupView;
-use std::collections::BTreeMap;
 
 /// The status output has the full list.
 const SERVERS_NAMED_MAX: usize = 4;
-
-type Copies = BTreeMap<Address, FrozenReplica>;
 
 /// What blocks the failover now. The log has only the text of the leader's refusal, which is shown whole if the
 /// observations do not explain it, as after a hook's veto.
@@ -233,7 +230,7 @@ fn awaited_non_members(view: &GroupView, frozen: &Copies, cause: Cause) -> Vec<A
         return Vec::new();
     }
     let master = view.master_info().and_then(FrozenReplica::from_facts);
-    let mut awaited = UnreadReplicas::of(view.group, master.as_ref(), frozen).awaited;
+    let mut awaited = preview_coverage(view.group, view.registry, master.as_ref(), frozen).unread.awaited;
     awaited.retain(|address| !view.group.in_open_set(address));
     awaited
 }

@@ -2,12 +2,11 @@
 //! whatever answers at their master's address, so a master that may lack confirmed writes must serve no sync.
 
 use super::loss::OffsetHistory;
-use super::preview::preview_failover;
+use super::preview::{preview_coverage, preview_failover};
 use crate::base::model::Address;
 use crate::base::model::remedy::{Finding, Step};
-use crate::sentinel::ledger::{Group, Rule};
+use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::frozen::FrozenReplica;
-use crate::sentinel::monitor::servers::copies::UnreadReplicas;
 use crate::sentinel::monitor::servers::naming;
 use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::rule::GroupView;
@@ -40,8 +39,7 @@ pub(super) fn may_lack_writes(view: &GroupView, offsets: &OffsetHistory, master:
         None => master.keys == 0 || master.began_empty,
     };
     has_lost_data
-        && preview.rule != Rule::Met
-        && !UnreadReplicas::of(group, Some(master), &preview.candidates).awaited.is_empty()
+        && preview_coverage(group, view.registry, Some(master), &preview.candidates).awaits_replicas()
 }
 
 /// Why no copy can be chosen, if the largest one came from a process that no sentinel saw. That process may have

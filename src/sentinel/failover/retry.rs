@@ -167,28 +167,7 @@ mod tests {
     /// On a slow disk all replicas can freeze too late. The attempt must then be retried.
     #[test]
     fn attempt_with_late_server_is_inconclusive() {
-        let frozen = FrozenReplica {
-            node: None,
-            may_branch: false,
-            apply_failed: false,
-            began_empty: false,
-            forgets_history: false,
-            log_written_by: None,
-            has_damaged_files: false,
-            cluster_mode: false,
-            durability_limit: None,
-            run_id: RunId::parse("a").unwrap(),
-            history: None,
-            offset: 1,
-            history2: None,
-            offset2: 0,
-            synced: true,
-            priority: 100,
-            keys: 1,
-            cannot_persist: false,
-            at: Instant::ZERO,
-            heard_at: None,
-        };
+        let frozen = FrozenReplica::for_test("a", "now", 1);
         let address = |port| Address::new("h", port);
         let mut inputs = AttemptInputs {
             cause: Cause::Crashed,

@@ -17,8 +17,8 @@ use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
-use crate::sentinel::monitor::servers::{acknowledgers, misplaced};
+use crate::sentinel::monitor::servers::coverage::{self, Coverage, Evidence};
+use crate::sentinel::monitor::servers::misplaced;
 use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
@@ -36,7 +36,8 @@ impl FailoverAttempt {
         deps: &mut Dependencies,
         failover: &Failover,
     ) {
-        let rule = self.promotion_rule(view);
+        let coverage = self.coverage(view);
+        let rule = &coverage.rule;
         if self.is_kept_by_injected_bug(view) {
             return self.keep_master(view, out, deps.offsets, failover, None);
         }
@@ -50,13 +51,13 @@ impl FailoverAttempt {
         {
             return;
         }
-        let since = if rule == Rule::Met { *self.rule_met_at.get_or_insert(view.now) } else { began_at };
-        let last_resort = self.last_resort(view, failover);
+        let since = if *rule == Rule::Met { *self.rule_met_at.get_or_insert(view.now) } else { began_at };
+        let last_resort = self.last_resort(view, failover, &coverage);
         let incomparable = incomparable_copy(view, self.stopped_master.as_ref(), &self.frozen);
         let readings = Readings {
             has_candidate: last_resort.is_some() || !self.holders(view).is_empty(),
             has_incomparable_copy: incomparable.is_some(),
-            ..self.readings(view, failover, &rule, since)
+            ..self.readings(view, failover, &coverage, since)
         };
         let risk = match next_step(&readings) {
             NextStep::Wait => return,
@@ -68,7 +69,7 @@ impl FailoverAttempt {
                 return self.refuse(view, out, deps, failover, incomparable.unwrap_or_default().to_string());
             }
             NextStep::RefuseUnmetRule => {
-                let finding = refusal::unmet_rule(view, deps.refusals, &rule, &self.frozen, failover.cause);
+                let finding = refusal::unmet_rule(view, deps.refusals, rule, &self.frozen, failover.cause);
                 return self.refuse(view, out, deps, failover, finding.to_string());
             }
             NextStep::Promote { is_at_risk } => is_at_risk.then(|| rule.explain()),
@@ -97,12 +98,18 @@ impl FailoverAttempt {
         );
     }
 
-    fn readings(&self, view: &GroupView, failover: &Failover, rule: &Rule, since: Instant) -> Readings {
-        let (is_rule_met, is_lossless) = (*rule == Rule::Met, self.is_lossless(view));
+    fn readings(
+        &self,
+        view: &GroupView,
+        failover: &Failover,
+        coverage: &Coverage,
+        since: Instant,
+    ) -> Readings {
+        let (is_rule_met, is_lossless) = (coverage.rule == Rule::Met, coverage.is_lossless);
         let has_restarted = failover.cause == Cause::Restarted;
         let master = master_may_stay(view, failover.cause).then(|| match &self.stopped_master {
             None => MasterCopy::Unread,
-            Some(master) if self.may_keep(view, failover, master) => MasterCopy::Best,
+            Some(master) if self.may_keep(view, failover, coverage, master) => MasterCopy::Best,
             Some(_) if self.master_holds_most(view) => MasterCopy::BestOfThoseRead,
             Some(_) => MasterCopy::Behind,
         });
@@ -115,8 +122,8 @@ impl FailoverAttempt {
         Readings {
             is_rule_met,
             is_lossless,
-            is_all_read: self.all_copies_read(view, failover) && !may_be_stale,
-            has_awaited: !self.unread_replicas(view).awaited.is_empty(),
+            is_all_read: self.all_copies_read(view, failover, coverage) && !may_be_stale,
+            has_awaited: coverage.awaits_replicas(),
             is_forced: failover.cause == Cause::Forced,
             prefers_availability: !view.group.settings.safe(),
             master: master.filter(|copy| *copy != MasterCopy::Unread || !is_rule_met || will_answer),
@@ -143,19 +150,22 @@ impl FailoverAttempt {
         holders.map(|(address, frozen)| (address.clone(), frozen.run_id.clone())).collect()
     }
 
-    fn promotion_rule(&self, view: &GroupView) -> Rule {
-        let holders = self.holders(view);
-        if view.bugs.rule_ignored && !holders.is_empty() {
-            Rule::Met
-        } else if view.bugs.restarted_members_count {
-            let named = |(a, run): (&Address, &RunId)| {
-                let known = view.group.sets.iter().find_map(|set| set.members.get(a));
-                (a.clone(), known.unwrap_or(run).clone())
-            };
-            view.group.promotion_rule(&holders.iter().map(named).collect())
-        } else {
-            acknowledgers::promotion_rule(view.group, view.registry, &holders, &self.frozen)
+    pub(super) fn coverage(&self, view: &GroupView) -> Coverage {
+        let evidence = Evidence::new(view.group, view.registry, self.stopped_master.as_ref(), &self.frozen);
+        let coverage = coverage::assess(view.group, &evidence);
+        Coverage { rule: self.rule_of_injected_bug(view).unwrap_or(coverage.rule), ..coverage }
+    }
+
+    fn rule_of_injected_bug(&self, view: &GroupView) -> Option<Rule> {
+        if view.bugs.rule_ignored && !self.holders(view).is_empty() {
+            return Some(Rule::Met);
         }
+        let named = |(address, run): (Address, RunId)| {
+            let known = view.group.sets.iter().find_map(|set| set.members.get(&address));
+            (address, known.cloned().unwrap_or(run))
+        };
+        let rule = || view.group.promotion_rule(&self.holders(view).into_iter().map(named).collect());
+        view.bugs.restarted_members_count.then(rule)
     }
 
     fn is_kept_by_injected_bug(&self, view: &GroupView) -> bool {
@@ -175,7 +185,12 @@ impl FailoverAttempt {
     }
 
     /// The successor if no replica holds the committed replication history, and no better copy will be found.
-    fn last_resort(&self, view: &GroupView, failover: &Failover) -> Option<(Address, Offset)> {
+    fn last_resort(
+        &self,
+        view: &GroupView,
+        failover: &Failover,
+        coverage: &Coverage,
+    ) -> Option<(Address, Offset)> {
         let group = view.group;
         // By forcing the failover, an operator accepts the loss: a server with some data is better than none.
         let forced = failover.cause == Cause::Forced;
@@ -188,11 +203,11 @@ impl FailoverAttempt {
         let gives_up = is_available
             && group.down.contains(&group.master)
             && !view.master().is_some_and(sdown::is_refusing_service)
-            && self.unread_replicas(view).awaited.is_empty();
+            && !coverage.awaits_replicas();
         let no_better_copy = forced
             || gives_up
             || (is_available && !group.bundled)
-            || (self.all_copies_read(view, failover)
+            || (self.all_copies_read(view, failover, coverage)
                 && (group.bundled || self.uncommitted_copy_has_more(view)));
         if !no_better_copy || !self.holders(view).is_empty() {
             return None;
@@ -232,15 +247,6 @@ impl FailoverAttempt {
             is_ours && (has_more || copy.is_ahead_of_loaded(master)) && copy.history != master.history
         };
         master.holds(view.group).is_none() && self.frozen.iter().any(has_keys)
-    }
-
-    /// Whether the best server that was read has every write that a synchronous master acknowledged.
-    fn is_lossless(&self, view: &GroupView) -> bool {
-        copies::hold_every_acknowledged_write(view.group, self.stopped_master.as_ref(), &self.frozen)
-    }
-
-    fn unread_replicas(&self, view: &GroupView) -> UnreadReplicas {
-        UnreadReplicas::of(view.group, self.stopped_master.as_ref(), &self.frozen)
     }
 
     /// Whether the old master was read and holds more than every frozen replica.
@@ -286,18 +292,25 @@ impl FailoverAttempt {
     /// Whether every server that may hold acknowledged writes, including the restarted master, was read after
     /// its restart or freeze. Data that none of them has is gone, so waiting is pointless: the best copy is
     /// taken and the risk is reported.
-    fn all_copies_read(&self, view: &GroupView, failover: &Failover) -> bool {
+    fn all_copies_read(&self, view: &GroupView, failover: &Failover, coverage: &Coverage) -> bool {
         let master_was_read = master_may_stay(view, failover.cause) && self.stopped_master.is_some();
-        (master_was_read || copies::master_moved(view.group, &self.frozen))
-            && self.unread_replicas(view).awaited.is_empty()
+        (master_was_read || coverage.has_master_moved) && !coverage.awaits_replicas()
     }
 
     /// Whether the master holds at least as much as every relevant replica.
-    fn may_keep(&self, view: &GroupView, failover: &Failover, master: &FrozenReplica) -> bool {
+    fn may_keep(
+        &self,
+        view: &GroupView,
+        failover: &Failover,
+        coverage: &Coverage,
+        master: &FrozenReplica,
+    ) -> bool {
         // A master that was made a replica may be behind another replica of the same new master.
         let behind = |replica: &FrozenReplica| replica.recency(view.group) > master.recency(view.group);
         let overtaken = failover.cause == Cause::WrongRole && self.frozen.values().any(behind);
+        let accepts_loss = !view.group.settings.safe() && master.holds(view.group) > Some(0);
         !overtaken
+            && (accepts_loss || !coverage.awaits_replicas())
             && !self.uncommitted_copy_has_more(view)
             && successor::may_stay(view.group, master, &self.frozen)
     }
@@ -305,7 +318,7 @@ impl FailoverAttempt {
     fn reconfirm(&self, view: &GroupView, out: &mut Output, offsets: &OffsetHistory, failover: &Failover) {
         let Some(master) = &self.stopped_master else { return };
         // Unreachable replicas may hold more than the master loaded from disk.
-        let risk = self.unread_replicas(view).risk().or_else(|| self.newer_copy(view, failover, master));
+        let risk = self.coverage(view).unread.risk().or_else(|| self.newer_copy(view, failover, master));
         self.keep_master(view, out, offsets, failover, risk);
     }
 
@@ -321,7 +334,7 @@ impl FailoverAttempt {
         let held = master.holds(view.group).or_else(|| (master.offset == 0).then_some(0));
         let lost = held.and_then(|held| offsets.writes_beyond(view.group, held));
         // Writes that were observed but never acknowledged are no loss.
-        let is_lossless = self.is_lossless(view);
+        let is_lossless = self.coverage(view).is_lossless;
         let lost = lost.filter(|_| !is_lossless);
         let risk = risk.filter(|_| !is_lossless).or_else(|| {
             let bytes = format_byte_count(lost.filter(|bytes| *bytes > 0)?);

@@ -5,7 +5,6 @@ use crate::base::model::incident::format_byte_count;
 use crate::base::model::{Address, Offset};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::frozen::FrozenReplica;
-use crate::sentinel::monitor::servers::copies::UnreadReplicas;
 use std::collections::BTreeMap;
 
 /// The choice, or why there is none.
@@ -102,8 +101,7 @@ pub fn tail_transfer(
     (less < most).then(|| (source.clone(), target.clone()))
 }
 
-/// Whether a restarted master may keep its role, which requires that it holds at least as much as every
-/// relevant replica. An empty master cannot keep it while a replica has data or is missing.
+/// Whether a restarted master holds at least as much as every replica that was read, and can keep its role.
 pub fn may_stay(group: &Group, master: &FrozenReplica, frozen: &BTreeMap<Address, FrozenReplica>) -> bool {
     if lacks_cluster_mode(group, master) {
         return false;
@@ -114,10 +112,6 @@ pub fn may_stay(group: &Group, master: &FrozenReplica, frozen: &BTreeMap<Address
         replica.holds(group) >= had.or(Some(0)) && ineligible_reason(group, address, replica).is_none()
     };
     if master.lacks_durability(group).is_some() && frozen.iter().any(can_replace) {
-        return false;
-    }
-    let may_miss_some = !group.settings.safe() && had.is_some_and(|offset| offset > 0);
-    if !may_miss_some && !UnreadReplicas::of(group, Some(master), frozen).awaited.is_empty() {
         return false;
     }
     !frozen.values().any(|replica| match (replica.holds(group), had) {

@@ -31,29 +31,7 @@ fn group() -> Group {
 }
 
 fn frozen(port: u16, history: &str, offset: Offset) -> (Address, FrozenReplica) {
-    let frozen = FrozenReplica {
-        node: None,
-        may_branch: false,
-        apply_failed: false,
-        began_empty: false,
-        forgets_history: false,
-        log_written_by: None,
-        has_damaged_files: false,
-        cluster_mode: false,
-        durability_limit: None,
-        run_id: run(port),
-        history: ReplId::parse(history),
-        offset,
-        history2: None,
-        offset2: 0,
-        synced: true,
-        priority: 100,
-        keys: 1,
-        cannot_persist: false,
-        at: crate::base::stdx::time::Instant::ZERO,
-        heard_at: None,
-    };
-    (address(port), frozen)
+    (address(port), FrozenReplica::for_test(&format!("run-{port}"), history, offset))
 }
 
 #[test]

@@ -3,10 +3,11 @@
 use super::external::{self, Change};
 use super::loss::OffsetHistory;
 use super::modified_master;
-use super::preview::preview_failover;
+use super::preview::{preview_coverage, preview_failover};
 use super::refusal;
 use super::retry::{self, RetryState};
 use super::selection::master_may_stay;
+use super::successor;
 use crate::base::model::RunId;
 use crate::base::model::event::EventKind;
 use crate::base::stdx::time::Instant;
@@ -17,7 +18,7 @@ use crate::sentinel::monitor::info::Role;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::reboot_grace::in_reboot_grace;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::servers::copies::{self, UnreadReplicas};
+use crate::sentinel::monitor::servers::coverage;
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::rule::hold::STALL_GRACE;
 use crate::sentinel::rule::{GroupView, Output};
@@ -84,8 +85,9 @@ impl FailoverTrigger {
         let is_dead = matches!(cause, Cause::Crashed | Cause::Restarted)
             || stalled_for > view.group.settings.down_after() + STALL_GRACE;
         let held_back = if is_dead { Output::held_back_despite_dead_master } else { Output::held_back };
-        if held_back(out, view, "the master is lost and a failover is due") || retry.is_backing_off(view.now)
-        {
+        let is_held = !(cause == Cause::Restarted && resumes_after_clean_restart(view, offsets))
+            && held_back(out, view, "the master is lost and a failover is due");
+        if is_held || retry.is_backing_off(view.now) {
             return;
         }
         // Preview the outcome first, to avoid freezing the replicas for nothing.
@@ -100,11 +102,11 @@ impl FailoverTrigger {
         let feasible = feasible && preview.loss_refusal.is_none();
         let unknown = refusal::regardless_of_copies(view, cause);
         let master = view.master_info().and_then(FrozenReplica::from_facts);
-        let all_read =
-            UnreadReplicas::of(view.group, master.as_ref(), &preview.candidates).awaited.is_empty();
+        let coverage = preview_coverage(view.group, view.registry, master.as_ref(), &preview.candidates);
+        let all_read = !coverage.awaits_replicas();
         // A restarted master may hold the best copy. That is also decided in a failover.
         let may_stay = master_may_stay(view, cause) && (all_read || !view.group.settings.safe());
-        let moved = all_read && copies::master_moved(view.group, &preview.candidates);
+        let moved = all_read && coverage.has_master_moved;
         if unknown.is_some() || !(feasible || may_stay || moved) {
             let short = || refusal::unmet_rule(view, refusals, &preview.rule, &preview.candidates, cause);
             let reason =
@@ -126,6 +128,19 @@ impl FailoverTrigger {
         let stopped_cleanly = self.stopping.is_some() && self.stopping == view.group.run_id;
         begin_failover(view, out, cause, !stopped_cleanly);
     }
+}
+
+/// Whether the master has returned with all its data and will keep its role. No guard has a reason to prevent that.
+fn resumes_after_clean_restart(view: &GroupView, offsets: &OffsetHistory) -> bool {
+    let group = view.group;
+    view.master_info().and_then(FrozenReplica::from_facts).is_some_and(|master| {
+        coverage::is_saved_master(group, &master)
+            && successor::may_stay(
+                group,
+                &master,
+                &preview_failover(group, view.registry, offsets, view.now).candidates,
+            )
+    })
 }
 
 fn end_previous_failover(view: &GroupView, out: &mut Output) {

@@ -495,15 +495,25 @@ impl Group {
     /// This needs R - n + 1 members of each sync set that the master may have used. Replicas are matched by
     /// run ID, because a restarted one may have lost writes that it acknowledged.
     pub fn promotion_rule(&self, frozen: &BTreeMap<Address, RunId>) -> Rule {
+        // One process may be known by both a host name and an IP address, and is frozen under only one of
+        // them.
+        let is_frozen = |address: &Address, run_id: &RunId| {
+            let same = |other: &Address| other == address || !(other.is_ip() && address.is_ip());
+            frozen.iter().any(|(other, frozen)| frozen == run_id && same(other))
+        };
+        self.count_members(is_frozen, |address| frozen.contains_key(address))
+    }
+
+    /// The promotion rule, given the members whose writes were read and the addresses that answer.
+    pub(crate) fn count_members(
+        &self,
+        was_read: impl Fn(&Address, &RunId) -> bool,
+        answers: impl Fn(&Address) -> bool,
+    ) -> Rule {
         if self.master_may_hold_only_copy() {
             return Rule::NobodyInSync;
         }
-        // One process may be known by both a host name and an IP address, and is frozen under only one of
-        // them.
-        let is_frozen = |(address, run_id): &(&Address, &RunId)| {
-            let same = |other: &Address| other == *address || !(other.is_ip() && address.is_ip());
-            frozen.iter().any(|(other, frozen)| frozen == *run_id && same(other))
-        };
+        let is_frozen = |(address, run_id): &(&Address, &RunId)| was_read(address, run_id);
         let mut worst = Rule::Met;
         let mut worst_gap = 0;
         for set in self.sets.iter().filter(|set| !set.members.is_empty()) {
@@ -512,8 +522,7 @@ impl Group {
             if have < needed && needed - have > worst_gap {
                 worst_gap = needed - have;
                 let others = set.members.iter().filter(|member| !is_frozen(member));
-                let (restarted, missing) =
-                    others.map(|(a, _)| a.clone()).partition(|a| frozen.contains_key(a));
+                let (restarted, missing) = others.map(|(a, _)| a.clone()).partition(&answers);
                 worst = Rule::Short { frozen: have, needed, missing, restarted };
             }
         }

@@ -1,7 +1,7 @@
 //! A server's replication state at one point in time, and how much of the group's data it holds.
 
 use super::durability::DurabilityLimit;
-use super::info::InstanceInfo;
+use super::info::{InstanceInfo, LoadedFiles};
 use crate::base::model::{Offset, ReplId, RunId};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
@@ -38,8 +38,9 @@ pub struct FrozenReplica {
     pub(crate) forgets_history: bool,
     /// It is empty because its files are damaged. What they hold is unknown.
     pub(crate) has_damaged_files: bool,
-    /// The earlier process whose fsynced writes it has loaded completely.
-    pub(crate) log_written_by: Option<RunId>,
+    pub(crate) files: LoadedFiles,
+    /// Its replication ID continues data that it had before, so it did not come with a full sync.
+    pub(crate) continues_own_data: bool,
     pub(crate) cluster_mode: bool,
     pub(crate) durability_limit: Option<DurabilityLimit>,
 }
@@ -68,7 +69,8 @@ impl FrozenReplica {
             apply_failed: facts.apply_error().is_some(),
             began_empty: facts.began_empty.is_some(),
             forgets_history: facts.forgets_history,
-            log_written_by: log_written_by(facts),
+            files: loaded_files(facts),
+            continues_own_data: facts.continues_own_data,
             has_damaged_files: false,
             cluster_mode: facts.cluster().is_some(),
             durability_limit: facts.durability_limit(),
@@ -107,7 +109,8 @@ impl FrozenReplica {
             apply_failed: facts.apply_error().is_some(),
             began_empty: facts.began_empty.is_some(),
             forgets_history: facts.forgets_history,
-            log_written_by: log_written_by(facts),
+            files: loaded_files(facts),
+            continues_own_data: facts.continues_own_data,
             has_damaged_files: facts.has_damaged_files(),
         })
     }
@@ -157,10 +160,20 @@ impl FrozenReplica {
     }
 }
 
-fn log_written_by(facts: &InstanceInfo) -> Option<RunId> {
-    RunId::parse(facts.bundled.as_ref()?.log_written_by.as_deref()?)
+fn loaded_files(facts: &InstanceInfo) -> LoadedFiles {
+    facts.bundled.as_ref().and_then(|bundled| bundled.files.as_deref()).cloned().unwrap_or_default()
 }
 
 fn replid(reply: &Reply) -> Option<ReplId> {
     reply.as_str().filter(|id| id.bytes().any(|b| b != b'0')).and_then(ReplId::parse)
+}
+
+#[cfg(test)]
+impl FrozenReplica {
+    /// A synced replica with one key.
+    pub(crate) fn for_test(run_id: &str, history: &str, offset: Offset) -> Self {
+        let text = format!("run_id:{run_id}\r\nrole:slave\r\nmaster_replid:{history}\r\n");
+        let copy = Self::from_facts(&InstanceInfo::read(&text, Instant::ZERO, 1).unwrap()).unwrap();
+        FrozenReplica { offset, synced: true, keys: 1, may_branch: false, durability_limit: None, ..copy }
+    }
 }

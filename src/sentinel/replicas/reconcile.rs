@@ -136,7 +136,10 @@ impl Reconciler {
             if in_maintenance || unread || is_unclassified || foreign || protected.contains(address) {
                 continue;
             }
-            if paused && !info.is_frozen() {
+            // A fenced or restarted server with the group's data has no manual change to preserve.
+            let awaits_role =
+                info.awaiting() && info.history.as_ref().is_some_and(|id| view.group.has_had(id));
+            if paused && !info.is_frozen() && !awaits_role {
                 held_actions.push(format!("{address} would be made a replica of {}", view.group.master));
                 continue;
             }

@@ -326,9 +326,7 @@ fn replication(server: &Server, now: Now, out: &mut InfoWriter) {
     if let Some(offset) = fsynced.filter(|_| server.commits.syncs_every_write(&server.replication)) {
         out.field("vedette_fsynced_offset", offset);
     }
-    if let Some(run_id) = &server.persistence.aof().previous_writer {
-        out.field("vedette_log_written_by", run_id);
-    }
+    server.persistence.loaded_files_info(&server.replication, out);
     if server.cx.config.aof.enabled && !server.persistence.is_loading() {
         out.field("vedette_replayed_keys", server.persistence.replayed_keys());
     }

@@ -42,7 +42,13 @@ impl Server {
         recorded: &ShutdownPosition,
         loaded: Option<&Position>,
     ) -> bool {
-        recorded.check(&self.cx, &mut self.replication, loaded)
+        self.persistence.check_shutdown_position(&self.cx, &mut self.replication, recorded, loaded)
+    }
+
+    /// Records the position up to which damaged files are intact.
+    #[doc(hidden)]
+    pub fn set_repairable(&mut self, position: Option<Position>) {
+        self.persistence.set_repairable(position);
     }
 
     /// Undoes a load that has failed.

@@ -178,16 +178,25 @@ impl Server {
             // Connections are still served briefly. New writes would be neither persisted nor acknowledged,
             // but other clients could read them and then find them missing after the restart.
             self.cx.hub.pause_writes(PauseReason::Shutdown, now.mono + SHUTDOWN_PAUSE_MAX);
-            self.cx.actions.push(Action::Exit { code: 0 });
+            self.exit();
         } else if !self.persistence.snapshot().is_ending() {
             self.cx.log(Level::Info, "writes are paused; the process exits when the snapshot is on disk");
             // Later writes would be missing from the snapshot, and replicas would be ahead of it.
             self.cx.hub.pause_writes(PauseReason::Shutdown, now.mono + SHUTDOWN_PAUSE_MAX);
+            if !self.is_log_on() {
+                self.replication.pause_stream(&self.cx);
+            }
             let waiting = self.persistence.prepare_final_save(&mut self.cx);
             self.replication.abort_full_sync(&mut self.cx);
             // If an earlier snapshot is still being written out, the next tick retries.
             let _ = self.begin_save(now, Requester::Sessions(waiting));
         }
+    }
+
+    fn exit(&mut self) {
+        // The shutdown position must cover every write that this server has acknowledged to its master.
+        self.replication.end_link_for_exit();
+        self.cx.actions.push(Action::Exit { code: 0 });
     }
 
     /// Restores the write pause during the final snapshot. Sentinels send CLIENT UNPAUSE after aborting a
@@ -219,7 +228,7 @@ impl Server {
             self.persistence.cancel_exit();
             return self.await_final_base(now, false);
         }
-        self.cx.actions.push(Action::Exit { code: 0 });
+        self.exit();
     }
 
     fn abort_shutdown(&mut self, now: Now) {

@@ -26,6 +26,7 @@ pub(crate) struct Persistence {
     loaded_expired: u64,
     /// Keys that the server had after it replayed its AOF.
     replayed_keys: usize,
+    loaded_files: integrity::LoadedFiles,
 }
 
 impl Persistence {

@@ -44,6 +44,11 @@ impl Replicator {
         }
     }
 
+    /// Makes the link to the master stale, so that it applies and acknowledges nothing more.
+    pub(crate) fn end_link_for_exit(&mut self) {
+        self.state.generation += 1;
+    }
+
     /// Extends a CLIENT PAUSE to the master's stream. A pause that a master has when it is demoted does not
     /// count, because it ends only after the server has followed the new master.
     pub(crate) fn pause_stream(&mut self, cx: &Context) {

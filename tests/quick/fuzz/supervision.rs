@@ -45,6 +45,15 @@ fn position_file(input: &[u8], _: &mut Rng) -> Verdict {
     }
 }
 
+fn saved_file(input: &[u8], _: &mut Rng) -> Verdict {
+    let text = String::from_utf8_lossy(input);
+    let position = ShutdownPosition::decode(include_str!("../../released/level-8/vedette.position")).unwrap();
+    match position.with_saved_by(&text).encode_saved_by() {
+        Some(again) if again != text => Err("the proof changed when it was written again".into()),
+        _ => Ok(()),
+    }
+}
+
 fn group_reply(input: &[u8], _: &mut Rng) -> Verdict {
     let mut bench = Bench::new();
     let (node, group, peers) = ("n".to_owned(), "g".to_owned(), vec![Address::new("127.0.0.1", 9)]);
@@ -140,6 +149,11 @@ fn installation_files() {
 #[test]
 fn group_replies() {
     Target { name: "group_replies", mutations: 60, memory_max: 32 << 20, judge: group_reply }.run();
+}
+
+#[test]
+fn saved_files() {
+    Target { name: "saved_files", mutations: 500, memory_max: 4 << 20, judge: saved_file }.run();
 }
 
 #[test]

@@ -161,7 +161,7 @@ fn a_restarted_group_continues_with_its_intact_master() {
     assert_eq!(Wire::once(fleet.data[0].port, &["WAITAOF", "1", "1", "0"]).unwrap().error(), None);
     let damaged = dir(&fleet, 1).join("appendonlydir");
     fleet.sentinels.iter_mut().chain(&mut fleet.data).for_each(|process| process.kill());
-    edit(&entries(damaged, ".incr.")[0], |text| format!("{text}???"));
+    edit(&entries(damaged, ".incr.")[0], |text| text.replace("$1\r\na\r\n", "??\r\na\r\n"));
     fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(|process| process.start());
     await_state(&fleet, [1, 1], 0, "writes may be lost: the damaged files of");
     assert_eq!(entries(dir(&fleet, 1), "damaged-").len(), 1);
@@ -196,6 +196,28 @@ fn a_group_waits_for_a_damaged_replica_that_has_the_last_copy() {
             }
         }
     }
+}
+
+#[test]
+fn a_group_waits_for_a_damaged_replica_whose_intact_part_has_more() {
+    let mut fleet = Fleet::builder().nodes(2).sentinels(1).append_only().start();
+    let logs = [0, 1].map(|index| dir(&fleet, index).join("appendonlydir"));
+    let increment = |index: usize| entries(logs[index].clone(), ".incr.").into_iter().max().unwrap();
+    let [with_first_key, _] = ["a", "b"].map(|key| {
+        let mut client = Wire::connect(fleet.data[0].port);
+        assert_eq!(client.line(&format!("SET {key} 1")).error(), None);
+        assert_eq!(client.line("WAITAOF 1 1 0").error(), None);
+        fs::read(increment(0)).unwrap()
+    });
+    fleet.sentinels.iter_mut().chain(&mut fleet.data).for_each(|process| process.kill());
+    fs::write(increment(0), with_first_key).unwrap();
+    edit(&increment(1), |text| format!("{text}???"));
+    fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(|process| process.start());
+    eventually("a repair is suggested", || cli(&fleet, "status").1.contains("Stop the damaged servers"));
+    fleet.data[1].kill();
+    assert_outcome("check-aof --fix --yes", &logs[1], 0, "is valid");
+    fleet.data[1].start();
+    await_state(&fleet, [2, 2], 0, "Healthy");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! AOF tests with real processes: crash recovery, Redis compatibility and disk failures.
 
+mod clean_restart;
 mod crash;
 mod creation;
 mod damaged;

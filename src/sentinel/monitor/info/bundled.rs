@@ -6,7 +6,7 @@ use crate::base::model::cluster::ServerReport;
 use crate::base::model::fsync_stats::FsyncStats;
 use crate::base::model::info::Info;
 use crate::base::model::persistence::Persistence;
-use crate::base::model::{Address, Durability, Epoch, GroupId, Offset, ReplId, restore, shared_state};
+use crate::base::model::{Address, Durability, Epoch, GroupId, Offset, ReplId, RunId, restore, shared_state};
 use crate::base::stdx::time::Duration;
 use crate::sentinel::monitor::shared_state::parse_report;
 
@@ -64,8 +64,7 @@ pub struct Bundled {
     pub(crate) aof_enabled: bool,
     /// In a `sync-disk` group: the offset up to which its data is on its disk.
     pub(crate) fsynced_offset: Option<Offset>,
-    /// The earlier process whose fsynced writes it has loaded completely.
-    pub(crate) log_written_by: Option<Box<str>>,
+    pub(crate) files: Option<Box<LoadedFiles>>,
     pub(crate) slow_fsyncs: u64,
     /// `None` from an earlier release without an AOF, which may or may not save snapshots.
     pub(crate) persistence: Option<Persistence>,
@@ -113,6 +112,32 @@ pub enum BundledRole {
     Replica,
     Awaiting,
     Unsupervised,
+}
+
+/// What a server reports about the files that it found at its start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LoadedFiles {
+    /// The earlier process whose fsynced writes it has loaded completely.
+    pub log_written_by: Option<RunId>,
+    /// The earlier process that saved all its writes at a clean shutdown.
+    pub saved_by: Option<RunId>,
+    /// The position up to which damaged files are intact.
+    pub repairable: Option<(ReplId, Offset)>,
+}
+
+impl LoadedFiles {
+    fn from_fields(info: &Info<'_>) -> Option<Self> {
+        let repairable = || {
+            let history = ReplId::parse(info.get("vedette_repairable_replid")?)?;
+            Some((history, info.offset("vedette_repairable_offset")?))
+        };
+        let files = LoadedFiles {
+            log_written_by: info.get("vedette_log_written_by").and_then(RunId::parse),
+            saved_by: info.get("vedette_saved_by").and_then(RunId::parse),
+            repairable: repairable(),
+        };
+        (files != LoadedFiles::default()).then_some(files)
+    }
 }
 
 pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
@@ -171,7 +196,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         epoch: info.offset("vedette_epoch").unwrap_or(0),
         role,
         vouched: info.get("vedette_vouched") == Some("yes"),
-        log_written_by: info.get("vedette_log_written_by").map(Box::from),
+        files: LoadedFiles::from_fields(info).map(Box::new),
         fsynced_offset: info.offset("vedette_fsynced_offset"),
         set_version: info.offset("vedette_set_version").unwrap_or(0),
         silence: silence.map(Duration::from_millis),

@@ -10,6 +10,7 @@ use crate::base::model::cluster::ServerReport;
 use crate::base::model::{Address, Offset, ReplId, RunId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
+pub(crate) use bundled::LoadedFiles;
 pub use bundled::{Bundled, BundledRole};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

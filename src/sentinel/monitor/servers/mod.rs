@@ -10,14 +10,12 @@
 //! | `misplaced` | a server of the fleet at the address or host name of another |
 //! | `group_id` | the id that bundled servers store |
 //! | `records` | what the leader commits about each address |
-//! | `acknowledgers` | which replicas the promotion rule covers |
-//! | `copies` | which replicas must be read before the promotion rule is waived |
+//! | `coverage` | whether the servers that were read hold every confirmed write |
 //! | `naming` | when the committed master's address is withheld from clients |
 
-pub(crate) mod acknowledgers;
 mod aliases;
 mod classify;
-pub(crate) mod copies;
+pub(crate) mod coverage;
 mod duplicates;
 pub(crate) mod group_id;
 mod lineage;
@@ -26,6 +24,7 @@ pub(crate) mod naming;
 mod ownership;
 pub(crate) mod records;
 
+pub(crate) use coverage::acknowledgers;
 pub(crate) use lineage::Forks;
 pub(crate) use ownership::{CLIENTS_LISTED_MAX, Ownership};
 

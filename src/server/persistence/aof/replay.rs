@@ -89,6 +89,8 @@ pub struct Replay {
     replid: Option<ReplId>,
     /// Replication offset and database of the replayed data. `None` if commands followed the last `#P` line.
     offset_and_db: Option<(u64, usize)>,
+    /// Its value before those commands.
+    last_offset_and_db: Option<(u64, usize)>,
     pub commands: u64,
     /// A script excluded writes from the AOF being replayed.
     has_gaps: bool,
@@ -114,6 +116,7 @@ impl Replay {
             batch: 0..0,
             replid: None,
             offset_and_db: None,
+            last_offset_and_db: None,
             commands: 0,
             has_gaps: false,
             failed: 0,
@@ -142,7 +145,12 @@ impl Replay {
 
     /// Replication position of the data set, if the AOF records one after its last command.
     pub fn position(&self) -> Option<Position> {
-        let (offset, stream_db) = self.offset_and_db?;
+        self.offset_and_db.and_then(|_| self.last_position())
+    }
+
+    /// The position after the last complete batch. A repair keeps that much.
+    pub(crate) fn last_position(&self) -> Option<Position> {
+        let (offset, stream_db) = self.offset_and_db.or(self.last_offset_and_db)?;
         let replid = self.replid.as_ref()?.to_string();
         Some(Position { replid, offset, stream_db })
     }
@@ -180,7 +188,7 @@ impl Replay {
     }
 
     pub(crate) fn count_command(&mut self) {
-        self.offset_and_db = None;
+        self.last_offset_and_db = self.offset_and_db.take().or(self.last_offset_and_db);
         self.commands += 1;
     }
 

@@ -1,37 +1,29 @@
 //! Extends the promotion rule to every replica that can confirm a write. A bundled master counts only the sync set
 //! for `WAIT`. A stock master counts every connected replica, also one that the sentinels cannot reach.
 
-use super::copies::{UnreadReplicas, members_prove_by_disk};
+use super::Evidence;
 use crate::base::model::safeguard::Safeguard;
 use crate::base::model::{Address, Offset, RunId};
 use crate::sentinel::ledger::{Group, Rule, ServerRecord};
 use crate::sentinel::monitor::frozen::FrozenReplica;
-use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::monitor::instances::{Instance, Registry};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-/// Whether the replicas that were read overlap with every set of replicas that may have confirmed a write.
-/// `counted` has the processes that count as members, and `copies` has everything that was read.
-pub(crate) fn promotion_rule(
+/// Whether the replicas that were read overlap with every set of replicas that may have confirmed a write, given that
+/// they do so for the sync sets.
+pub(super) fn cover_non_members(
     group: &Group,
-    registry: &Registry,
-    counted: &BTreeMap<Address, RunId>,
-    copies: &BTreeMap<Address, FrozenReplica>,
+    evidence: &Evidence,
+    was_read: impl Fn(&RunId) -> bool,
 ) -> Rule {
-    let counted = &intact_processes(group, registry, counted, copies);
-    let rule = group.promotion_rule(counted);
-    if rule != Rule::Met && members_prove_by_disk(group, copies) {
+    if !counts_non_members(group) {
         return Rule::Met;
     }
-    if rule != Rule::Met || !counts_non_members(group) {
-        return rule;
-    }
+    let copies = evidence.replicas;
     let best = copies.values().filter_map(|copy| copy.holds(group)).max().unwrap_or(0);
     let members = group.sets.iter().flat_map(|set| &set.members);
-    let unread_members = members.filter(|(_, run_id)| !counted.values().any(|read| read == *run_id));
+    let unread_members = members.filter(|(_, run_id)| !was_read(run_id));
     let unread_others = group.replicas.iter().filter(|address| {
-        !group.in_open_set(address)
-            && may_hold_unread_write(group, registry, address, copies.get(*address), best)
+        !group.in_open_set(address) && may_hold_unread_write(group, evidence, address, best)
     });
     let unread: BTreeSet<&Address> =
         unread_members.map(|(address, _)| address).chain(unread_others).collect();
@@ -39,32 +31,17 @@ pub(crate) fn promotion_rule(
     if unread.len() < quorum {
         return Rule::Met;
     }
-    let frozen = counted.keys().filter(|address| !unread.contains(address)).count();
+    let frozen = copies.keys().filter(|address| !unread.contains(address)).count();
     let needed = frozen + unread.len() + 1 - quorum;
     let (restarted, missing) = unread.into_iter().cloned().partition(|address| copies.contains_key(address));
     Rule::Short { frozen, needed, missing, restarted }
 }
 
-/// Leaves out the stock members that have replaced their data with that of an uncommitted master, as long as an
-/// unread replica may have what they lost.
-fn intact_processes(
-    group: &Group,
-    registry: &Registry,
-    counted: &BTreeMap<Address, RunId>,
-    copies: &BTreeMap<Address, FrozenReplica>,
-) -> BTreeMap<Address, RunId> {
-    let was_overwritten = |info: &InstanceInfo| {
-        info.run_id.as_ref().is_some_and(|run_id| group.counts_process(run_id))
-            && !info.continues_own_data
-            && info.history.as_ref().is_some_and(|history| !group.has_had(history))
-    };
-    let mut intact = counted.clone();
-    if counts_non_members(group) && !UnreadReplicas::of(group, None, copies).awaited.is_empty() {
-        intact.retain(|address, _| {
-            !registry.get(address).and_then(|server| server.facts.as_ref()).is_some_and(was_overwritten)
-        });
-    }
-    intact
+/// Whether a stock replica has replaced its data with that of an uncommitted master.
+pub(super) fn was_overwritten(group: &Group, copy: &FrozenReplica) -> bool {
+    counts_non_members(group)
+        && !copy.continues_own_data
+        && copy.history.as_ref().is_some_and(|history| !group.has_had(history))
 }
 
 /// The replicas that confirm writes although the sentinels cannot reach them, if they alone make a sync quorum.
@@ -93,14 +70,8 @@ fn counts_non_members(group: &Group) -> bool {
 }
 
 /// Whether a replica outside the sync set may have confirmed a write beyond `best`, the highest offset read.
-fn may_hold_unread_write(
-    group: &Group,
-    registry: &Registry,
-    address: &Address,
-    copy: Option<&FrozenReplica>,
-    best: Offset,
-) -> bool {
-    let record = group.servers.get(address);
+fn may_hold_unread_write(group: &Group, evidence: &Evidence, address: &Address, best: Offset) -> bool {
+    let (record, copy) = (group.servers.get(address), evidence.replicas.get(address));
     // An old master confirms nothing until it follows its successor, nor does the replica of a replica.
     if record.is_some_and(|record| record.was_master || record.chained) || is_exempt(group, address) {
         return false;
@@ -113,11 +84,6 @@ fn may_hold_unread_write(
             };
             absence.up_to > best && !copy.is_some_and(is_intact)
         }
-        None => {
-            let is_not_replicating = |server: &Instance| {
-                server.loads() || server.ownership.is_alias() || server.ownership.foreign().is_some()
-            };
-            copy.is_none() && !registry.get(address).is_some_and(is_not_replicating)
-        }
+        None => copy.is_none() && !evidence.inactive.contains(&address),
     }
 }

@@ -1,0 +1,60 @@
+//! Decides which of the committed servers were read. A bundled server counts at any address where its node uuid answers.
+
+use super::Copies;
+use crate::base::model::Address;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::frozen::FrozenReplica;
+
+/// Whether the committed master, a bundled server, was restarted at the address of one of these replicas.
+pub(super) fn master_moved(group: &Group, replicas: &Copies) -> bool {
+    let node = node_of(group, &group.master);
+    node.is_some() && replicas.values().any(|copy| copy.node.as_deref() == node)
+}
+
+/// If a replica has taken the master's address and the master was not read elsewhere, the address that the replica left.
+pub(super) fn swapped_master<'a>(
+    group: &'a Group,
+    master: Option<&FrozenReplica>,
+    replicas: &Copies,
+) -> Option<&'a Address> {
+    let node = master?.node.as_deref()?;
+    let left = group.replicas.iter().find(|address| node_of(group, address) == Some(node))?;
+    // If every address was read and one has no data, the master has returned there without its directory. Otherwise it
+    // may be at an address that has left the group.
+    let has_lost_directory = group.replicas.iter().all(|address| replicas.contains_key(address))
+        && replicas.values().any(|copy| copy.holds(group).is_none());
+    (!has_lost_directory && !master_moved(group, replicas)).then_some(left)
+}
+
+pub(super) fn was_read(
+    group: &Group,
+    address: &Address,
+    master: Option<&FrozenReplica>,
+    replicas: &Copies,
+) -> bool {
+    let mut members = group.sets.iter().filter_map(|set| set.members.get(address));
+    if members.any(|member| replicas.values().any(|copy| copy.run_id == *member)) {
+        return true;
+    }
+    let Some(node) = node_of(group, address) else { return replicas.contains_key(address) };
+    if master.into_iter().chain(replicas.values()).any(|copy| copy.node.as_deref() == Some(node)) {
+        return true;
+    }
+    // A new node at the address means that the directory is lost. Another of our nodes means that addresses were swapped.
+    let is_ours = |node: &str| group.servers.values().any(|record| record.node.as_deref() == Some(node));
+    replicas.get(address).is_some_and(|copy| !copy.node.as_deref().is_some_and(is_ours))
+}
+
+/// The node that was committed for this address, unless the record is out of date or a copied directory shares it.
+pub(super) fn node_of<'a>(group: &'a Group, address: &Address) -> Option<&'a str> {
+    let record = group.servers.get(address)?;
+    let committed = match *address == group.master {
+        true => group.run_id.as_ref(),
+        false => group.sets.iter().rev().find_map(|set| set.members.get(address)),
+    };
+    let current = committed.is_none() || committed == record.run_id.as_ref();
+    let shared = group.servers.iter().any(|(other, theirs)| {
+        other != address && theirs.node == record.node && (*other == group.master || group.in_open_set(other))
+    });
+    record.node.as_deref().filter(|_| current && !shared)
+}
