@@ -220,6 +220,8 @@ pub struct DataNode {
     pub priority: u32,
     /// Stock only: it was started without a configuration file, so CONFIG REWRITE fails.
     pub has_fixed_config: bool,
+    /// Stock only: it restarts from an append-only file. As in Redis 8, that keeps the offset, but no replication ID.
+    pub is_append_only: bool,
     /// The longest round trip to another server: a sync request waits that much longer for its answer.
     pub round_trip_us: u64,
     /// Entries that a partial sync can reach back; `None`: all of them.
@@ -287,6 +289,7 @@ impl DataNode {
             detailed: false,
             priority: 100,
             has_fixed_config: false,
+            is_append_only: false,
             round_trip_us: 0,
             backlog_size: None,
             apply_fault: None,
@@ -402,7 +405,7 @@ impl DataNode {
             self.synced = true;
             // Its old replicas may have entries beyond the persisted data, which the new stream will not
             // contain.
-            let from_rdb = self.detailed && self.file.is_none() && self.offset() > 0;
+            let from_rdb = self.detailed && self.file.is_none() && self.offset() > 0 && !self.is_append_only;
             if keep_data && (self.bundled || from_rdb) {
                 self.backlog = true;
                 self.replid2 = Some((self.replid, self.offset()));
@@ -411,6 +414,7 @@ impl DataNode {
         }
         if let Some(master) = self.file.clone() {
             self.start_following(0, master);
+            self.synced &= !self.is_append_only;
         }
     }
 

@@ -4,6 +4,7 @@
 //! boundaries of shared phases, because data is lost when several things change at once.
 
 use super::CombinedPlan;
+use super::settings::Timeouts;
 use crate::simulation::cluster::draw::{FIRST_KEY_FACTOR, fault};
 use crate::simulation::cluster::{ClusterPlan, STEPS};
 use crate::simulation::process::Persistence;
@@ -13,6 +14,8 @@ use vedette::base::model::{Durability, WhenDegraded};
 use vedette::base::stdx::Rng;
 
 const KEYS: usize = 6;
+/// A fault lasts up to four phases, so it can still outlast the default down-after.
+const PHASE_MAX_MS: u64 = 7_000;
 
 /// Kinds with their weights.
 type Kinds = &'static [(Kind, usize)];
@@ -45,7 +48,7 @@ const FOR_BUNDLED: Kinds = &[
     (Kind::Restore, 1),
 ];
 const FOR_STOCK: Kinds = &[(Kind::Retire, 5), (Kind::Switchover, 2)];
-const FOR_FILES: Kinds = &[(Kind::Save, 2), (Kind::CutFile, 1)];
+const FOR_FILES: Kinds = &[(Kind::Save, 2), (Kind::CutFile, 1), (Kind::CorruptFile, 2)];
 const FOR_AOF: Kinds = &[(Kind::EditFile, 3), (Kind::SlowFsync, 1)];
 const SCALING: [Kind; 6] =
     [Kind::MoveSlots, Kind::MoveSlots, Kind::Rebalance, Kind::AddShard, Kind::DrainShard, Kind::CancelMoves];
@@ -56,6 +59,10 @@ pub(super) fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
 
 impl Plan {
     pub fn combined(seed: u64) -> Self {
+        Plan::combined_with(seed, Timeouts::MostlyDefault)
+    }
+
+    pub(super) fn combined_with(seed: u64, timeouts: Timeouts) -> Self {
         let rng = &mut Rng::with_seed(seed ^ 0x510e_527f_ade6_82d1);
         let (bundled, groups, shards, group_size) = match rng.u32(0..10) {
             0 | 1 => (false, 1, 0, pick(rng, &[2, 3, 3, 3, 5])),
@@ -104,6 +111,7 @@ impl Plan {
             combined: Some(combined),
             ..Plan::with_cluster(seed, groups, cluster)
         }
+        .with_drawn_settings(timeouts)
     }
 }
 
@@ -141,6 +149,9 @@ pub fn draw(plan: &Plan, cluster: &ClusterPlan, combined: &CombinedPlan) -> Vec<
         faults.extend(ordinary.filter(|fault| !matches!(fault.kind, Kind::DiskLies | Kind::Rogue)));
     }
     combined.features.extend_schedule(plan.seed, &mut faults);
+    if !is_fault_free && combined.operator.is_none() {
+        faults.extend(super::settings::draw_total_outage(plan, combined));
+    }
     faults.sort_by_key(|fault| fault.at_ms);
     if combined.operator.is_some() && !is_fault_free {
         faults.extend(super::lasting::draw(plan, cluster, combined, rng));
@@ -170,7 +181,7 @@ fn draw_kinds(plan: &Plan, combined: &CombinedPlan, rng: &mut Rng) -> Vec<Kind> 
         (plan.bundled, FOR_BUNDLED),
         (!plan.bundled, FOR_STOCK),
         (plan.bundled && combined.persistence != Persistence::None, FOR_FILES),
-        (combined.persistence == Persistence::AppendOnly, FOR_AOF),
+        (plan.bundled && combined.persistence == Persistence::AppendOnly, FOR_AOF),
     ];
     let weighted = lists.into_iter().filter(|(applies, _)| *applies).flat_map(|(_, kinds)| kinds);
     let all: Vec<Kind> = weighted.flat_map(|&(kind, weight)| std::iter::repeat_n(kind, weight)).collect();
@@ -179,7 +190,7 @@ fn draw_kinds(plan: &Plan, combined: &CombinedPlan, rng: &mut Rng) -> Vec<Kind> 
 
 /// A phase is either too short for the sentinels to react, or about as long as they need.
 fn draw_boundaries(plan: &Plan, rng: &mut Rng) -> Vec<u64> {
-    let long_ms = plan.down_after_ms * pick(rng, &[2, 3, 5]);
+    let long_ms = (plan.down_after_ms * pick(rng, &[2, 3, 5])).min(PHASE_MAX_MS);
     let first = rng.u64(0..500);
     let next = |at_ms: &u64| {
         let max_ms = pick(rng, &[200, long_ms, long_ms]);

@@ -1,6 +1,7 @@
 //! Draws the combined worlds that end with faults which stay until the operator acts.
 
 use super::draw::pick;
+use super::settings::Timeouts;
 use super::{CombinedPlan, Preference};
 use crate::simulation::cluster::ClusterPlan;
 use crate::simulation::cluster::draw::fault;
@@ -26,7 +27,8 @@ const POWER_CUT_AT_MS: u64 = 6_000;
 
 impl Plan {
     pub fn lasting(seed: u64) -> Self {
-        let (plan, rng) = (Plan::combined(seed), &mut Rng::with_seed(seed ^ 0x1f83_d9ab_fb41_bd6b));
+        let (plan, rng) =
+            (Plan::combined_with(seed, Timeouts::Short), &mut Rng::with_seed(seed ^ 0x1f83_d9ab_fb41_bd6b));
         let operator = Some(pick(rng, &[Preference::Repairs, Preference::Commands]));
         // The operator knows no remedy for a stalled restore, and these long worlds would make the features costly.
         let features = Default::default();

@@ -9,6 +9,7 @@ pub mod features;
 pub mod health;
 mod lasting;
 pub mod safeguards;
+pub mod settings;
 mod sweep;
 mod waits;
 
@@ -31,6 +32,8 @@ pub struct CombinedPlan {
     pub has_large_syncs: bool,
     /// The configuration has an installation name.
     pub is_named: bool,
+    /// The fleet stays at the feature level of the last release.
+    pub is_level_held: bool,
     /// Stock servers are configured by arguments, so they restart in their original roles.
     pub has_fixed_config: bool,
     /// The schedule begins with the first start, before any group has formed.
@@ -74,6 +77,7 @@ impl CombinedPlan {
         "cache",
         "large-syncs",
         "named",
+        "level-held",
         "fixed-config",
         "early-faults",
         "failovers-max",
@@ -97,6 +101,7 @@ impl CombinedPlan {
             }
             "cache" => self.is_cache = truth()?,
             "large-syncs" => self.has_large_syncs = truth()?,
+            "level-held" => self.is_level_held = truth()?,
             "named" => self.is_named = truth()?,
             "fixed-config" => self.has_fixed_config = truth()?,
             "early-faults" => self.has_early_faults = truth()?,
@@ -119,6 +124,9 @@ impl fmt::Display for CombinedPlan {
         }
         if self.has_large_syncs {
             f.write_str("large-syncs=true ")?;
+        }
+        if self.is_level_held {
+            f.write_str("level-held=true ")?;
         }
         if self.failovers_max > 0 {
             write!(f, "failovers-max={} ", self.failovers_max)?;
@@ -144,13 +152,17 @@ pub enum Exemption {
     /// Only servers that an operator removed from the group, or whose file an operator edited, had a copy.
     RemovedServer,
     Recovery,
+    /// In `available` mode, only servers had a copy that were absent when the group chose its master.
+    Available,
+    /// Only stock servers had a copy that had loaded an append-only file, which leaves no offset to compare.
+    StockWithoutOffset,
     /// A stock replica copied a restarted master before the sentinels froze either of them, or knew the replica.
     StockResync,
     /// A stock master counted a replica that it had not yet reported to the leader.
     StockUnreportedReplica,
     /// Only a stock replica had it that was unreachable while a new one joined, as if it had moved to that address.
     StockReplaced,
-    /// Only a replica had it that the sentinels did not know, or that synced after they last read it and its master.
+    /// Only a replica had it that the sentinels had no chance to discover, or that synced after they last read it and its master.
     UndiscoveredReplica,
 }
 
@@ -163,6 +175,10 @@ pub enum Proof {
     SyncedDisks,
     /// Every server of the group, with undamaged files.
     AllServers,
+    /// The undamaged files from a clean shutdown of the master, or of those among R - n + 1 members that restarted.
+    SavedFiles,
+    /// `available` mode needs only some server.
+    NotNeeded,
 }
 
 /// Totals that show whether a run tested what it was meant to test.
@@ -175,7 +191,7 @@ pub enum Count {
     VerifiedOnDisk,
     /// Sent while their slot was moving, so possibly after the target's snapshot. I33 does not cover them.
     WrittenDuringMove,
-    /// Missing on the final master, and intact on a server that the sentinels do not know or report as foreign.
+    /// Missing on the final master, and intact on a server that the sentinels could not discover or recognize.
     LeftToOperator,
     ComparedPositions,
     /// Requests that were answered during or after a planned change, before any fault.

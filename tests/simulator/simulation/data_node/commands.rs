@@ -295,7 +295,8 @@ impl DataNode {
             info.field("master_host", host).field("master_port", port);
             info.field("master_link_status", if up { "up" } else { "down" });
             info.field("master_last_io_seconds_ago", silent_s).field("master_sync_in_progress", 0);
-            info.field("slave_read_repl_offset", self.offset()).field("slave_repl_offset", self.offset());
+            let offset = if self.is_append_only && !self.synced { 1 } else { self.offset() };
+            info.field("slave_read_repl_offset", offset).field("slave_repl_offset", offset);
             if !up {
                 info.field("master_link_down_since_seconds", if self.synced { 1 } else { -1 });
             }
@@ -371,7 +372,12 @@ impl DataNode {
         let keys =
             self.cluster.as_ref().map_or_else(|| self.writes().count(), |cluster| cluster.visible_keys());
         info.field("rdb_changes_since_last_save", u8::from(self.dirty)).field("rdb_saves", 0);
-        info.field("rdb_last_load_keys_loaded", self.keys_loaded).field("aof_enabled", 0);
+        info.field("rdb_last_load_keys_loaded", self.keys_loaded);
+        info.field("aof_enabled", u8::from(self.is_append_only));
+        if self.is_append_only {
+            info.field("aof_base_size", self.keys_loaded)
+                .field("repl_backlog_active", u8::from(self.backlog));
+        }
         info.section("Stats").field("total_commands_processed", keys.saturating_sub(self.keys_loaded));
         info.section("Keyspace");
         if keys > 0 {

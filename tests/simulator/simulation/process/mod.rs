@@ -204,6 +204,11 @@ impl Process {
             directory.aof.writer = None;
         }
         let awaits_resync = std::mem::take(&mut directory.is_corrupt) && server.await_resync(now);
+        if awaits_resync {
+            let mut repaired = Server::new(options.config(1, None), 0, now);
+            repaired.loading_begins(now);
+            server.set_repairable(directory.clone().load(now, &mut repaired, options));
+        }
         let position = if awaits_resync { None } else { directory.load(now, &mut server, options) };
         directory
             .shutdown_position

@@ -4,15 +4,13 @@
 use super::{Event, FIRST_LINK, GROUP, MS, PEERS, World, node_address, sentinel_address};
 use crate::simulation::adapter;
 use crate::simulation::combined::Defect;
+use crate::simulation::combined::settings::RELEASED_LEVEL;
 use vedette::base::config::sentinel::{MasterConfig, Mode, PeerConfig, SentinelConfig};
 use vedette::base::model::Address;
 use vedette::base::model::event::{Event as ModelEvent, EventKind};
 use vedette::base::resp::Reply;
 use vedette::sentinel::ledger::decision::LOG_VERSION;
 use vedette::sentinel::{Action, Identity, Input, LinkError, Sentinel};
-
-/// The last feature level without `SyncSet::on_disk`.
-const LEVEL_WITHOUT_FSYNC_RECORDS: u16 = 8;
 
 impl World {
     pub(super) fn config(&self, index: usize) -> SentinelConfig {
@@ -25,11 +23,12 @@ impl World {
             format!("{{ id: 1, dir: /nowhere, peers: [{{ id: 1, address: 127.0.0.1:1 }}], {groups} }}");
         let defaults = vedette::base::config::sentinel::parse(&text).unwrap();
         let combined = self.plan.combined.as_ref();
-        let omits_fsyncs = combined.is_some_and(|plan| plan.defect == Some(Defect::FsyncsNotRecorded));
+        let is_level_held =
+            combined.is_some_and(|plan| plan.is_level_held || plan.defect == Some(Defect::FsyncsNotRecorded));
         let master = |master: &MasterConfig| MasterConfig {
             quorum: self.plan.sentinels / 2 + 1,
             down_after_milliseconds: self.plan.down_after_ms,
-            failover_timeout: 10_000,
+            failover_timeout: if self.plan.has_default_timeouts() { master.failover_timeout } else { 10_000 },
             // The other worlds are meant to have far more failovers than the limit allows.
             failovers_max: combined.map_or(0, |plan| plan.failovers_max),
             mode: if self.plan.safe { Mode::Safe } else { Mode::Available },
@@ -52,7 +51,7 @@ impl World {
                 .filter(|peer| !is_founder && *peer != index)
                 .map(|peer| self.joining.address(peer))
                 .collect(),
-            feature_level_max: omits_fsyncs.then_some(LEVEL_WITHOUT_FSYNC_RECORDS),
+            feature_level_max: is_level_held.then_some(RELEASED_LEVEL),
             masters: defaults.masters.iter().map(master).collect(),
             ..defaults
         }

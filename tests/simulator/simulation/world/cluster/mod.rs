@@ -198,7 +198,11 @@ impl World {
             let node = &mut self.nodes[index].node;
             node.detailed = true;
             match &self.plan.combined {
-                Some(combined) => node.has_fixed_config = combined.has_fixed_config,
+                Some(combined) => {
+                    node.has_fixed_config = combined.has_fixed_config;
+                    node.is_append_only =
+                        combined.persistence == crate::simulation::process::Persistence::AppendOnly;
+                }
                 None => node.cluster = Some(Box::new(ClusterState::new(plan.clone(), cache.clone()))),
             }
             node.configure_master(0, (index != first).then(|| node_address(first)), &mut Vec::new());

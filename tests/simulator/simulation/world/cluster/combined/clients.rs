@@ -2,7 +2,7 @@
 
 use crate::simulation::adapter;
 use crate::simulation::cluster::{Key, group_name, key_name};
-use crate::simulation::combined::Count;
+use crate::simulation::combined::{Count, Exemption};
 use crate::simulation::process::{ConnectionId, ID_SEPARATOR, Persistence};
 use crate::simulation::world::cluster::ClusterEvent;
 use crate::simulation::world::cluster::processes::{Content, parse_replies};
@@ -204,6 +204,10 @@ impl World {
     fn complete_write(&mut self, client: usize, acks: Option<usize>) {
         let Some(Request { id, node, sent_us, has_ttl }) = self.writer(client).pending.take() else { return };
         self.note_write_during_move(id);
+        if !self.plan.safe && !self.is_committed_master(node) {
+            // A replaced master can go on confirming writes with its absent replicas.
+            self.checker().exempt(id, Exemption::Available);
+        }
         let (quorum, group) = (self.confirming_replicas(), self.group_of(node));
         // The model has one reply for a write and its WAIT, so its errors do not say whether the write ran.
         let is_fault_free = !self.combined().has_fault && self.has_real_servers();

@@ -139,6 +139,7 @@ impl World {
         self.operator_state().synchronous_since_us = None;
         self.checkers.forget_epochs();
         self.combined_mut().discovered.clear();
+        self.combined_mut().discovery = Default::default();
         let master = master.unwrap_or_else(|| {
             self.discard_servers(printed_group(name));
             let nodes = self.cluster().plan.nodes_of(printed_group(name));

@@ -3,7 +3,7 @@
 use super::lasting::FOREVER_MS;
 use crate::simulation::combined::Exemption;
 use crate::simulation::network::{Host, NetworkFault};
-use crate::simulation::process::Directory;
+use crate::simulation::process::{Directory, Persistence};
 use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::world::{MS, World};
 
@@ -74,6 +74,7 @@ impl World {
             return;
         }
         self.combined_mut().operator.stopping.remove(&node);
+        self.note_absent(node);
         if !matches!(damage, Damage::None | Damage::PowerLoss) {
             self.combined_mut().waits.damaged.insert(node);
         }
@@ -106,7 +107,13 @@ impl World {
                     self.combined_mut().edited.insert(node);
                 }
             }
-            Damage::Corruption => directory.is_corrupt = true,
+            Damage::Corruption => {
+                // Only an append-only file can be repaired.
+                if self.combined().plan.persistence != Persistence::AppendOnly {
+                    directory.discard_data();
+                }
+                directory.is_corrupt = true;
+            }
             Damage::OldDirectory => {
                 directory = self.combined_mut().backups.insert(node, directory).unwrap_or_default();
             }

@@ -4,6 +4,7 @@
 mod clients;
 mod clone;
 mod command_line;
+mod discovery;
 mod environment;
 mod features;
 mod health;
@@ -40,6 +41,7 @@ pub(super) struct Combined {
     health: HealthChecker,
     pager: pager::Pager,
     waits: waits::Waits,
+    discovery: discovery::Discovery,
     /// By lasting network fault, the host whose links it affects.
     lasting_links: BTreeMap<u64, Host>,
     /// Servers that the current fleet has known at some time.
@@ -73,6 +75,7 @@ impl Combined {
             health: HealthChecker::default(),
             pager: pager::Pager::default(),
             waits: waits::Waits::default(),
+            discovery: discovery::Discovery::default(),
             lasting_links: BTreeMap::new(),
             discovered: BTreeSet::new(),
             clients: Vec::new(),

@@ -6,6 +6,7 @@ use crate::simulation::combined::{Count, Exemption};
 use crate::simulation::values::Values;
 use crate::simulation::world::{MS, PROBE_US, World};
 use vedette::base::model::info::Info;
+use vedette::sentinel::ledger::Group;
 
 /// A discarded write stays missing, so the checks need not run at every step.
 const CHECK_PERIOD_US: u64 = 400 * MS;
@@ -70,10 +71,7 @@ impl World {
         for node in self.group_servers(master) {
             let reply = self.query_process(node, &["INFO"]);
             let epoch = reply.and_then(|reply| Info::parse(reply.as_str()?).number("vedette_epoch"));
-            let group =
-                self.newest_ledger().and_then(|ledger| ledger.group(&group_name(self.group_of(node))));
-            let is_new =
-                epoch == Some(0) && group.is_some_and(|group| !group.knows(&self.nodes[node].node.address));
+            let is_new = epoch == Some(0) && !self.must_be_known(node);
             let mut held = self.writes_in_memory(node);
             held.add(&self.writes_on_disk(node, &held));
             if is_new { &mut on_new } else { &mut on_others }.add(&held);
@@ -126,6 +124,7 @@ impl World {
         if self.has_lasting_faults() {
             self.probe_health();
         }
+        self.track_discovery();
         self.probe_waits();
         self.check_clone();
         self.apply_stock_save_rules();
@@ -142,10 +141,11 @@ impl World {
     fn writes_left_alone(&self) -> Values {
         let mut writes = Values::default();
         for node in 0..self.plan.nodes {
-            let committed =
-                self.newest_ledger().and_then(|ledger| ledger.group(&group_name(self.group_of(node))));
             let address = &self.nodes[node].node.address;
-            if committed.is_some_and(|group| !group.knows(address) || group.foreign.contains(address)) {
+            let is_left_alone = |group: &Group| !group.knows(address) || group.foreign.contains(address);
+            if !(self.must_be_known(node) && self.must_be_recognized(node))
+                && self.committed_group(self.group_of(node)).is_some_and(is_left_alone)
+            {
                 writes.add(&self.writes_in_memory(node));
             }
         }

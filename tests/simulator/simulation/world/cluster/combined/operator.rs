@@ -165,6 +165,7 @@ impl World {
             (EventKind::ReplicaGone, Some(node)) if self.combined().operator.has_requested_removal => {
                 self.destroy_copies(node, Exemption::RemovedServer, |world| {
                     world.operator_state().removed.insert(node);
+                    world.combined_mut().discovery.forget(node);
                 });
             }
             (EventKind::Replica | EventKind::SwitchMaster | EventKind::Reconfirmed, Some(node)) => {
@@ -187,6 +188,7 @@ impl World {
         if self.combined().plan.persistence == Persistence::None || self.nodes[node].node.disk_full {
             return self.crash(node, Damage::None, down_us);
         }
+        self.record_clean_exit(node);
         self.kill_node(node, true);
         self.restart_later(self.node_host(node), down_us);
     }
@@ -243,6 +245,7 @@ impl World {
         }
         self.interrupt_restore();
         self.combined_mut().discovered.clear();
+        self.combined_mut().discovery = Default::default();
         if survivor.is_none() {
             let orphaned = std::mem::take(&mut self.combined_mut().pager.open);
             self.checker().counts.increase(Count::OrphanedAlerts, orphaned.len() as u64);

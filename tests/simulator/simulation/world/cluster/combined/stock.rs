@@ -23,7 +23,7 @@ pub(super) struct Report {
     unreported_writes: Vec<u64>,
 }
 
-/// An RDB file, which has only one replication ID.
+/// An RDB file, which has only one replication ID, or the fsynced part of an append-only file.
 #[derive(Clone)]
 pub(super) struct Snapshot {
     data: Rc<Vec<Entry>>,
@@ -41,7 +41,12 @@ impl World {
 
     /// Runs at every probe. As in Redis, a save rule applies only if the data has changed.
     pub(super) fn apply_stock_save_rules(&mut self) {
-        let Persistence::Snapshots { period_s } = self.combined().plan.persistence else { return };
+        let period_s = match self.combined().plan.persistence {
+            Persistence::Snapshots { period_s } => period_s,
+            // `appendfsync everysec`
+            Persistence::AppendOnly => 1,
+            Persistence::None => return,
+        };
         for node in 0..self.plan.nodes {
             let (host, saved) = (&self.nodes[node], self.combined().stock_snapshots.get(&node));
             let is_due = self.node_clock(node) % (period_s * 1_000 * MS) < PROBE_US && !host.paused;
@@ -52,6 +57,9 @@ impl World {
     }
 
     pub(super) fn crash_stock_server(&mut self, node: usize, damage: Damage) {
+        if self.nodes[node].node.is_append_only && damage == Damage::None {
+            self.save_stock_snapshot(node);
+        }
         self.kill_node(node, false);
         let combined = self.combined_mut();
         combined.stock.remove(&node);
@@ -64,7 +72,10 @@ impl World {
         let server = &mut self.nodes[node].node;
         server.kill(false);
         if let Some(Snapshot { data, replid }) = snapshot {
-            (server.data, server.replid, server.synced) = (data, replid, true);
+            server.data = data;
+            if !server.is_append_only {
+                (server.replid, server.synced) = (replid, true);
+            }
         }
         if damage == Damage::DirectoryLost {
             server.configure_master(0, (node > 0).then(|| node_address(0)), &mut Vec::new());
@@ -154,7 +165,8 @@ impl World {
         let [mut on_replaced, mut on_unreported, mut on_others] = <[Values; 3]>::default();
         for (node, host) in self.own_nodes().iter().enumerate() {
             let record = serde_json::json!(group.servers.get(&host.node.address));
-            let writes = if record["replaced"] == true && !host.paused {
+            let may_have_moved = self.combined().discovery.may_have_moved(node) && !host.paused;
+            let writes = if may_have_moved && record["replaced"] == true {
                 &mut on_replaced
             } else if record["absence"].is_object() && self.combined().unreported_syncs.contains(&node) {
                 &mut on_unreported
@@ -169,10 +181,10 @@ impl World {
             .for_each(|id| self.checker().exempt(id, Exemption::UndiscoveredReplica));
     }
 
-    /// Whether the sentinels know this replica and have committed the server that it follows.
+    /// Whether the sentinels must know this replica, and have committed the server that it follows.
     fn follows_chosen_master(&self, node: usize) -> bool {
         let Role::Replica { master } = &self.nodes[node].node.role else { return false };
-        let is_known = self.newest_group().is_some_and(|group| group.knows(&self.nodes[node].node.address));
-        is_known && self.node_at(master).is_some_and(|master| self.is_committed_master(master))
+        self.must_be_known(node)
+            && self.node_at(master).is_some_and(|master| self.is_committed_master(master))
     }
 }

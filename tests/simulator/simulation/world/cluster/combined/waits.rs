@@ -57,7 +57,9 @@ pub(super) struct Waits {
     /// Servers that have ever lost more than their unsynced writes.
     pub(super) damaged: BTreeSet<usize>,
     /// An address may have led to another server, or a server was retired.
-    has_changed_addresses: bool,
+    pub(super) has_changed_addresses: bool,
+    /// Processes that saved their data at a clean shutdown.
+    saved: BTreeSet<Endpoint>,
 }
 
 impl Waits {
@@ -98,7 +100,19 @@ impl World {
         let is_fleet_held = self.newest_ledger().is_some_and(|ledger| ledger.holds_all());
         let waits = self.waits();
         waits.adopted.retain(|group, set| committed.get(group).is_some_and(|group| set.is_current(group)));
+        let has_new_master = |group: &usize| {
+            let (new, old) = (&committed[group].run_id, waits.committed.get(group));
+            new.is_some() && old.is_none_or(|old| old.run_id != *new)
+        };
+        let changed = Vec::from_iter(committed.keys().copied().filter(has_new_master));
         (waits.committed, waits.is_fleet_held) = (committed, is_fleet_held);
+        self.track_discovery();
+        changed.into_iter().for_each(|group| self.exempt_uncompared_copies(group));
+    }
+
+    pub(super) fn record_clean_exit(&mut self, node: usize) {
+        let process = self.endpoint(node);
+        self.waits().saved.insert(process);
     }
 
     pub(super) fn groups_at_failover_limit(&self) -> BTreeSet<usize> {
@@ -126,7 +140,7 @@ impl World {
     fn check_wait(&mut self, group: usize, earlier: Option<Wait>) {
         let Some(reachable) = self.reachable_hosts(group) else { return };
         let proofs = self.proofs(group, &reachable.servers);
-        if proofs.is_empty() || !self.has_complete_copy(group, &reachable.servers) {
+        if proofs.is_empty() || (self.plan.safe && !self.has_complete_copy(group, &reachable.servers)) {
             return;
         }
         let mut wait = match earlier {
@@ -175,7 +189,7 @@ impl World {
         })
     }
 
-    fn is_up(&self, node: usize) -> bool {
+    pub(super) fn is_up(&self, node: usize) -> bool {
         self.nodes[node].node.alive && !self.nodes[node].paused
     }
 
@@ -222,6 +236,7 @@ impl World {
                 && leader.is_some_and(|leader| self.is_connected(leader, server.0))
         };
         let is_healthy = waits.committed[&group].sync_set().durability == Durability::SyncDisk
+            && !self.combined().plan.is_level_held
             && self.network_faults.is_empty()
             && self.sentinels.iter().all(|host| !host.disk.full)
             && set.members.iter().chain([&set.master]).all(is_working);
@@ -232,7 +247,7 @@ impl World {
         }
     }
 
-    fn has_working_disk(&self, node: usize) -> bool {
+    pub(super) fn has_working_disk(&self, node: usize) -> bool {
         !self.nodes[node].node.disk_full && self.nodes[node].stutter_us == 0
     }
 
@@ -252,7 +267,7 @@ impl World {
     }
 
     /// A majority of sentinels that have their logs, and no faults between them.
-    fn connected_sentinels(&self) -> Option<Vec<usize>> {
+    pub(super) fn connected_sentinels(&self) -> Option<Vec<usize>> {
         let mut running = self.running_sentinels();
         running.retain(|index| self.joining.directory(*index) == 0 && !self.sentinels[*index].disk.full);
         let peers_of = |index: &usize| -> Vec<usize> {
@@ -287,7 +302,7 @@ impl World {
     fn is_eligible(&mut self, node: usize) -> bool {
         let Some(text) = self.server_info(node) else { return false };
         let (info, combined) = (Info::parse(&text), self.combined());
-        let is_member = combined.waits.committed[&self.group_of(node)].knows(&self.nodes[node].node.address)
+        let is_member = self.must_be_known(node)
             && !combined.operator.removed.contains(&node)
             && !combined.operator.stopping.contains_key(&node);
         is_member
@@ -314,12 +329,23 @@ impl World {
             if running >= needed && !may_have_resynced {
                 proofs.push(Proof::RunningReplicas);
             }
+            let is_saved = |&(node, run): &Endpoint| {
+                waits.saved.contains(&(node, run)) && servers.contains(&(node, run + 1)) && are_files_intact
+            };
+            let saved = set.members.iter().copied().filter(is_saved).count();
+            if is_saved(&set.master) || (saved > 0 && running + saved >= needed) {
+                proofs.push(Proof::SavedFiles);
+            }
             let has_disk = |server: &Endpoint| servers.iter().any(|(node, _)| *node == server.0);
             let disks = set.members.iter().copied().filter(has_disk).count();
             if set.is_on_disk && are_files_intact && ((has_disk(&set.master) && disks > 0) || disks >= needed)
             {
                 proofs.push(Proof::SyncedDisks);
             }
+        }
+        let is_recognized = |(node, _): &Endpoint| self.must_be_recognized(*node);
+        if !self.plan.safe && committed.run_id.is_some() && servers.iter().any(is_recognized) {
+            proofs.push(Proof::NotNeeded);
         }
         // A restarted stock server cannot show that it is the one that had its address.
         let are_identified = self.plan.bundled && committed.run_id.is_some();
