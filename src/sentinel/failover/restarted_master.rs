@@ -7,10 +7,14 @@ use crate::base::model::Address;
 use crate::base::model::remedy::{Finding, Step};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::frozen::FrozenReplica;
+use crate::sentinel::monitor::servers::coverage::{Copies, Evidence, has_loaded_stock_log};
 use crate::sentinel::monitor::servers::naming;
 use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::rule::GroupView;
 use std::collections::BTreeMap;
+
+/// The most that `appendfsync everysec` loses in a power cut.
+const UNSYNCED_MS_MAX: u64 = 2000;
 
 /// Whether a replica, reachable or not, may have writes that the restarted master lacks.
 pub(super) fn may_lack_writes(view: &GroupView, offsets: &OffsetHistory, master: &FrozenReplica) -> bool {
@@ -60,6 +64,33 @@ pub(super) fn incomparable_copy(
     let evidence = format!("{address} has the most data, under a replication ID that no sentinel has seen");
     let force = Step::force("Save its data, then take the loss with", &group.name, None);
     Some(Finding::new(evidence).about([address]).step(force))
+}
+
+/// An append-only file leaves a stock server no offset, so any replica that has one would seem to hold more. If only
+/// stale replicas outside the sync set have one, this drops their offsets too.
+pub(super) fn discount_stale_replicas(
+    view: &GroupView,
+    offsets: &OffsetHistory,
+    master: &FrozenReplica,
+    replicas: &mut Copies,
+) {
+    let group = view.group;
+    let evidence = Evidence::new(group, view.registry, Some(master), replicas);
+    let members = replicas.iter().filter(|(at, _)| group.in_open_set(at) && !is_foreign_replica(view, at));
+    let recent = members.map(|(_, copy)| copy).chain([master]);
+    let logs = recent.filter(|copy| copy.holds(group).is_none() && has_loaded_stock_log(&evidence, copy));
+    let Some(keys) = logs.map(|copy| copy.keys).max().filter(|_| !group.bundled) else { return };
+    let has_no_recent_offset = |(address, copy): (&Address, &FrozenReplica)| {
+        copy.holds(group).is_none_or(|held| {
+            let lags = offsets.loss(group, held, view.now).is_some_and(|loss| loss.ms > UNSYNCED_MS_MAX);
+            !group.in_open_set(address) && (lags || copy.keys < keys)
+        })
+    };
+    if master.holds(group).is_none() && replicas.iter().all(has_no_recent_offset) {
+        for copy in replicas.values_mut().filter(|copy| copy.holds(group).is_some()) {
+            (copy.synced, copy.offset) = (false, 0);
+        }
+    }
 }
 
 fn may_hold_more(group: &Group, replica: &FrozenReplica, master: &FrozenReplica) -> bool {

@@ -6,7 +6,7 @@ use super::loss::OffsetHistory;
 use super::next_step::{MasterCopy, NextStep, Readings, Waited, next_step};
 use super::promotion::Successor;
 use super::refusal;
-use super::restarted_master::incomparable_copy;
+use super::restarted_master::{discount_stale_replicas, incomparable_copy};
 use super::successor::{self, Choice};
 use crate::base::model::incident::format_byte_count;
 use crate::base::model::{Address, Offset, RunId};
@@ -36,6 +36,9 @@ impl FailoverAttempt {
         deps: &mut Dependencies,
         failover: &Failover,
     ) {
+        if let Some(master) = self.stopped_master.as_ref().filter(|_| !self.has_pending_replica(view)) {
+            discount_stale_replicas(view, deps.offsets, master, &mut self.frozen);
+        }
         let coverage = self.coverage(view);
         let rule = &coverage.rule;
         if self.is_kept_by_injected_bug(view) {

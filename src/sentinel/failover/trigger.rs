@@ -15,10 +15,11 @@ use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::{Rule, refusal_summary};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::Role;
+use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::reboot_grace::in_reboot_grace;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::servers::coverage;
+use crate::sentinel::monitor::servers::coverage::{self, Copies};
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::rule::hold::STALL_GRACE;
 use crate::sentinel::rule::{GroupView, Output};
@@ -97,6 +98,10 @@ impl FailoverTrigger {
         if retry.would_fail_again(&inputs) && view.group.refused.is_some() {
             return;
         }
+        if cause != Cause::Restarted && preview.rule == Rule::Met && expects_master(view, &preview.candidates)
+        {
+            return;
+        }
         let feasible =
             preview.rule == Rule::Met || (!view.group.settings.safe() && !preview.reachable.is_empty());
         let feasible = feasible && preview.loss_refusal.is_none();
@@ -141,6 +146,21 @@ fn resumes_after_clean_restart(view: &GroupView, offsets: &OffsetHistory) -> boo
                 &preview_failover(group, view.registry, offsets, view.now).candidates,
             )
     })
+}
+
+/// After a planned restart of all servers, an asynchronous master may have acknowledged writes that its replicas lack.
+/// It gets down-after from their return to start, and then the time to load.
+fn expects_master(view: &GroupView, replicas: &Copies) -> bool {
+    let group = view.group;
+    let is_saved_member =
+        |copy: &FrozenReplica| copy.files.saved_by.as_ref().is_some_and(|id| group.counts_process(id));
+    let mut restarted =
+        replicas.iter().filter(|(_, copy)| is_saved_member(copy)).filter_map(|(at, _)| view.registry.get(at));
+    let is_loading = view.master().is_some_and(Instance::loads);
+    group.settings.safe()
+        && group.certain_durability().is_async()
+        && restarted
+            .any(|replica| is_loading || view.now.since(replica.link_since) < group.settings.down_after())
 }
 
 fn end_previous_failover(view: &GroupView, out: &mut Output) {

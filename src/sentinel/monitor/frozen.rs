@@ -1,7 +1,7 @@
 //! A server's replication state at one point in time, and how much of the group's data it holds.
 
 use super::durability::DurabilityLimit;
-use super::info::{InstanceInfo, LoadedFiles};
+use super::info::{BundledRole, InstanceInfo, LoadedFiles};
 use crate::base::model::{Offset, ReplId, RunId};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
@@ -39,6 +39,8 @@ pub struct FrozenReplica {
     /// It is empty because its files are damaged. What they hold is unknown.
     pub(crate) has_damaged_files: bool,
     pub(crate) files: LoadedFiles,
+    /// Its state file says that it was a replica before its restart.
+    pub(crate) was_replica: bool,
     /// Its replication ID continues data that it had before, so it did not come with a full sync.
     pub(crate) continues_own_data: bool,
     pub(crate) cluster_mode: bool,
@@ -70,6 +72,7 @@ impl FrozenReplica {
             began_empty: facts.began_empty.is_some(),
             forgets_history: facts.forgets_history,
             files: loaded_files(facts),
+            was_replica: was_replica(facts),
             continues_own_data: facts.continues_own_data,
             has_damaged_files: false,
             cluster_mode: facts.cluster().is_some(),
@@ -110,6 +113,7 @@ impl FrozenReplica {
             began_empty: facts.began_empty.is_some(),
             forgets_history: facts.forgets_history,
             files: loaded_files(facts),
+            was_replica: was_replica(facts),
             continues_own_data: facts.continues_own_data,
             has_damaged_files: facts.has_damaged_files(),
         })
@@ -158,6 +162,10 @@ impl FrozenReplica {
     pub fn recency(&self, group: &Group) -> Option<(Offset, Offset)> {
         Some((self.holds(group)?, self.beyond(group)))
     }
+}
+
+fn was_replica(facts: &InstanceInfo) -> bool {
+    facts.bundled.as_ref().is_some_and(|bundled| bundled.last_role == Some(BundledRole::Replica))
 }
 
 fn loaded_files(facts: &InstanceInfo) -> LoadedFiles {

@@ -17,7 +17,7 @@ use crate::sentinel::ledger::{Group, Rule};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use std::collections::BTreeMap;
-pub(crate) use unread::Unread;
+pub(crate) use unread::{Unread, has_loaded_stock_log};
 
 pub(crate) type Copies = BTreeMap<Address, FrozenReplica>;
 

@@ -20,7 +20,8 @@ pub(crate) struct Unread {
 impl Unread {
     pub(super) fn of(group: &Group, evidence: &Evidence) -> Self {
         let (master, replicas, best) = (evidence.master, evidence.replicas, evidence.best_offset(group));
-        let has_offsets = group.bundled || best > 0 || !has_loaded_stock_log(evidence);
+        let has_offsets =
+            group.bundled || best > 0 || !evidence.copies().any(|copy| has_loaded_stock_log(evidence, copy));
         let accepts_loss = !group.settings.safe() || !Safeguard::AwaitBetterCopy.is_enabled();
         let mut intact = replicas.clone();
         intact.retain(|_, copy| !copy.has_damaged_files);
@@ -85,10 +86,8 @@ fn has_loaded_data(copy: &FrozenReplica) -> bool {
 
 /// A stock server that loaded an append-only file has its data and no offset to compare. A previous replication ID
 /// shows that it loaded a snapshot instead, which may be old.
-fn has_loaded_stock_log(evidence: &Evidence) -> bool {
-    evidence.copies().any(|copy| {
-        let has_copied_empty_server =
-            evidence.copies().any(|other| other.began_empty && other.history == copy.history);
-        has_loaded_data(copy) && copy.forgets_history && copy.history2.is_none() && !has_copied_empty_server
-    })
+pub(crate) fn has_loaded_stock_log(evidence: &Evidence, copy: &FrozenReplica) -> bool {
+    let has_copied_empty_server =
+        evidence.copies().any(|other| other.began_empty && other.history == copy.history);
+    has_loaded_data(copy) && copy.forgets_history && copy.history2.is_none() && !has_copied_empty_server
 }
