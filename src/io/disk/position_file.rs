@@ -3,6 +3,7 @@
 
 use super::atomic_file;
 use crate::server::persistence::integrity::ShutdownPosition;
+use std::io;
 use std::path::{Path, PathBuf};
 
 const BYTES_MAX: u64 = 4096;
@@ -43,6 +44,18 @@ impl PositionFile {
             atomic_file::remove(path)
                 .map_err(|error| format!("{} cannot be removed: {error}", path.display()))
         })
+    }
+
+    /// Makes the next start in this directory like one after a crash.
+    pub(crate) fn remove_all(dir: &Path) -> io::Result<()> {
+        for entry in Path::new(".").join(dir).read_dir()? {
+            let path = entry?.path();
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            if name.starts_with("vedette") && name.ends_with(".position") {
+                PositionFile { path }.remove().map_err(io::Error::other)?;
+            }
+        }
+        Ok(())
     }
 
     fn proof_path(&self) -> PathBuf {

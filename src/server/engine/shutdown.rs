@@ -173,6 +173,7 @@ impl Server {
         if save && self.replication.is_loading() {
             return self.shutdown.wait_for_load(&mut self.cx, now);
         }
+        self.replication.fix_final_offset();
         // A partly loaded data set must not overwrite a complete snapshot.
         if !save || self.persistence.is_loading() || self.replication.has_damaged_files() {
             // Connections are still served briefly. New writes would be neither persisted nor acknowledged,
@@ -253,6 +254,25 @@ mod tests {
     use crate::server::Input;
     use std::net::{Ipv4Addr, SocketAddr};
     use std::sync::Arc;
+
+    #[test]
+    fn acknowledgement_requests_do_not_advance_the_final_offset() {
+        let now = Now::at_millis(1_000_000);
+        for save in [false, true] {
+            let mut server = Server::new(ServerConfig::default(), 1, now);
+            let position = crate::data::rdb::Position { replid: "a".repeat(40), offset: 100, stream_db: 0 };
+            server.take_up_role(now, Some(position));
+            let offset_after_request = |server: &mut Server| {
+                server.replication.want_acknowledgements();
+                server.replication.flush(now);
+                server.replication.stream().offset()
+            };
+            server.shut_down(now, save);
+            assert_eq!(offset_after_request(&mut server), 100);
+            server.abort_shutdown(now);
+            assert!(offset_after_request(&mut server) > 100);
+        }
+    }
 
     #[test]
     fn writes_block_once_exit_is_decided() {

@@ -87,7 +87,8 @@ impl Persistence {
         if applies && differs {
             replication.set_files_modified(true);
         }
-        self.loaded_files.shutdown = (applies && !differs && loaded.is_some()).then(|| recorded.clone());
+        let is_current = recorded.epoch == replication.supervision().epoch;
+        self.loaded_files.shutdown = (is_current && !differs && loaded.is_some()).then(|| recorded.clone());
         applies && differs && replication.supervision().told_before == Some(AssignedRole::Master)
     }
 
@@ -130,8 +131,10 @@ impl Persistence {
             (ReplId::parse(&saved.replid)?, saved.offset)
         };
         let stream = replication.stream();
+        // A replica may have been pointed at a new master during its final snapshot.
+        let is_continued = stream.replid2().is_some_and(|(id, up_to)| *id == replid && offset <= *up_to);
         let is_complete = stream.is_active()
-            && *stream.replid() == replid
+            && (*stream.replid() == replid || is_continued)
             && (stream.wrote()..=stream.offset()).contains(&offset)
             && !replication.is_loading();
         // A process that never replicated is in no sync set, so it passes on the proof of its predecessor.

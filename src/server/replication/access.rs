@@ -156,6 +156,12 @@ impl Replicator {
 
     pub(crate) fn set_stopping(&mut self, is_stopping: bool) {
         self.is_stopping = is_stopping;
+        self.state.is_offset_final &= is_stopping;
+    }
+
+    /// Lasts until the shutdown is cancelled.
+    pub(crate) fn fix_final_offset(&mut self) {
+        self.state.is_offset_final = true;
     }
 
     /// Lets a script that began on a master append its remaining writes after the demotion.

@@ -101,6 +101,8 @@ pub struct Replication {
     pub(super) pacer: Pacer,
     /// Send GETACK at the end of this batch, for example after WAIT.
     pub(super) getack_wanted: bool,
+    /// A shutdown has fixed the offset of the data files. A later GETACK would put the replicas ahead of them.
+    pub(super) is_offset_final: bool,
 }
 
 impl Replication {
@@ -132,6 +134,7 @@ impl Replication {
             next_check: Instant::ZERO,
             pacer: Pacer::default(),
             getack_wanted: false,
+            is_offset_final: false,
         }
     }
 
@@ -214,7 +217,7 @@ impl Replication {
     /// Appends GETACK and timestamps it, so that its acknowledgement proves the replica was following at
     /// `now`. Its argument, which Redis ignores, tells bundled replicas of a synchronous mode.
     pub(super) fn ask_for_acknowledgements(&mut self, now: Instant) {
-        if matches!(self.role, Role::Master) && self.stream.is_active() {
+        if matches!(self.role, Role::Master) && self.stream.is_active() && !self.is_offset_final {
             let mode = self.supervision.durability;
             let argument = if mode.is_async() { "*" } else { mode.name() };
             self.stream.control(&[b"REPLCONF", b"GETACK", argument.as_bytes()]);

@@ -222,6 +222,15 @@ fn a_group_waits_for_a_damaged_replica_whose_intact_part_has_more() {
 
 #[test]
 fn a_stale_replica_does_not_replace_a_damaged_member() {
+    recover_damaged_member(false);
+}
+
+#[test]
+fn a_stale_replica_does_not_replace_a_member_repaired_after_a_clean_shutdown() {
+    recover_damaged_member(true);
+}
+
+fn recover_damaged_member(is_repaired_first: bool) {
     let mut fleet = Fleet::builder().sentinels(1).append_only().start();
     let [master, member, _] = [0, 1, 2].map(|index| fleet.data[index].port);
     let confirm = |key: &str, replicas: &str| {
@@ -233,13 +242,21 @@ fn a_stale_replica_does_not_replace_a_damaged_member() {
     fleet.data[2].terminate();
     fleet.await_sync_set(&[member]);
     confirm("new", "1");
+    confirm("damaged", "1");
     let [lost, damaged] = [0, 1].map(|index| dir(&fleet, index).join("appendonlydir"));
-    fleet.sentinels.iter_mut().chain(&mut fleet.data[..2]).for_each(|process| process.kill());
+    fleet.sentinels.iter_mut().chain(&mut fleet.data[..1]).for_each(|process| process.kill());
+    fleet.data[1].terminate();
     fs::remove_dir_all(lost).unwrap();
-    edit(&entries(damaged.clone(), ".incr.")[0], |text| format!("{text}???"));
-    fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(|process| process.start());
-    eventually("a repair is suggested", || cli(&fleet, "status").1.contains("Stop the damaged servers"));
-    fleet.data[1].kill();
+    edit(&entries(damaged.clone(), ".incr.")[0], |text| text.replace("$7\r\ndamaged", "??\r\ndamaged"));
+    for index in [0, 2] {
+        fleet.data[index].start();
+    }
+    fleet.sentinels[0].start();
+    if !is_repaired_first {
+        fleet.data[1].start();
+        eventually("a repair is suggested", || cli(&fleet, "status").1.contains("Stop the damaged servers"));
+        fleet.data[1].kill();
+    }
     assert_outcome("check-aof --fix --yes", &damaged, 0, "is valid");
     fleet.data[1].start();
     eventually("every server has both keys", || {

@@ -5,6 +5,7 @@ use super::folder::{create, remove, sync_dir};
 use super::manifest::Manifest;
 use super::read::Cut;
 use super::writer_file::WriterFile;
+use crate::io::disk::position_file::PositionFile;
 use crate::io::disk::{atomic_file, damaged};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -20,6 +21,8 @@ pub(crate) fn repair(
     keep_in: &Path,
 ) -> io::Result<PathBuf> {
     WriterFile::of(folder).remove()?;
+    // What remains is an older copy of the same data, which must not count as an operator's edit.
+    PositionFile::remove_all(keep_in)?;
     let original = damaged::keep(keep_in, &folder.paths(manifest))?;
     let temporary = folder.new_increment_path();
     copy_prefix(path, &temporary, cut.intact_bytes).inspect_err(|_| drop(remove(&temporary)))?;

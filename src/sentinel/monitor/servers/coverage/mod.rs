@@ -143,14 +143,15 @@ fn has_log(group: &Group, copy: &FrozenReplica) -> bool {
     copy.durability_limit.is_none() && copy.holds(group).is_some()
 }
 
-/// Whether a `sync-disk` group still has the directory of its master, or of enough members. That is all that an older
-/// server reports. It ends no wait, but once every server was read it shows that nothing is lost.
+/// Whether a `sync-disk` group still has the directory of its master, or of enough members. That is all the evidence
+/// until fsyncs are recorded. It ends no wait, but once every server was read it shows that nothing is lost.
 fn has_enough_directories(group: &Group, evidence: &Evidence) -> bool {
     let has_directory = |address: &Address| {
         let node = identity::node_of(group, address);
         node.is_some() && evidence.copies().any(|copy| has_log(group, copy) && copy.node.as_deref() == node)
     };
     group.certain_durability() == Durability::SyncDisk
+        && !group.has_writes_on_disk()
         && (has_directory(&group.master)
             || group.count_members(|at, _| has_directory(at), |_| false) == Rule::Met)
 }

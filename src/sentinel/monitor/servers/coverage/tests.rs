@@ -36,6 +36,10 @@ fn group(durability: Durability) -> Group {
     let mut group = ledger.groups["m"].clone();
     (group.history, group.run_id, group.bundled) = (ReplId::parse("now"), committed_run(1), true);
     group.replicas = [2, 3].map(address).into();
+    for port in 1..=3 {
+        let record = group.servers.entry(address(port)).or_default();
+        (record.node, record.run_id) = (Some(format!("node-{port}")), committed_run(port));
+    }
     let set = &mut group.sets[0];
     set.members = [2, 3].map(|port| (address(port), committed_run(port).unwrap())).into();
     (set.durability, set.on_disk) = (durability, durability == Durability::SyncDisk);
@@ -44,6 +48,7 @@ fn group(durability: Durability) -> Group {
 
 fn copy(port: u16, server: Server) -> Option<FrozenReplica> {
     let mut copy = FrozenReplica::for_test(&format!("new-{port}"), "now", 10);
+    copy.node = Some(format!("node-{port}"));
     match server {
         Server::Away => return None,
         Server::Running => copy.run_id = committed_run(port)?,
@@ -95,6 +100,7 @@ fn only_servers_that_may_have_more_confirmed_writes_are_awaited() {
         (SyncDisk, [Fsynced, Fsynced, Away], &[], true),
         (SyncDisk, [Fsynced, Away, Away], &[2, 3], false),
         (SyncDisk, [Crashed, Fsynced, Away], &[3], false),
+        (SyncDisk, [Crashed, Crashed, Crashed], &[], false),
         (SyncDisk, [Away, Fsynced, Saved], &[], true),
         (SyncDisk, [Fsynced, Fsynced, Damaged(11)], &[], true),
         (Async, [Crashed, Crashed, Damaged(10)], &[], false),
