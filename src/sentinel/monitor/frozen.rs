@@ -39,8 +39,8 @@ pub struct FrozenReplica {
     /// It is empty because its files are damaged. What they hold is unknown.
     pub(crate) has_damaged_files: bool,
     pub(crate) files: LoadedFiles,
-    /// Its state file says that it was a replica before its restart.
-    pub(crate) was_replica: bool,
+    /// Its state file says that it was a master or a replica before its restart.
+    pub(crate) had_role: bool,
     /// Its replication ID continues data that it had before, so it did not come with a full sync.
     pub(crate) continues_own_data: bool,
     pub(crate) cluster_mode: bool,
@@ -72,7 +72,7 @@ impl FrozenReplica {
             began_empty: facts.began_empty.is_some(),
             forgets_history: facts.forgets_history,
             files: loaded_files(facts),
-            was_replica: was_replica(facts),
+            had_role: had_role(facts),
             continues_own_data: facts.continues_own_data,
             has_damaged_files: false,
             cluster_mode: facts.cluster().is_some(),
@@ -113,7 +113,7 @@ impl FrozenReplica {
             began_empty: facts.began_empty.is_some(),
             forgets_history: facts.forgets_history,
             files: loaded_files(facts),
-            was_replica: was_replica(facts),
+            had_role: had_role(facts),
             continues_own_data: facts.continues_own_data,
             has_damaged_files: facts.has_damaged_files(),
         })
@@ -164,8 +164,11 @@ impl FrozenReplica {
     }
 }
 
-fn was_replica(facts: &InstanceInfo) -> bool {
-    facts.bundled.as_ref().is_some_and(|bundled| bundled.last_role == Some(BundledRole::Replica))
+fn had_role(facts: &InstanceInfo) -> bool {
+    facts
+        .bundled
+        .as_ref()
+        .is_some_and(|bundled| matches!(bundled.last_role, Some(BundledRole::Master | BundledRole::Replica)))
 }
 
 fn loaded_files(facts: &InstanceInfo) -> LoadedFiles {

@@ -7,7 +7,7 @@ use vedette::server::persistence::integrity::ShutdownPosition;
 
 fn fleet_without_sentinel(durability: &str) -> Fleet {
     let mut fleet =
-        Fleet::builder().extra(&format!("    durability: {durability}\n")).sentinels(1).append_only().start();
+        Fleet::builder().extra(format!("    durability: {durability}\n")).sentinels(1).append_only().start();
     fleet.await_sync_set(&[fleet.data[1].port, fleet.data[2].port]);
     fleet.write(fleet.data[0].port, &["SET", "a", "1"]);
     fleet.sentinels[0].kill();
@@ -17,8 +17,9 @@ fn fleet_without_sentinel(durability: &str) -> Fleet {
 fn await_confirmed_write(fleet: &Fleet, servers: &[usize]) {
     fleet.wait("a master has the key and a replica", DEADLINE, || {
         servers.iter().any(|index| {
-            let mut client = Wire::connect(fleet.data[*index].port);
-            client.line("SET a 1 XX").is_ok() && client.line("WAIT 1 100").as_integer() >= Some(1)
+            let Some(mut client) = Wire::try_connect(fleet.data[*index].port) else { return false };
+            client.try_ask(&["SET", "a", "1", "XX"]).is_some_and(|reply| reply.is_ok())
+                && client.try_ask(&["WAIT", "1", "1000"]).and_then(|reply| reply.as_integer()) >= Some(1)
         })
     });
 }
@@ -35,7 +36,9 @@ fn any_two_of_three_servers_serve_after_a_clean_shutdown() {
         for index in returning {
             fleet.data[index].start();
             let port = fleet.data[index].port;
-            fleet.wait("it has loaded", DEADLINE, || Wire::connect(port).line("PING").error().is_none());
+            fleet.wait("it has loaded", DEADLINE, || {
+                Wire::once(port, &["PING"]).is_some_and(|reply| reply.error().is_none())
+            });
             fleet.data[index].terminate();
             fleet.data[index].start();
         }

@@ -179,7 +179,8 @@ impl Aof {
                 let (offset, checksum) = (stream.offset(), self.checksum.at(stream.offset()));
                 self.line(format_args!("#C:{checksum:x}\r\n#P:{offset}:{db}"));
                 self.offset = offset;
-                if replication.is_supervised() {
+                // A replica may hold the last copy of a write before the sentinels have found it.
+                if replication.is_supervised() || cx.config.require_supervision {
                     let bytes = self.pending.len();
                     self.prepend_line(format_args!("#B:{bytes}"));
                 }

@@ -128,6 +128,16 @@ impl Checker {
         self.groups[group].accepted_loss.is_some()
     }
 
+    /// A slot can leave a group before the old master has given up the writes whose loss was accepted.
+    pub fn accept_loss_of_moved_key(&mut self, key: Key, on_new_owner: &Values) {
+        let reason = self.groups[self.owners[key]].accepted_loss;
+        for (id, write) in &mut self.writes {
+            if write.key == key && !on_new_owner.contains(*id) {
+                write.exemption = write.exemption.or(reason);
+            }
+        }
+    }
+
     /// The group has one master again. What that master has stays protected.
     pub fn end_accepted_loss(&mut self, group: usize, on_master: &Values) {
         let reason = self.groups[group].accepted_loss.take();

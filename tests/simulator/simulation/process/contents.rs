@@ -69,6 +69,10 @@ impl Directory {
         self.loaded_writes.clone()
     }
 
+    pub fn delete_writer_file(&mut self) {
+        self.aof.writer = None;
+    }
+
     /// Drops what was not fsynced. A snapshot is fsynced before it replaces the previous one.
     pub fn drop_unsynced(&mut self, rng: &mut vedette::base::stdx::Rng) {
         self.aof.cut_power(rng);

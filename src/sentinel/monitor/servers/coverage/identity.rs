@@ -12,17 +12,16 @@ pub(super) fn master_moved(group: &Group, replicas: &Copies) -> bool {
 }
 
 /// If a replica has taken the master's address and the master was not read elsewhere, the address that the replica left.
-/// For a replica that the ledger does not know, only the master's own address can be named.
+/// For a server that the ledger does not know, only the master's own address can be named.
 pub(super) fn swapped_master<'a>(
     group: &'a Group,
     master: Option<&FrozenReplica>,
     replicas: &Copies,
 ) -> Option<&'a Address> {
     let node = master?.node.as_deref()?;
-    let is_unknown_replica =
-        master?.was_replica && node_of(group, &group.master).is_some_and(|own| own != node);
+    let is_other_server = master?.had_role && node_of(group, &group.master).is_some_and(|own| own != node);
     let left = group.replicas.iter().find(|address| node_of(group, address) == Some(node));
-    let left = left.or(is_unknown_replica.then_some(&group.master))?;
+    let left = left.or(is_other_server.then_some(&group.master))?;
     // If every address was read and one has no data, the master has returned there without its directory. Otherwise it
     // may be at an address that has left the group.
     let has_lost_directory = group.replicas.iter().all(|address| replicas.contains_key(address))

@@ -113,6 +113,8 @@ pub enum FeatureCount {
     RepeatedMoments,
     /// Moments before the end of the archive that it never restored.
     MomentsInGaps,
+    /// Moments that gained writes which reached the archive after their first restore.
+    MomentsCompletedLate,
     ArchivedBranches,
 }
 

@@ -118,6 +118,10 @@ impl World {
                 directory = self.combined_mut().backups.insert(node, directory).unwrap_or_default();
             }
         }
+        // No server can notice that its disk has lost synced writes, so the manual asks this of the operator.
+        if matches!(damage, Damage::FileCutShort | Damage::OldDirectory) {
+            directory.delete_writer_file();
+        }
         self.process_host(node).directory = directory;
     }
 

@@ -115,7 +115,14 @@ impl World {
         let cluster = self.cluster();
         // Reinstalled sentinels have no map until they have read it from the servers.
         if cluster.checker.map().is_some_and(|map| !map.shards.is_empty()) {
-            let owners = (0..cluster.plan.keys).map(|key| cluster.checker.owner(key)).collect();
+            let owners: Vec<usize> = (0..cluster.plan.keys).map(|key| cluster.checker.owner(key)).collect();
+            for (key, &owner) in owners.iter().enumerate() {
+                let former = self.checker().owners[key];
+                if former != owner && self.checker().accepts_loss(former) {
+                    let held = self.copies(owner).anywhere;
+                    self.checker().accept_loss_of_moved_key(key, &held);
+                }
+            }
             self.checker().owners = owners;
         }
     }

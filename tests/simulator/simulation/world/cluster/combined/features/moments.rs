@@ -56,6 +56,7 @@ struct Moment {
     /// By key, when its group last took a write. During an outage, the archive restores the state before it.
     served_us: Vec<u64>,
     first_answer: Option<Values>,
+    objects_at_first_answer: usize,
 }
 
 impl Moment {
@@ -118,12 +119,18 @@ impl Archive {
 
     pub(super) fn add_moment(&mut self, world: &World) {
         let combined = world.combined();
-        let served_us = |group| combined.last_acknowledged.get(group).map_or(0, |(_, sent_us)| *sent_us);
+        let served_us = |(key, group): (Key, &usize)| match combined.last_acknowledged.get(group) {
+            Some((node, sent_us)) if world.is_committed_master(*node) => *sent_us,
+            // A master that has died since the last moment may have ended before the archiver could connect.
+            _ => self.moments.last().map_or(0, |moment| moment.served_us[key]),
+        };
+        let served_us = combined.checker.owners.iter().enumerate().map(served_us).collect();
         self.moments.push(Moment {
             at_us: world.now_us,
             unix_ms: clock(world).wall.0,
-            served_us: combined.checker.owners.iter().map(served_us).collect(),
+            served_us,
             first_answer: None,
+            objects_at_first_answer: 0,
         });
     }
 
@@ -164,8 +171,12 @@ impl Archive {
                         "I63: {at:.3} restores key {key} as {writes:?}, which no master had then"
                     ));
                 }
-                moment.first_answer = Some(restored);
+                (moment.first_answer, moment.objects_at_first_answer) = (Some(restored), self.objects.len());
                 world.count_feature(FeatureCount::RestoredMoments, 1);
+            }
+            (Some(first), Ok(later)) if self.is_completed_late(world, moment, first, &later) => {
+                moment.first_answer = Some(later);
+                world.count_feature(FeatureCount::MomentsCompletedLate, 1);
             }
             (Some(first), Ok(later)) => {
                 if let Some(id) = first.without(&later).chain(later.without(first)).next() {
@@ -178,6 +189,21 @@ impl Archive {
             }
         }
         Ok(())
+    }
+
+    fn is_completed_late(&self, world: &World, moment: &Moment, first: &Values, later: &Values) -> bool {
+        let was_archived = |id: u64| {
+            let key = world.key_of_write(id) + "\r\n";
+            self.objects.iter().take(moment.objects_at_first_answer).any(|(_, object)| {
+                matches!(object, Object::Segment(it) if memchr::memmem::find(&it.stream, key.as_bytes()).is_some())
+            })
+        };
+        let branches = self.objects.iter().filter(|(_, object)| matches!(object, Object::Branch));
+        branches.count() > 1
+            && first.without(later).next().is_none()
+            && later.without(first).next().is_some()
+            && !later.without(first).any(was_archived)
+            && (0..world.cluster().plan.keys).all(|key| moment.was_on_master(world, key, later))
     }
 
     fn restore(&mut self, world: &World, timelines: &[Timeline], unix_ms: u64) -> Result<Values, String> {
