@@ -156,7 +156,7 @@ fn expects_master(view: &GroupView, replicas: &Copies) -> bool {
         |copy: &FrozenReplica| copy.files.saved_by.as_ref().is_some_and(|id| group.counts_process(id));
     let mut restarted =
         replicas.iter().filter(|(_, copy)| is_saved_member(copy)).filter_map(|(at, _)| view.registry.get(at));
-    let is_loading = view.master().is_some_and(Instance::loads);
+    let is_loading = view.master().is_some_and(|master: &Instance| master.up() && master.loads());
     group.settings.safe()
         && group.certain_durability().is_async()
         && restarted

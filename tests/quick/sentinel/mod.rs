@@ -3,6 +3,7 @@
 
 mod alerts;
 mod archives;
+mod clean_restart;
 mod commands_without_leader;
 mod durability_in_force;
 mod feature_level;

@@ -87,6 +87,8 @@ pub struct Node {
     /// The `DURABILITY` option of the last LEASE, if it had one.
     pub durability: Option<String>,
     pub is_log_repaired: bool,
+    /// The previous process saved all its data at a clean shutdown.
+    pub was_saved: bool,
     /// Enough members of a synchronous sync set were attached at the last LEASE.
     pub renewed_by_replicas: bool,
     pub command_stats: CommandStats,
@@ -143,6 +145,7 @@ impl Node {
             node_id: None,
             durability: None,
             is_log_repaired: false,
+            was_saved: false,
             renewed_by_replicas: false,
             command_stats: CommandStats::WithWait,
         }
@@ -489,6 +492,9 @@ impl Node {
                 if self.incarnation > 1 && !self.is_log_repaired {
                     let previous = (self.incarnation - 1) * 100_000 + u64::from(self.address.port);
                     info.field("vedette_log_written_by", format!("{previous:040x}"));
+                    if self.was_saved {
+                        info.field("vedette_saved_by", format!("{previous:040x}"));
+                    }
                 }
             }
             if let Some(id) = &self.node_id {
