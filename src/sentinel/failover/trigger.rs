@@ -10,7 +10,7 @@ use super::selection::master_may_stay;
 use super::successor;
 use crate::base::model::RunId;
 use crate::base::model::event::EventKind;
-use crate::base::stdx::time::Instant;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::{Rule, refusal_summary};
 use crate::sentinel::monitor::frozen::FrozenReplica;
@@ -102,6 +102,12 @@ impl FailoverTrigger {
         {
             return;
         }
+        if matches!(cause, Cause::Silent | Cause::Crashed)
+            && !preview.candidates.is_empty()
+            && expects_lone_master(view, stalled_for)
+        {
+            return;
+        }
         let feasible =
             preview.rule == Rule::Met || (!view.group.settings.safe() && !preview.reachable.is_empty());
         let feasible = feasible && preview.loss_refusal.is_none();
@@ -161,6 +167,14 @@ fn expects_master(view: &GroupView, replicas: &Copies) -> bool {
         && group.certain_durability().is_async()
         && restarted
             .any(|replica| is_loading || view.now.since(replica.link_since) < group.settings.down_after())
+}
+
+/// The former sync sets count once ODOWN is committed. An asynchronous master has acknowledged writes without their
+/// members, so it gets all of down-after to restart.
+fn expects_lone_master(view: &GroupView, silence: Duration) -> bool {
+    let group = view.group;
+    group.depends_on_former_sets()
+        && (!group.odown || (group.certain_durability().is_async() && silence < group.settings.down_after()))
 }
 
 fn end_previous_failover(view: &GroupView, out: &mut Output) {

@@ -95,7 +95,10 @@ impl Group {
                 set.insert(to.clone());
             }
         }
-        self.sets.iter_mut().for_each(|set| rename_key(&mut set.members, from, to));
+        self.sets
+            .iter_mut()
+            .chain(&mut self.former_sets)
+            .for_each(|set| rename_key(&mut set.members, from, to));
         rename_key(&mut self.servers, from, to);
         rename_key(&mut self.managed, from, to);
         rename_key(&mut self.policy.instances, from, to);

@@ -56,6 +56,10 @@ impl Group {
         self.forget_difference(replica, writer);
         self.set_record(replica, ServerRecord::default(), writer);
         self.replicas.remove(replica);
+        // A shard without replicas can import slots.
+        if self.replicas.is_empty() {
+            self.former_sets.clear();
+        }
         self.down.remove(replica);
         self.gone_since.remove(replica);
         self.odd_roles.remove(replica);

@@ -48,3 +48,11 @@ fn ignored_replicas_and_unused_wait_keep_their_bytes_and_their_effect() {
     let (host, address) = (r#"["10.0.0.9"]"#, r#"["10.0.0.2:6379"]"#);
     assert_eq!(stored_values(entries, "ignore_replicas"), ["", host, host, host, host, address, ""]);
 }
+
+#[test]
+fn former_sync_sets_are_stored_only_from_feature_level_9() {
+    let entries = include_str!("../../released/level-9/former-sets.bin");
+    assert_eq!(stored_values(entries, "former_sets"), ["", "", "", "", r#"[{"version":2"#, ""]);
+    let earlier = entries.replace(r#""level":9"#, r#""level":8"#);
+    assert_eq!(stored_values(&earlier, "former_sets"), [""; 6]);
+}

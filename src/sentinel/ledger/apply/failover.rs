@@ -145,8 +145,17 @@ impl Group {
         self.advance_master_epoch(epoch);
         self.run_id = Some(run_id.clone());
         self.master_modified = false;
+        let durability = self.required_durability();
+        let former_sets = match self.depends_on_former_sets() && durability == self.sync_set().durability {
+            true => self.former_sets.clone(),
+            false => self.sets_to_remember(durability, writer.level),
+        };
         // Replicas may have restarted too: each is admitted again once it caught up.
         self.restart_sets(BTreeMap::new(), writer.level);
+        // After a loss, their data may have diverged from the master's.
+        if risk.is_none() {
+            self.former_sets = former_sets;
+        }
         let event = writer.master(EventKind::Reconfirmed, self, &self.master, "");
         detail(event, "reason", reason);
         if let Some(lost) = lost {

@@ -28,6 +28,10 @@ impl Ledger {
             self.apply_decision(index, decision, &mut writer);
             self.update_shared_scopes(decision, &mut writer);
             if matches!(decision, Decision::Restore { .. } | Decision::Shard(_) | Decision::Remove { .. }) {
+                // A restore does not wait for former members of the sync set.
+                for group in self.groups.values_mut().filter(|group| group.is_restoring()) {
+                    group.former_sets.clear();
+                }
                 self.finish_restores(&mut writer);
             }
             if let Some(group) = decision.group() {

@@ -74,6 +74,23 @@ impl Coverage {
 }
 
 pub(crate) fn assess(group: &Group, evidence: &Evidence) -> Coverage {
+    assess_former_sets(group, evidence).unwrap_or_else(|| assess_open_sets(group, evidence))
+}
+
+/// The proof for a master that was lost while its sync set was empty. A master that answers is read instead, because it
+/// may have many unconfirmed writes.
+fn assess_former_sets(group: &Group, evidence: &Evidence) -> Option<Coverage> {
+    if !group.depends_on_former_sets() || !group.odown || evidence.master.is_some() {
+        return None;
+    }
+    let former = Group { sets: group.former_sets.clone(), ..group.clone() };
+    // A stock master has counted every replica since then.
+    let has_later_writes = acknowledgers::cover_non_members(group, evidence, |_| true) == Rule::Met;
+    Some(assess_open_sets(&former, evidence))
+        .filter(|coverage| coverage.rule == Rule::Met && has_later_writes)
+}
+
+fn assess_open_sets(group: &Group, evidence: &Evidence) -> Coverage {
     let unread = Unread::of(group, evidence);
     let was_read = |run_id: &RunId| {
         evidence.replicas.values().any(|copy| {

@@ -120,3 +120,16 @@ fn available_mode_awaits_a_replica_only_until_it_is_down() {
     group.down.insert(address(3));
     assert!(outcome(&group, servers).0.is_empty());
 }
+
+#[test]
+fn the_members_before_an_empty_sync_set_replace_a_lost_master() {
+    use Server::*;
+    let mut group = group(Durability::Async);
+    group.former_sets = group.sets.clone();
+    group.sets[0].members.clear();
+    assert_eq!(outcome(&group, [Away, Running, Running]).0, [1], "the master is not down yet");
+    group.odown = true;
+    assert_eq!(outcome(&group, [Away, Running, Saved]), (vec![], false));
+    assert_eq!(outcome(&group, [Away, Running, Crashed]).0, [1]);
+    assert_eq!(outcome(&group, [Away, Running, Away]).0, [1, 3]);
+}

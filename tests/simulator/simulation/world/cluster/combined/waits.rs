@@ -31,6 +31,8 @@ struct AdoptedSet {
     members: Vec<Endpoint>,
     healthy_since_us: Option<u64>,
     is_on_disk: bool,
+    /// Its members still count when an empty set follows.
+    outlasts_empty_set: bool,
 }
 
 /// The hosts that can take part in a failover.
@@ -70,9 +72,15 @@ impl Waits {
 }
 
 impl AdoptedSet {
-    /// Whether no server can have been given another set, or the master's role.
+    /// Whether no write can have been confirmed under another set, or by another master.
     fn is_current(&self, group: &Group) -> bool {
-        group.sync_set().version == self.version
+        let set = group.sync_set();
+        let confirms_nothing = self.outlasts_empty_set
+            && set.version == self.version + 1
+            && set.members.is_empty()
+            && set.durability.is_async()
+            && group.restore.is_none();
+        (set.version == self.version || confirms_nothing)
             && group.run_id == self.master_run_id
             && !has_successor(group)
     }
@@ -222,6 +230,9 @@ impl World {
             members: set.members.values().map(member).collect::<Option<_>>()?,
             healthy_since_us: None,
             is_on_disk: false,
+            outlasts_empty_set: self.plan.bundled
+                && set.durability.is_async()
+                && !self.combined().plan.is_level_held,
         })
     }
 
