@@ -48,7 +48,7 @@ pub(crate) fn preview_failover(
             candidates.insert(address.clone(), frozen);
         }
     }
-    let rule = preview_coverage(group, registry, None, &candidates).rule;
+    let Coverage { rule, is_lossless, .. } = preview_coverage(group, registry, None, &candidates);
     let choice = match successor::choose(group, &candidates, None, !group.settings.safe()) {
         // The failover would first copy the writes that only an ineligible replica holds.
         Choice::Nobody(reason) => successor::tail_transfer(group, &candidates, None)
@@ -63,7 +63,8 @@ pub(crate) fn preview_failover(
         Choice::Promote(address, offset) => {
             let asked_at = registry.get(address).and_then(|i| i.current()).map_or(now, |info| info.asked_at);
             let loss = offsets.loss(group, *offset, asked_at);
-            (loss, loss::exceeded_limit(group, loss))
+            let is_best = candidates.values().all(|copy| copy.holds(group) <= Some(*offset));
+            (loss, loss::exceeded_limit(group, loss).filter(|_| !(is_lossless && is_best)))
         }
         Choice::Nobody(_) => (None, None),
     };

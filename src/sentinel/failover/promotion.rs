@@ -52,6 +52,7 @@ impl FailoverAttempt {
         };
         let loss = deps.offsets.loss(view.group, offset, view.now);
         if failover.cause != Cause::Forced
+            && (!has_every_write || risk.is_some())
             && let Some(reason) = loss::exceeded_limit(view.group, loss)
         {
             return self.abort(view, out, failover, AbortKind::NoGoodReplica, format!("{address}: {reason}"));
@@ -120,6 +121,7 @@ impl FailoverAttempt {
         let restarted = fenced.clone().map(|f| f.at).min().filter(|_| !view.group.settings.safe());
         let counts_by_disk = |f: &FrozenReplica| {
             view.group.has_writes_on_disk()
+                || view.group.former_sets.is_some()
                 || f.files.saved_by.as_ref().is_some_and(|run_id| view.group.counts_process(run_id))
         };
         let by_disk = fenced.filter(|f| counts_by_disk(f) && f.heard_at.is_none()).map(|f| f.at).max();

@@ -56,10 +56,15 @@ pub(super) fn incomparable_copy(
     let group = view.group;
     let known = master.into_iter().chain(replicas.values()).filter(|copy| copy.holds(group).is_some());
     let best = known.max_by_key(|copy| copy.offset).filter(|_| !group.bundled && group.settings.safe())?;
-    let (address, _) = replicas.iter().find(|(address, copy)| {
-        let is_unknown = copy.history.as_ref().is_some_and(|history| !group.has_had(history))
-            && master.is_none_or(|master| master.history != copy.history);
-        is_unknown && copy.offset > best.offset && copy.keys > best.keys && !is_foreign_replica(view, address)
+    let others = replicas.iter().filter(|(address, copy)| {
+        master.is_none_or(|master| master.history != copy.history) && !is_foreign_replica(view, address)
+    });
+    // The master may have loaded a snapshot that such a process saved.
+    let loaded =
+        master.filter(|copy| copy.history2.is_some() && !copy.began_empty && copy.holds(group).is_none());
+    let (address, _) = others.chain(loaded.map(|copy| (&group.master, copy))).find(|(_, copy)| {
+        let is_unknown = copy.history.as_ref().is_some_and(|history| !group.has_had(history));
+        is_unknown && copy.offset > best.offset && copy.keys > best.keys
     })?;
     let evidence = format!("{address} has the most data, under a replication ID that no sentinel has seen");
     let force = Step::force("Save its data, then take the loss with", &group.name, None);

@@ -98,13 +98,9 @@ impl FailoverTrigger {
         if retry.would_fail_again(&inputs) && view.group.refused.is_some() {
             return;
         }
-        if cause != Cause::Restarted && preview.rule == Rule::Met && expects_master(view, &preview.candidates)
-        {
-            return;
-        }
-        if matches!(cause, Cause::Silent | Cause::Crashed)
-            && !preview.candidates.is_empty()
-            && expects_lone_master(view, stalled_for)
+        if cause != Cause::Restarted
+            && preview.rule == Rule::Met
+            && expects_master(view, &preview.candidates, stalled_for)
         {
             return;
         }
@@ -154,27 +150,21 @@ fn resumes_after_clean_restart(view: &GroupView, offsets: &OffsetHistory) -> boo
     })
 }
 
-/// After a planned restart of all servers, an asynchronous master may have acknowledged writes that its replicas lack.
-/// It gets down-after from their return to start, and then the time to load.
-fn expects_master(view: &GroupView, replicas: &Copies) -> bool {
-    let group = view.group;
+/// An asynchronous master may have acknowledged writes that its replicas lack, if it has served alone or they have been
+/// shut down. It gets down-after to start, counted from their return if they have restarted, and then the time to load.
+fn expects_master(view: &GroupView, replicas: &Copies, silence: Duration) -> bool {
+    let (group, down_after) = (view.group, view.group.settings.down_after());
     let is_saved_member =
         |copy: &FrozenReplica| copy.files.saved_by.as_ref().is_some_and(|id| group.counts_process(id));
-    let mut restarted =
+    let restarted =
         replicas.iter().filter(|(_, copy)| is_saved_member(copy)).filter_map(|(at, _)| view.registry.get(at));
+    let mut waits = restarted
+        .map(|replica| view.now.since(replica.link_since))
+        .chain(group.needed_former_sets().map(|_| silence));
     let is_loading = view.master().is_some_and(|master: &Instance| master.up() && master.loads());
     group.settings.safe()
         && group.certain_durability().is_async()
-        && restarted
-            .any(|replica| is_loading || view.now.since(replica.link_since) < group.settings.down_after())
-}
-
-/// The former sync sets count once ODOWN is committed. An asynchronous master has acknowledged writes without their
-/// members, so it gets all of down-after to restart.
-fn expects_lone_master(view: &GroupView, silence: Duration) -> bool {
-    let group = view.group;
-    group.depends_on_former_sets()
-        && (!group.odown || (group.certain_durability().is_async() && silence < group.settings.down_after()))
+        && waits.any(|wait| is_loading || wait < down_after)
 }
 
 fn end_previous_failover(view: &GroupView, out: &mut Output) {

@@ -97,7 +97,7 @@ impl Group {
         }
         self.sets
             .iter_mut()
-            .chain(&mut self.former_sets)
+            .chain(self.former_sets.iter_mut().flat_map(|former| &mut former.sets))
             .for_each(|set| rename_key(&mut set.members, from, to));
         rename_key(&mut self.servers, from, to);
         rename_key(&mut self.managed, from, to);

@@ -58,7 +58,7 @@ impl Group {
         self.replicas.remove(replica);
         // A shard without replicas can import slots.
         if self.replicas.is_empty() {
-            self.former_sets.clear();
+            self.former_sets = None;
         }
         self.down.remove(replica);
         self.gone_since.remove(replica);

@@ -41,9 +41,8 @@ pub struct Group {
     pub replicas: BTreeSet<Address>,
     /// Never empty; the last is current. Older ones count for promotions until settled.
     pub sets: Vec<SyncSet>,
-    /// While the current sync set is empty: the sets whose members still hold every confirmed write, if any.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub former_sets: Vec<SyncSet>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_sets: Option<super::FormerSets>,
     pub failover: Option<Failover>,
     /// Set from the abort of a forced failover until the next attempt begins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -390,7 +389,7 @@ impl Group {
             confirm: false,
             replicas: BTreeSet::new(),
             sets: vec![SyncSet { version: 1, quorum: 1, ..SyncSet::default() }],
-            former_sets: Vec::new(),
+            former_sets: None,
             failover: None,
             forced_retry: None,
             down: BTreeSet::new(),
@@ -456,22 +455,7 @@ impl Group {
         let quorum = if level >= IDENTITY_LEVEL { self.sync_set().quorum } else { self.wanted_quorum() };
         let durability = self.required_durability();
         self.sets = vec![SyncSet { version, quorum, members, durability, ..SyncSet::default() }];
-        self.former_sets.clear();
-    }
-
-    /// The value of `former_sets` once an empty set with this durability follows. No member confirms a write under it.
-    pub(super) fn sets_to_remember(&self, durability: Durability, level: u16) -> Vec<SyncSet> {
-        let is_valid = level >= super::LARGE_STATE_LEVEL
-            && self.settings.safe()
-            && durability == self.sync_set().durability
-            && !self.has_recovered_sync_set()
-            && !self.master_may_hold_only_copy();
-        if is_valid { self.sets.clone() } else { Vec::new() }
-    }
-
-    /// Whether only the former sync sets can show that the replicas hold every confirmed write.
-    pub(crate) fn depends_on_former_sets(&self) -> bool {
-        !self.former_sets.is_empty() && self.settings.safe() && self.master_may_hold_only_copy()
+        self.former_sets = None;
     }
 
     /// Whether the address is a member of a sync set that still counts for promotions.
@@ -481,7 +465,8 @@ impl Group {
 
     /// Whether the process is a member of a sync set that still counts for promotions, under any address.
     pub(crate) fn counts_process(&self, run_id: &RunId) -> bool {
-        self.sets.iter().any(|set| set.members.values().any(|member| member == run_id))
+        let former = self.former_sets.iter().flat_map(|former| &former.sets);
+        self.sets.iter().chain(former).any(|set| set.members.values().any(|member| member == run_id))
     }
 
     pub fn knows(&self, instance: &Address) -> bool {

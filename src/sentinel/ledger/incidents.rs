@@ -19,6 +19,8 @@ const PER_GROUP_MAX: usize = 24;
 /// A failover with the maximum number of replicas produces more steps than a record needs.
 const STEPS_MAX: usize = 64;
 const COPIES_MAX: usize = 24;
+/// For an asynchronous master that had served alone, if this leader never saw its offset.
+const LONE_MASTER_VERDICT: &str = "any writes since the sync set became empty; every WAIT kept";
 const TEXT_BYTES_MAX: usize = 160;
 /// Abort reasons are longer because they include servers and a remedy.
 const REASON_BYTES_MAX: usize = 480;
@@ -372,6 +374,10 @@ impl Incident {
         self.receipt.risk = risk.as_deref().map(truncate_text);
         self.add_step(entry, StepKind::Chosen, entry.at_ms, event.instance.as_ref(), &why);
         self.receipt.settle();
+        if event.detail("alone_since_ms").is_some() && risk.is_none() && self.receipt.bytes_at_least.is_none()
+        {
+            self.receipt.verdict = LONE_MASTER_VERDICT.to_owned();
+        }
     }
 
     fn record_evidence(&mut self, entry: &Entry, evidence: &Evidence) {
@@ -422,7 +428,9 @@ impl Incident {
         self.copies = replicas.iter().take(COPIES_MAX).cloned().collect();
         let verdict = std::mem::take(&mut self.receipt.verdict);
         self.receipt.settle();
-        if self.outcome == Outcome::Kept {
+        if self.outcome == Outcome::Kept
+            || (verdict == LONE_MASTER_VERDICT && self.receipt.bytes_at_least.is_none())
+        {
             self.receipt.verdict = verdict;
         }
     }

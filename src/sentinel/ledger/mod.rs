@@ -16,6 +16,7 @@ mod events;
 mod expiry;
 mod features;
 mod forced_retry;
+mod former_sets;
 mod group;
 mod hook_progress;
 mod incidents;
@@ -56,6 +57,7 @@ pub use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills, Plan};
 pub use features::{BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL};
 pub(crate) use features::{IGNORED_REPLICAS_LEVEL, LARGE_STATE_LEVEL, LAST_COPY_LEVEL};
 pub use forced_retry::ForcedRetry;
+pub use former_sets::FormerSets;
 pub(crate) use group::quorum_for;
 pub use group::{
     Ancestor, Failover, Group, Managed, Phase, Rule, Scheduled, StandBy, SyncSet, refusal_summary,

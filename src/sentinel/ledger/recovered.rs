@@ -179,7 +179,7 @@ impl Group {
         self.refused = None;
         // The lost majority may have finished that failover.
         self.forced_retry = None;
-        self.former_sets.clear();
+        self.former_sets = None;
         // A bundled master ignores a sync set that is older than the one it has.
         for set in &mut self.sets {
             set.version = set.version.saturating_add(JUMP);

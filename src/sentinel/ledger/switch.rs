@@ -23,8 +23,13 @@ impl Group {
         let (up_to, detached) = (failover.offset, failover.apart);
         let mut equals = std::mem::take(&mut failover.equals);
         let cause = failover.cause;
+        equals.remove(&successor);
         let is_named =
             matches!(cause, Cause::Manual | Cause::Forced) && failover.target.as_ref() == Some(&successor);
+        // After a forced failover, the operator has chosen the successor's data.
+        let former_sets = self
+            .master_as_former_set(writer)
+            .filter(|_| equals.is_empty() && cause != Cause::Forced && !detached);
         self.verification.chosen_in = (is_named && self.differs(&successor)).then_some(epoch);
         writer.replica(EventKind::PromotedReplica, self, &successor, "");
         writer.master(EventKind::ReconfReplicas, self, &old, "");
@@ -68,8 +73,8 @@ impl Group {
         self.last_switch_ms = Some(writer.at_ms);
         // Every write acknowledged by WAIT is on the new master and on replicas with an equal offset. Other
         // replicas count once they have caught up.
-        equals.remove(&successor);
         self.restart_sets(equals, writer.level);
+        self.former_sets = former_sets;
         self.note_members_present();
         self.emit_switch_master(&old, cause, Some(up_to), writer);
         // The earlier `+sdown` described it as a master. Clients that track replicas for reads need it again

@@ -203,7 +203,7 @@ impl Situation {
             Situation::Ok => Finding::new("The master is up and its replicas are in sync"),
             Situation::NoReplicas => Finding::new("The master is up, but it has no replica to fail over to"),
             Situation::NoneInSync => {
-                Finding::new("The master is up, but no replica is in sync: a failover would be refused")
+                Finding::new("The master is up, but no replica is in sync: a failover would be refused or lose writes")
             }
             Situation::SyncQuorumShort { wanted, in_sync } => Finding::new(format!(
                 "The master is up, but sync-quorum is {wanted} and the number of replicas in sync is {in_sync}: WAIT \

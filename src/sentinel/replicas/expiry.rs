@@ -80,8 +80,9 @@ fn obsolete_reason(view: &GroupView, configured: &[Address], replica: &Address) 
     if view.group.in_open_set(replica) || is_kept_permanently(configured, replica) {
         return None;
     }
-    // It would announce itself again, and the verdict would be lost.
-    if instance.ownership.is_duplicate() && instance.up() {
+    // It would be discovered again, and the verdict would be lost.
+    let is_listed = || view.group.instances().filter_map(|at| view.info(at)).any(|info| info.lists(replica));
+    if instance.ownership.is_duplicate() && (instance.up() || is_listed()) {
         return None;
     }
     if instance.ownership.is_alias() {

@@ -24,8 +24,6 @@ use std::collections::BTreeMap;
 
 /// Number of sync set versions in force at which no new one is proposed, unless `is_stuck` is true.
 const OPEN_MAX: usize = 4;
-/// In multiples of down-after. Redis Sentinel promotes no replica that was disconnected for longer either.
-const FORMER_SETS_VALIDITY_FACTOR: u32 = 10;
 /// After a member refuses a connection, the master's `INFO` is polled every `CONFIRM_PACE` for `CONFIRM_FOR`,
 /// to confirm that the member has also disconnected from the master.
 const CONFIRM_PACE: Duration = Duration::from_millis(50);
@@ -92,7 +90,7 @@ impl SyncSetTracker {
             self.durability.tick(view, out, SetSize { members: members.len(), healthy, quorum });
         if members != set.members
             || (quorum, durability, degraded) != (set.quorum, set.durability, set.degraded)
-            || self.have_former_sets_expired(view, out)
+            || have_former_sets_expired(view, out)
         {
             // Until the master adopts the new version, it confirms nothing under the empty one.
             let is_settled =
@@ -114,17 +112,6 @@ impl SyncSetTracker {
                 });
             }
         }
-    }
-
-    /// Whether an asynchronous master has served alone for too long to be replaced by a former member. The next
-    /// version of the set discards those.
-    fn have_former_sets_expired(&self, view: &GroupView, out: &mut Output) -> bool {
-        let can_expire = !view.group.former_sets.is_empty() && view.group.certain_durability().is_async();
-        let Some(since) = self.settling.since.filter(|_| can_expire) else { return false };
-        let down_after = view.group.settings.down_after();
-        let until = since + down_after * FORMER_SETS_VALIDITY_FACTOR;
-        out.check_again_at(until.max(view.now + down_after));
-        view.master_info().is_some_and(|info| info.asked_at >= until)
     }
 
     fn poll_awaited_servers(&self, view: &GroupView, out: &mut Output) {
@@ -296,6 +283,14 @@ impl SyncSetTracker {
             out.propose(Decision::SyncSetOnDisk { group: view.group.name.clone(), version: set.version });
         }
     }
+}
+
+/// Whether the master has answered after their expiry. The time for which it is down adds no unconfirmed writes.
+fn have_former_sets_expired(view: &GroupView, out: &mut Output) -> bool {
+    let Some(expiry_ms) = view.group.former_sets_expiry_ms() else { return false };
+    out.check_again_at(view.now + view.group.settings.down_after());
+    let overdue = view.wall_ms.checked_sub(expiry_ms).map(Duration::from_millis);
+    view.master_info().zip(overdue).is_some_and(|(info, overdue)| view.now.since(info.asked_at) <= overdue)
 }
 
 fn awaits_fsync(view: &GroupView) -> bool {

@@ -259,7 +259,10 @@ impl GroupState {
 
     /// Whether ACL changes go through the leader.
     pub(crate) fn shares_users(&self, cx: &Context, peers: Peers<'_>) -> bool {
-        if cx.config.stock.share_users == ShareUsers::No || !peers.replication.is_supervised() {
+        // A new server can get the group's users before it has stored its first order.
+        let is_joining = self.state.revision > 0 && peers.supervisor.fleet_sessions().next().is_some();
+        if cx.config.stock.share_users == ShareUsers::No || !(peers.replication.is_supervised() || is_joining)
+        {
             return false;
         }
         // Sentinels of earlier releases name no fleet, and would never answer a request.

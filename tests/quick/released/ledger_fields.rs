@@ -52,7 +52,7 @@ fn ignored_replicas_and_unused_wait_keep_their_bytes_and_their_effect() {
 #[test]
 fn former_sync_sets_are_stored_only_from_feature_level_9() {
     let entries = include_str!("../../released/level-9/former-sets.bin");
-    assert_eq!(stored_values(entries, "former_sets"), ["", "", "", "", r#"[{"version":2"#, ""]);
+    assert_eq!(stored_values(entries, "former_sets"), ["", "", "", "", r#"{"since_ms":1800000004000"#, ""]);
     let earlier = entries.replace(r#""level":9"#, r#""level":8"#);
     assert_eq!(stored_values(&earlier, "former_sets"), [""; 6]);
 }

@@ -87,6 +87,9 @@ impl Group {
         let offsets: Vec<String> = offsets.iter().map(|(a, o)| format!("{a}={o}")).collect();
         let event = writer.replica(EventKind::SelectedReplica, self, successor, "");
         detail(event, "offsets", offsets.join(","));
+        if let Some(former) = self.needed_former_sets().filter(|_| self.certain_durability().is_async()) {
+            detail(event, "alone_since_ms", former.since_ms);
+        }
         if let Some(risk) = risk {
             let event = writer.master(EventKind::DataLossRisk, self, &self.master, "");
             detail(event, "data_loss_risk", "true");
@@ -145,17 +148,11 @@ impl Group {
         self.advance_master_epoch(epoch);
         self.run_id = Some(run_id.clone());
         self.master_modified = false;
-        let durability = self.required_durability();
-        let former_sets = match self.depends_on_former_sets() && durability == self.sync_set().durability {
-            true => self.former_sets.clone(),
-            false => self.sets_to_remember(durability, writer.level),
-        };
+        let former_sets = self.next_former_sets(self.required_durability(), writer);
         // Replicas may have restarted too: each is admitted again once it caught up.
         self.restart_sets(BTreeMap::new(), writer.level);
         // After a loss, their data may have diverged from the master's.
-        if risk.is_none() {
-            self.former_sets = former_sets;
-        }
+        self.former_sets = former_sets.filter(|_| risk.is_none());
         let event = writer.master(EventKind::Reconfirmed, self, &self.master, "");
         detail(event, "reason", reason);
         if let Some(lost) = lost {

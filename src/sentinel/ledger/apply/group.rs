@@ -198,10 +198,8 @@ impl Group {
             };
             let names: Vec<String> = set.members.keys().map(Address::to_string).collect();
             let quorum_before = self.sync_set().quorum;
-            self.former_sets = match members.is_empty() && !degraded {
-                true => self.sets_to_remember(*durability, writer.level),
-                false => Vec::new(),
-            };
+            self.former_sets =
+                self.next_former_sets(*durability, writer).filter(|_| members.is_empty() && !degraded);
             self.sets.push(set);
             let extra = format!("#version {next} members {} quorum {quorum}", names.len());
             let event = writer.master(EventKind::SyncSet, self, &self.master, &extra);

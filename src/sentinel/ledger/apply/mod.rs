@@ -30,7 +30,7 @@ impl Ledger {
             if matches!(decision, Decision::Restore { .. } | Decision::Shard(_) | Decision::Remove { .. }) {
                 // A restore does not wait for former members of the sync set.
                 for group in self.groups.values_mut().filter(|group| group.is_restoring()) {
-                    group.former_sets.clear();
+                    group.former_sets = None;
                 }
                 self.finish_restores(&mut writer);
             }

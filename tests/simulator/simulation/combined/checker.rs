@@ -83,6 +83,10 @@ impl Checker {
         self.write(id).is_confirmed = true;
     }
 
+    pub fn is_confirmed(&self, id: u64) -> bool {
+        self.writes.get(&id).is_some_and(|write| write.is_confirmed)
+    }
+
     pub fn record_write_during_move(&mut self, id: u64) {
         self.write(id).is_during_move = true;
     }

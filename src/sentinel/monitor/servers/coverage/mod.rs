@@ -25,6 +25,8 @@ pub(crate) type Copies = BTreeMap<Address, FrozenReplica>;
 pub(crate) struct Evidence<'a> {
     /// The server at the master's address, if it has stopped taking writes.
     pub master: Option<&'a FrozenReplica>,
+    /// A new process of this group answers at the master's address, even if it cannot be read yet.
+    pub has_master_returned: bool,
     pub replicas: &'a Copies,
     /// Addresses that answer, but at which no replica of this group can acknowledge a write.
     pub inactive: Vec<&'a Address>,
@@ -43,7 +45,11 @@ impl<'a> Evidence<'a> {
             server.loads() || server.ownership.is_alias() || server.ownership.foreign().is_some()
         };
         let inactive = group.replicas.iter().filter(|at| registry.get(at).is_some_and(is_inactive)).collect();
-        Evidence { master, replicas, inactive, is_preview: false }
+        let has_master_returned =
+            registry.get(&group.master).filter(|server| server.up()).is_some_and(|server| {
+                server.loads() || server.current().is_some_and(|info| info.run_id != group.run_id)
+            });
+        Evidence { master, has_master_returned, replicas, inactive, is_preview: false }
     }
 
     fn copies(&self) -> impl Iterator<Item = &FrozenReplica> {
@@ -77,13 +83,12 @@ pub(crate) fn assess(group: &Group, evidence: &Evidence) -> Coverage {
     assess_former_sets(group, evidence).unwrap_or_else(|| assess_open_sets(group, evidence))
 }
 
-/// The proof for a master that was lost while its sync set was empty. A master that answers is read instead, because it
+/// The proof for a master that is lost while its sync set is empty. One that has restarted is read instead, because it
 /// may have many unconfirmed writes.
 fn assess_former_sets(group: &Group, evidence: &Evidence) -> Option<Coverage> {
-    if !group.depends_on_former_sets() || !group.odown || evidence.master.is_some() {
-        return None;
-    }
-    let former = Group { sets: group.former_sets.clone(), ..group.clone() };
+    let former =
+        group.needed_former_sets().filter(|_| evidence.master.is_none() && !evidence.has_master_returned)?;
+    let former = Group { sets: former.sets.clone(), ..group.clone() };
     // A stock master has counted every replica since then.
     let has_later_writes = acknowledgers::cover_non_members(group, evidence, |_| true) == Rule::Met;
     Some(assess_open_sets(&former, evidence))
@@ -107,8 +112,8 @@ fn assess_open_sets(group: &Group, evidence: &Evidence) -> Coverage {
         Rule::Met => acknowledgers::cover_non_members(group, evidence, was_read),
         unmet => unmet,
     };
-    // Nothing in a disk shows that it is an old copy, but a member then has more. The quorum needs a member anyway.
-    let can_compare_disks = group.sets.iter().flat_map(|set| set.members.values()).any(was_read)
+    // Nothing in a disk shows that it is an old copy, but a replica may then have more. The quorum needs one anyway.
+    let can_compare_disks = evidence.replicas.values().any(|copy| copy.holds(group).is_some())
         || group.replicas.iter().all(|at| evidence.replicas.contains_key(at))
         || group.sets.iter().all(|set| set.members.is_empty());
     let has_master = group.run_id.as_ref().is_some_and(|run_id| {

@@ -71,7 +71,13 @@ fn outcome(group: &Group, [master, second, third]: [Server; 3]) -> (Vec<u16>, bo
         (copy(1, master), &[(2, second), (3, third)].into_iter().filter_map(read).collect());
     let coverage = assess(
         group,
-        &Evidence { master: master.as_ref(), replicas, inactive: Vec::new(), is_preview: false },
+        &Evidence {
+            master: master.as_ref(),
+            has_master_returned: false,
+            replicas,
+            inactive: Vec::new(),
+            is_preview: false,
+        },
     );
     let master = (master.is_none() && coverage.rule != Rule::Met).then_some(1);
     (
@@ -98,6 +104,7 @@ fn only_servers_that_may_have_more_confirmed_writes_are_awaited() {
         (Sync, [Away, Saved, OldDisk], &[1], false),
         (Sync, [Fsynced, Fsynced, Away], &[3], false),
         (SyncDisk, [Fsynced, Fsynced, Away], &[], true),
+        (SyncDisk, [Fsynced, Crashed, Away], &[], true),
         (SyncDisk, [Fsynced, Away, Away], &[2, 3], false),
         (SyncDisk, [Crashed, Fsynced, Away], &[3], false),
         (SyncDisk, [Crashed, Crashed, Crashed], &[], false),
@@ -125,10 +132,8 @@ fn available_mode_awaits_a_replica_only_until_it_is_down() {
 fn the_members_before_an_empty_sync_set_replace_a_lost_master() {
     use Server::*;
     let mut group = group(Durability::Async);
-    group.former_sets = group.sets.clone();
+    group.former_sets = Some(crate::sentinel::ledger::FormerSets { since_ms: 0, sets: group.sets.clone() });
     group.sets[0].members.clear();
-    assert_eq!(outcome(&group, [Away, Running, Running]).0, [1], "the master is not down yet");
-    group.odown = true;
     assert_eq!(outcome(&group, [Away, Running, Saved]), (vec![], false));
     assert_eq!(outcome(&group, [Away, Running, Crashed]).0, [1]);
     assert_eq!(outcome(&group, [Away, Running, Away]).0, [1, 3]);

@@ -77,6 +77,8 @@ pub(super) struct ProcessHost {
     peers: BTreeMap<ConnectionId, Peer>,
     /// Connections that have lost a segment, and sentinel connections that the server has closed.
     broken: BTreeSet<ConnectionId>,
+    /// By sentinel connection, the command that first named its fleet.
+    fleet_commands: BTreeMap<ConnectionId, Vec<Vec<u8>>>,
     wake_us: Option<u64>,
     /// The attempt and the phase that the export last reported.
     export: Option<(u64, ExportPhase)>,
@@ -544,7 +546,15 @@ impl World {
             Peer::Sentinel { index: sentinel, requests: VecDeque::from([None]), unparsed: Vec::new() }
         });
         if let Peer::Sentinel { requests, .. } = peer {
+            // A delayed command reopens a connection that the sentinel has abandoned. In TCP it is the same session.
+            if let Some(command) = host.fleet_commands.get(&channel).filter(|_| is_new) {
+                encode::command(&mut bytes, command);
+                requests.push_back(None);
+            }
             requests.push_back(Some(request));
+        }
+        if argv.get(1).is_some_and(|word| word == b"FLEET") {
+            host.fleet_commands.entry(channel).or_insert_with(|| argv.to_vec());
         }
         encode::command(&mut bytes, argv);
         self.at_process(node, |process, now| {

@@ -10,6 +10,7 @@ use crate::simulation::{SECOND, adapter};
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::model::Address;
 use vedette::base::model::info::Info;
+use vedette::sentinel::ledger::SyncSet;
 
 /// Enough for a reconnect, an INFO period of 2 s and a commit.
 const NOTICE_US: u64 = 3 * SECOND;
@@ -112,21 +113,31 @@ impl World {
     }
 
     /// Called when a group has committed another master process. Exempts what only servers hold that its mode or
-    /// stock Redis keep out of the comparison.
-    pub(super) fn exempt_uncompared_copies(&mut self, group: usize) {
+    /// stock Redis keep out of the comparison. `sets` were open until then.
+    pub(super) fn exempt_uncompared_copies(&mut self, group: usize, sets: &[SyncSet]) {
         if !self.plan.safe {
             self.exempt_copies_on(group, Exemption::Available, |world, node| {
                 world.was_absent(node) || !world.must_be_known(node)
             });
         }
         if self.nodes[0].node.is_append_only {
+            let mut nodes = self.cluster().plan.nodes_of(group);
+            let has_no_offset =
+                nodes.any(|node| self.is_committed_master(node) && !self.must_be_recognized(node));
             self.exempt_copies_on(group, Exemption::StockWithoutOffset, |world, node| {
-                !world.must_be_recognized(node)
+                let is_member =
+                    sets.iter().any(|set| set.members.contains_key(&world.nodes[node].node.address));
+                !world.must_be_recognized(node) || (has_no_offset && world.was_absent(node) && !is_member)
             });
         }
     }
 
-    fn exempt_copies_on(&mut self, group: usize, reason: Exemption, is_left_out: fn(&World, usize) -> bool) {
+    fn exempt_copies_on(
+        &mut self,
+        group: usize,
+        reason: Exemption,
+        is_left_out: impl Fn(&World, usize) -> bool,
+    ) {
         let mut kept = Values::default();
         for node in self.cluster().plan.nodes_of(group) {
             if self.is_committed_master(node) || !is_left_out(self, node) {

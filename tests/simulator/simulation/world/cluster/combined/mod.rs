@@ -25,6 +25,7 @@ use crate::simulation::network::Host;
 use crate::simulation::process::Persistence;
 use crate::simulation::process::{Directory, Options};
 use crate::simulation::schedule::{Fault, Kind};
+use crate::simulation::values::Values;
 use crate::simulation::world::{MS, World};
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::model::info::Info;
@@ -57,6 +58,8 @@ pub(super) struct Combined {
     destroyed: BTreeSet<usize>,
     /// Servers whose file an operator has edited, until they replicate or are master again.
     edited: BTreeSet<usize>,
+    /// By server, its unconfirmed writes that the master lacked when it was chosen, until it replicates again.
+    rolled_back: BTreeMap<usize, Values>,
     /// By group, the server that acknowledged a write last, and when that write was sent.
     last_acknowledged: BTreeMap<usize, (usize, u64)>,
     /// The replication IDs that stock masters have reported to a leader.
@@ -85,6 +88,7 @@ impl Combined {
             backups: BTreeMap::new(),
             destroyed: BTreeSet::new(),
             edited: BTreeSet::new(),
+            rolled_back: BTreeMap::new(),
             last_acknowledged: BTreeMap::new(),
             master_replids: BTreeSet::new(),
             unreported_syncs: BTreeSet::new(),

@@ -59,10 +59,39 @@ impl World {
 
     /// Runs a step that may destroy this server's copies. The check before it keeps earlier losses from being excused.
     pub(super) fn destroy_copies(&mut self, node: usize, reason: Exemption, step: impl FnOnce(&mut World)) {
+        if self.is_committed_master(node) {
+            self.combined_mut().edited.remove(&node);
+        }
         let (group, before) = (self.group_of(node), self.check_copies());
         step(self);
-        let after = self.copies(group);
+        let mut after = self.copies(group);
+        after.anywhere = after.anywhere.without(&self.writes_only_rolled_back(group)).collect();
         self.checker().record_loss(group, &before[group], &after, reason);
+    }
+
+    /// Called when a group has committed another master process. The proxy runs an unconfirmed write again on it, and
+    /// the first execution is no copy of the second.
+    pub(super) fn record_rolled_back_writes(&mut self, group: usize) {
+        let nodes = self.cluster().plan.nodes_of(group);
+        let Some(master) = nodes.clone().find(|node| self.is_committed_master(*node)) else { return };
+        let kept = self.writes_in_memory(master);
+        for node in nodes {
+            let held = self.writes_in_memory(node);
+            let writes =
+                held.without(&kept).filter(|id| !self.combined().checker.is_confirmed(*id)).collect();
+            self.combined_mut().rolled_back.insert(node, writes);
+        }
+    }
+
+    /// The writes of which no running server has a later execution than the one that was rolled back.
+    fn writes_only_rolled_back(&self, group: usize) -> Values {
+        let (mut rolled_back, mut current) = (Values::default(), Values::default());
+        for node in self.cluster().plan.nodes_of(group) {
+            let own = self.combined().rolled_back.get(&node).cloned().unwrap_or_default();
+            current.extend(self.writes_in_memory(node).without(&own));
+            rolled_back.add(&own);
+        }
+        rolled_back.without(&current).collect()
     }
 
     /// Called when a restarted master is kept.
@@ -85,6 +114,7 @@ impl World {
             let info = Info::parse(reply.as_str().unwrap_or_default());
             if info.get("master_link_status") == Some("up") || self.is_committed_master(node) {
                 self.combined_mut().edited.remove(&node);
+                self.combined_mut().rolled_back.remove(&node);
             }
             // The offset stays 0 until the first replica connects.
             let offset = info.number("master_repl_offset").filter(|offset| *offset > 0);

@@ -206,6 +206,7 @@ impl World {
     fn restore_backup(&mut self, node: usize) {
         let before = self.writes_in_memory(node);
         self.query_process(node, &["FLUSHALL"]);
+        self.observe_features(node);
         let deleted: Vec<u64> = before.without(&self.writes_in_memory(node)).collect();
         self.note(format!(
             "operator: a restore deletes {} keys of {}",

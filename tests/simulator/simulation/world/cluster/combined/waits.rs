@@ -113,9 +113,15 @@ impl World {
             new.is_some() && old.is_none_or(|old| old.run_id != *new)
         };
         let changed = Vec::from_iter(committed.keys().copied().filter(has_new_master));
-        (waits.committed, waits.is_fleet_held) = (committed, is_fleet_held);
+        let earlier = std::mem::replace(&mut waits.committed, committed);
+        waits.is_fleet_held = is_fleet_held;
         self.track_discovery();
-        changed.into_iter().for_each(|group| self.exempt_uncompared_copies(group));
+        for group in changed {
+            self.exempt_uncompared_copies(group, earlier.get(&group).map_or(&[], |group| &group.sets));
+            if self.has_real_servers() {
+                self.record_rolled_back_writes(group);
+            }
+        }
     }
 
     pub(super) fn record_clean_exit(&mut self, node: usize) {

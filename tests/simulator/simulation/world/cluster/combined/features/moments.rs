@@ -64,10 +64,16 @@ impl Moment {
     fn was_on_master(&self, world: &World, key: Key, restored: &Values) -> bool {
         let is_compared = |id: u64| world.combined().checker.key_of(id) == key && !world.may_be_evicted(id);
         world.combined().features.master_history.0.iter().any(|((node, _), samples)| {
+            // Servers that exchange addresses before they are supervised also exchange their groups.
+            let is_owner = |sample: &&Sample| {
+                sample.owners[key] == world.group_of(*node)
+                    || (world.combined().waits.has_changed_addresses
+                        && sample.writes.newest().any(is_compared))
+            };
             samples.iter().zip(&samples[1..]).any(|(before, after)| {
                 before.at_us <= self.at_us + PRECISION_US
                     && after.at_us + PRECISION_US >= self.served_us[key]
-                    && [before, after].iter().any(|sample| sample.owners[key] == world.group_of(*node))
+                    && [before, after].iter().any(is_owner)
                     && !restored
                         .without(&after.writes)
                         .any(|id| !before.writes.contains(id) && is_compared(id))
@@ -192,10 +198,22 @@ impl Archive {
     }
 
     fn is_completed_late(&self, world: &World, moment: &Moment, first: &Values, later: &Values) -> bool {
+        let segments = || {
+            self.objects.iter().take(moment.objects_at_first_answer).filter_map(|(_, object)| match object {
+                Object::Segment(segment) => Some(segment),
+                _ => None,
+            })
+        };
+        // Only a later mark gives a write its time.
+        let is_marked = |segment: &Segment, at: usize| {
+            segments().any(|it| {
+                it.name.replid == segment.name.replid && it.name.resume > segment.name.start + at as u64
+            })
+        };
         let was_archived = |id: u64| {
             let key = world.key_of_write(id) + "\r\n";
-            self.objects.iter().take(moment.objects_at_first_answer).any(|(_, object)| {
-                matches!(object, Object::Segment(it) if memchr::memmem::find(&it.stream, key.as_bytes()).is_some())
+            segments().any(|it| {
+                memchr::memmem::find(&it.stream, key.as_bytes()).is_some_and(|at| is_marked(it, at))
             })
         };
         let branches = self.objects.iter().filter(|(_, object)| matches!(object, Object::Branch));
