@@ -58,8 +58,18 @@ impl Shard {
     fn precedes(&self, one: &Marked<'_>, other: &Marked<'_>) -> bool {
         match one.segment.history == other.segment.history {
             true => one.offsets() != other.offsets() && one.offsets()[1] <= other.offsets()[0],
-            false => self.has_replaced(other.segment.history, one.segment.history),
+            false => {
+                self.has_replaced(other.segment.history, one.segment.history)
+                    && !self.is_recorded_after_return(one.segment, other.segment)
+            }
         }
+    }
+
+    /// Whether a replaced master returned to its role, and only then supplied a segment for the time of `other`.
+    fn is_recorded_after_return(&self, one: &SegmentEntry, other: &SegmentEntry) -> bool {
+        let successor = self.histories[one.history].successor;
+        let mut lineage = self.lineage(Position { history: other.history, offset: 0 });
+        one.created_ms > other.created_ms && !lineage.any(|at| Some(at.history) == successor)
     }
 
     /// The segments that cover this time, best first.

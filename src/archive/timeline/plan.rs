@@ -342,14 +342,15 @@ impl Timeline {
         states: Vec<Option<State<'a>>>,
         headers: &mut Headers<'_>,
     ) -> Result<Vec<(State<'a>, Option<SlotSet>)>, PlanError> {
-        let absent = self.shards.iter().zip(&states).find(|(shard, state)| match self.is_cluster() {
+        let mut absent = self.shards.iter().zip(&states).filter(|(shard, state)| match self.is_cluster() {
             true => {
                 state.as_ref().is_none_or(|state| state.ownership.is_none())
                     && shard.has_slots_around(unix_ms).contains(&true)
             }
             false => state.is_none(),
         });
-        let gap = absent.map(|(shard, _)| format!("it is in a gap: {}", shard.describe_gap(unix_ms)));
+        let are_new = absent.clone().all(|(shard, _)| !shard.has_slots_around(unix_ms)[0]);
+        let gap = absent.next().map(|(shard, _)| format!("it is in a gap: {}", shard.describe_gap(unix_ms)));
         let states = states.into_iter().flatten();
         if !self.is_cluster() {
             return gap.map_or_else(
@@ -357,8 +358,13 @@ impl Timeline {
                 |gap| Err(PlanError::Gap(gap)),
             );
         }
-        // An absent shard may have received the slots and written to them.
-        let handover_ms = if gap.is_some() { 0 } else { HANDOVER_MS_MAX };
+        // An absent shard may have received the slots and written to them. If its recording began later, no object will
+        // improve on the source's state.
+        let handover_ms = match gap {
+            None => HANDOVER_MS_MAX,
+            Some(_) if are_new => PRECISION_MS,
+            Some(_) => 0,
+        };
         let Owners { states, unowned } = find_owners(states.collect(), handover_ms, headers)?;
         if unowned.is_empty() {
             return Ok(states);

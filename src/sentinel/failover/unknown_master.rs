@@ -82,7 +82,7 @@ impl<'a> ReportedEpochs<'a> {
         let restored = answering.iter().map(|server| server.restored_servers).max().unwrap_or(0);
         // Restored servers know how many peers they had, but not where those are now.
         let mut needed = self.latest_epoch_servers();
-        if restored > 0 {
+        if restored > 0 || self.group.instances().any(|address| self.has_address_of_its_master(address)) {
             needed.retain(|address| !self.group.knows(address));
             needed.extend(self.group.instances().cloned());
         }
@@ -99,6 +99,13 @@ impl<'a> ReportedEpochs<'a> {
         } else {
             Vec::new()
         }
+    }
+
+    /// If so, that master has not been read, and may be at any other address.
+    fn has_address_of_its_master(&self, address: &Address) -> bool {
+        self.current(address).and_then(|info| info.bundled.as_ref()).is_some_and(|server| {
+            server.last_role == Some(BundledRole::Replica) && server.last_peers.first() == Some(address)
+        })
     }
 
     /// Whether the server has current INFO and is not loading. A hung server passes this check, but is

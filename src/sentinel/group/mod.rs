@@ -134,6 +134,8 @@ impl GroupRuntime {
             scheduled::run_scheduled_switchover(view, out, situation, verdict);
             leader.shutdown_switchover.tick(view, out, corrections, situation, verdict);
             leader.slow_master.tick(view, out, verdict);
+        } else if view.group.accepts_identity(view.feature_level) {
+            identity::record_master_identity(view, out);
         }
 
         // 5. Renew the master's write lease.

@@ -49,6 +49,46 @@ fn any_two_of_three_servers_serve_after_a_clean_shutdown() {
     }
 }
 
+/// The replicas stop first, and the master takes a write alone before it stops too.
+fn fleet_stopped_from_the_replicas() -> Fleet {
+    let mut fleet = Fleet::builder().sentinels(1).append_only().start();
+    fleet.await_sync_set(&[fleet.data[1].port, fleet.data[2].port]);
+    fleet.write(fleet.data[0].port, &["SET", "a", "1"]);
+    await_confirmed_write(&fleet, &[0]);
+    for replica in &mut fleet.data[1..] {
+        replica.terminate();
+    }
+    fleet.await_sync_set(&[]);
+    fleet.write(fleet.data[0].port, &["SET", "alone", "1"]);
+    fleet.data[0].terminate();
+    fleet
+}
+
+#[test]
+fn former_members_replace_a_master_that_never_returns() {
+    let mut fleet = fleet_stopped_from_the_replicas();
+    fleet.data[1..].iter_mut().for_each(|replica| replica.start());
+    await_confirmed_write(&fleet, &[1, 2]);
+}
+
+#[test]
+fn a_master_that_returns_just_after_its_former_members_keeps_its_writes() {
+    let mut fleet = fleet_stopped_from_the_replicas();
+    let sentinel = fleet.sentinels[0].port;
+    let millis = |fleet: &Fleet, field| fleet.group_field(sentinel, field).parse::<u64>().unwrap();
+    fleet.wait("the master is silent for down-after", DEADLINE, || {
+        millis(&fleet, "last-ok-ping-reply") > millis(&fleet, "down-after-milliseconds")
+    });
+    fleet.data[1..].iter_mut().for_each(|replica| replica.start());
+    for replica in &fleet.data[1..] {
+        let event = format!("+reboot slave 127.0.0.1:{}", replica.port);
+        fleet.wait("the replica has returned", DEADLINE, || fleet.has_logged(&event));
+    }
+    fleet.data[0].start();
+    await_confirmed_write(&fleet, &[0]);
+    assert_eq!(Wire::once(fleet.data[0].port, &["GET", "alone"]).unwrap().as_str(), Some("1"));
+}
+
 #[test]
 fn a_clean_shutdown_proves_nothing_without_the_files() {
     let mut fleet = fleet_without_sentinel("async");

@@ -2,11 +2,11 @@
 
 use crate::base::model::event::EventKind;
 use crate::base::model::{Address, Epoch, ReplId, RunId};
-use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::group::ANCESTORS_MAX;
 use crate::sentinel::ledger::settings::group::required_level;
-use crate::sentinel::ledger::{Ancestor, Failover, Group, IDENTITY_LEVEL, SyncSet};
+use crate::sentinel::ledger::{Ancestor, Failover, Group, IDENTITY_LEVEL, LARGE_STATE_LEVEL, SyncSet};
 
 impl Group {
     pub(crate) fn apply_decision(&mut self, epoch: Epoch, decision: &Decision, writer: &mut EventWriter<'_>) {
@@ -46,7 +46,9 @@ impl Group {
             Decision::Verified { report, .. } => self.apply_verified(report, writer),
             Decision::Forget { replica, since_ms, .. } => self.forget_gone(replica, *since_ms, writer),
             Decision::Identity { epoch, run_id, history, bundled, before, .. } => {
-                self.record_identity(*epoch, run_id, history, *bundled, before.as_ref())
+                if self.epoch == *epoch && self.accepts_identity(writer.level) {
+                    self.record_identity(run_id, history, *bundled, before.as_ref());
+                }
             }
             Decision::Relocate { to, .. } => self.relocate(epoch, to, writer),
             Decision::Observe { epoch: of, observation, .. } => {
@@ -148,32 +150,38 @@ impl Group {
         }
     }
 
+    /// A published master may change its replication ID while replicas are still being reconfigured. A stock master
+    /// does so when its first replica connects, for which a switchover may be waiting while the master takes writes.
+    pub(crate) fn accepts_identity(&self, level: u16) -> bool {
+        self.failover.as_ref().is_none_or(|failover| {
+            let awaits_standby =
+                failover.cause == Cause::Manual && failover.standby.is_none() && failover.successor.is_none();
+            failover.switched()
+                || (awaits_standby && !self.bundled && self.run_id.is_some() && level >= LARGE_STATE_LEVEL)
+        })
+    }
+
     fn record_identity(
         &mut self,
-        epoch: Epoch,
         run_id: &RunId,
         history: &ReplId,
         bundled: bool,
         before: Option<&Ancestor>,
     ) {
-        // A published master may change its replication ID while replicas are still being
-        // reconfigured.
-        if self.failover.as_ref().is_none_or(Failover::switched) && self.epoch == epoch {
-            match before {
-                _ if self.history.as_ref() == Some(history) => {}
-                Some(before) => {
-                    self.ancestors.push_front(before.clone());
-                    self.ancestors.truncate(ANCESTORS_MAX);
-                    let branches = self.branches.iter_mut();
-                    branches.for_each(|branch| branch.up_to = branch.up_to.min(before.up_to));
-                }
-                None => self.detach_replication_ids(),
+        match before {
+            _ if self.history.as_ref() == Some(history) => {}
+            Some(before) => {
+                self.ancestors.push_front(before.clone());
+                self.ancestors.truncate(ANCESTORS_MAX);
+                let branches = self.branches.iter_mut();
+                branches.for_each(|branch| branch.up_to = branch.up_to.min(before.up_to));
             }
-            self.run_id = Some(run_id.clone());
-            self.history = Some(history.clone());
-            self.bundled = bundled;
-            self.confirm = false;
+            None => self.detach_replication_ids(),
         }
+        self.run_id = Some(run_id.clone());
+        self.history = Some(history.clone());
+        self.bundled = bundled;
+        self.confirm = false;
     }
 
     fn add_sync_set(&mut self, decision: &Decision, writer: &mut EventWriter<'_>) {

@@ -75,6 +75,8 @@ impl World {
         }
         self.combined_mut().operator.stopping.remove(&node);
         self.note_absent(node);
+        let now_us = self.now_us;
+        self.combined_mut().crashed_us.insert(node, now_us);
         if !matches!(damage, Damage::None | Damage::PowerLoss) {
             self.combined_mut().waits.damaged.insert(node);
         }

@@ -54,6 +54,8 @@ pub(super) struct Combined {
     stock_snapshots: BTreeMap<usize, stock::Snapshot>,
     /// By server, a copy of its directory from an earlier time.
     backups: BTreeMap<usize, Directory>,
+    /// By server, the time of its last crash.
+    crashed_us: BTreeMap<usize, u64>,
     /// Servers that never return.
     destroyed: BTreeSet<usize>,
     /// Servers whose file an operator has edited, until they replicate or are master again.
@@ -86,6 +88,7 @@ impl Combined {
             stock: BTreeMap::new(),
             stock_snapshots: BTreeMap::new(),
             backups: BTreeMap::new(),
+            crashed_us: BTreeMap::new(),
             destroyed: BTreeSet::new(),
             edited: BTreeSet::new(),
             rolled_back: BTreeMap::new(),

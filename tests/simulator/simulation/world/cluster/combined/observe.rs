@@ -59,9 +59,6 @@ impl World {
 
     /// Runs a step that may destroy this server's copies. The check before it keeps earlier losses from being excused.
     pub(super) fn destroy_copies(&mut self, node: usize, reason: Exemption, step: impl FnOnce(&mut World)) {
-        if self.is_committed_master(node) {
-            self.combined_mut().edited.remove(&node);
-        }
         let (group, before) = (self.group_of(node), self.check_copies());
         step(self);
         let mut after = self.copies(group);
@@ -74,6 +71,7 @@ impl World {
     pub(super) fn record_rolled_back_writes(&mut self, group: usize) {
         let nodes = self.cluster().plan.nodes_of(group);
         let Some(master) = nodes.clone().find(|node| self.is_committed_master(*node)) else { return };
+        self.combined_mut().edited.remove(&master);
         let kept = self.writes_in_memory(master);
         for node in nodes {
             let held = self.writes_in_memory(node);

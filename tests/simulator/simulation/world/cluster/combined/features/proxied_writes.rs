@@ -61,7 +61,11 @@ impl ProxiedWrites {
         for &(id, group) in &pipeline.writes {
             world.note_write_during_move(id);
             let checker = &world.combined().checker;
-            if checker.owners[checker.key_of(id)] != group && checker.accepts_loss(group) {
+            let has_crashed = |node| world.combined().crashed_us.get(&node) >= Some(&pipeline.sent_us);
+            let may_lose_record = checker.accepts_loss(group)
+                || (!world.is_synchronous_since(pipeline.sent_us)
+                    && world.cluster().plan.nodes_of(group).all(has_crashed));
+            if checker.owners[checker.key_of(id)] != group && may_lose_record {
                 self.may_repeat.insert(id);
             }
         }
