@@ -59,7 +59,7 @@ pub(super) fn incomparable_copy(
     let others = replicas.iter().filter(|(address, copy)| {
         master.is_none_or(|master| master.history != copy.history) && !is_foreign_replica(view, address)
     });
-    // The master may have loaded a snapshot that such a process saved.
+    // The master may have loaded a snapshot that an unseen process saved.
     let loaded =
         master.filter(|copy| copy.history2.is_some() && !copy.began_empty && copy.holds(group).is_none());
     let (address, _) = others.chain(loaded.map(|copy| (&group.master, copy))).find(|(_, copy)| {

@@ -101,7 +101,7 @@ impl<'a> ReportedEpochs<'a> {
         }
     }
 
-    /// If so, that master has not been read, and may be at any other address.
+    /// Whether a former replica answers at the address that it followed. Its master may be at any other address.
     fn has_address_of_its_master(&self, address: &Address) -> bool {
         self.current(address).and_then(|info| info.bundled.as_ref()).is_some_and(|server| {
             server.last_role == Some(BundledRole::Replica) && server.last_peers.first() == Some(address)

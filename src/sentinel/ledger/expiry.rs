@@ -56,7 +56,7 @@ impl Group {
         self.forget_difference(replica, writer);
         self.set_record(replica, ServerRecord::default(), writer);
         self.replicas.remove(replica);
-        // A shard without replicas can import slots.
+        // A shard without replicas can import slots, whose keys the former members would lack.
         if self.replicas.is_empty() {
             self.former_sets = None;
         }

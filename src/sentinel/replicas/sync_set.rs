@@ -285,7 +285,7 @@ impl SyncSetTracker {
     }
 }
 
-/// Whether the master has answered after their expiry. The time for which it is down adds no unconfirmed writes.
+/// Whether the master has answered after the former sets expired. Its downtime adds no unconfirmed writes.
 fn have_former_sets_expired(view: &GroupView, out: &mut Output) -> bool {
     let Some(expiry_ms) = view.group.former_sets_expiry_ms() else { return false };
     out.check_again_at(view.now + view.group.settings.down_after());

@@ -151,7 +151,7 @@ impl Group {
         let former_sets = self.next_former_sets(self.required_durability(), writer);
         // Replicas may have restarted too: each is admitted again once it caught up.
         self.restart_sets(BTreeMap::new(), writer.level);
-        // After a loss, their data may have diverged from the master's.
+        // After a loss, the replicas' data may have diverged from the master's.
         self.former_sets = former_sets.filter(|_| risk.is_none());
         let event = writer.master(EventKind::Reconfirmed, self, &self.master, "");
         detail(event, "reason", reason);

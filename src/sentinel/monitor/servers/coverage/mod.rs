@@ -89,7 +89,7 @@ fn assess_former_sets(group: &Group, evidence: &Evidence) -> Option<Coverage> {
     let former =
         group.needed_former_sets().filter(|_| evidence.master.is_none() && !evidence.has_master_returned)?;
     let former = Group { sets: former.sets.clone(), ..group.clone() };
-    // A stock master has counted every replica since then.
+    // A stock master counts every replica for `WAIT`, even while the sync set is empty.
     let has_later_writes = acknowledgers::cover_non_members(group, evidence, |_| true) == Rule::Met;
     Some(assess_open_sets(&former, evidence))
         .filter(|coverage| coverage.rule == Rule::Met && has_later_writes)

@@ -67,7 +67,7 @@ impl World {
     }
 
     /// Called when a group has committed another master process. The proxy runs an unconfirmed write again on it, and
-    /// the first execution is no copy of the second.
+    /// the first execution is not a copy of the second.
     pub(super) fn record_rolled_back_writes(&mut self, group: usize) {
         let nodes = self.cluster().plan.nodes_of(group);
         let Some(master) = nodes.clone().find(|node| self.is_committed_master(*node)) else { return };
