@@ -4,6 +4,7 @@ Each application gets its role as an argument, and PROOF_HOST, PROOF_PORT, PROOF
 once the file PROOF_STOP exists. The lines of a journal are:
 
     ack ID [KEY LENGTH]   a write was acknowledged; for RPUSH, with its reply
+    ack KEY VALUE MS      the same for INCR, with its reply and its duration
     got ID                a job ran, or a message arrived
     error TEXT            a call failed
     closed                an established connection was lost
@@ -12,6 +13,8 @@ once the file PROOF_STOP exists. The lines of a journal are:
 
 import collections
 import os
+import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -23,6 +26,7 @@ PYTHON = [os.path.join(ROOT, "target", "venv", "bin", "python"), os.path.join(HE
 NODE = ["node", os.path.join(HERE, "node_apps.js")]
 # The processes of each application.
 PLAIN = {"redis-py": [[*PYTHON, "plain"]], "ioredis": [[*NODE, "plain"]], "redis-rb": [["ruby", os.path.join(HERE, "plain.rb")]]}
+# A cluster closes a subscriber whose shard changes master, and the queues need the key prefixes of ../recipes there.
 GROUP_ONLY = {"BullMQ": [[*NODE, "bullmq"]], "RQ": [[*PYTHON, "producer"], [*PYTHON, "worker"]], "subscriber": [[*NODE, "pubsub"]]}
 
 
@@ -76,3 +80,20 @@ class Application:
             wrong = sum(item in effects and lists[key][int(length) - 1 : int(length)] != [item] for item, key, length in acks)
         lost, doubled = sum(ack[0] not in effects for ack in acks), sum(times > 1 for times in effects.values())
         return Counts(len(acks), len(self.lines["error"]), len(self.lines["closed"]), lost, doubled, wrong)
+
+
+class Supervisor:
+    """Keeps the applications running while a trial waits."""
+
+    def __init__(self, deployment: Deployment, applications: list[Application]) -> None:
+        self.deployment, self.lab, self.applications = deployment, deployment.lab, applications
+
+    def wait_for(self, what: str, condition: Callable[[], object], seconds: int = 180) -> object:
+        deadline = time.monotonic() + seconds
+        while not (result := condition()):
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"not within {seconds} s: {what}")
+            time.sleep(0.2)
+            for application in self.applications:
+                application.supervise()
+        return result

@@ -4,14 +4,21 @@ import json
 import os
 import random
 import time
+from dataclasses import dataclass
 from pathlib import Path
 
 from machines import Lab, Machine
 from wire import PASSWORD, ROOT, VEDETTE, ask, info, pairs, wait_for
 
 DATA_PORT, SENTINEL_PORT, PROXY_PORT = 6379, 26379, 6390
-DOWN_AFTER_MS = 1000
 VALKEY = os.path.join(ROOT, "target", "peers", "valkey9", "bin", "valkey-server")
+
+
+@dataclass(frozen=True)
+class Settings:
+    down_after_ms: int = 1000
+    wait_seconds: int = 10
+    durability: str = "sync"
 
 
 class Deployment:
@@ -20,8 +27,8 @@ class Deployment:
     directives: tuple[str, ...] = ()
     group_names = ("main",)
 
-    def __init__(self, lab: Lab) -> None:
-        self.lab = lab
+    def __init__(self, lab: Lab, settings: Settings) -> None:
+        self.lab, self.settings = lab, settings
         self.groups = {
             name: [lab.add(f"d{number}{n}", 10 * number + n) for n in (1, 2, 3)] for number, name in enumerate(self.group_names, 1)
         }
@@ -89,7 +96,8 @@ class VedetteGroup(Deployment):
 
     def start_sentinels(self) -> None:
         self.password_file = self.write("password", PASSWORD)
-        common = {"quorum": 2, "down-after-milliseconds": DOWN_AFTER_MS, "failovers-max": 0, "durability": "sync"}
+        settings = self.settings
+        common = {"quorum": 2, "down-after-milliseconds": settings.down_after_ms, "failovers-max": 0, "durability": settings.durability}
         config = {
             "protected-mode": False,
             "cluster-secret-file": self.write("secret", "the secret of a temporary fleet of sentinels"),
@@ -106,8 +114,8 @@ class VedetteGroup(Deployment):
 
     def start_proxy(self) -> None:
         sentinels = ",".join(f"{sentinel.ip}:{SENTINEL_PORT}" for sentinel in self.sentinels)
-        listen = f"{self.proxy.ip}:{PROXY_PORT}"
-        self.proxy.spawn("proxy", [VEDETTE, "proxy", self.name, "--mode", "transparent", "--listen", listen, "-s", sentinels])
+        options = ["--listen", f"{self.proxy.ip}:{PROXY_PORT}", "--wait", str(self.settings.wait_seconds), "-s", sentinels]
+        self.proxy.spawn("proxy", [VEDETTE, "proxy", self.name, "--mode", "transparent", *options])
 
     def request_switchover(self, group: str) -> bool:
         return self.command("FAILOVER", group) == "OK"
@@ -115,7 +123,13 @@ class VedetteGroup(Deployment):
     def status(self) -> dict:
         return json.loads(self.command("STATUS") or "{}")
 
+    def leader(self) -> Machine | None:
+        number = self.status().get("raft_leader")
+        return self.sentinels[number - 1] if number else None
+
     def is_healthy(self) -> bool:
+        if self.settings.durability == "async":
+            return super().is_healthy()
         if not super().is_healthy() or [len(group["sync_set"]) for group in self.status().get("groups", [])] != [2] * len(self.groups):
             return False
         masters = map(self.master, self.groups)
@@ -147,7 +161,7 @@ class HaproxyValkey(Deployment):
                 f"bind {sentinel.ip}",
                 f"sentinel monitor main {self.groups['main'][0].ip} {DATA_PORT} 2",
                 f"sentinel auth-pass main {PASSWORD}",
-                f"sentinel down-after-milliseconds main {DOWN_AFTER_MS}",
+                f"sentinel down-after-milliseconds main {self.settings.down_after_ms}",
                 "sentinel failover-timeout main 5000",
             )
             sentinel.spawn(sentinel.name, [VALKEY, path, "--sentinel"])

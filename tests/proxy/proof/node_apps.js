@@ -1,4 +1,4 @@
-// ioredis without retries and reconnection, and BullMQ with its defaults. applications.py describes the journal.
+// ioredis without retries and reconnection, and ioredis and BullMQ with their defaults. applications.py describes the journal.
 
 const fs = require("node:fs");
 const { setTimeout: sleep } = require("node:timers/promises");
@@ -51,6 +51,17 @@ const roles = {
     }, 20);
   },
 
+  counters(...clients) {
+    for (const keys of clients.map((list) => list.split(","))) {
+      const client = new Redis({ host, port, password }).on("close", () => record("closed"));
+      repeat(async (number) => {
+        const [key, start] = [keys[number % keys.length], performance.now()];
+        const value = await client.incr(key);
+        record("ack", key, value, Math.round(performance.now() - start));
+      }, 20);
+    }
+  },
+
   pubsub() {
     const publisher = connection();
     const subscriber = connection((client) => client.on("message", (_, message) => record("got", message)).subscribe("news"));
@@ -77,4 +88,4 @@ const roles = {
   },
 };
 
-roles[process.argv[2]]();
+roles[process.argv[2]](...process.argv.slice(3));

@@ -1,10 +1,11 @@
-"""redis-py without retries, and RQ. applications.py describes the journal."""
+"""redis-py without retries and with its defaults, and RQ. applications.py describes the journal."""
 
 import contextlib
 import itertools
 import os
 import signal
 import sys
+import threading
 import time
 
 import redis
@@ -91,6 +92,25 @@ def plain():
     repeat(write, 0.02)
 
 
+def counters(*clients):
+    if redis.VERSION[0] < 8:
+        sys.exit(f"redis-py {redis.__version__} has no default timeout; this test needs version 8")
+
+    def count(keys):
+        # Not from_url(), whose clients do not retry.
+        client = redis.Redis(os.environ["PROOF_HOST"], int(os.environ["PROOF_PORT"]), password=os.environ["PROOF_PASSWORD"])
+
+        def write(number):
+            key, start = keys[number % len(keys)], time.monotonic()
+            value = client.incr(key)
+            record("ack", key, value, round((time.monotonic() - start) * 1000))
+
+        repeat(write, 0.02)
+
+    for keys in clients:
+        threading.Thread(target=count, args=[keys.split(",")]).start()
+
+
 def producer():
     queue = rq.Queue(connection=connect(2))
 
@@ -106,4 +126,4 @@ def worker():
 
 
 if __name__ == "__main__":
-    {"plain": plain, "producer": producer, "worker": worker}[sys.argv[1]]()
+    {"plain": plain, "counters": counters, "producer": producer, "worker": worker}[sys.argv[1]](*sys.argv[2:])

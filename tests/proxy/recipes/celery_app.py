@@ -1,0 +1,41 @@
+"""Celery as broker and result backend: a task, a chord and a broadcast to the workers."""
+
+import os
+
+import journal
+from celery import Celery, chord, exceptions
+
+app = Celery("recipe", broker=journal.URL, backend=journal.URL)
+if prefix := os.environ.get("BROKER_PREFIX"):
+    app.conf.broker_transport_options = {"global_keyprefix": prefix}
+if prefix := os.environ.get("RESULT_PREFIX"):
+    app.conf.result_backend_transport_options = {"global_keyprefix": prefix}
+square = app.task(name="square")(journal.square)
+
+
+@app.task(name="total")
+def total(numbers):
+    return sum(numbers)
+
+
+def value_of(result):
+    try:
+        return result.get(timeout=20)
+    except exceptions.TimeoutError:
+        # A cluster closes subscribers in a switchover. Celery then reads the results before it subscribes again, and misses
+        # one that is stored in between. The cases without a prefix include the group, which must not need this.
+        if "RESULT_PREFIX" not in os.environ:
+            raise
+        print(f"reading the result of {result.id} again", flush=True)
+        return result.get(timeout=20)
+
+
+def check(number):
+    journal.expect(value_of(square.delay(number)), number * number)
+    journal.expect(value_of(chord([total.s([number, 1]), total.s([2, 3])])(total.s())), number + 6)
+    # A worker misses broadcasts while it subscribes again.
+    journal.expect(any(app.control.ping(limit=1) for _ in range(30)), True)
+
+
+if __name__ == "__main__":
+    journal.repeat(check)

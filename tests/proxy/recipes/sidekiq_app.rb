@@ -1,0 +1,38 @@
+# Sidekiq: a job and the worker's heartbeat. ../proof/applications.py describes the journal.
+require "sidekiq"
+require "sidekiq/api"
+require "timeout"
+
+options = { url: "redis://:#{ENV["PROOF_PASSWORD"]}@#{ENV["PROOF_HOST"]}:#{ENV["PROOF_PORT"]}/0", namespace: ENV["NAMESPACE"] }.compact
+Sidekiq.configure_client { |config| config.redis = options }
+Sidekiq.configure_server { |config| config.redis = options }
+# Sidekiq 6.4 would fill the log with them.
+Redis.silence_deprecations = true
+
+def record(line) = File.write(ENV["PROOF_JOURNAL"], "#{line}\n", mode: "a")
+
+class Square
+  include Sidekiq::Worker
+
+  def perform(number)
+    record "got #{number}"
+    # Sidekiq stores no results.
+    Sidekiq.redis { |redis| redis.rpush("results", number * number) }
+  end
+end
+
+unless Sidekiq.server?
+  (0..).each do |number|
+    break if File.exist?(ENV["PROOF_STOP"])
+
+    Square.perform_async(number)
+    _, result = Sidekiq.redis { |redis| redis.blpop("results", timeout: 60) }
+    raise "job #{number} returned #{result.inspect}" unless result == (number * number).to_s
+
+    Timeout.timeout(60) { sleep 0.1 until Sidekiq::ProcessSet.new.count == 1 }
+    record "ack #{number}"
+    sleep 0.02
+  end
+  record "stopped"
+  sleep
+end
