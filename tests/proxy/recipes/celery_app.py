@@ -10,7 +10,17 @@ if prefix := os.environ.get("BROKER_PREFIX"):
     app.conf.broker_transport_options = {"global_keyprefix": prefix}
 if prefix := os.environ.get("RESULT_PREFIX"):
     app.conf.result_backend_transport_options = {"global_keyprefix": prefix}
-square = app.task(name="square")(journal.square)
+# A cluster closes subscribers in a switchover. A group, which is tested without a prefix, must not.
+MAY_RECONNECT = "RESULT_PREFIX" in os.environ
+finished = {}
+
+
+@app.task(name="square", bind=True)
+def square(task, number):
+    # A worker that reconnects requeues its unacknowledged tasks, even one that has started. Any other repeat is an error.
+    if not (MAY_RECONNECT and task.request.delivery_info["redelivered"] and number in finished):
+        finished[number] = journal.square(number)
+    return finished[number]
 
 
 @app.task(name="total")
@@ -22,9 +32,8 @@ def value_of(result):
     try:
         return result.get(timeout=20)
     except exceptions.TimeoutError:
-        # A cluster closes subscribers in a switchover. Celery then reads the results before it subscribes again, and misses
-        # one that is stored in between. The cases without a prefix include the group, which must not need this.
-        if "RESULT_PREFIX" not in os.environ:
+        # A client that reconnects reads the results before it subscribes again, and misses one that is stored in between.
+        if not MAY_RECONNECT:
             raise
         print(f"reading the result of {result.id} again", flush=True)
         return result.get(timeout=20)
