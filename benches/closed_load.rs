@@ -29,7 +29,7 @@ const READS_PER_WRITE: usize = 10;
 
 /// `#` is a random number below [`KEYS`], `@` a value. Commands joined by ` & ` are sent together, and a
 /// command after ` ; ` is sent once the previous one is answered.
-const TESTS: [(&str, &str); 14] = [
+const TESTS: [(&str, &str); 16] = [
     ("SET", "SET key:# @"),
     ("GET", "GET key:#"),
     ("INCR", "INCR counter:#"),
@@ -44,6 +44,12 @@ const TESTS: [(&str, &str); 14] = [
     ("SET_AND_WAIT", "SET key:# @ & WAIT 1 0"),
     ("SET_THEN_WAIT", "SET key:# @ ; WAIT 1 0"),
     (GET_WITH_WRITES, "GET key:#"),
+    ("1_GET_AND_INCR", "GET page & INCR counter:#"),
+    (
+        "10_GET_AND_INCR",
+        "GET page & GET page & GET page & GET page & GET page & \
+         GET page & GET page & GET page & GET page & GET page & INCR counter:#",
+    ),
 ];
 
 /// One request repeated to fill a pipeline, and the offsets of its random numbers.

@@ -56,6 +56,8 @@ x-sentinel-environment: &sentinel-environment
   # Initial values. Later, use `vedette config set mymaster durability sync`. See docs/failover.md#durability.
   VEDETTE_SENTINEL_MASTERS__0__DURABILITY: ${DURABILITY:-async}
   VEDETTE_SENTINEL_MASTERS__0__WHEN_DEGRADED: ${WHEN_DEGRADED:-refuse}
+  # A failover must end before clients of a proxy time out and repeat a write. redis-py does so after 5 s.
+  VEDETTE_SENTINEL_MASTERS__0__DOWN_AFTER_MILLISECONDS: ${DOWN_AFTER_MS:-2000}
   VEDETTE_SENTINEL_AUTH_PASS: ${DATA_PASSWORD}
   # For operator commands, as in `docker compose exec sentinel-1 vedette status`.
   VEDETTE_PASSWORD_FILE: env:VEDETTE_SENTINEL_REQUIREPASS

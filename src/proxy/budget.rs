@@ -32,6 +32,10 @@ impl Budget {
     pub(super) fn has_room(&self) -> bool {
         self.bytes.load(Relaxed) < self.bytes_max
     }
+
+    pub(super) fn is_half_used(&self) -> bool {
+        self.bytes.load(Relaxed) >= self.bytes_max / 2
+    }
 }
 
 /// One client's part of the budget, which is returned on drop.

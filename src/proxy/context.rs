@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// Even a healthy master needs time for a handshake.
-const WAIT_MIN: Duration = Duration::from_millis(100);
+pub(super) const WAIT_MIN: Duration = Duration::from_millis(100);
 const IDLE_PAUSE_MS: Range<u64> = 100..3000;
 
 pub(super) struct Context {
@@ -41,6 +41,8 @@ pub(super) struct Context {
     pub(super) actions: VecDeque<Action>,
     /// A link has answered or taken back requests on its own, which may let other components continue.
     pub(super) needs_another_pass: bool,
+    /// Later requests are not sent yet, because this write waits for its shard.
+    pub(super) send_limit: Sequence,
     seed: [u8; 16],
     last_id: u64,
 }
@@ -94,6 +96,7 @@ impl Context {
             parts: Vec::new(),
             actions: VecDeque::new(),
             needs_another_pass: false,
+            send_limit: Sequence::MAX,
             seed,
             last_id: 0,
         }

@@ -1,7 +1,11 @@
 //! Puts replies into the order of their requests. The reply to the oldest request goes straight to the output.
 
 use super::buffer::OutputBuffer;
+use crate::base::stdx::time::{Duration, Instant};
 use std::collections::VecDeque;
+
+const BATCH_DELAY_MAX: Duration = Duration::from_millis(10);
+const BATCH_BYTES_MAX: usize = 64 << 10;
 
 /// The position of a reply among all that a client gets.
 pub(super) type Sequence = u64;
@@ -16,6 +20,8 @@ pub(super) struct ReplyQueue {
     held_bytes: usize,
     /// Part of the first reply has arrived, so push messages must follow it.
     is_first_started: bool,
+    /// The output is held back until the replies before this position have arrived, or until this time.
+    batch_end: Option<(Sequence, Instant)>,
 }
 
 struct Entry {
@@ -50,6 +56,25 @@ impl ReplyQueue {
 
     pub(super) fn output(&self) -> &OutputBuffer {
         &self.output
+    }
+
+    /// Each delayed write splits the replies of a pipeline. Writing them together saves system calls on both sides.
+    pub(super) fn begin_batch(&mut self, now: Instant) {
+        self.batch_end.get_or_insert((self.first + self.entries.len() as u64, now + BATCH_DELAY_MAX));
+    }
+
+    /// `Some` while the output is held back.
+    pub(super) fn batch_deadline(&self) -> Option<Instant> {
+        self.batch_end.map(|(_, at)| at)
+    }
+
+    pub(super) fn end_batch_if_due(&mut self, now: Instant, bytes_max: usize) {
+        let is_full = self.output.len() >= bytes_max.min(BATCH_BYTES_MAX);
+        self.batch_end.take_if(|(end, at)| is_full || self.first >= *end || now >= *at);
+    }
+
+    pub(super) fn discard_output(&mut self) {
+        self.output = OutputBuffer::default();
     }
 
     pub(super) fn consume(&mut self, count: usize) {

@@ -2,12 +2,15 @@
 
 use super::budget::Budget;
 use super::commands::{CommandTable, ScriptCache};
+use super::masters::Masters;
 use crate::base::stdx::time::Duration;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 const SCRIPT_BYTES_MAX: usize = 16 << 20;
+/// Keeps the record of a write with a short reply below 300 bytes.
+const RECORDED_READ_BYTES: usize = 160;
 
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -55,6 +58,9 @@ pub struct Shared {
     pub(super) commands: CommandTable,
     pub(super) scripts: ScriptCache,
     pub(super) budget: Arc<Budget>,
+    pub(super) masters: Masters,
+    /// A write waits for the delivery of more read replies than this, instead of replicating them.
+    pub(super) recorded_read_bytes: usize,
     server_login: Mutex<Option<(String, String)>>,
     counters: [AtomicU64; Counter::ALL.len()],
 }
@@ -65,6 +71,8 @@ impl Shared {
             commands: CommandTable::new(),
             scripts: ScriptCache::new(SCRIPT_BYTES_MAX),
             budget: Arc::new(Budget::new(settings.total_bytes_max)),
+            masters: Masters::default(),
+            recorded_read_bytes: RECORDED_READ_BYTES,
             server_login: Mutex::default(),
             counters: Default::default(),
             settings,
@@ -157,7 +165,7 @@ impl Counter {
             Self::WaitTimeouts => "Requests answered with MASTERDOWN after --wait.",
             Self::PlainLinks => "Connections to servers that keep no completion records.",
             Self::WatchAborts => "Transactions aborted because their WATCH was lost.",
-            Self::SubscriptionGaps => "Times that a subscriber may have missed messages.",
+            Self::SubscriptionGaps => "Subscribers that were closed because they may have missed messages.",
             Self::RejectedServerLogins => "Connections on which the server rejected the proxy's own login.",
         }
     }

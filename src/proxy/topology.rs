@@ -26,17 +26,19 @@ pub struct Topology {
     owners: Vec<u16>,
     /// The shards whose master is objectively down.
     down: BTreeSet<String>,
+    /// The shards whose master has been down for all of `--wait`.
+    overdue: BTreeSet<String>,
 }
 
 impl Topology {
     /// No sentinel has said yet whether the name is a group or a cluster.
     pub fn unknown() -> Self {
-        Topology { shards: Vec::new(), owners: Vec::new(), down: BTreeSet::new() }
+        Topology { shards: Vec::new(), owners: Vec::new(), down: BTreeSet::new(), overdue: BTreeSet::new() }
     }
 
     pub fn group(master: Option<Address>, epoch: u64) -> Self {
         let shard = Shard { name: String::new(), master, epoch, slots: SlotSet::all() };
-        Topology { shards: vec![shard], owners: Vec::new(), down: BTreeSet::new() }
+        Topology { shards: vec![shard], owners: Vec::new(), down: BTreeSet::new(), overdue: BTreeSet::new() }
     }
 
     /// `shards` includes those without slots, which may still have completion records. The first gets the requests
@@ -46,7 +48,7 @@ impl Topology {
         for (index, shard) in (0..NO_OWNER).zip(&shards) {
             shard.slots.iter().for_each(|slot| owners[usize::from(slot)] = index);
         }
-        Topology { shards, owners, down: BTreeSet::new() }
+        Topology { shards, owners, down: BTreeSet::new(), overdue: BTreeSet::new() }
     }
 
     pub fn from_map(map: &ClusterMap) -> Self {
@@ -64,6 +66,16 @@ impl Topology {
         self.down =
             self.shards.iter().filter(|shard| is_down(shard)).map(|shard| shard.name.clone()).collect();
         self
+    }
+
+    /// Marks the shards for which new requests no longer wait.
+    pub(super) fn with_overdue_masters(mut self, is_overdue: impl Fn(&Shard) -> bool) -> Self {
+        self.overdue = self.shards.iter().filter(|it| is_overdue(it)).map(|it| it.name.clone()).collect();
+        self
+    }
+
+    pub(super) fn is_master_overdue(&self, shard: &str) -> bool {
+        self.overdue.contains(shard)
     }
 
     pub(super) fn is_master_down(&self, shard: &str) -> bool {

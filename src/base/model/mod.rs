@@ -36,6 +36,8 @@ pub(crate) mod persistence;
 pub mod policy;
 #[doc(hidden)]
 pub mod problems;
+#[doc(hidden)]
+pub mod proxy_status;
 pub(crate) mod recovery;
 #[doc(hidden)]
 pub mod remedy;

@@ -12,6 +12,7 @@ use crate::base::model::event::{Event, EventKind};
 use crate::base::model::incident::Incident;
 use crate::base::model::policy::{HeldStatus, PauseStatus, PolicyStatus};
 use crate::base::model::problems::Problem;
+use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::remedy::{ClusterWarning, Diagnosis};
 use crate::base::model::server_fault::{LoginFault, ServerFault};
 use crate::base::model::server_stats::ServerStats;
@@ -92,6 +93,9 @@ pub struct Status {
     pub cluster_warnings: BTreeMap<String, Vec<ClusterWarning>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "reply::known_items")]
     pub archives: Vec<ArchiveStatus>,
+    /// The proxies that are connected to this sentinel. Those with a problem come first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub proxies: Vec<ProxyStatus>,
     /// How configuration files compare with the replicated settings. A sentinel reports its own file, and
     /// `vedette status` adds those of the other sentinels that it was given.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

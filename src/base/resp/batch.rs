@@ -105,6 +105,30 @@ impl Batch {
         self.args[request.args.clone()].get(word).map(|range| &from[range.clone()])
     }
 
+    /// A copy of some requests that needs no buffer.
+    pub(crate) fn copy(&self, indexes: Range<usize>, buffer: &[u8]) -> Batch {
+        let start = self.bytes_of(indexes.start);
+        let mut copy = Batch::default();
+        copy.unquoted.reserve(self.bytes_of(indexes.end) - start);
+        for index in indexes {
+            let first = copy.args.len();
+            for word in self.words(index, buffer) {
+                copy.args.push(copy.unquoted.len()..copy.unquoted.len() + word.len());
+                copy.unquoted.extend_from_slice(word);
+            }
+            let end = self.requests[index].end - start;
+            copy.requests.push(Request { args: first..copy.args.len(), inline: true, end });
+        }
+        copy
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        size_of::<Self>()
+            + self.unquoted.capacity()
+            + size_of_val(&self.args[..])
+            + size_of_val(&self.requests[..])
+    }
+
     /// Bytes of the buffer that the first `count` requests take.
     pub fn bytes_of(&self, count: usize) -> usize {
         count.checked_sub(1).map_or(0, |last| self.requests[last].end)

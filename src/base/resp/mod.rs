@@ -10,6 +10,7 @@ pub mod encode;
 pub mod peek;
 #[doc(hidden)]
 pub mod proxy;
+pub(crate) mod proxy_extensions;
 pub(crate) mod proxy_messages;
 pub(crate) mod redis_error;
 pub mod reply;

@@ -368,7 +368,7 @@ pub fn scan_slot(cursor: u64) -> u16 {
     (cursor.reverse_bits() >> (u64::BITS - 14)) as u16
 }
 
-fn parse<T: FromStr>(text: &[u8]) -> Option<T> {
+pub(super) fn parse<T: FromStr>(text: &[u8]) -> Option<T> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 

@@ -5,6 +5,7 @@
 use super::auth::AuthResult;
 use super::{Close, Hub, Refusal, Session, SessionId, is_loopback};
 use crate::base::model::cluster::SlotSet;
+use crate::base::resp::Batch;
 use crate::base::resp::proxy::{self, ADDRESS_RIGHT, AddressTrust, Credentials};
 use crate::base::stdx::time::Now;
 use std::collections::{BTreeMap, VecDeque};
@@ -19,7 +20,52 @@ pub struct AttachedLink {
     pub(crate) is_halted: bool,
     /// The slots that the next command for all keys must cover.
     pub(crate) slots: Option<SlotSet>,
+    /// The argument of `VPROXY DELAY`. Without it, no write waits for an `ACK`.
+    pub(crate) read_bytes_max: Option<usize>,
+    /// The request that was just tried is a write that must wait for an `ACK`.
+    pub(crate) needs_ack: bool,
+    pub(crate) delayed: DelayedRequests,
+    /// This session runs the commands of a script that an attached link has called.
+    pub(crate) runs_proxied_script: bool,
     addresses: Option<Box<Addresses>>,
+}
+
+/// A write that waits for an `ACK`, and the requests behind it. They leave the connection's input, because the `ACK`
+/// arrives behind them.
+#[derive(Debug, Default)]
+pub(crate) struct DelayedRequests {
+    /// Each with the index of its next request.
+    batches: VecDeque<(Batch, usize)>,
+    bytes: usize,
+}
+
+impl DelayedRequests {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn push_back(&mut self, batch: Batch) {
+        if !batch.is_empty() {
+            self.bytes += batch.memory_bytes();
+            self.batches.push_back((batch, 0));
+        }
+    }
+
+    pub(crate) fn pop_front(&mut self) -> Option<(Batch, usize)> {
+        self.batches.pop_front().inspect(|(batch, _)| self.bytes -= batch.memory_bytes())
+    }
+
+    /// Puts back the requests from `next` on.
+    pub(crate) fn push_front(&mut self, batch: Batch, next: usize) {
+        if next < batch.len() {
+            self.bytes += batch.memory_bytes();
+            self.batches.push_front((batch, next));
+        }
+    }
 }
 
 #[derive(Debug)]

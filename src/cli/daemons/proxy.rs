@@ -99,6 +99,11 @@ struct TransparentOptions {
     /// How to run MGET, MSET, DEL, UNLINK, EXISTS and TOUCH with keys in several slots [default: split]
     #[arg(long, env = "VEDETTE_PROXY_CROSS_SLOT", value_enum, value_name = "POLICY")]
     cross_slot: Option<CrossSlot>,
+    /// Bytes of pipelined read replies that are replicated with a write; after more, the write waits for a round trip
+    /// [default: 160]
+    #[arg(long, env = "VEDETTE_PROXY_RECORDED_READ_BYTES", value_name = "N")]
+    #[arg(value_parser = value_parser!(u32).range(..=1 << 20))]
+    recorded_read_bytes: Option<u32>,
 }
 
 /// The data servers may use TLS although the sentinels do not.
@@ -117,6 +122,7 @@ impl TransparentOptions {
             ("--server-tls", self.server_tls),
             ("--server-password-file", self.server_password_file.is_some()),
             ("--cross-slot", self.cross_slot.is_some()),
+            ("--recorded-read-bytes", self.recorded_read_bytes.is_some()),
         ];
         flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
     }
@@ -128,6 +134,7 @@ impl TransparentOptions {
             threads: self.threads.map_or(half.clamp(1, DEFAULT_THREADS_MAX), usize::from),
             http: self.http.clone(),
             splits_cross_slot: self.cross_slot != Some(CrossSlot::Refuse),
+            recorded_read_bytes: self.recorded_read_bytes.map(|bytes| bytes as usize),
         }
     }
 

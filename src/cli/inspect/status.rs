@@ -41,6 +41,10 @@ fn restrict(status: &mut Status, name: &str) -> Result<(), Failure> {
     status.groups.retain(|group| groups.contains(&group.name));
     status.clusters.retain(|cluster| cluster.name == name);
     status.archives.retain(|archive| archive.name == name);
+    for other in status.proxies.extract_if(.., |proxy| proxy.name != name) {
+        let key = problems::of_proxy(&other).map(|problem| problem.key);
+        status.problems.retain(|problem| Some(&problem.key) != key.as_ref());
+    }
     status.incidents.retain(|incident| groups.contains(&incident.group));
     status.events.retain(|event| event.group.is_empty() || groups.contains(&event.group));
     status.problems.retain(|problem| match (&problem.group, &problem.cluster) {

@@ -1,6 +1,6 @@
 //! Renders clusters as text: the headline, the slot map, shards, moves and the plan of a dry run.
 
-use super::render::{archive, indent, sentinel_versions, server_versions, table};
+use super::render::{archive, indent, proxies, sentinel_versions, server_versions, table};
 use super::summary::{self, counted};
 use crate::base::model::cluster::status::{
     ClusterStatus, MoveState, MoveStatus, Plan, RebalanceMode, ShardStatus,
@@ -64,7 +64,8 @@ pub(crate) fn status(cluster: &ClusterStatus, fleet: &Status) -> String {
         text.push_str(&format!("{}: {}\n", move_title(entry), move_state(entry)));
     }
     let archives: String = fleet.archives.iter().filter(|it| it.name == cluster.name).map(archive).collect();
-    text + &server_versions(groups(cluster, fleet)) + &sentinel_versions(fleet) + &archives
+    let proxies = proxies(&Vec::from_iter(fleet.proxies.iter().filter(|it| it.name == cluster.name)), false);
+    text + &server_versions(groups(cluster, fleet)) + &sentinel_versions(fleet) + &proxies + &archives
 }
 
 /// One row per shard. Empty if all shards are asynchronous.

@@ -6,6 +6,7 @@ use crate::base::model::archive_status::ArchiveStatus;
 use crate::base::model::durability_status::DurabilityStatus;
 use crate::base::model::event::EventKind;
 use crate::base::model::incident::Outcome;
+use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status, Vouched};
 use crate::base::model::{NodeId, problems};
 use crate::monitoring::status::overview::{self, GroupProblems};
@@ -13,6 +14,7 @@ use crate::monitoring::status::{durability, usage};
 use comfy_table::{Table, presets};
 use std::collections::BTreeMap;
 
+const PROXIES_SHOWN: usize = 8;
 const EVENTS_SHOWN: usize = 8;
 /// In a larger fleet, healthy groups are only counted.
 const GROUPS_SHOWN: usize = 20;
@@ -48,6 +50,7 @@ pub(crate) fn status(status: &Status, verbose: bool) -> String {
         text.push_str(&format!("{}  (details: vedette cluster status)\n", cluster::headline(entry)));
     }
     text.push_str(&sentinel_versions(status));
+    text.push_str(&proxies(&Vec::from_iter(&status.proxies), verbose));
     let archives = status.archives.iter();
     match archives.len() {
         count if count > GROUPS_SHOWN && !verbose => {
@@ -140,6 +143,16 @@ pub(super) fn archive(archive: &ArchiveStatus) -> String {
     let state =
         format!("{}: {}, {}", archive.name, archive.state.name(), overview::archive_progress(archive));
     labelled("archive", [state, archive.destination.clone()].into_iter().filter(|line| !line.is_empty()))
+}
+
+pub(super) fn proxies(proxies: &[&ProxyStatus], verbose: bool) -> String {
+    let shown = if verbose { proxies.len() } else { PROXIES_SHOWN.min(proxies.len()) };
+    let line = |proxy: &&ProxyStatus| {
+        format!("{} for {}: {}, {}", proxy.id(), proxy.name, proxy.state(), overview::proxy_details(proxy))
+    };
+    let more = (shown < proxies.len())
+        .then(|| format!("{} more; see vedette status --verbose", proxies.len() - shown));
+    labelled("proxies", proxies[..shown].iter().map(line).chain(more))
 }
 
 fn labelled(label: &str, lines: impl Iterator<Item = String>) -> String {

@@ -65,7 +65,7 @@ pub fn bind(
 }
 
 /// Prefers a name's first IPv4 address, as Redis does.
-fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
+pub(crate) fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
     match host {
         "*" => return Ok((Ipv4Addr::UNSPECIFIED, port).into()),
         "::*" => return Ok((Ipv6Addr::UNSPECIFIED, port).into()),

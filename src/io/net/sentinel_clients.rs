@@ -109,6 +109,13 @@ impl Served {
         }
     }
 
+    /// Ends the connection once the client's machine has not answered for `timeout`.
+    pub(crate) fn set_peer_timeout(&self, id: SessionId, timeout: Duration) {
+        if let Some(connection) = self.connections.get(&id) {
+            connection.stream.set_peer_timeout(timeout);
+        }
+    }
+
     /// Closes connections whose writes have been blocked for too long. Call periodically.
     pub fn cut_off_the_stuck(&mut self) {
         for connection in self.connections.values_mut() {

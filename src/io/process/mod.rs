@@ -9,6 +9,7 @@ pub(crate) mod pid_file;
 pub(crate) mod program_pages;
 pub mod reload;
 pub mod shutdown;
+pub(crate) mod stored_listener;
 pub mod systemd;
 pub(crate) mod timer;
 

@@ -4,6 +4,7 @@
 use super::durability::duration;
 use crate::base::model::archive_status::ArchiveStatus;
 use crate::base::model::problems::{Problem, Severity};
+use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
@@ -134,6 +135,12 @@ pub(crate) fn archive_progress(archive: &ArchiveStatus) -> String {
     };
     let standbys = (!archive.standbys.is_empty()).then(|| format!("{} on standby", archive.standbys.len()));
     Vec::from_iter([age, Some(active), standbys].into_iter().flatten()).join(", ")
+}
+
+/// `transparent, vedette 0.3.0, 12 clients`.
+pub(crate) fn proxy_details(proxy: &ProxyStatus) -> String {
+    let noun = if proxy.clients == 1 { "client" } else { "clients" };
+    format!("{}, vedette {}, {} {noun}", proxy.mode, proxy.version, proxy.clients)
 }
 
 /// Counts equal names: `master-down, replica-away (40)`.

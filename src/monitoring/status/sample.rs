@@ -200,6 +200,7 @@ pub(crate) fn healthy() -> Status {
         clusters: Vec::new(),
         archives: Vec::new(),
         config_files: Vec::new(),
+        proxies: Vec::new(),
         sentinel_differences: Vec::new(),
         incidents: super::sample_incidents::incidents(at),
     }

@@ -3,6 +3,7 @@
 use super::decision::Decision;
 use super::fanout::RunningFanout;
 use super::links::Links;
+use super::ordering::SignalOrder;
 use super::reader::RequestReader;
 use super::transaction::Transaction;
 use crate::base::resp::ProtocolError;
@@ -22,6 +23,7 @@ const CLIENT_REPLY_ON: &[u8] = b"*3\r\n$6\r\nCLIENT\r\n$5\r\nREPLY\r\n$2\r\nON\r
 pub(super) struct Dispatcher {
     transaction: Transaction,
     fanout: Option<Box<RunningFanout>>,
+    signals: SignalOrder,
     reply_mode: ReplyMode,
     /// The last or the next request is a barrier.
     is_at_barrier: bool,
@@ -42,6 +44,9 @@ impl Dispatcher {
         links: &mut Links,
         bytes_max: usize,
     ) -> Outcome {
+        if cx.replies.is_empty() {
+            self.signals.reset();
+        }
         let mut count = 0;
         let outcome = loop {
             match self.dispatch_next(cx, reader, links, bytes_max, &mut count) {
@@ -85,6 +90,12 @@ impl Dispatcher {
         self.is_at_barrier = decision.is_barrier(command, &self.transaction);
         // A link can still be restoring a transaction for which the client has all replies.
         if self.is_at_barrier && !(cx.replies.is_empty() && links.are_idle()) {
+            return Ok(false);
+        }
+        if command.is_signal()
+            && let Decision::Forward(slot) = decision
+            && self.signals.must_wait(slot, &cx.replies)
+        {
             return Ok(false);
         }
         let (mut prefix, is_cluster) = (None, cx.topology.is_cluster());
@@ -190,6 +201,7 @@ impl Dispatcher {
         }
         request.route = slot.map_or(Route::Home, Route::Slot);
         self.transaction.add(&mut request, size);
+        self.signals.add(&request, slot, &cx.replies);
         links.route(cx, request);
         Ok(())
     }
@@ -244,7 +256,7 @@ impl Dispatcher {
         }
         let old = std::mem::replace(&mut cx.state, Arc::new(state));
         let is_reset = request.command.class == Class::Reset && !is_error(reply);
-        for index in links.used_shards() {
+        for index in links.linked_shards() {
             let link = links.get_or_create(cx, index);
             if index == *shard && matches!(source, Source::Connection(_)) {
                 link.note_state_applied(cx, is_reset);

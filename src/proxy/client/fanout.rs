@@ -6,7 +6,7 @@ use crate::proxy::context::{Context, Source};
 use crate::proxy::framing::with_argv;
 use crate::proxy::request::{Delivery, Effect, Request, Route};
 use crate::proxy::topology::HOME;
-use crate::proxy::{CloseReason, Outcome};
+use crate::proxy::{CloseReason, Outcome, Topology};
 
 pub(super) struct RunningFanout {
     plan: Box<Fanout>,
@@ -58,7 +58,13 @@ impl RunningFanout {
                 Target::Slot(slot) => (Route::Slot(slot), Vec::new()),
                 Target::Owners(slots) => (Route::Slots(Box::new(slots)), Vec::new()),
                 Target::AllShards => (Route::Shard, (0..cx.topology.shards().len()).collect()),
-                Target::Connected if links.iter().next().is_none() => (Route::Shard, vec![HOME]),
+                Target::Available => {
+                    let shards = available_shards(&cx.topology);
+                    self.plan.note_missing_shards(cx.topology.shards().len() - shards.len());
+                    (Route::Shard, shards)
+                }
+                Target::Home => (Route::Home, Vec::new()),
+                Target::Connected if links.used_shards().is_empty() => (Route::Shard, vec![HOME]),
                 Target::Connected => (Route::Shard, links.used_shards()),
             };
             if request.route == Route::Shard {
@@ -68,4 +74,12 @@ impl RunningFanout {
             }
         }
     }
+}
+
+/// The shards whose master is not down. If there is none, the request waits for all.
+fn available_shards(topology: &Topology) -> Vec<usize> {
+    let all = 0..topology.shards().len();
+    let available =
+        Vec::from_iter(all.clone().filter(|&it| !topology.is_master_down(&topology.shards()[it].name)));
+    if available.is_empty() { all.collect() } else { available }
 }

@@ -15,6 +15,9 @@ const GUARANTEED_BYTES: usize = 32 << 10;
 const BUDGET_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A client that needs more memory to make progress is closed after this time.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// While the budget is used up, a client that has read nothing for this long is closed to make room for the others.
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
+const UNREAD_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct FlowControl {
     reservation: Reservation,
@@ -24,6 +27,8 @@ pub(super) struct FlowControl {
     /// Whether replies that cannot be forwarded yet may grow.
     reads_links: bool,
     stalled_since: Option<Instant>,
+    /// Since when the output has been full, and the client has read none of it.
+    unread_since: Option<Instant>,
     deadline: Option<Instant>,
 }
 
@@ -35,6 +40,7 @@ impl FlowControl {
             reads_client: true,
             reads_links: true,
             stalled_since: None,
+            unread_since: None,
             deadline: None,
         }
     }
@@ -52,6 +58,10 @@ impl FlowControl {
     }
 
     pub(super) fn reads_link(&self, cx: &Context, links: &Links, link: &Link) -> bool {
+        // These replies would be lost with the connection.
+        if link.is_master_replaced() && cx.shared.budget.has_room() {
+            return true;
+        }
         if cx.replies.output().len() >= self.bytes_max {
             return link.is_in_handshake();
         }
@@ -67,7 +77,7 @@ impl FlowControl {
 
     /// The client has read some of its replies.
     pub(super) fn note_progress(&mut self) {
-        self.stalled_since = None;
+        (self.stalled_since, self.unread_since) = (None, None);
     }
 
     pub(super) fn update(
@@ -88,22 +98,23 @@ impl FlowControl {
         let guaranteed = GUARANTEED_BYTES.min(settings.client_bytes_max);
         let is_trusted = cx.requires_login.is_some() && !cx.lacks_login();
         let needs_more_input = reader.is_incomplete() || transaction.is_open();
+        // Clients that do not read must leave room for the large requests and replies of the others.
+        self.bytes_max = if cx.shared.budget.is_half_used() { guaranteed } else { settings.client_bytes_max };
+        let is_output_full = replies.output().len() >= self.bytes_max;
         if bytes < settings.client_bytes_max {
             self.reservation.release_exemption();
         }
         if bytes >= guaranteed
             && !self.reservation.may_grow()
             && is_trusted
-            && (needs_more_input || held_bytes > 0)
+            && (needs_more_input || (held_bytes > 0 && !is_output_full))
         {
             self.reservation.request_exemption();
         }
         let may_grow = bytes < guaranteed || self.reservation.may_grow();
-        self.bytes_max = if may_grow { settings.client_bytes_max } else { guaranteed };
         self.reads_links = may_grow || held_bytes < 4 * settings.client_bytes_max.max(GUARANTEED_BYTES);
 
         // Many clients write a whole pipeline before they read. Refusing their input would be a deadlock.
-        let is_output_full = replies.output().len() >= self.bytes_max;
         let input_max = match (reader.is_incomplete(), is_output_full && is_trusted) {
             (true, _) => usize::MAX,
             (false, true) => settings.total_bytes_max / 2,
@@ -115,7 +126,19 @@ impl FlowControl {
             || (!self.reads_client && (is_output_full || (replies.is_empty() && !may_grow)));
         self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or(cx.now));
         let stall_deadline = self.stalled_since.map(|since| since + STALL_TIMEOUT);
-        self.deadline = if may_grow { stall_deadline } else { Some(cx.now + BUDGET_POLL_INTERVAL) };
-        if stall_deadline.is_some_and(|at| cx.now >= at) { Err(CloseReason::BufferLimit) } else { Ok(()) }
+        self.unread_since = is_output_full.then(|| self.unread_since.unwrap_or(cx.now));
+        let is_evicted = self
+            .unread_since
+            .is_some_and(|since| cx.now >= since + UNREAD_TIMEOUT && !cx.shared.budget.has_room());
+        self.deadline = match (may_grow, is_output_full) {
+            (false, _) => Some(cx.now + BUDGET_POLL_INTERVAL),
+            (true, true) => Some(cx.now + UNREAD_POLL_INTERVAL),
+            (true, false) => stall_deadline,
+        };
+        if is_evicted || stall_deadline.is_some_and(|at| cx.now >= at) {
+            Err(CloseReason::BufferLimit)
+        } else {
+            Ok(())
+        }
     }
 }

@@ -3,8 +3,10 @@
 //! All unanswered requests for a slot are on one link. A new map therefore takes effect only when no request is in
 //! flight or in doubt, and the unsent ones then move together.
 
+use crate::base::stdx::time::Instant;
 use crate::proxy::context::Context;
 use crate::proxy::link::Link;
+use crate::proxy::replies::Sequence;
 use crate::proxy::request::{Request, Route};
 use crate::proxy::{CloseReason, LinkId, Outcome, Topology};
 use std::sync::Arc;
@@ -37,7 +39,14 @@ impl Links {
         self.iter_mut().find(|link| link.id() == id)
     }
 
+    /// The shards that have had a request.
     pub(super) fn used_shards(&self) -> Vec<usize> {
+        (0..self.by_shard.len())
+            .filter(|&shard| self.by_shard[shard].as_deref().is_some_and(Link::is_used))
+            .collect()
+    }
+
+    pub(super) fn linked_shards(&self) -> Vec<usize> {
         (0..self.by_shard.len()).filter(|&shard| self.by_shard[shard].is_some()).collect()
     }
 
@@ -87,12 +96,30 @@ impl Links {
 
     pub(super) fn poll(&mut self, cx: &mut Context) -> Outcome {
         let may_send = !self.is_rerouting();
+        cx.send_limit = self.first_waiting_write(cx.now);
         for shard in 0..self.by_shard.len() {
             if self.by_shard[shard].is_some() || cx.pushes.wants_link(cx.link_info(shard)) {
                 self.get_or_create(cx, shard).poll(cx, may_send)?;
             }
         }
+        cx.needs_another_pass |=
+            cx.send_limit != Sequence::MAX && self.first_waiting_write(cx.now) > cx.send_limit;
         Ok(())
+    }
+
+    /// No request overtakes a write that waits for a connection or a master.
+    #[inline]
+    fn first_waiting_write(&self, now: Instant) -> Sequence {
+        self.iter().filter_map(|link| link.waiting_write(now)).min().unwrap_or(Sequence::MAX)
+    }
+
+    /// Makes one attempt to connect to each shard that has no link yet.
+    pub(super) fn connect_all(&mut self, cx: &mut Context) {
+        for shard in 0..self.by_shard.len() {
+            if self.by_shard[shard].is_none() {
+                self.get_or_create(cx, shard).connect(cx);
+            }
+        }
     }
 
     pub(super) fn set_topology(&mut self, cx: &mut Context, topology: Arc<Topology>) -> Outcome {

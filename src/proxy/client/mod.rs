@@ -2,9 +2,11 @@
 
 mod decision;
 mod dispatcher;
+mod ending;
 mod fanout;
 mod flow;
 mod links;
+mod ordering;
 mod reader;
 mod transaction;
 
@@ -22,8 +24,6 @@ use std::sync::Arc;
 
 /// How long after any traffic the proxy confirms replies and frees spare memory.
 const CLEANUP_DELAY: Duration = Duration::from_millis(500);
-/// A client that half-closes does so right after its last request. A later end of file means that it gave up.
-const HALF_CLOSE_WINDOW: Duration = Duration::from_millis(100);
 /// The same as on a bundled server.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -39,9 +39,12 @@ pub struct Client {
     last_input_at: Instant,
     last_output_at: Instant,
     eof_at: Option<Instant>,
+    /// The client's socket has failed. Its remaining requests run, and their replies are discarded.
+    is_gone: bool,
     login_deadline: Option<Instant>,
     cleanup_at: Option<Instant>,
-    is_draining: bool,
+    /// Why the client is closed once its requests are answered, and since when.
+    drain: Option<(CloseReason, Instant)>,
     is_closed: bool,
 }
 
@@ -64,9 +67,10 @@ impl Client {
             last_input_at: now,
             last_output_at: now,
             eof_at: None,
+            is_gone: false,
             login_deadline: None,
             cleanup_at: Some(now + CLEANUP_DELAY),
-            is_draining: false,
+            drain: None,
             is_closed: false,
         }
     }
@@ -78,7 +82,7 @@ impl Client {
         }
         if let Err(reason) = self.handle_input(input) {
             self.is_closed = true;
-            self.links.iter_mut().for_each(Link::end_session);
+            self.links.iter_mut().for_each(|link| link.release_session(&self.cx, reason));
             self.cx.actions.push_back(Action::Close(reason));
         }
     }
@@ -90,9 +94,20 @@ impl Client {
     /// The next bytes to write. More may follow once they are written.
     pub fn output(&self, socket: Socket) -> &[u8] {
         match socket {
+            Socket::Client if self.cx.replies.batch_deadline().is_some() && !self.is_closed => &[],
             Socket::Client => self.cx.replies.output().front(),
             Socket::Link(id) => self.links.find(id).map_or(&[], Link::output),
         }
+    }
+
+    /// Whether the shell must shut down the link's sending side now.
+    pub(super) fn has_ended_output(&self, link: LinkId) -> bool {
+        (self.eof_at.is_some() || self.drain.is_some())
+            && self.links.find(link).is_some_and(|link| link.is_cancelled() && link.output().is_empty())
+    }
+
+    pub(super) fn is_subscribed(&self) -> bool {
+        self.cx.pushes.is_subscribed()
     }
 
     pub fn wants_read(&self, socket: Socket) -> bool {
@@ -111,7 +126,9 @@ impl Client {
             self.login_deadline,
             self.flow.deadline(),
             self.topology_deadline(),
-            self.blocked_deadline(),
+            self.cancel_deadline(),
+            self.close_deadline(),
+            self.cx.replies.batch_deadline(),
             self.idle_deadline(),
         ];
         own.into_iter()
@@ -155,7 +172,7 @@ impl Client {
                 return Ok(());
             }
             Input::ClientEof => self.eof_at = self.eof_at.or(Some(now)),
-            Input::Closed(Socket::Client) => return Err(CloseReason::ClientLeft),
+            Input::Closed(Socket::Client) => self.on_client_failed()?,
             Input::Closed(Socket::Link(id)) => {
                 if let Some(link) = self.links.find_mut(id) {
                     link.on_closed(&mut self.cx)?;
@@ -176,7 +193,7 @@ impl Client {
                 return Err(CloseReason::Killed);
             }
             Input::Timer => self.maybe_clean_up(),
-            Input::Drain => self.is_draining = true,
+            Input::Drain => self.drain = self.drain.or(Some((CloseReason::Drained, now))),
         }
         self.advance()
     }
@@ -198,13 +215,12 @@ impl Client {
     }
 
     fn advance(&mut self) -> Outcome {
-        // A client that gave up may have retried elsewhere, and its old request could overwrite the new one.
-        let has_given_up = self.eof_at.is_some_and(|at| at >= self.last_input_at + HALF_CLOSE_WINDOW);
-        if has_given_up && (!self.cx.topology.is_known() || self.links.iter().any(Link::is_delayed)) {
-            return Err(CloseReason::ClientLeft);
-        }
+        self.check_abandoned()?;
         loop {
             self.cx.needs_another_pass = false;
+            if self.is_gone {
+                self.cx.replies.discard_output();
+            }
             self.links.maybe_reroute(&mut self.cx)?;
             if self.topology_deadline().is_none() {
                 self.dispatcher.poll(
@@ -218,13 +234,16 @@ impl Client {
                 self.ensure_link();
             }
             self.links.poll(&mut self.cx)?;
+            self.cx.needs_another_pass |= self.is_gone && self.cx.replies.output().len() > 0;
             if !self.inspect_reply()? && !self.cx.needs_another_pass {
                 break;
             }
         }
         self.check_login()?;
-        let gaps = self.cx.pushes.take_gaps();
-        self.cx.shared.add(Counter::SubscriptionGaps, gaps);
+        if self.cx.pushes.has_gap() && self.drain.is_none() {
+            self.cx.shared.add(Counter::SubscriptionGaps, 1);
+            self.drain = Some((CloseReason::MessagesLost, self.cx.now));
+        }
         self.update_flow()
     }
 
@@ -240,40 +259,15 @@ impl Client {
 
     /// Applies back-pressure, or closes a client that is finished.
     fn update_flow(&mut self) -> Outcome {
-        let is_answered =
-            self.cx.replies.is_empty() && (self.reader.is_empty() || self.reader.is_incomplete());
-        let is_finished = is_answered && self.cx.replies.output().len() == 0;
-        if (is_finished && self.eof_at.is_some())
-            || self.blocked_deadline().is_some_and(|at| self.cx.now >= at)
-        {
-            return Err(CloseReason::ClientLeft);
-        }
-        if is_answered && self.refuses_requests() {
-            return Err(CloseReason::Drained);
-        }
+        self.check_finished()?;
+        self.cx.replies.end_batch_if_due(self.cx.now, self.flow.bytes_max());
         self.flow.update(&self.cx, &self.reader, &self.links, self.dispatcher.transaction())
-    }
-
-    /// A draining proxy reads only the rest of a request or transaction. It also watches a blocked client, so that
-    /// no element is popped for one that has left.
-    fn refuses_requests(&self) -> bool {
-        let transaction = self.dispatcher.transaction();
-        self.is_draining
-            && !(self.reader.is_incomplete() || transaction.is_open() || transaction.is_watching())
-            && self.links.iter().all(|link| link.blocked_at().is_none())
     }
 
     /// Requests cannot be routed until a sentinel says whether the name is a group or a cluster.
     fn topology_deadline(&self) -> Option<Instant> {
         let is_waiting = !self.cx.topology.is_known() && !self.reader.is_empty();
         is_waiting.then(|| self.first_input_at + self.cx.wait()).filter(|&at| self.cx.now < at)
-    }
-
-    /// Like a server, the proxy drops a blocked client at its end of file. It cannot see whether a command has blocked,
-    /// so it allows time for an immediate reply.
-    fn blocked_deadline(&self) -> Option<Instant> {
-        self.eof_at?;
-        self.links.iter().find_map(Link::blocked_at).map(|at| at + HALF_CLOSE_WINDOW)
     }
 
     /// No shard sees all of a client's requests, so the proxy applies the servers' `timeout`.
@@ -299,6 +293,10 @@ impl Client {
     fn maybe_clean_up(&mut self) {
         if self.cleanup_at.take_if(|at| self.cx.now >= *at).is_some() {
             self.ensure_link();
+            // A logged-in connection outlasts a change of its password, so it must be logged in on every shard.
+            if self.cx.state.has_login() {
+                self.links.connect_all(&mut self.cx);
+            }
             self.reader.release_memory();
             self.cx.replies.release_memory();
             self.cx.actions.shrink_to_fit();

@@ -13,6 +13,9 @@ pub(crate) enum Target {
     Owners(SlotSet),
     /// Also the shards without slots. The home shard comes first.
     AllShards,
+    /// The shards whose master is not down. For commands that libraries send before they use any key.
+    Available,
+    Home,
     /// The shards that the client has used.
     Connected,
 }
@@ -57,6 +60,12 @@ impl Fanout {
 
     pub(super) fn followed_by(self, target: Target, argv: &[&[u8]]) -> Self {
         Fanout { second_round: Some(Part::new(target, argv)), ..self }
+    }
+
+    pub(crate) fn note_missing_shards(&mut self, count: usize) {
+        if let Merge::Info { missing_shards } = &mut self.merge {
+            *missing_shards = count;
+        }
     }
 
     /// The requests of the current round.

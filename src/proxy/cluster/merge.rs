@@ -33,7 +33,9 @@ pub(super) enum Merge {
     /// This many of the newest entries.
     CommandLog(usize),
     AclLog(usize),
-    Info,
+    Info {
+        missing_shards: usize,
+    },
     Config,
     ClientList,
 }
@@ -91,7 +93,7 @@ impl Merge {
                 entries.sort_by_cached_key(|entry| age_ms(entry));
                 write_array(&entries[..entries.len().min(*count)], out);
             }
-            Merge::Info => standalone::write_info(replies, out)?,
+            Merge::Info { missing_shards } => standalone::write_info(replies, *missing_shards, out)?,
             Merge::Config => standalone::write_config(first, out),
             Merge::ClientList => standalone::write_client_list(replies, out)?,
         }

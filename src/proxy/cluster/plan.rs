@@ -122,6 +122,7 @@ fn needs_all_shards(name: &str) -> bool {
 fn fanout_rule(name: &str, argv: &[&[u8]]) -> Option<(Target, Merge)> {
     let owners = |merge| Some((Target::Owners(SlotSet::all()), merge));
     let all = |merge| Some((Target::AllShards, merge));
+    let available = |merge| Some((Target::Available, merge));
     let log_entries = || match argv.get(2).and_then(|count| parse_i64(count)) {
         Some(count) => usize::try_from(count).unwrap_or(usize::MAX),
         None => LOG_ENTRIES_DEFAULT,
@@ -132,12 +133,16 @@ fn fanout_rule(name: &str, argv: &[&[u8]]) -> Option<(Target, Merge)> {
         "randomkey" => owners(Merge::Random),
         "flushall" | "flushdb" => owners(Merge::Applied),
         "wait" | "waitaof" => Some((Target::Connected, Merge::Min)),
-        "info" => all(Merge::Info),
-        "config|get" => Some((Target::Slot(0), Merge::Config)),
-        "config|set" | "config|resetstat" | "config|rewrite" | "script|load" | "script|flush"
-        | "function|flush" | "client|pause" | "client|unpause" | "save" | "bgsave" | "bgrewriteaof"
-        | "memory|purge" | "slowlog|reset" | "commandlog|reset" => all(Merge::Applied),
-        "script|exists" => all(Merge::ScriptsExist(argv[2..].iter().map(|&digest| digest.into()).collect())),
+        "info" => available(Merge::Info { missing_shards: 0 }),
+        // The proxy loads a script again ahead of its first EVALSHA on a link.
+        "script|load" => available(Merge::Applied),
+        "config|get" => Some((Target::Home, Merge::Config)),
+        "config|set" | "config|resetstat" | "config|rewrite" | "script|flush" | "function|flush"
+        | "client|pause" | "client|unpause" | "save" | "bgsave" | "bgrewriteaof" | "memory|purge"
+        | "slowlog|reset" | "commandlog|reset" => all(Merge::Applied),
+        "script|exists" => {
+            available(Merge::ScriptsExist(argv[2..].iter().map(|&digest| digest.into()).collect()))
+        }
         "script|show" => all(Merge::Any { ignored: "NOSCRIPT" }),
         "script|kill" | "function|kill" => all(Merge::Any { ignored: "NOTBUSY" }),
         "function|delete" => all(Merge::Any { ignored: "ERR Library not found" }),

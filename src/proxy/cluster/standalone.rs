@@ -42,7 +42,7 @@ pub(super) fn write_config(reply: &[u8], out: &mut Writer<'_>) {
     replace_values(reply, &[("cluster-enabled", "no"), ("databases", "1")], out);
 }
 
-pub(super) fn write_info(replies: &[&[u8]], out: &mut Writer<'_>) -> Option<()> {
+pub(super) fn write_info(replies: &[&[u8]], missing_shards: usize, out: &mut Writer<'_>) -> Option<()> {
     let texts = texts(replies)?;
     let shards: Vec<Fields<'_>> =
         texts.iter().map(|text| text.lines().filter_map(|line| line.split_once(':')).collect()).collect();
@@ -56,6 +56,9 @@ pub(super) fn write_info(replies: &[&[u8]], out: &mut Writer<'_>) -> Option<()> 
         if line == "# Keyspace" {
             merged.extend(keyspace_line(&shards));
         }
+    }
+    if missing_shards > 0 {
+        merged += &format!("\r\n# Proxy\r\nproxy_missing_shards:{missing_shards}\r\n");
     }
     write_text_like(replies[0], &merged, out);
     Some(())

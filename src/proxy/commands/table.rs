@@ -17,17 +17,22 @@ pub(crate) struct Request {
     pub(crate) class: Class,
     command: Option<&'static Command>,
     uses_scripts: bool,
+    is_signal: bool,
 }
 
 impl Request {
     fn of(command: &'static Command) -> Self {
         let name = command.spec.name;
         let uses_scripts = name.starts_with("eval") || matches!(name, "script|load" | "script|flush");
-        Request { class: Class::of(&command.spec), command: Some(command), uses_scripts }
+        let is_signal = matches!(
+            name,
+            "lpush" | "rpush" | "lmove" | "rpoplpush" | "zadd" | "xadd" | "publish" | "spublish"
+        );
+        Request { class: Class::of(&command.spec), command: Some(command), uses_scripts, is_signal }
     }
 
     fn without_command(class: Class) -> Self {
-        Request { class, command: None, uses_scripts: false }
+        Request { class, command: None, uses_scripts: false, is_signal: false }
     }
 
     /// The row of the command or subcommand. `None` if it is unknown or has the wrong number of arguments.
@@ -48,6 +53,11 @@ impl Request {
     #[inline]
     pub(crate) fn flushes_scripts(&self) -> bool {
         self.uses_scripts && self.name() == "script|flush"
+    }
+
+    /// Whether the command adds an element or a message that another client may be waiting for.
+    pub(crate) fn is_signal(&self) -> bool {
+        self.is_signal
     }
 
     /// Whether the request runs at once inside MULTI.

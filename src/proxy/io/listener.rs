@@ -4,7 +4,7 @@ use super::warnings::Warnings;
 use crate::base::model::Address;
 use crate::base::session::outbox::GRACEFUL_CLOSE_MAX;
 use crate::io::net::{listener, send_queue};
-use crate::io::process::machine;
+use crate::io::process::{machine, stored_listener};
 use slog::{Logger, warn};
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -13,7 +13,10 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
-const BACKLOG: u32 = 1024;
+/// All clients reconnect during a restart. The kernel lowers this to `net.core.somaxconn`.
+const BACKLOG: u32 = 65_535;
+/// Time for systemd to close its copy of a socket that is no longer wanted.
+const RELEASE_DELAY: Duration = Duration::from_millis(500);
 /// For the listener, the log, name lookups and the connections to sentinels.
 const OTHER_DESCRIPTORS: u64 = 128;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -21,6 +24,21 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub(super) const KEEPALIVE: Duration = Duration::from_secs(60);
 /// How long a client that has all its replies may take to close.
 pub(super) const CLOSE_LIMIT: Duration = Duration::from_secs(1);
+
+/// Under systemd the socket outlasts the process, so that clients wait in its backlog during a restart.
+pub(super) fn open_client_port(address: &Address) -> Result<std::net::TcpListener, String> {
+    if let Some(socket) = stored_listener::take() {
+        let wanted = listener::resolve(&address.host, address.port).ok();
+        if socket.local_addr().is_ok_and(|actual| Some(actual) == wanted)
+            && socket.set_nonblocking(true).is_ok()
+        {
+            return Ok(socket);
+        }
+        stored_listener::remove(socket);
+        std::thread::sleep(RELEASE_DELAY);
+    }
+    bind(address, "--listen").inspect(stored_listener::store)
+}
 
 /// `flag` is the option that gave the address.
 pub(super) fn bind(address: &Address, flag: &str) -> Result<std::net::TcpListener, String> {

@@ -3,13 +3,13 @@
 use crate::base::model::Address;
 use crate::base::resp::proxy::SessionToken;
 use crate::base::stdx::time::Instant;
-use crate::proxy::LinkId;
 use crate::proxy::buffer::OutputBuffer;
 use crate::proxy::commands::{ConnectionState, LinkScripts};
 use crate::proxy::context::Context;
 use crate::proxy::framing::ReplyFramer;
 use crate::proxy::request::Generation;
 use crate::proxy::subscriptions::LinkPushes;
+use crate::proxy::{CloseReason, LinkId};
 use std::sync::Arc;
 
 /// The client's requests are sent only in `Ready`. Counts are of the replies that are still to come.
@@ -24,7 +24,7 @@ pub(super) enum Stage {
     LoggingIn(usize),
     /// Asks a plain server that has refused a request whether it is still a master.
     CheckingRole,
-    /// RESUME is to be sent, after any pause.
+    /// RESUME or REJOIN is to be sent, after any pause.
     Unresumed,
     Resuming,
     /// Receives stored replies.
@@ -55,12 +55,22 @@ pub(super) struct Connection {
     pub(super) id_replies: Option<Vec<Vec<u8>>>,
     /// When the unanswered blocking command was sent.
     pub(super) blocked_at: Option<Instant>,
+    /// The proxy ends its output, so that the server drops the blocked command. The client is then closed for
+    /// this reason.
+    pub(super) cancellation: Option<CloseReason>,
     /// When the topology named another master.
     pub(super) replaced_at: Option<Instant>,
     /// Large replies were arriving when the master was replaced.
     pub(super) has_backlog: bool,
     pub(super) is_loopback: bool,
     pub(super) is_attached: bool,
+    /// The server knows DELAY and REJOIN.
+    pub(super) has_extensions: bool,
+    /// Requests follow ATTACH without waiting for its reply.
+    pub(super) is_attach_pipelined: bool,
+    pub(super) awaits_attach: bool,
+    /// The REJOIN of a spare session is unanswered.
+    pub(super) awaits_spare: bool,
     /// The server numbers this connection's requests for the link's session.
     pub(super) has_session: bool,
     pub(super) has_watch: bool,
@@ -90,10 +100,15 @@ impl Connection {
             scripts: LinkScripts::default(),
             id_replies: None,
             blocked_at: None,
+            cancellation: None,
             replaced_at: None,
             has_backlog: false,
             is_loopback: false,
             is_attached: false,
+            has_extensions: false,
+            is_attach_pipelined: false,
+            awaits_attach: false,
+            awaits_spare: false,
             has_session: false,
             has_watch: false,
             is_monitor: false,

@@ -3,10 +3,10 @@
 use super::Link;
 use super::connection::Stage;
 use super::outage::Cause;
-use super::session::Session;
 use crate::base::resp::proxy::{
     AddressTrust, AttachReply, Credentials, Request as Command, SessionReply, SessionToken,
 };
+use crate::base::resp::proxy_extensions::{ExtensionRequest, Extensions};
 use crate::base::resp::{RedisError, encode};
 use crate::base::stdx::byte_text;
 use crate::base::stdx::time::Duration;
@@ -14,6 +14,7 @@ use crate::proxy::commands::blocking;
 use crate::proxy::context::Context;
 use crate::proxy::framing::{elements, is_error, string, with_argv};
 use crate::proxy::request::Effect;
+use crate::proxy::session::Session;
 use crate::proxy::{CloseReason, Counter, Outcome};
 
 const PROTECTED_MODE: &[u8] =
@@ -30,11 +31,29 @@ impl Link {
         let credentials = login.as_ref().map(|(user, password)| Credentials { user, password });
         Command::Attach { client: cx.peer, credentials }.encode(self.connection.output.tail());
         (self.connection.stage, self.connection.is_loopback) = (Stage::Attaching, is_loopback);
+        self.connection.awaits_attach = true;
+        if self.connection_count == 0
+            && !cx.lacks_login()
+            && self.master_id().is_some_and(|master| cx.shared.masters.was_just_attached(&master, cx.now))
+        {
+            self.connection.is_attach_pipelined = true;
+            self.continue_attached(cx, true);
+        }
+    }
+
+    fn continue_attached(&mut self, cx: &Context, has_extensions: bool) {
+        let connection = &mut self.connection;
+        (connection.is_attached, connection.has_extensions) = (true, has_extensions);
+        connection.pushes = cx.pushes.attach(connection.output.tail());
+        if has_extensions {
+            ExtensionRequest::Delay { read_bytes_max: cx.shared.recorded_read_bytes }
+                .encode(connection.output.tail());
+        }
+        self.log_in(cx);
     }
 
     pub(super) fn on_handshake_reply(&mut self, cx: &mut Context, reply: &[u8]) -> Outcome {
         match self.connection.stage {
-            Stage::Attaching => self.on_attach_reply(cx, reply),
             Stage::Probing => self.on_probe_reply(cx, reply),
             Stage::LoggingIn(_) if is_error(reply) => {
                 if reply.starts_with(b"-WRONGPASS") && !self.outage.note_wrong_password() {
@@ -72,8 +91,20 @@ impl Link {
         }
     }
 
-    fn on_attach_reply(&mut self, cx: &mut Context, reply: &[u8]) -> Outcome {
+    pub(super) fn on_attach_reply(&mut self, cx: &mut Context, reply: &[u8]) -> Outcome {
+        let (extensions, is_pipelined) = (Extensions::parse(reply), self.connection.is_attach_pipelined);
         match AttachReply::parse(reply) {
+            Some(AttachReply::Denied) => {
+                if is_pipelined {
+                    self.queue.take_back(cx, 0);
+                }
+                return self.on_denied(cx, reply);
+            }
+            // This server would run a write without its session.
+            _ if is_pipelined && extensions.is_none() => {
+                self.session = None;
+                return self.fail(cx, Cause::Local("another server has taken the master's address"));
+            }
             Some(AttachReply::Attached(attached)) => {
                 let group = if cx.topology.is_cluster() { &self.name } else { &cx.shared.settings.name };
                 if !group.is_empty() && attached.is_other_group(group, None) {
@@ -94,16 +125,21 @@ impl Link {
                     .idle_timeout_s
                     .and_then(|seconds| u32::try_from(seconds).ok())
                     .map(|seconds| Duration::from_secs(seconds.into()));
-                self.connection.is_attached = true;
-                self.connection.pushes = cx.pushes.attach(self.connection.output.tail());
-                self.log_in(cx, attached.needs_login);
+                cx.requires_login = Some(attached.needs_login);
+                if !is_pipelined {
+                    self.continue_attached(cx, extensions.is_some());
+                }
+                let has_events = extensions.is_none_or(|it| it.has_keyspace_events);
+                cx.pushes.note_keyspace_events(&mut self.connection.pushes, has_events);
+                if let Some(master) = self.master_id().filter(|_| extensions.is_some()) {
+                    cx.shared.masters.note_attached(master, cx.now);
+                }
             }
             Some(AttachReply::Unsupported) => {
                 cx.shared.add(Counter::PlainLinks, 1);
                 encode::command(self.connection.output.tail(), &["PING"]);
                 self.connection.stage = Stage::Probing;
             }
-            Some(AttachReply::Denied) => return self.on_denied(cx, reply),
             None => return self.fail(cx, Cause::Local("the server sent an unexpected reply")),
         }
         Ok(())
@@ -118,14 +154,15 @@ impl Link {
         if self.session.is_some() {
             self.abandon_session(cx)?;
         }
-        self.log_in(cx, requires_login);
+        cx.requires_login = Some(requires_login);
+        self.log_in(cx);
         Ok(())
     }
 
     /// A new client gets the server's error. An established one waits, because its old connection may still count
     /// against `maxclients`.
     fn on_denied(&mut self, cx: &mut Context, error: &[u8]) -> Outcome {
-        if cx.requires_login.is_some() {
+        if cx.requires_login.is_some() || self.queue.sent_count() > 0 {
             return self.fail(cx, Cause::Reply(error));
         }
         cx.replies.push_message(error);
@@ -139,8 +176,7 @@ impl Link {
         self.fail(cx, Cause::Local(reason.explanation()))
     }
 
-    fn log_in(&mut self, cx: &mut Context, requires_login: bool) {
-        cx.requires_login = Some(requires_login);
+    fn log_in(&mut self, cx: &Context) {
         cx.shared.add(Counter::Reconnects, u64::from(self.connection_count > 0));
         self.connection_count = self.connection_count.saturating_add(1);
         self.connection.state = cx.state.clone();
@@ -177,7 +213,14 @@ impl Link {
         }
     }
 
-    fn on_resume_reply(&mut self, cx: &mut Context, reply: &[u8]) -> Outcome {
+    pub(super) fn on_spare_reply(&mut self, reply: &[u8]) -> Outcome {
+        let Some(SessionReply::Resumed { highest, is_sync }) = SessionReply::parse(reply) else {
+            return Err(CloseReason::BadReply);
+        };
+        self.session.as_mut().map_or(Ok(()), |session| session.on_resumed(highest, is_sync).map(drop))
+    }
+
+    pub(super) fn on_resume_reply(&mut self, cx: &mut Context, reply: &[u8]) -> Outcome {
         let session = self.session.as_mut().ok_or(CloseReason::BadReply)?;
         let stored = match SessionReply::parse(reply) {
             Some(SessionReply::Resumed { highest, is_sync }) => {

@@ -11,11 +11,14 @@ mod receive;
 mod recovery;
 mod scans;
 mod send;
-mod session;
+mod timeouts;
 
 use super::context::Context;
+use super::masters::MasterId;
+use super::replies::Sequence;
 use super::request::Request;
-use super::{LinkId, Outcome, Topology};
+use super::session::Session;
+use super::{CloseReason, LinkId, Outcome, Topology};
 use crate::base::model::Address;
 use crate::base::resp::proxy::Request as Command;
 use crate::base::stdx::time::Instant;
@@ -23,7 +26,6 @@ use connection::{Connection, Stage};
 use outage::Outage;
 use queue::RequestQueue;
 use scans::PlainScans;
-use session::Session;
 
 const DISCARD: &[u8] = b"*1\r\n$7\r\nDISCARD\r\n";
 
@@ -35,6 +37,10 @@ pub(super) struct Link {
     epoch: u64,
     /// Since when the sentinels have reported the master as down.
     down_since: Option<Instant>,
+    /// The master has been down for all of `--wait`.
+    is_overdue: bool,
+    /// The client has had a request for this shard.
+    is_used: bool,
     /// The epoch in which the session was last opened or resumed.
     session_epoch: u64,
     /// The epoch in which a request was last sent.
@@ -48,7 +54,7 @@ pub(super) struct Link {
     interrupted_at: Option<Instant>,
     writes: UnconfirmedWrites,
     /// Closes the client if the server still rejects its login or settings after `--wait`.
-    rejection: Option<super::CloseReason>,
+    rejection: Option<CloseReason>,
     /// Connections that a server has accepted.
     connection_count: u32,
     /// The server and client ID of the last attached connection.
@@ -77,6 +83,8 @@ impl Link {
             master: listed.master.clone(),
             epoch: listed.epoch,
             down_since: cx.topology.is_master_down(&listed.name).then_some(cx.now),
+            is_overdue: cx.topology.is_master_overdue(&listed.name),
+            is_used: false,
             session_epoch: listed.epoch,
             sent_epoch: listed.epoch,
             connection,
@@ -150,8 +158,41 @@ impl Link {
         self.connection.blocked_at
     }
 
+    /// A server that reads the end of a connection drops its blocked command, but still sends a reply that it has.
+    pub(super) fn cancel_blocked(&mut self, reason: CloseReason) {
+        self.connection.cancellation = self.connection.blocked_at.map(|_| reason);
+    }
+
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.connection.cancellation.is_some()
+    }
+
+    pub(super) fn is_master_replaced(&self) -> bool {
+        self.connection.replaced_at.is_some()
+    }
+
+    pub(super) fn is_used(&self) -> bool {
+        self.is_used
+    }
+
+    /// The first write that this link cannot send now.
+    #[inline]
+    pub(super) fn waiting_write(&self, now: Instant) -> Option<Sequence> {
+        let connection = &self.connection;
+        let can_write = connection.stage == Stage::Ready
+            && (connection.has_session || !connection.is_attached)
+            && connection.replaced_at.is_none()
+            && self.outage.paused_until(now).is_none();
+        if can_write { None } else { self.queue.first_unsent_write().map(|request| request.sequence) }
+    }
+
+    fn master_id(&self) -> Option<MasterId> {
+        self.connection.address.clone().zip(Some(self.epoch))
+    }
+
     #[inline]
     pub(super) fn push(&mut self, request: Request) {
+        self.is_used = true;
         self.queue.push(request);
     }
 
@@ -167,6 +208,7 @@ impl Link {
             self.outage.retry_at_once();
         }
         self.down_since = topology.is_master_down(&self.name).then(|| self.down_since.unwrap_or(now));
+        self.is_overdue = topology.is_master_overdue(&self.name);
         if let (Some(master), Some(address)) = (&self.master, &self.connection.address) {
             // Only a resume shows whether a restarted master has lost writes, whose slots may move away.
             let must_resume = topology.is_cluster()
@@ -243,7 +285,24 @@ impl Link {
         if self.connection.stage == Stage::Ready { Ok(()) } else { self.disconnect(cx) }
     }
 
-    pub(super) fn end_session(&mut self) {
+    /// Call it when the client is closed. While clients connect often, the next one can use the session.
+    pub(super) fn release_session(&mut self, cx: &Context, reason: CloseReason) {
+        let connection = &self.connection;
+        if reason == CloseReason::ClientLeft
+            && connection.is_attach_pipelined
+            && connection.stage == Stage::Ready
+            && !connection.pushes.is_waiting()
+            && self.queue.is_empty()
+            && let Some((master, spare)) =
+                self.master_id().zip(self.session.take().and_then(Session::into_spare))
+            && cx.shared.masters.put_spare(&master, cx.state.user(), spare, cx.now)
+        {
+            return;
+        }
+        self.end_session();
+    }
+
+    fn end_session(&mut self) {
         self.session = None;
         if std::mem::take(&mut self.connection.has_session)
             || matches!(self.connection.stage, Stage::Opening(_))

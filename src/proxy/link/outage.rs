@@ -28,6 +28,8 @@ pub(super) struct Outage {
     cause: Option<String>,
     /// The last failure was a MOVED reply.
     is_redirected: bool,
+    /// The master refused the next request, and has been refusing writes since this time.
+    pub(super) refusing_since: Option<Instant>,
     restarts: u8,
     wrong_passwords: u8,
     /// The number of epochs in which a master neither answered nor refused the requests, and the last of them.
@@ -93,7 +95,7 @@ impl Outage {
     }
 
     pub(super) fn retry_at_once(&mut self) {
-        self.failures = None;
+        (self.failures, self.refusing_since) = (None, None);
     }
 
     /// The end of the current pause. Pauses grow with the outage, so they add little to a short one.
@@ -112,6 +114,11 @@ impl Outage {
 
     pub(super) fn is_redirected(&self) -> bool {
         self.is_redirected
+    }
+
+    /// Whether the last failure came from a master that serves reads, but lacks the replicas or the disk for writes.
+    pub(super) fn is_degraded(&self) -> bool {
+        self.cause().is_some_and(|cause| cause.starts_with("NOREPLICAS") || cause.starts_with("MISCONF"))
     }
 
     pub(super) fn cause(&self) -> Option<&str> {

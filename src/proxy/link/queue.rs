@@ -64,6 +64,22 @@ impl RequestQueue {
         self.unsent.front()
     }
 
+    pub(super) fn first_unsent_write(&self) -> Option<&Request> {
+        self.unsent.iter().find(|request| request.effect == Effect::Recorded)
+    }
+
+    /// Whether the next request is a write, or a MULTI whose transaction has one so far.
+    pub(super) fn is_write_next(&self) -> bool {
+        let mut unsent = self.unsent.iter();
+        let is_write = |request: &Request| request.effect == Effect::Recorded;
+        match unsent.next() {
+            Some(multi) if multi.step == Step::Multi => {
+                unsent.take_while(|it| it.step == Step::Queued).any(is_write)
+            }
+            next => next.is_some_and(is_write),
+        }
+    }
+
     pub(super) fn next_unsent_mut(&mut self) -> Option<&mut Request> {
         self.unsent.front_mut()
     }

@@ -5,6 +5,7 @@ use super::outage::Cause;
 use super::{Link, UnconfirmedWrites};
 use crate::base::resp::Protocol;
 use crate::base::resp::proxy::Notice;
+use crate::base::resp::proxy_extensions::ACK_WANTED;
 use crate::proxy::buffer::KEPT_BYTES;
 use crate::proxy::commands::{Class, is_refusal};
 use crate::proxy::context::{Context, Source};
@@ -49,7 +50,7 @@ impl Link {
                     used += frame.len;
                 }
                 Ok(None) => return Ok(used + self.stream(cx, rest)),
-                Err(_) if self.connection.stage == Stage::Attaching => {
+                Err(_) if self.connection.awaits_attach => {
                     self.fail(
                         cx,
                         Cause::Local("the server does not speak RESP; it may require --server-tls"),
@@ -80,6 +81,7 @@ impl Link {
         let may_be_message =
             connection.is_monitor || (connection.pushes.is_used() && cx.state.protocol() == Protocol::Resp2);
         connection.stage == Stage::Ready
+            && !(connection.awaits_attach || connection.awaits_spare)
             && connection.framer.partial_kind() == Some(FrameKind::Reply)
             && !may_be_message
             && self.queue.awaited().is_some_and(|request| {
@@ -94,6 +96,9 @@ impl Link {
         if kind == FrameKind::Notice {
             return self.on_notice(cx, frame);
         }
+        if std::mem::take(&mut self.connection.awaits_attach) {
+            return self.on_attach_reply(cx, frame);
+        }
         let is_rest_of_reply = std::mem::take(&mut self.connection.is_streaming);
         if !is_rest_of_reply {
             let is_monitor_line = self.connection.is_monitor && matches!(frame, [b'+', b'0'..=b'9', ..]);
@@ -104,6 +109,9 @@ impl Link {
                 cx.replies.push_message(frame);
                 return Ok(());
             }
+        }
+        if std::mem::take(&mut self.connection.awaits_spare) {
+            return self.on_spare_reply(frame);
         }
         match self.connection.stage {
             Stage::Ready => self.on_reply(cx, frame, kind == FrameKind::Error),
@@ -128,6 +136,12 @@ impl Link {
                 if let Some(request) = self.queue.sent_mut().next() {
                     request.details_mut().stream_ids =
                         ids.split(|&byte| byte == b' ').map(Vec::from).collect();
+                }
+            }
+            Notice::Other { kind: ACK_WANTED, .. } => {
+                if let Some(session) = &mut self.session {
+                    session.write_ack(self.connection.output.tail());
+                    cx.replies.begin_batch(cx.now);
                 }
             }
             Notice::Other { .. } => {
@@ -192,7 +206,6 @@ impl Link {
     }
 
     fn on_stored_reply(&mut self, cx: &mut Context, reply: &[u8], count: usize) -> Outcome {
-        // A read that had a side effect has a record too, but may have been taken back already.
         if let Some(request) = self.pop_answered(cx, reply) {
             cx.shared.add(Counter::RepliesRecovered, 1);
             self.deliver(cx, request, reply, Source::Record)?;
@@ -227,6 +240,9 @@ impl Link {
         }
         if request.effect == Effect::Recorded && request.step != Step::Queued {
             self.writes = self.writes.max(UnconfirmedWrites::OnMaster);
+            if !reply.starts_with(b"-") {
+                cx.shared.masters.note_write(self.connection.address.as_ref(), cx.now, cx.wait());
+            }
         }
         self.queue.answer(cx, self.shard, request, reply, source)
     }

@@ -1,12 +1,12 @@
-//! When a link connects, disconnects and gives up, and what each means for its requests.
+//! When a link connects and disconnects, and what each means for its requests.
 
 use super::connection::{Connection, Stage};
 use super::outage::Cause;
 use super::{Link, UnconfirmedWrites};
 use crate::base::resp::proxy::Request as Command;
 use crate::base::stdx::time::{Duration, Instant};
-use crate::proxy::context::{Context, Source};
-use crate::proxy::request::{Delivery, Effect, Step};
+use crate::proxy::context::Context;
+use crate::proxy::request::Effect;
 use crate::proxy::{Action, CloseReason, Counter, Outcome};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -68,6 +68,10 @@ impl Link {
     }
 
     fn check_connection(&mut self, cx: &mut Context, is_rerouting: bool) -> Outcome {
+        // The cancelled command was answered, and further requests need a new connection.
+        if self.is_cancelled() && self.connection.blocked_at.is_none() {
+            return self.disconnect(cx);
+        }
         if let Some(at) = self.connection.replaced_at
             && (!self.needs_old_master(cx, is_rerouting) || self.is_due(cx.now, at + REPLACED_TIMEOUT))
         {
@@ -103,7 +107,8 @@ impl Link {
         Ok(())
     }
 
-    /// Whether the replaced master may have replies that its successor cannot give. Records omit large replies.
+    /// Whether the replaced master may have replies that its successor cannot give. Older servers omit large
+    /// replies from their records.
     fn needs_old_master(&mut self, cx: &Context, is_rerouting: bool) -> bool {
         let waiting_bytes = self.connection.input.len() + cx.replies.output().len() + cx.replies.held_bytes();
         self.connection.has_backlog |=
@@ -117,7 +122,7 @@ impl Link {
                 && self.queue.effect_in_doubt() != Effect::None)
     }
 
-    fn connect(&mut self, cx: &mut Context) {
+    pub(in crate::proxy) fn connect(&mut self, cx: &mut Context) {
         let Some(address) = self.master.clone() else { return };
         self.connection.address = Some(address.clone());
         (self.connection.stage, self.connection.started_at) = (Stage::Connecting, cx.now);
@@ -127,12 +132,21 @@ impl Link {
 
     fn resume(&mut self) {
         if let Some(session) = &mut self.session {
-            session.write_resume(self.connection.output.tail());
+            // RESUME waits until the master takes writes, so that the next write is not in doubt meanwhile.
+            let awaits_writes = self.queue.first_unsent_write().is_some() && !self.outage.is_degraded();
+            if self.connection.has_extensions && self.queue.sent_count() == 0 && !awaits_writes {
+                session.write_rejoin(self.connection.output.tail());
+            } else {
+                session.write_resume(self.connection.output.tail());
+            }
             self.connection.stage = Stage::Resuming;
         }
     }
 
     pub(in crate::proxy) fn on_closed(&mut self, cx: &mut Context) -> Outcome {
+        if let Some(reason) = self.connection.cancellation {
+            return Err(reason);
+        }
         if self.connection.has_protocol_error {
             return Err(CloseReason::ProtocolError);
         }
@@ -141,6 +155,9 @@ impl Link {
 
     /// Drops the connection, and pauses before the next.
     pub(super) fn fail(&mut self, cx: &mut Context, cause: Cause<'_>) -> Outcome {
+        if let Some(master) = self.master_id() {
+            cx.shared.masters.forget_attached(&master);
+        }
         self.disconnect(cx)?;
         self.note_failure(cx, cause);
         Ok(())
@@ -153,6 +170,10 @@ impl Link {
         }
         self.interrupted_at = Some(cx.now);
         self.outage.note_failure(cx.now, cause);
+        let master =
+            self.master_id().filter(|_| self.connection.stage == Stage::Ready && self.outage.is_degraded());
+        self.outage.refusing_since =
+            master.map(|it| cx.shared.masters.note_refused_write(it, cx.now, cx.wait()));
         cx.actions.push_back(Action::RefreshTopology);
     }
 
@@ -171,6 +192,9 @@ impl Link {
         if self.session.is_none() {
             self.abandon_session(cx)?;
         } else if self.queue.effect_in_doubt() == Effect::None {
+            if let Some(session) = &mut self.session {
+                session.skip(self.queue.sent_count() + usize::from(self.connection.pushes.is_waiting()));
+            }
             self.queue.take_back(cx, 0);
         }
         let old = std::mem::replace(&mut self.connection, Connection::new(cx));
@@ -212,7 +236,17 @@ impl Link {
         if error.starts_with(b"MOVED") {
             self.outage.clear_unanswered();
         }
+        if std::mem::take(&mut self.connection.awaits_spare) {
+            (self.session, self.connection.has_session) = (None, false);
+        }
         match self.connection.stage {
+            // REJOIN reports these errors of RESUME as refusals.
+            Stage::Resuming
+                if ["NOSESSION", "ENDED", "NOAUTH"].iter().any(|it| error.starts_with(it.as_bytes())) =>
+            {
+                Command::Continue.encode(self.connection.output.tail());
+                return self.on_resume_reply(cx, &[b"-", error].concat());
+            }
             // The requests of the earlier connection are still in doubt.
             Stage::Resuming => self.connection.stage = Stage::Unresumed,
             Stage::Ready | Stage::Opening(_) => {
@@ -242,52 +276,5 @@ impl Link {
         if self.connection.blocked_at.take().is_some_and(|at| cx.now >= at + BLOCKED_MIN) {
             self.outage.end();
         }
-    }
-
-    /// Gives up on whatever has been without a master for `--wait`.
-    fn enforce_wait(&mut self, cx: &mut Context, has_pushes: bool) -> Outcome {
-        let (since, wait) = (self.outage.begin(cx.now), cx.wait());
-        if !self.is_due(cx.now, since + wait) {
-            return Ok(());
-        }
-        if let Some(reason) = self.rejection {
-            return Err(reason);
-        }
-        if self.queue.sent_count() > 0 {
-            return if self.connection.stage == Stage::Ready {
-                Ok(())
-            } else {
-                Err(CloseReason::OutcomeUnknown)
-            };
-        }
-        if has_pushes && self.is_due(cx.now, cx.pushes_wait_from + wait) {
-            (cx.pushes_wait_from, cx.needs_another_pass) = (cx.now, true);
-            if cx.pushes.on_wait_expired()? {
-                cx.answer_push_request(&self.timeout_reply(cx));
-            }
-        }
-        while let Some(received_at) = self.queue.next_unsent().map(|request| request.received_at)
-            && self.is_due(cx.now, received_at + wait)
-            && let Some(request) = self.queue.pop_unsent()
-        {
-            let reply = match request.step {
-                // If MULTI failed, the rest of a pipelined transaction could run outside of it.
-                Step::Multi | Step::Discard | Step::AbortedExec => b"+OK\r\n".to_vec(),
-                _ if request.delivery == Delivery::Dropped => b"+QUEUED\r\n".to_vec(),
-                _ if request.details().must_stay_on_shard => return Err(CloseReason::OutcomeUnknown),
-                _ => self.timeout_reply(cx),
-            };
-            self.queue.answer(cx, self.shard, request, &reply, Source::Proxy)?;
-            self.outage.clear_unanswered();
-            cx.needs_another_pass = true;
-        }
-        Ok(())
-    }
-
-    fn timeout_reply(&self, cx: &Context) -> Vec<u8> {
-        cx.timeout_reply(match self.master {
-            Some(_) => self.outage.cause().unwrap_or("the master does not answer"),
-            None => "no sentinel names a master",
-        })
     }
 }

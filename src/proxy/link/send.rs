@@ -29,6 +29,7 @@ impl Link {
         let failed_masters = self.outage.failed_masters(self.epoch);
         self.sent_epoch = self.epoch;
         while self.prepare_next(cx)
+            && self.queue.next_unsent().is_some_and(|request| request.sequence <= cx.send_limit)
             && let Some(request) = self.queue.pop_unsent()
         {
             if failed_masters > 0 && failed_masters >= failed_masters_max(&request) {
@@ -51,7 +52,7 @@ impl Link {
         if is_current && !cx.pushes.has_work(&self.connection.pushes, cx.link_info(self.shard)) {
             return Ok(true);
         }
-        if self.queue.sent_count() > 0 {
+        if self.queue.sent_count() > 0 || self.connection.awaits_spare {
             return Ok(false);
         }
         if self.queue.is_in_multi(self.connection.generation) {
@@ -79,17 +80,33 @@ impl Link {
         if !self.connection.is_attached {
             return self.prepare_next_on_plain_link(cx);
         }
-        let may_write = request.step == Step::Multi
-            || (request.step == Step::Outside && request.effect == Effect::Recorded);
-        if self.session.is_some() || !may_write || cx.lacks_login() {
+        // Only a session keeps a request from running on a server of another group.
+        if request.effect == Effect::Unrecorded && self.connection.awaits_attach {
+            return false;
+        }
+        if self.session.is_some() || !self.queue.is_write_next() || cx.lacks_login() {
             return true;
         }
-        if self.queue.sent_count() == 0 {
-            let session = cx.next_session_token();
-            Command::Open { session }.encode(self.connection.output.tail());
-            self.connection.stage = Stage::Opening(session);
+        if self.queue.sent_count() == 0 && !self.connection.awaits_spare {
+            self.start_session(cx);
         }
-        false
+        self.session.is_some()
+    }
+
+    /// Writes can follow the REJOIN of a spare session at once, because the next master knows that session too.
+    fn start_session(&mut self, cx: &mut Context) {
+        let master = self.master_id().filter(|_| self.connection.is_attach_pipelined);
+        self.session =
+            master.and_then(|master| cx.shared.masters.take_spare(&master, cx.state.user(), cx.now));
+        let connection = &mut self.connection;
+        if let Some(session) = &mut self.session {
+            session.write_rejoin(connection.output.tail());
+            (connection.has_session, connection.awaits_spare, self.session_epoch) = (true, true, self.epoch);
+        } else {
+            let session = cx.next_session_token();
+            Command::Open { session }.encode(connection.output.tail());
+            connection.stage = Stage::Opening(session);
+        }
     }
 
     fn prepare_next_on_plain_link(&mut self, cx: &Context) -> bool {

@@ -5,7 +5,7 @@ use super::{LinkInfo, LinkPushes, Pushes};
 use crate::base::resp::Protocol;
 use crate::base::resp::proxy::NOTICE_PREFIX;
 use crate::base::resp::proxy_messages::{
-    MessageId, MessageNotice, MessageRequest, Resubscribe, SubscriptionCommand, SubscriptionKind,
+    MessageNotice, MessageRequest, Resubscribe, SubscriptionCommand, SubscriptionKind,
 };
 use crate::proxy::CloseReason;
 use crate::proxy::framing::{elements, is_error, string};
@@ -34,7 +34,6 @@ pub(super) enum NextFrame {
     #[default]
     Unknown,
     Message(Position),
-    ClusterMessage(MessageId),
     KeyspaceEvent,
 }
 
@@ -97,8 +96,9 @@ impl Pushes {
     ) -> Handled {
         match MessageNotice::parse(line) {
             Some(MessageNotice::Message(position)) => link.next_frame = NextFrame::Message(position.into()),
-            Some(MessageNotice::ClusterMessage(id)) => link.next_frame = NextFrame::ClusterMessage(id),
-            Some(MessageNotice::KeyspaceEvent) => link.next_frame = NextFrame::KeyspaceEvent,
+            Some(MessageNotice::KeyspaceEvent) => {
+                (link.next_frame, link.has_keyspace_events) = (NextFrame::KeyspaceEvent, true)
+            }
             Some(MessageNotice::Progress(position)) => {
                 if let Some(cursor) = &mut self.cursor {
                     (cursor.position, cursor.frames) = (position.into(), 0);
@@ -127,8 +127,8 @@ impl Pushes {
                     link.is_flush_due |= is_restoring && (self.has_lost_link || !at.is_home());
                 }
             }
-            // A later release may add notices.
-            None => {}
+            // A later release may add notices, and only proxies of 0.2.0 use message IDs.
+            None | Some(MessageNotice::ClusterMessage(_)) => {}
         }
         Handled::Consumed
     }
@@ -153,6 +153,7 @@ impl Pushes {
             }
         }
         let is_forwarded = match (kind, name, third) {
+            (Some(_), ..) if self.has_gap => false,
             _ if !at.topology.is_cluster() => true,
             (Some(kind), Some(name), Some(third)) => {
                 let channel = if kind == SubscriptionKind::Pattern { third } else { name };
@@ -160,13 +161,7 @@ impl Pushes {
                 let is_only_on_this_shard = is_sharded
                     || announced == NextFrame::KeyspaceEvent
                     || (!link.is_attached && is_keyspace_channel(channel));
-                let is_wanted = self.names.contains(kind, name) && (at.is_home() || is_only_on_this_shard);
-                match announced {
-                    NextFrame::ClusterMessage(id) if is_wanted => {
-                        self.duplicates.admit(&mut link.number, id, is_sharded)
-                    }
-                    _ => is_wanted,
-                }
+                self.names.contains(kind, name) && (at.is_home() || is_only_on_this_shard)
             }
             // An invalidation, which a RESP2 client without subscriptions would take for a reply.
             _ => at.protocol == Protocol::Resp3 || !self.names.is_empty(),
@@ -208,7 +203,7 @@ impl Pushes {
         }
         // The server has ended the subscription, because the slot of a shard channel has moved.
         if at.topology.is_cluster() {
-            self.gaps += 1;
+            self.has_gap |= name.is_some_and(|name| self.names.contains(command.kind, name));
             self.on_topology(at.topology);
         } else if let Some(name) = name {
             self.names.apply(command, name);

@@ -4,11 +4,10 @@
 //! that differs is brought up to date before it carries another request of the client. A client's own [`change`]
 //! counts only once it is answered in full, so a lost link never leaves half of one.
 //!
-//! [`requests`] decides what a link sends, [`frames`] handles what it receives, [`duplicates`] drops repeated
-//! messages, and [`names`] is a set of subscriptions.
+//! [`requests`] decides what a link sends, [`frames`] handles what it receives, and
+//! [`names`] is a set of subscriptions.
 
 mod change;
-mod duplicates;
 mod frames;
 mod names;
 mod requests;
@@ -22,7 +21,6 @@ use crate::base::resp::{Protocol, Writer};
 use crate::base::session::subscribe::{is_allowed_while_subscribed, subscribe_mode_error};
 use crate::base::session::tracking::CHANNEL;
 use change::Change;
-use duplicates::{DuplicateFilter, LinkNumber};
 pub(crate) use frames::Handled;
 use frames::{Cursor, NextFrame};
 use names::Names;
@@ -64,7 +62,7 @@ pub(crate) struct LinkPushes {
     is_flush_due: bool,
     pending: Option<Pending>,
     next_frame: NextFrame,
-    number: LinkNumber,
+    has_keyspace_events: bool,
 }
 
 impl LinkPushes {
@@ -85,9 +83,8 @@ impl LinkPushes {
 pub(crate) struct Pushes {
     id_secret: SessionToken,
     names: Names,
-    /// `None` while delivery is at most once.
+    /// `None` if the server keeps no messages for a later link.
     cursor: Option<Cursor>,
-    duplicates: DuplicateFilter,
     tracking: Option<Tracking>,
     /// The `CLIENT CACHING` that applies to the next request.
     caching: Option<&'static [u8]>,
@@ -96,7 +93,9 @@ pub(crate) struct Pushes {
     change: Option<Change>,
     /// Rises when links may no longer match. 0 until the client uses this module.
     version: u64,
-    gaps: u64,
+    /// A link was lost while a subscription could match keyspace notifications, which its server did not send.
+    may_miss_keyspace_events: bool,
+    has_gap: bool,
 }
 
 impl Pushes {
@@ -106,14 +105,14 @@ impl Pushes {
             id_secret: SessionToken(secret),
             names: Names::default(),
             cursor: None,
-            duplicates: DuplicateFilter::default(),
             tracking: None,
             caching: None,
             is_redirect_target: false,
             has_lost_link: false,
             change: None,
             version: 0,
-            gaps: 0,
+            may_miss_keyspace_events: false,
+            has_gap: false,
         }
     }
 
@@ -121,6 +120,13 @@ impl Pushes {
     pub(crate) fn attach(&self, link_out: &mut Vec<u8>) -> LinkPushes {
         MessageRequest::Id { secret: self.id_secret }.encode(link_out);
         LinkPushes { is_attached: true, ..LinkPushes::default() }
+    }
+
+    /// Records whether a new link's server sends keyspace notifications, which no server keeps for a later link.
+    pub(crate) fn note_keyspace_events(&mut self, link: &mut LinkPushes, has_events: bool) {
+        link.has_keyspace_events = has_events;
+        self.has_gap |=
+            has_events && self.may_miss_keyspace_events && self.names.may_receive_keyspace_events();
     }
 
     /// Starts a client's (un)subscribe or `CLIENT TRACKING`, when all its earlier requests are answered.
@@ -166,9 +172,12 @@ impl Pushes {
         if let Some(change) = &mut self.change {
             change.needs_sync = true;
         }
-        let is_at_most_once = self.cursor.is_none() || self.names.may_receive_keyspace_events();
-        if is_at_most_once && !link.names.is_empty() && !self.names.is_empty() {
-            self.gaps += 1;
+        // The invalidation of all keys replaces those that a client misses.
+        let invalidations = usize::from(link.names.contains(SubscriptionKind::Channel, CHANNEL));
+        if link.names.len() > invalidations && !self.names.is_empty() {
+            self.may_miss_keyspace_events = self.names.may_receive_keyspace_events();
+            self.has_gap |=
+                self.cursor.is_none() || (self.may_miss_keyspace_events && link.has_keyspace_events);
         }
         // Without stable IDs, the two ends of a REDIRECT cannot find each other again.
         let is_plain_target = !link.is_attached
@@ -195,7 +204,11 @@ impl Pushes {
 
     /// Call it when `link` has answered the client's `RESET`.
     pub(crate) fn on_reset(&mut self, link: &mut LinkPushes) {
-        *link = LinkPushes { is_attached: link.is_attached, ..LinkPushes::default() };
+        *link = LinkPushes {
+            is_attached: link.is_attached,
+            has_keyspace_events: link.has_keyspace_events,
+            ..LinkPushes::default()
+        };
         (self.names, self.cursor, self.tracking, self.caching) = (Names::default(), None, None, None);
         self.version += u64::from(self.version > 0);
     }
@@ -211,16 +224,15 @@ impl Pushes {
         Ok(is_given_up)
     }
 
-    /// How often the client may have missed messages since the last call.
-    pub(crate) fn take_gaps(&mut self) -> u64 {
-        std::mem::take(&mut self.gaps)
+    /// Whether the client may have missed messages. It gets no further ones, and must be closed to learn of the gap.
+    pub(crate) fn has_gap(&self) -> bool {
+        self.has_gap
     }
 
     /// Includes one copy for the links.
     pub(crate) fn heap_bytes(&self) -> usize {
         let request_bytes = self.change.as_ref().map_or(0, |change| change.request.len());
         2 * (self.names.heap_bytes() + self.tracking.as_ref().map_or(0, Tracking::heap_bytes) + request_bytes)
-            + self.duplicates.heap_bytes()
     }
 
     /// The reply to a request outside `MULTI` whose shard may lack the state that it depends on.

@@ -100,7 +100,7 @@ impl Pushes {
             link.sync_steps.push_back(SyncStep::Invalidate);
         }
         if !link.is_attached && self.cursor.take().is_some() {
-            self.gaps += 1;
+            self.has_gap = true;
         }
         if self.cursor.is_some() && link.names.is_empty() {
             link.sync_steps.push_back(SyncStep::Resubscribe);
@@ -127,7 +127,7 @@ impl Pushes {
                 link.sync_steps.push_back(SyncStep::Command(subscription_request(command, &names)));
             }
         }
-        self.gaps += u64::from(has_moved);
+        self.has_gap |= has_moved;
     }
 
     /// The link's unanswered request was not executed, and [`Self::next_request`] will repeat it.

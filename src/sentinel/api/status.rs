@@ -101,6 +101,7 @@ pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
         }),
         archives: state.archives.statuses(node, now),
         webhooks: webhooks::statuses(node.config, node.ledger),
+        proxies: Vec::new(),
         sentinel_differences: node.peers.setting_differences(),
         ..Status::default()
     }

@@ -4,6 +4,7 @@ use super::Sentinel;
 use crate::base::model::certificate::{CertificateFile, ServerCertificate};
 use crate::base::model::commit_stats::CommitState;
 use crate::base::model::problems::{self, GroupContext, Problem, ProblemKind};
+use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::status::{Status, WebhookStatus};
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::{Duration, Instant, Now};
@@ -31,6 +32,7 @@ pub(crate) struct ProcessReport {
     pub server_certificates: BTreeMap<Address, ServerCertificate>,
     pub webhooks: Vec<WebhookStatus>,
     pub config_path: Option<String>,
+    pub proxies: Vec<ProxyStatus>,
 }
 
 #[derive(Debug, Default)]
@@ -88,6 +90,7 @@ impl Sentinel {
     pub(crate) fn list_problems(&self, status: &mut Status) {
         status.reached_client_limit = self.problem_inputs.reached_client_limit;
         status.config_path.clone_from(&self.problem_inputs.process.config_path);
+        status.proxies.clone_from(&self.problem_inputs.process.proxies);
         status.problems = problems::derive(status);
         status.problems.extend(self.problem_inputs.of_peers());
         if status.fresh && !view!(self).is_active_leader() {
@@ -164,6 +167,7 @@ impl Sentinel {
         status.certificates.clone_from(&process.certificate_files);
         status.reached_client_limit = self.problem_inputs.reached_client_limit;
         status.config_path.clone_from(&process.config_path);
+        status.proxies.extend(process.proxies.iter().filter(|proxy| !proxy.is_ok()).cloned());
         for webhook in &mut status.webhooks {
             if let Some(own) = process.webhooks.iter().find(|own| own.name == webhook.name) {
                 *webhook = WebhookStatus { dead: std::mem::take(&mut webhook.dead), ..own.clone() };

@@ -241,6 +241,9 @@ impl Server {
         argv: &[&[u8]],
         has_written: bool,
     ) -> Result<Option<Slot>, CommandError> {
+        if session.link.runs_proxied_script {
+            slots::check_script_call(&self.cluster, self.cx.table.entry(id).spec.name, argv)?;
+        }
         let slot = self.router(now.mono).route_script_call(session, id, argv, has_written)?;
         self.check_cluster_rules(id, argv).map(|()| slot)
     }

@@ -1,6 +1,6 @@
 //! The hot path: a batch of requests of one session, run in one call under the engine's lock.
 
-use super::proxy::ProxyOutcome;
+use super::proxy::{ProxyOutcome, needs_record};
 use crate::base::config::server::compatibility::Compatibility;
 use crate::base::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, SUPERVISOR, WRITE};
 use crate::base::resp::{Batch, Writer, proxy};
@@ -28,6 +28,14 @@ const REPLY_BYTES_MAX: usize = 1 << 20;
 /// Requests with up to this many arguments need no allocation.
 const INLINE_ARGS: usize = 32;
 
+/// The requests of `batch` from the index `next` on.
+#[derive(Clone, Copy)]
+pub(super) struct Requests<'a> {
+    pub(super) batch: &'a Batch,
+    pub(super) buffer: &'a [u8],
+    pub(super) next: usize,
+}
+
 impl Server {
     /// Runs the requests of `batch`, parsed from `buffer`, and appends their replies to `out`. All requests
     /// share one `now`. `stopwatch` is used only for SLOWLOG and command statistics.
@@ -44,22 +52,29 @@ impl Server {
             let stop = Stop::Close;
             return Turn { executed: 0, stop, gated: None, authenticated: false };
         };
-        let turn = match session.is_attached {
-            false => self.run_batch::<false>(now, &mut session, batch, buffer, stopwatch, out),
-            true => self.run_batch::<true>(now, &mut session, batch, buffer, stopwatch, out),
-        };
+        let requests = Requests { batch, buffer, next: 0 };
+        let mut turn =
+            Turn { executed: 0, stop: Stop::No, gated: None, authenticated: session.authenticated };
+        if !session.is_attached {
+            turn = self.run_batch::<false>(now, &mut session, requests, stopwatch, out);
+        }
+        // The batch may have begun with VPROXY ATTACH.
+        if session.is_attached && turn.stop == Stop::No {
+            let rest = Requests { next: turn.executed, ..requests };
+            let last = self.run_link_batch(now, &mut session, rest, stopwatch, out);
+            turn = Turn { gated: Hold::join(turn.gated, last.gated), ..last };
+        }
         self.cx.hub.put_back(session);
         self.end_of_turn(now);
         turn
     }
 
     /// Compiled twice, so that other clients pay nothing per request for the links of a proxy.
-    fn run_batch<const IS_ATTACHED: bool>(
+    pub(super) fn run_batch<const IS_ATTACHED: bool>(
         &mut self,
         now: Now,
         session: &mut Session,
-        batch: &Batch,
-        buffer: &[u8],
+        Requests { batch, buffer, next }: Requests<'_>,
         stopwatch: &dyn Fn() -> Instant,
         out: &mut Vec<u8>,
     ) -> Turn {
@@ -78,7 +93,7 @@ impl Server {
             drained.close.is_some_and(|how| how == Close::Now || session.outbox.closes_gracefully());
         let mut stop =
             if is_closed || (IS_ATTACHED && session.outbox.is_closed_now()) { Stop::Close } else { Stop::No };
-        let (mut executed, mut argv) = (0, SmallVec::<[_; INLINE_ARGS]>::new());
+        let (mut executed, mut argv) = (next, SmallVec::<[_; INLINE_ARGS]>::new());
         while executed < batch.len() && stop == Stop::No {
             self.prefetch_batch(session.db, batch, executed, buffer);
             argv.clear();
@@ -135,12 +150,11 @@ impl Server {
                 // VPROXY is not in the command table.
                 Some(Err(Rejection::Error(_))) if !is_replica && proxy::is_command(argv[0]) => {
                     self.link_command(now, session, proxy::Request::parse(&argv), &mut writer);
-                    stop = match stop_after_request(session, out, false) {
-                        // The remaining requests may belong to an attached link.
-                        Stop::No if executed < batch.len() => Stop::Yield,
-                        stop => stop,
-                    };
-                    break;
+                    stop = stop_after_request(session, out, false);
+                    if session.is_attached {
+                        break;
+                    }
+                    continue;
                 }
                 Some(Err(Rejection::Unavailable(refusal))) => {
                     link::refuse(session, &refusal, &mut writer);
@@ -174,6 +188,11 @@ impl Server {
                     self.cx.hub.tracking.command_ended(id);
                 }
                 RequestOutcome::Refused | RequestOutcome::Queued => {}
+                RequestOutcome::AwaitsAck => {
+                    executed -= 1;
+                    link::request_ack(session, out);
+                    break;
+                }
                 RequestOutcome::Paused | RequestOutcome::Held => {
                     executed -= 1;
                     if matches!(ran, RequestOutcome::Paused) {
@@ -201,7 +220,12 @@ impl Server {
                 );
             }
             if IS_ATTACHED && !session.blocked && !session.link.is_halted {
-                self.record_reply(id, matches!(ran, RequestOutcome::Done { changed: true, .. }), out, mark);
+                self.record_reply(
+                    id,
+                    matches!(ran, RequestOutcome::Done { needs_record: true, .. }),
+                    out,
+                    mark,
+                );
             }
             // Messages that this request sent to its own session follow its reply. PUBLISH is the exception:
             // Redis delivers the message first and then replies with the count.
@@ -218,7 +242,7 @@ impl Server {
         if IS_ATTACHED {
             self.end_recording(id, session.db);
         }
-        self.cx.metrics.stats.input_bytes += batch.bytes_of(executed) as u64;
+        self.cx.metrics.stats.input_bytes += (batch.bytes_of(executed) - batch.bytes_of(next)) as u64;
         self.cx.metrics.stats.output_bytes += (out.len() - out_before) as u64;
         if gated.is_some_and(|hold| !self.commits.is_committed(hold.batch)) {
             self.commits.count_held_bytes(out.len() - out_before);
@@ -281,6 +305,10 @@ impl Server {
             self.hold_request_until_retry(now.mono, session, &spec);
             return RequestOutcome::Held;
         }
+        let is_recorded = IS_ATTACHED && needs_record(&spec);
+        if is_recorded && !self.cx.completions.admit_write(session.id) {
+            return RequestOutcome::AwaitsAck;
+        }
         if IS_ATTACHED {
             self.begin_recording(session, id);
         }
@@ -308,7 +336,7 @@ impl Server {
         } else if self.replication.is_replica() && spec.has(READONLY) {
             session.reads_replica = true;
         }
-        RequestOutcome::Done { command: id, wrote, changed, batch }
+        RequestOutcome::Done { command: id, wrote, needs_record: changed && is_recorded, batch }
     }
 
     /// Runs an admitted command, alone or inside EXEC.
@@ -520,8 +548,8 @@ enum RequestOutcome {
     Done {
         command: CommandId,
         wrote: bool,
-        /// Unlike `wrote`, false for a write command without effects.
-        changed: bool,
+        /// The request is a write of an attached link, and had effects.
+        needs_record: bool,
         /// On a synchronous master, the newest batch that the reply shows.
         batch: Option<BatchNumber>,
     },
@@ -531,6 +559,8 @@ enum RequestOutcome {
     Paused,
     /// The request waits for the write lease or for commits, or until cluster mode can route it.
     Held,
+    /// The write waits until the proxy has confirmed earlier replies.
+    AwaitsAck,
 }
 
 /// TOUCH updates access times even under CLIENT NO-TOUCH.

@@ -8,6 +8,7 @@ pub(super) mod blocking;
 pub(super) mod cluster;
 pub(super) mod commands;
 mod connections;
+mod delayed_writes;
 pub(super) mod durability;
 mod execute;
 mod memory;

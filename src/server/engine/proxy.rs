@@ -4,8 +4,9 @@
 use super::Server;
 use crate::base::model::carrier::StateRecord;
 use crate::base::resp::Writer;
-use crate::base::resp::proxy::{Notice, Request, RequestError};
-use crate::base::resp::spec::{MAY_REPLICATE, RUNS_SCRIPT, WRITE};
+use crate::base::resp::proxy::{Notice, Request, RequestError, SessionReply};
+use crate::base::resp::proxy_extensions::{ExtensionRequest, Resume};
+use crate::base::resp::spec::{CommandSpec, MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
 use crate::base::session::outbox::Hold;
 use crate::base::session::{Close, Session, SessionId};
 use crate::base::stdx::time::Now;
@@ -13,12 +14,22 @@ use crate::data::commands::CommandError;
 use crate::server::CompletionBugs;
 use crate::server::common::table::{CommandId, Run};
 use crate::server::proxied::link;
-use crate::server::proxied::records::{Completions, Established, Resume};
+use crate::server::proxied::records::{Completions, Established};
 
 pub(super) enum ProxyOutcome {
     Done(Option<Hold>),
     /// The request has not run, and is repeated when its connection resumes.
     Postponed,
+}
+
+const NO_AUTH: &str = "NOAUTH Authentication required.";
+
+/// Whether the effects of a command get a completion record. A read needs none for deleting an expired key.
+#[inline]
+pub(super) fn needs_record(spec: &CommandSpec) -> bool {
+    !spec.has(READONLY)
+        && (spec.flags & (WRITE | MAY_REPLICATE | RUNS_SCRIPT) != 0
+            || matches!(spec.name, "exec" | "function" | "script"))
 }
 
 impl Server {
@@ -56,7 +67,16 @@ impl Server {
             }
             Err(RequestError::UnknownSubcommand) => {
                 let mut out = Writer::new(out, session.protocol);
-                self.message_command(now, session, argv, &mut out);
+                match ExtensionRequest::parse(argv) {
+                    Some(ExtensionRequest::Delay { read_bytes_max }) => {
+                        session.link.read_bytes_max = Some(read_bytes_max);
+                    }
+                    Some(ExtensionRequest::Rejoin(request)) => match self.rejoin_session(session, request) {
+                        Ok(highest) => SessionReply::Resumed { highest, is_sync }.write(&mut out),
+                        Err(error) => link::refuse(session, &error, &mut out),
+                    },
+                    None => self.message_command(now, session, argv, &mut out),
+                }
             }
             other => {
                 let mut out = Writer::new(out, session.protocol);
@@ -76,7 +96,7 @@ impl Server {
     ) -> ProxyOutcome {
         let mut writer = Writer::new(out, session.protocol);
         if !session.authenticated {
-            writer.error("NOAUTH Authentication required.");
+            writer.error(NO_AUTH);
             return ProxyOutcome::Done(None);
         }
         if let Some(error) = self.session_refusal(now) {
@@ -99,17 +119,37 @@ impl Server {
         ProxyOutcome::Done(Some(self.persistence.hold(&self.cx)))
     }
 
-    fn session_refusal(&self, now: Now) -> Option<CommandError> {
+    /// `REJOIN` decides the outcome of no write, so it also works on a master that refuses writes. Returns the
+    /// session's highest number.
+    fn rejoin_session(&mut self, session: &Session, request: Resume) -> Result<u64, CommandError> {
+        if self.replication.is_replica() || self.access().awaits_supervision() {
+            return Err(link::NOT_MASTER.into());
+        }
+        if !session.authenticated {
+            return Err(NO_AUTH.into());
+        }
+        self.refusal_while_busy().map_or(Ok(()), Err)?;
+        let (highest, replaced) = self.cx.completions.rejoin(session, request).map_err(|refusal| {
+            CommandError::from(if refusal == SessionReply::Ended { "ENDED" } else { "NOSESSION" })
+        })?;
+        self.close_links(replaced);
+        Ok(highest)
+    }
+
+    fn refusal_while_busy(&self) -> Option<CommandError> {
         if self.scripting.is_busy() {
             // The script may be a request of this session, whose outcome is not known yet.
-            Some(self.scripting.busy_error())
-        } else if self.persistence.is_loading() || self.replication.is_loading() {
-            Some("LOADING Redis is loading the dataset in memory".into())
-        } else if self.stream_is_held() {
-            Some("MASTERDOWN This server is shutting down or failing over.".into())
-        } else {
-            self.attached_write_refusal(now)
+            return Some(self.scripting.busy_error());
         }
+        (self.persistence.is_loading() || self.replication.is_loading())
+            .then(|| "LOADING Redis is loading the dataset in memory".into())
+    }
+
+    fn session_refusal(&self, now: Now) -> Option<CommandError> {
+        self.refusal_while_busy().or_else(|| match self.stream_is_held() {
+            true => Some("MASTERDOWN This server is shutting down or failing over.".into()),
+            false => self.attached_write_refusal(now),
+        })
     }
 
     /// Call before a request of an attached link runs. Consecutive data commands share one record.

@@ -83,6 +83,7 @@ impl Scripting {
         script_session.unlimited_at = session.unlimited_at;
         script_session.db = session.db;
         script_session.is_readonly = session.is_readonly;
+        script_session.link.runs_proxied_script = session.is_attached;
         script_session.protocol = Protocol::Resp2;
         Some(script_session)
     }

@@ -1,8 +1,10 @@
 """Installs proxies before a cluster, then turns on TLS, rotates secrets and replaces a host while a client counts."""
 
 import contextlib
+import socket
 import ssl
 import threading
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
@@ -46,6 +48,40 @@ def counting(host: Host, tls: bool = True) -> Iterator[None]:
         counter.result()
 
 
+def check_restarts(host: Host) -> None:
+    """No connection is refused, and the counter equals the number of replies."""
+    stop, login = threading.Event(), settings(host, tls=False)
+
+    def connect_and_count() -> tuple[int, float]:
+        answered, longest = 0, 0.0
+        while not stop.wait(0.002):
+            began = time.monotonic()
+            with socket.create_connection((host.address, PORT), 60) as client, client.makefile("rb") as replies:
+                client.sendall(f"AUTH {password}\r\nINCR restarts\r\n".encode())
+                with contextlib.suppress(ConnectionResetError):
+                    answered += replies.readline() == b"+OK\r\n" and replies.readline().startswith(b":")
+            longest = max(longest, time.monotonic() - began)
+        return answered, longest
+
+    password = host.read("/etc/vedette/secrets/data.pass").strip()
+    with ThreadPoolExecutor() as pool:
+        clients = [pool.submit(connect_and_count) for _ in range(4)]
+        try:
+            for _ in range(5):
+                with contextlib.closing(login.connect(host.address, PORT)) as worker:
+                    worker.socket.sendall(b"BLPOP jobs 0\r\n")
+                    host.run(f"systemctl restart {UNIT}")
+        finally:
+            stop.set()
+        answered, longest = zip(*(client.result() for client in clients), strict=True)
+    with contextlib.closing(login.connect(host.address, PORT)) as client:
+        assert int(client.call("GET", "restarts")) == sum(answered)
+    print(f"ok: {sum(answered)} connections through 5 restarts; the slowest took {max(longest):.2f} s")
+    for old, new in ((PORT, 6377), (6377, PORT)):
+        host.run(f"sed -i '/_LISTEN=/s/{old}/{new}/' /etc/vedette/proxy-mycluster.env && systemctl restart {UNIT}")
+        assert login.works(host.address, new) and not host.succeeds(f"exec 3<>/dev/tcp/127.0.0.1/{old}")
+
+
 def check_privileges(host: Host) -> None:
     for port, command in ((6379, "GET b"), (6379, "VEDETTE RELEASE shard-1"), (26379, "SENTINEL FAILOVER shard-1")):
         login = "REDISCLI_AUTH=$(cat /etc/vedette/proxy.pass) redis-cli --user vedette-proxy"
@@ -79,9 +115,12 @@ with Fleet(spare=1) as fleet:
     options = "--shards 2 --durability sync --proxy"
     fleet.install(options)
     check_privileges(first)
+    check_restarts(third)
+    wait_until("the status lists each proxy", lambda: len(status(fleet).get("proxies", [])) == 3)
     with counting(third, tls=False):
         first.power_off()
         wait_until("a replica takes over", lambda: "switch-master shard-1" in second.journal(1000))
+        wait_until("the lost proxy is not listed", lambda: second.run("vedette status || true").count(":6378 for") == 2)
         first.power_on()
         fleet.wait_until_healthy()
     assert "vedette_proxy_ready 1" in first.run("curl -fsS http://10.0.0.3:26378/metrics", quiet=True)

@@ -111,3 +111,14 @@ pub(super) fn proxy_reply(input: &[u8], rng: &mut Rng) -> Verdict {
     }
     Ok(())
 }
+
+/// A report that parses is a valid client name again, and is unchanged by that.
+pub(super) fn proxy_report(input: &[u8], _: &mut Rng) -> Verdict {
+    use vedette::base::model::proxy_status::ProxyStatus;
+    let Some(report) = ProxyStatus::from_client_name(&String::from_utf8_lossy(input)) else { return Ok(()) };
+    let name = report.to_client_name();
+    let is_valid =
+        name.bytes().all(|byte| byte.is_ascii_graphic()) && !report.host.contains(char::is_control);
+    let is_unchanged = name.len() > 2048 || ProxyStatus::from_client_name(&name) == Some(report);
+    if is_valid && is_unchanged { Ok(()) } else { Err(format!("the report becomes {name}")) }
+}

@@ -6,7 +6,7 @@ use super::certificates::certificate;
 use super::client_list::client_list;
 use super::cluster_commands::cluster_command;
 use super::messages::error_texts;
-use super::proxy::{proxy_reply, proxy_request};
+use super::proxy::{proxy_reply, proxy_report, proxy_request};
 use super::restore::restore_message;
 use super::server_stats::server_stats;
 use super::shared_state::shared_message;
@@ -472,6 +472,7 @@ targets! {
     server_infos: server_stats, 1000, 4;
     restore_messages: restore_message, 100, 16;
     shared_messages: shared_message, 300, 8;
+    proxy_reports: proxy_report, 300, 4;
     attached_links: attached_link, 60, 16;
     state_records: state_record, 30, 16;
     completion_records: completion_record, 30, 16;

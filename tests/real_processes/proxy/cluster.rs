@@ -43,6 +43,9 @@ fn a_cluster_answers_like_one_server() {
     check_reports(&proxy);
     check_transactions(&proxy);
     check_scripts(&proxy);
+    check_scripts_for_all_keys(&proxy);
+    check_order_across_shards(&fleet, &proxy);
+    check_changed_password(&fleet, &proxy);
     check_users(&proxy);
     check_other_clients(&proxy);
 
@@ -71,10 +74,54 @@ fn requests_without_keys_leave_a_hung_shard() {
     });
     expect(&mut writer, "PING; INCR a", "PONG; 2");
     expect(&mut proxy.connect(), "CLIENT SETNAME new; GET a", "OK; 2");
-    eventually("the subscriber has moved", || writer.line("PUBLISH news 1").as_integer() == Some(1));
+    assert_eq!(subscriber.rest(), b"", "only a closed connection shows that messages may be missing");
+    subscriber = proxy.connect();
+    expect(&mut subscriber, "SUBSCRIBE news", "[subscribe news 1]");
+    expect(&mut writer, "PUBLISH news 1", "1");
     assert_eq!(show(&subscriber.next().unwrap()), "[message news 1]");
     signal(Signal::CONT);
     expect(&mut writer, "INCR b", "2");
+}
+
+fn check_scripts_for_all_keys(proxy: &Proxy) {
+    let (wire, call) = (&mut proxy.connect(), "EVAL return(redis.call(unpack(ARGV))) 1 a");
+    for command in
+        ["KEYS *", "KEYS *{a}*", "KEYS {b}*", "SCAN 0", "DBSIZE", "RANDOMKEY", "FLUSHDB", "FLUSHALL"]
+    {
+        let reply = wire.line(&format!("{call} {command}"));
+        assert!(reply.error().is_some_and(|text| text.contains("only one shard")), "{command}: {reply:?}");
+    }
+    expect(wire, &format!("SET x{{a}}1 1; {call} KEYS x{{a}}*; DEL x{{a}}1"), "OK; [x{a}1]; 1");
+}
+
+/// Any write waits while the client has no session on the paused shard. Afterwards, only a push does.
+fn check_order_across_shards(fleet: &Cluster, proxy: &Proxy) {
+    let mut paused = Wire::connect(fleet.master(&fleet.layout()[0].0));
+    let mut client = proxy.connect();
+    // Without recent clients, no spare session lets the first write leave at once.
+    expect(&mut client, "DEL {a}next", "0");
+    thread::sleep(std::time::Duration::from_millis(1100));
+    for next in ["SADD {a}next 1", "RPUSH {a}next 1"] {
+        assert!(paused.line("CLIENT PAUSE 60000 WRITE").is_ok());
+        client.send_raw(format!("SET {{b}}job 1\r\n{next}\r\n").as_bytes());
+        assert!(client.is_silent_for(std::time::Duration::from_millis(200)));
+        expect(&mut proxy.connect(), "EXISTS {a}next", "0");
+        assert!(paused.line("CLIENT UNPAUSE").is_ok());
+        assert_eq!([(); 2].map(|()| show(&client.next().unwrap())), ["OK", "1"]);
+        expect(&mut client, "DEL {a}next {b}job", "2");
+    }
+}
+
+fn check_changed_password(fleet: &Cluster, proxy: &Proxy) {
+    let (admin, client) = (&mut proxy.connect(), &mut proxy.connect());
+    expect(admin, "ACL SETUSER rotated on >old ~* +@all", "OK");
+    expect(client, "AUTH rotated old", "OK");
+    for (shard, _) in fleet.layout() {
+        let mut master = Wire::connect(fleet.master(&shard));
+        eventually("the client is logged in", || show(&master.line("CLIENT LIST")).contains("user=rotated"));
+    }
+    expect(admin, "ACL SETUSER rotated resetpass >new", "OK");
+    expect(client, "DEL {a}none {b}none {c}none", "0");
 }
 
 fn check_keys(proxy: &Proxy) {
@@ -239,6 +286,5 @@ fn clients_notice_neither_moves_nor_failovers() {
     [counters, transactions, sizes].into_iter().for_each(Worker::finish);
     expect(&mut idle, "CLIENT GETNAME; FCALL name 1 b; FCALL name 1 c; RPUSH {b}list job", "idle; b; c; 1");
     assert_eq!(show(&blocked.next().unwrap()), "[{b}list job]");
-    eventually("the subscription is restored", || show(&idle.line("PUBLISH news hello")) == "1");
-    assert_eq!(show(&subscriber.next().unwrap()), "[message news hello]");
+    assert_eq!(subscriber.rest(), b"", "it may have missed messages");
 }

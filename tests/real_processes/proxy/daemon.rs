@@ -115,14 +115,18 @@ fn waits_for_the_sentinels_outlasts_them_and_drains() {
         http.await_metric(name, value);
     }
     let mut unused = proxy.connect();
-    http.await_metric("clients", 3);
+    let mut writer = proxy.connect();
+    fleet.write(master, &["CLIENT", "PAUSE", "60000", "WRITE"]);
+    writer.send(&["INCR", "count"]).unwrap();
+    http.await_metric("requests_total", 4);
+    http.await_metric("clients", 4);
     proxy.daemon.signal(Signal::TERM);
     assert_eq!((unused.rest(), idle.rest()), (vec![], vec![]));
     assert!(Wire::try_connect(proxy.port).is_none());
     assert_eq!([http.status("/healthz"), http.status("/readyz")], [200, 503]);
-    fleet.write(master, &["RPUSH", "queue", "job"]);
-    assert_eq!(flat(&blocked.next().unwrap()), "queue job ");
     assert_eq!(blocked.rest(), b"");
+    fleet.write(master, &["CLIENT", "UNPAUSE"]);
+    assert_eq!(writer.rest(), b":2\r\n");
     assert_eq!(proxy.daemon.wait().code(), Some(0));
     assert!(!proxy.daemon.log().contains("requests in progress"));
 }

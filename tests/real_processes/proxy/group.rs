@@ -126,3 +126,39 @@ fn connection_state_survives_a_change_of_master() {
         assert_eq!(scanned, keys);
     }
 }
+
+#[test]
+fn only_subscribers_that_can_miss_notifications_are_closed() {
+    let fleet = sync_group();
+    let proxy = Proxy::before(&fleet, "");
+    let [mut all, mut news] = [(); 2].map(|()| proxy.connect());
+    all.line("PSUBSCRIBE *s");
+    news.line("SUBSCRIBE news");
+    switch_over(&fleet);
+    proxy.connect().line("PUBLISH news first");
+    assert_eq!([next(&mut all), next(&mut news)], ["pmessage *s news first", "message news first"]);
+    for server in &fleet.data {
+        expect(&mut Wire::connect(server.port), "CONFIG SET notify-keyspace-events KA", "OK");
+    }
+    switch_over(&fleet);
+    assert_eq!(all.rest(), b"");
+    proxy.connect().line("PUBLISH news second");
+    assert_eq!(next(&mut news), "message news second");
+}
+
+#[test]
+fn writes_with_a_connection_each_run_once_through_a_switchover_and_a_crash() {
+    let mut fleet = sync_group();
+    let proxy = Proxy::before(&fleet, "");
+    let (port, (running, stopped)) = (proxy.port, mpsc::channel::<()>());
+    let counter = std::thread::spawn(move || {
+        for count in (1..).take_while(|_| stopped.try_recv() == Err(TryRecvError::Empty)) {
+            assert_eq!(Wire::with_timeout(port, DEADLINE).unwrap().line("INCR n").as_integer(), Some(count));
+            std::thread::sleep(std::time::Duration::from_millis(2));
+        }
+    });
+    switch_over(&fleet);
+    crash_master(&mut fleet);
+    drop(running);
+    counter.join().unwrap();
+}

@@ -2,11 +2,12 @@
 
 mod attach;
 mod cluster;
+mod comparison;
 mod daemon;
 mod group;
-mod late_messages;
 mod pubsub;
 mod scripted;
 mod server;
+mod status;
 mod stock;
 pub(crate) mod support;

@@ -468,13 +468,12 @@ fn cluster_is_one_server_for_subscribers_and_caches() {
     for &port in &fleet.servers {
         expect(&mut Wire::connect(port), "CONFIG SET notify-keyspace-events E$", "OK");
     }
-    let [mut sharded, mut all, mut publisher] = [(); 3].map(|()| proxy.connect());
-    expect(&mut sharded, "SSUBSCRIBE a|PING", "ssubscribe a 1|pong ");
-    assert!(text(&sharded.line("GET b")).starts_with("ERR Can't execute 'get'"));
-    expect(&mut sharded, "SSUBSCRIBE a b", "ssubscribe a 1|ssubscribe b 2");
-    // Matches all channels of this test, but not the sentinels' hello channel.
-    expect(&mut all, "PSUBSCRIBE *e[vw]*", "psubscribe *e[vw]* 1");
-    let mut check = |caches: &mut Caches| {
+    let subscribe_and_check = |caches: &mut Caches| {
+        let [mut sharded, mut all, mut publisher] = [(); 3].map(|()| proxy.connect());
+        expect(&mut sharded, "SSUBSCRIBE a|PING", "ssubscribe a 1|pong ");
+        assert!(text(&sharded.line("GET b")).starts_with("ERR Can't execute 'get'"));
+        expect(&mut sharded, "SSUBSCRIBE a b", "ssubscribe a 1|ssubscribe b 2");
+        // Matches all channels of this test, but not the sentinels' hello channel.
         expect(&mut all, "PSUBSCRIBE *e[vw]*", "psubscribe *e[vw]* 1");
         caches.expect_invalidations();
         let mut events = [(); 2].map(|()| text(&all.next().unwrap()));
@@ -485,28 +484,37 @@ fn cluster_is_one_server_for_subscribers_and_caches() {
             expect(&mut all, "", &format!("pmessage *e[vw]* {channel} 1"));
         }
         for channel in ["a", "b"] {
-            let count = format!("PUBSUB SHARDNUMSUB {channel}");
-            fleet
-                .eventually("the subscription is restored", || text(&publisher.line(&count)).ends_with(" 1"));
             expect(&mut publisher, &format!("SPUBLISH {channel} 1"), "1");
             expect(&mut sharded, "", &format!("smessage {channel} 1"));
         }
+        [sharded, all]
     };
-    check(&mut caches);
+    let subscribers = subscribe_and_check(&mut caches);
     fleet.fail_over(&["shard-2"]);
     caches.expect_flush();
-    check(&mut caches);
+    assert_eq!(subscribers.map(|mut wire| wire.rest()), [b""; 2], "both may have missed messages");
+    let await_no_subscriber = || {
+        fleet.eventually("the subscriptions have ended", || {
+            let ask = |request| text(&proxy.connect().line(request));
+            ask("PUBSUB NUMPAT") == "0" && ask("PUBSUB SHARDNUMSUB a b") == "a 0 b 0"
+        });
+    };
+    await_no_subscriber();
+    let [mut sharded, mut all] = subscribe_and_check(&mut caches);
 
     expect(&mut caches.reader, "CLIENT CACHING YES|STRLEN b", "OK|0");
     fleet.ok("move mycluster --slots 3300 --to shard-2");
     expect_after_flushes(&mut caches.reader, "", "invalidate b");
-    check(&mut caches);
+    assert_eq!(sharded.rest(), b"");
+    expect(&mut all, "PUNSUBSCRIBE", "punsubscribe *e[vw]* 0");
+    await_no_subscriber();
+    let [mut sharded, mut all] = subscribe_and_check(&mut caches);
     expect(&mut sharded, "SUNSUBSCRIBE|STRLEN a", "sunsubscribe a 1|sunsubscribe b 0|0");
     expect(&mut all, "RESET|STRLEN a", "RESET|0");
 }
 
 #[test]
-fn stock_servers_restore_subscriptions_and_close_a_redirect() {
+fn stock_servers_restore_tracking_and_close_subscribers_and_a_redirect() {
     let fleet = group("async").data(Data::Stock).start();
     let proxy = Proxy::before(&fleet, "");
     let mut caches = Caches::new(&proxy, &proxy);
@@ -516,12 +524,11 @@ fn stock_servers_restore_subscriptions_and_close_a_redirect() {
     expect(&mut subscriber, "UNSUBSCRIBE|SUBSCRIBE x y|PSUBSCRIBE x*", confirmations);
     switch_over(&fleet);
     assert!(caches.target.rest().is_empty() && caches.redirecting.rest().is_empty());
-    fleet.wait("subscriptions and tracking are restored", DEADLINE, || {
-        let field = |name| info_field(fleet.master()?, name);
-        field("pubsub_patterns").as_deref() == Some("1") && field("tracking_clients").as_deref() == Some("2")
+    assert_eq!(subscriber.rest(), b"");
+    fleet.wait("tracking is restored", DEADLINE, || {
+        fleet.master().and_then(|port| info_field(port, "tracking_clients")).as_deref() == Some("2")
     });
-    expect(&mut caches.writer, "PUBLISH x 1|SET a 1", "2|OK");
-    expect(&mut subscriber, "", "message x 1|pmessage x* x 1");
+    expect(&mut caches.writer, "SET a 1", "OK");
     expect(&mut caches.reader, "", "invalidate nil");
     expect_after_flushes(&mut caches.broadcast, "", "invalidate a");
 }

@@ -228,7 +228,7 @@ fn transaction_moves_to_its_first_key_only_after_it_was_restored() {
     let topology = Topology::cluster(vec![high.clone(), low.clone()]);
     let mut script = Script::new(&small_buffers(), "127.0.0.1:9", topology);
     script.request("MULTI\n");
-    script.accept(&[ATTACHED, "+OK sync\r\n", "+OK\r\n"]);
+    script.accept(&[ATTACHED, "+OK\r\n"]);
     let owner = script.link;
     // The new home shard gets the MULTI, and the key is on the old one.
     script.handle(Input::Topology(Arc::new(Topology::cluster(vec![low, high]))));
@@ -236,9 +236,9 @@ fn transaction_moves_to_its_first_key_only_after_it_was_restored() {
     script.request("INCR a\n");
     assert!(!script.reply("+OK\r\n").contains("INCR"), "it would run outside the transaction");
     script.link = home;
-    script.accept(&[ATTACHED, "+OK sync\r\n", "+OK\r\n"]);
+    script.accept(&[ATTACHED, "+OK\r\n"]);
     script.link = owner;
-    assert!(script.take(script.server()).ends_with("MULTI\n"));
+    assert!(script.reply("+OK sync\r\n").ends_with("MULTI\n"));
     assert!(script.reply("+OK\r\n").ends_with("INCR a\n"));
 }
 
@@ -377,4 +377,24 @@ fn idle_session_follows_a_new_master_later_than_a_busy_one() {
         }
         assert!(script.link.is_some());
     }
+}
+
+#[test]
+fn clients_that_do_not_read_are_closed_only_when_others_need_their_memory() {
+    let shared = small_buffers();
+    let stop_reading = || {
+        let mut script = Script::attached(&shared);
+        script.request("GET large\r\n");
+        script.reply(&format!("$60000\r\n{}\r\n", "v".repeat(60_000)));
+        script
+    };
+    let mut first = stop_reading();
+    first.sleep(60);
+    assert_eq!(first.closed, None);
+    let mut second = stop_reading();
+    first.sleep(1);
+    assert_eq!(first.closed, Some(CloseReason::BufferLimit));
+    drop(first);
+    second.sleep(60);
+    assert_eq!(second.closed, None);
 }

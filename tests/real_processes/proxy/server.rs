@@ -284,13 +284,13 @@ fn replicas_free_confirmed_replies_and_ended_sessions() {
 #[test]
 fn replies_and_sessions_are_bounded() {
     let bench = &mut Bench::new();
-    ask(bench, "SETRANGE large 2000000 x|SETRANGE medium 900000 x|CONFIG SET maxclients 40");
+    ask(bench, "SETRANGE large 17000000 x|SETRANGE medium 4500000 x|CONFIG SET maxclients 40");
     ask_on_new_link(bench, &format!("{}|GETDEL large|INCR n", open(0)));
     assert_eq!(ask_on_new_link(bench, &resume(0, 1, 0, 0)), "+RESUMED 2 async|@L|@W|:1");
     for token in 1..=20 {
         ask_on_new_link(bench, &open(token));
         (0..5).for_each(|_| drop(bench.feed(b"GET medium\r\nINCR n\r\n")));
-        assert!(stat(bench, "proxy_reply_bytes") < (4 * token as usize).min(66) << 20);
+        assert!(stat(bench, "proxy_reply_bytes") < (20 * token as usize).min(266) << 20);
     }
     assert_eq!(ask_on_new_link(bench, &resume(20, 1, 9, 0)), "+RESUMED 10 async|@W|:101");
 
@@ -319,4 +319,22 @@ fn synchronous_master_answers_open_and_resume_after_their_commit() {
     replicas().for_each(|replica| replica.resume());
     links[0].expect("+OK sync");
     links[1].expect("+RESUMED 1 sync|@W|:1");
+}
+
+#[test]
+fn a_write_waits_for_the_ack_of_a_large_read_and_rejoin_needs_every_reply() {
+    let fleet = super::support::group("async").nodes(1).start();
+    let (port, large) = (fleet.data[0].port, "v".repeat(200));
+    let mut link = Link::attach(port);
+    link.send("VPROXY DELAY 160").send(&open(1)).expect("+OK async");
+    link.send(&format!("ECHO small|INCR n|ECHO {large}|INCR n|GET n"));
+    link.expect(&format!("$5|small|@W|:1|$200|{large}|@A"));
+    link.send("VPROXY ACK 2").expect("@A");
+    Link::plain(port).send("GET n").expect("$1|1");
+    link.send("INCR n|VPROXY ACK 3").expect("@W|:2|$1|2|@W|:3");
+
+    let rejoin = |answered| resume(1, 1, answered, 0).replace("RESUME", "REJOIN") + "|INCR n";
+    Link::attach(port).send(&rejoin(5)).expect("@R NOSESSION");
+    Link::attach(port).send(&rejoin(6)).expect("+RESUMED 6 async|@W|:4");
+    assert_eq!(link.line(), "");
 }

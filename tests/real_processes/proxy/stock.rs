@@ -54,8 +54,7 @@ fn switch_over_and_crash(data: Data) {
     assert_eq!(queued.line("EXEC").as_array().unwrap()[0].as_integer(), Some(1));
     queued.line("XADD stream 1-1 field value");
     assert_eq!(last_element(&mut reader), "value");
-    fleet.wait("the subscription is back", DEADLINE, || idle.line("PUBLISH news hi").as_integer() == Some(1));
-    assert_eq!(last_element(&mut subscriber), "hi");
+    assert_eq!(subscriber.rest(), b"", "only a closed connection shows that messages may be missing");
 }
 
 /// The last string in the next reply, at any depth.

@@ -98,6 +98,10 @@ repl-backlog-size 32mb
     {{- $replicas = append $replicas (printf "%s:6379" .) }}
   {{- end }}
   {{- $group := dict "quorum" (min 2 $values.sentinel.replicas) }}
+  {{- if include "vedette.transparentProxy" $root }}
+    {{- /* A failover must end before clients time out and repeat a write. redis-py does so after 5 s. */}}
+    {{- $_ := set $group "down-after-milliseconds" 2000 }}
+  {{- end }}
   {{- $fixed := dict "name" .name "address" (printf "%s:6379" (first .hosts)) "replicas" $replicas }}
   {{- $masters = append $masters (mergeOverwrite $group (deepCopy $values.group.settings) $fixed) }}
   {{- $names = append $names .name }}

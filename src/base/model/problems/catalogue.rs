@@ -228,6 +228,12 @@ kinds! {
         [Inspect "Find the cause in the archiver's log; a larger repl-backlog-size covers longer outages"]
         [Wait "This is a warning for 5 minutes after the gap, and a notice for a day"];
 
+    // Proxies
+    ProxyHangs "proxy-hangs" Warning [Other "Restart that proxy, or check its machine"];
+    ProxyWithoutMaster "proxy-without-master" Warning
+        [RepairNetwork "Check the network between the proxy and the master"]
+        [Configure "Check the proxy's group name and TLS options"];
+
     // Clusters
     ShardLost "shard-lost" Critical [Start "Start its servers"] [RepairNetwork "If they run, repair the network"];
     ShardAbandoned "shard-abandoned" Notice

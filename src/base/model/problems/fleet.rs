@@ -4,6 +4,7 @@ use super::archive::of_archive;
 use super::{Problem, ProblemKind};
 use crate::base::model::NodeId;
 use crate::base::model::certificate::{CertificateFile, Validity};
+use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::remedy::{Action, Step};
 use crate::base::model::settings::{FileReport, SentinelDifference};
 use crate::base::model::status::{Status, WebhookStatus};
@@ -13,6 +14,8 @@ use crate::base::stdx::time::Wall;
 /// Receivers fail now and then, and the next attempt usually succeeds.
 const WEBHOOK_FAILURES_MIN: u64 = 3;
 const DIFFERENCES_SHOWN_MAX: usize = 4;
+/// One network fault can affect a proxy beside every application.
+const PROXY_PROBLEMS_MAX: usize = 20;
 
 pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
     let mut found = sentinels(status);
@@ -42,6 +45,7 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
     }
     found.extend(status.webhooks.iter().filter_map(webhook));
     found.extend(status.archives.iter().flat_map(|archive| of_archive(archive, status.time_ms)));
+    found.extend(status.proxies.iter().filter_map(of_proxy).take(PROXY_PROBLEMS_MAX));
     for file in status.certificates.iter().filter(|file| file.validity.is_renewal_due(status.time_ms)) {
         let kind = if file.kind == CertificateFile::CA { "CA" } else { "certificate" };
         let what = format!("The {kind} in {} of sentinel {}", file.file, status.node);
@@ -52,6 +56,19 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
         status.config_files.chunk_by(|a, b| (a.invalid, &a.differences) == (b.invalid, &b.differences));
     found.extend(alike.filter_map(config_files));
     found
+}
+
+pub(crate) fn of_proxy(proxy: &ProxyStatus) -> Option<Problem> {
+    let (kind, predicate) = match &proxy.error {
+        _ if proxy.hangs => (ProblemKind::ProxyHangs, "has stopped responding".to_owned()),
+        Some(error) => (
+            ProblemKind::ProxyWithoutMaster,
+            format!("cannot reach a master: {}", error.trim_end_matches('.')),
+        ),
+        None => return None,
+    };
+    let ProxyStatus { name, host, listen, .. } = proxy;
+    Some(Problem::new(kind, &proxy.id(), format!("The proxy of {name} on {host} ({listen}) {predicate}.")))
 }
 
 pub(crate) fn client_limit(node: NodeId, limit: u64) -> Problem {

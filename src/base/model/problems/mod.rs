@@ -15,7 +15,7 @@ mod tracker;
 
 pub(crate) use catalogue::ProblemKind;
 pub(crate) use cluster::of_cluster;
-pub(crate) use fleet::{client_limit, is_seen_only_by_leader, of_fleet};
+pub(crate) use fleet::{client_limit, is_seen_only_by_leader, of_fleet, of_proxy};
 pub(crate) use group::{GroupContext, of_group};
 pub(crate) use tracker::Tracker;
 

@@ -8,6 +8,7 @@ mod dispatch;
 pub(super) mod hostnames;
 pub(super) mod http_commands;
 pub(super) mod process_stats;
+mod proxies;
 pub(super) mod reply_cache;
 mod request;
 

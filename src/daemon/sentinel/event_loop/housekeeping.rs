@@ -96,6 +96,7 @@ impl Shell {
                 server_certificates: self.tls.certificates.with_problems(now.wall.as_millis()),
                 webhooks: self.alert_status.borrow().clone(),
                 config_path: self.config_file.path(),
+                proxies: self.clients.proxies(now.mono, &self.served),
             });
             for (peer, silence) in self.peers.silences() {
                 self.core.peer_lives(peer, now.mono.earlier_by(silence));

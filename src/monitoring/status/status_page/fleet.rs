@@ -18,6 +18,7 @@ const LAST_SEEN_SHOWN_MS: u64 = 3_000;
 
 pub(super) fn side(status: &Status, problems: &[Problem]) -> Element {
     let mut side = el("div", "side").child(sentinels(status)).children(super::usage::certificates(status));
+    side = side.children(super::proxies::card(status));
     side = side.children(super::archives::card(status));
     if let Some(card) = super::drills::card(status) {
         side = side.child(card);

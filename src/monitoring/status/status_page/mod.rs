@@ -13,6 +13,7 @@ mod incidents;
 mod instance;
 mod policy;
 mod problems;
+mod proxies;
 mod slot_bar;
 mod usage;
 

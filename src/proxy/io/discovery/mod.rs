@@ -2,15 +2,21 @@
 //! because a sentinel often fails together with a master. The last view stays valid while none answers.
 
 mod choice;
+mod probe;
 mod query;
 mod view;
 mod watcher;
 
 pub(super) use choice::Route;
+pub(super) use probe::Probe;
 pub(super) use view::View;
 
 use super::Settings;
+use crate::base::model::Address;
+use crate::base::model::proxy_status::ProxyStatus;
 use crate::io::net::dial::Dialer;
+use crate::io::process::machine;
+use parking_lot::Mutex;
 use slog::Logger;
 use std::sync::Arc;
 use std::time::Instant;
@@ -30,6 +36,10 @@ pub(super) struct Discovery {
     dialer: Dialer,
     logger: Logger,
     refresh_requests: watch::Sender<()>,
+    /// What this proxy reports about itself to the sentinels.
+    report: Mutex<ProxyStatus>,
+    /// The master of each group that is not down. `None` if the sentinels name no master for it.
+    live_masters: Mutex<Vec<Option<Address>>>,
 }
 
 impl Discovery {
@@ -40,7 +50,20 @@ impl Discovery {
             dialer: dialer.clone(),
             logger: logger.clone(),
             refresh_requests: watch::Sender::new(()),
+            report: Mutex::new(ProxyStatus {
+                name: settings.name.clone(),
+                host: machine::host_name(),
+                listen: settings.listen.to_string(),
+                mode: if scope == Scope::Group { "relay" } else { "transparent" }.to_owned(),
+                version: env!("CARGO_PKG_VERSION").to_owned(),
+                ..ProxyStatus::default()
+            }),
+            live_masters: Mutex::default(),
         })
+    }
+
+    pub(super) fn update_report(&self, change: impl FnOnce(&mut ProxyStatus)) {
+        change(&mut self.report.lock());
     }
 
     /// Asks the sentinels before the next poll is due. Calls from many clients result in one query.
@@ -55,10 +78,11 @@ impl Discovery {
         for index in 0..sentinels {
             tokio::spawn(Watcher::new(self.clone(), index, reports.clone()).run());
         }
-        let mut view = View::new(&self.settings.name, sentinels, &self.logger);
+        let mut view = View::new(&self.settings.name, sentinels, self.settings.wait, &self.logger);
         while let Some((index, report)) = received.recv().await {
             view.update(index, report, Instant::now());
             publish(&view);
+            *self.live_masters.lock() = view.live_masters();
         }
     }
 }

@@ -2,9 +2,10 @@
 
 use super::choice::{Answer, Choice, OLDER_EPOCH_DELAY, Route};
 use super::query::{Layout, Report};
+use crate::base::model::Address;
 use crate::proxy::{Shard, Topology};
 use slog::{Logger, info, warn};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// How long the home shard's master may be down before another shard takes over. Most failovers end sooner.
@@ -22,6 +23,9 @@ pub(in crate::proxy::io) struct View {
     choices: BTreeMap<String, Choice>,
     /// The groups whose master is down, and since when.
     down_since: BTreeMap<String, Instant>,
+    /// The groups whose master has been down for `wait`.
+    overdue: BTreeSet<String>,
+    wait: Duration,
     /// The shard for requests without keys. It does not change back, because subscribers can miss messages in a change.
     home: Option<String>,
     /// Rises whenever the topology changes.
@@ -30,7 +34,7 @@ pub(in crate::proxy::io) struct View {
 }
 
 impl View {
-    pub(super) fn new(name: &str, sentinels: usize, logger: &Logger) -> Self {
+    pub(super) fn new(name: &str, sentinels: usize, wait: Duration, logger: &Logger) -> Self {
         View {
             name: name.to_owned(),
             logger: logger.clone(),
@@ -39,6 +43,8 @@ impl View {
             only_older_since: None,
             choices: BTreeMap::from([(name.to_owned(), Choice::new(sentinels))]),
             down_since: BTreeMap::new(),
+            overdue: BTreeSet::new(),
+            wait,
             home: None,
             version: 0,
             master_changes: 0,
@@ -54,7 +60,8 @@ impl View {
         match &self.layout {
             None => Topology::unknown(),
             Some(Layout::Group) => Topology::group(master(&self.name), self.choices[&self.name].epoch())
-                .with_down_masters(|_| self.down_since.contains_key(&self.name)),
+                .with_down_masters(|_| self.down_since.contains_key(&self.name))
+                .with_overdue_masters(|_| self.overdue.contains(&self.name)),
             Some(Layout::Cluster { shards, .. }) => {
                 let shards = shards.iter().map(|(name, slots)| Shard {
                     name: name.clone(),
@@ -64,9 +71,16 @@ impl View {
                 });
                 let mut shards = Vec::from_iter(shards);
                 shards.sort_by_key(|shard| self.home.as_ref() != Some(&shard.name));
-                Topology::cluster(shards).with_down_masters(|shard| self.down_since.contains_key(&shard.name))
+                Topology::cluster(shards)
+                    .with_down_masters(|shard| self.down_since.contains_key(&shard.name))
+                    .with_overdue_masters(|shard| self.overdue.contains(&shard.name))
             }
         }
+    }
+
+    pub(super) fn live_masters(&self) -> Vec<Option<Address>> {
+        let live = self.choices.iter().filter(|(group, _)| !self.down_since.contains_key(*group));
+        live.map(|(_, choice)| choice.route().for_new_connections().cloned()).collect()
     }
 
     pub(in crate::proxy::io) fn version(&self) -> u64 {
@@ -119,7 +133,10 @@ impl View {
                 self.down_since.insert(group.clone(), old.get(group).copied().unwrap_or(now));
             }
         }
-        self.version += u64::from(self.down_since != old);
+        let overdue = self.down_since.iter().filter(|(_, since)| now - **since >= self.wait);
+        let overdue = BTreeSet::from_iter(overdue.map(|(group, _)| group.clone()));
+        self.version += u64::from(self.down_since != old || self.overdue != overdue);
+        self.overdue = overdue;
     }
 
     fn update_home(&mut self, now: Instant) {
@@ -166,7 +183,6 @@ fn revision(layout: &Layout) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::model::Address;
 
     /// A cluster in which the shard `owner` has all slots.
     fn cluster(revision: u64, owner: &str) -> Report {
@@ -180,7 +196,8 @@ mod tests {
 
     /// Each step is a second, a sentinel, its report, and the host that new connections then go to.
     fn check(steps: &[(u64, usize, Report, Option<&str>)]) {
-        let (mut view, start) = (View::new("c", 2, &Logger::root(slog::Discard, slog::o!())), Instant::now());
+        let (mut view, start) =
+            (View::new("c", 2, Duration::MAX, &Logger::root(slog::Discard, slog::o!())), Instant::now());
         for (second, sentinel, report, host) in steps {
             view.update(*sentinel, report.clone(), start + Duration::from_secs(*second));
             let master = view.topology().shards()[0].master.clone();

@@ -58,11 +58,17 @@ impl Watcher {
         events.pipeline(&subscriptions, DEADLINE).await?;
         let mut query = Query::new(&discovery.settings.name, discovery.scope);
         let mut resolve_at = Instant::now();
+        let mut sent_name = String::new();
         loop {
             let mut refresh_requests = discovery.refresh_requests.subscribe();
             let report = query.run(&mut queries).await?;
             let refresh_at = Instant::now() + REFRESH_INTERVAL;
             self.report(report.clone()).await;
+            let name = discovery.report.lock().to_client_name();
+            if name != sent_name {
+                queries.call(&["HELLO", "2", "SETNAME", &name], DEADLINE).await?;
+                sent_name = name;
+            }
             if report.layout.is_some() && Instant::now() >= resolve_at {
                 resolve_at = Instant::now() + RESOLVE_INTERVAL;
                 self.resolve(query::server_hosts(&mut queries, &report).await?);

@@ -89,6 +89,7 @@ async fn connect(shared: &Shared, problem: &mut String) -> Connected {
                     Err(_) => *problem = format!("{master} does not answer"),
                 }
             }
+            shared.connect_failed.notify_one();
             sleep(RETRY_INTERVAL).await;
             None
         };

@@ -5,7 +5,7 @@ mod connection;
 mod copy;
 mod protection;
 
-use super::discovery::{Discovery, Route, Scope};
+use super::discovery::{Discovery, Probe, Route, Scope};
 use super::warnings::Warnings;
 use super::{Settings, listener};
 use crate::io::net::dial::Dialer;
@@ -15,7 +15,7 @@ use slog::{Logger, info, warn};
 use std::io;
 use std::sync::Arc;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -24,6 +24,8 @@ struct Shared {
     settings: Settings,
     dialer: Dialer,
     protection: protection::Protection,
+    /// A client could not be connected to the master.
+    connect_failed: Notify,
     route: watch::Receiver<Route>,
     shutdown: Shutdown,
     warnings: Warnings,
@@ -32,7 +34,7 @@ struct Shared {
 /// Runs until a shutdown signal, then drains the connections.
 pub(crate) fn run(mut settings: Settings, logger: &Logger) -> Result<(), String> {
     settings.connections_max = listener::fit_clients(settings.connections_max, 1, 0, logger);
-    let socket = listener::bind(&settings.listen, "--listen")?;
+    let socket = listener::open_client_port(&settings.listen)?;
     super::block_on(serve(socket, settings, logger))
 }
 
@@ -45,12 +47,18 @@ async fn serve(socket: std::net::TcpListener, settings: Settings, logger: &Logge
         settings,
         dialer: Dialer::plain(),
         protection: protection::Protection::default(),
+        connect_failed: Notify::new(),
         route,
         shutdown: shutdown.clone(),
         warnings: Warnings::new(logger),
     });
     let settings = &shared.settings;
-    tokio::spawn(Discovery::new(settings, Scope::Group, &shared.dialer, logger).follow(move |view| {
+    let discovery = Discovery::new(settings, Scope::Group, &shared.dialer, logger);
+    tokio::spawn({
+        let (discovery, shared) = (discovery.clone(), shared.clone());
+        async move { discovery.check_masters(Probe::ConnectAfter(&shared.connect_failed)).await }
+    });
+    tokio::spawn(discovery.clone().follow(move |view| {
         if view.group_route() != *sender.borrow() {
             sender.send_replace(view.group_route());
         }
@@ -59,6 +67,7 @@ async fn serve(socket: std::net::TcpListener, settings: Settings, logger: &Logge
     notifier.ready("accepting connections");
     let mut connections = JoinSet::new();
     let signal = loop {
+        discovery.update_report(|report| report.clients = connections.len());
         let (client, peer) = tokio::select! {
             accepted = listener::accept(&socket, &shared.warnings) => accepted,
             Some(_) = connections.join_next() => continue,

@@ -1,7 +1,7 @@
 //! Accepts clients, answers health probes, runs TLS handshakes, and gives each client to the worker with the fewest.
 
-use super::Context;
 use super::inbox::{Accepted, ClientSlot, Message};
+use super::{Context, NEW_CLIENT_GRACE};
 use crate::io::net::listener::keep_alive;
 use crate::io::net::stream::Stream;
 use crate::io::net::tls::{HANDSHAKE, TlsError};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// The task ends at a shutdown signal, and closes the port.
 pub(super) fn start(
@@ -57,7 +57,7 @@ async fn admit(
     let mut first = [0; HEALTH_REQUEST.len()];
     let peeked = tokio::select! {
         peeked = timeout(HANDSHAKE, client.peek(&mut first)) => peeked.ok(),
-        _ = shutdown.requested() => return,
+        () = async { shutdown.requested().await; sleep(NEW_CLIENT_GRACE).await } => return,
     };
     // The larger futures are boxed, because a whole connection pool can wait in these tasks.
     let stream = match (peeked, &context.client_tls) {

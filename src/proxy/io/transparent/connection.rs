@@ -4,7 +4,7 @@ use super::Context;
 use super::dial::{self, DialTask};
 use super::inbox::{Accepted, ClientKey, ClientSlot, Dialed};
 use crate::base::session::outbox::GRACEFUL_CLOSE_MAX;
-use crate::base::stdx::time::Instant;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::io::net::socket::Socket;
 use crate::io::net::{send_queue, tls};
 use crate::proxy::io::listener::CLOSE_LIMIT;
@@ -16,6 +16,8 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+
+const CLOSE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Connection {
     pub(super) key: ClientKey,
@@ -59,6 +61,7 @@ impl Endpoint {
 /// with unread input would destroy them.
 struct Closing {
     next_check: Instant,
+    since: Instant,
     /// Moves on while the client keeps reading.
     limit: Instant,
 }
@@ -119,7 +122,14 @@ impl Connection {
     pub(super) fn can_read(&self, endpoint: &Endpoint) -> bool {
         endpoint.socket.is_readable()
             && !(self.is_at_eof && endpoint.id == SocketId::Client)
-            && (self.closing.is_some() || self.core.wants_read(endpoint.id))
+            && (self.closing.is_some()
+                || self.core.wants_read(endpoint.id)
+                || self.is_hung_up_client(endpoint))
+    }
+
+    /// Its socket may still hold requests, and can receive no more.
+    fn is_hung_up_client(&self, endpoint: &Endpoint) -> bool {
+        self.has_hung_up && endpoint.id == SocketId::Client
     }
 
     pub(super) fn can_write(&self, endpoint: &Endpoint) -> bool {
@@ -262,9 +272,16 @@ impl Connection {
     /// Ends a turn. Returns whether the connection is finished.
     pub(super) fn settle(&mut self, now: Instant) -> bool {
         self.execute_actions(now);
-        // No read reports the failure of a client that is past its EOF or under back-pressure.
+        // No read reports the failure of a client that is past its EOF.
         if self.has_hung_up && self.endpoint(SocketId::Client).is_some_and(|client| !self.can_read(client)) {
             self.handle_closed(now, SocketId::Client);
+        }
+        for endpoint in &mut self.endpoints {
+            if matches!(endpoint.id, SocketId::Link(link) if self.core.has_ended_output(link))
+                && !endpoint.socket.has_buffered_output()
+            {
+                endpoint.shut_down();
+            }
         }
         if self.closing.is_none() || !self.continue_close(now) {
             return false;
@@ -288,7 +305,11 @@ impl Connection {
             let _ = self.write(SocketId::Link(link));
             self.remove(SocketId::Link(link));
         }
-        self.closing = Some(Closing { next_check: now + CLOSE_LIMIT, limit: now + GRACEFUL_CLOSE_MAX });
+        self.closing = Some(Closing {
+            next_check: now + CLOSE_CHECK_INTERVAL,
+            since: now,
+            limit: now + GRACEFUL_CLOSE_MAX,
+        });
     }
 
     /// Returns whether the client's socket can be dropped.
@@ -302,10 +323,15 @@ impl Connection {
         }
         let is_due = now >= closing.next_check;
         if is_due {
-            closing.next_check = now + CLOSE_LIMIT;
+            closing.next_check = now + CLOSE_CHECK_INTERVAL;
         }
+        // During a restart, new clients wait until this process has ended. A subscriber has no replies to lose.
+        let (is_draining, is_late) =
+            (self.context.is_draining.load(Relaxed), now >= closing.since + CLOSE_LIMIT);
+        let is_delivered = || is_due && (is_late || is_draining) && send_queue::is_empty(&client.socket);
         now >= closing.limit
-            || (is_written && (self.is_at_eof || (is_due && send_queue::is_empty(&client.socket))))
+            || (is_draining && is_late && self.core.is_subscribed())
+            || (is_written && (self.is_at_eof || is_delivered()))
     }
 
     fn remove(&mut self, id: SocketId) -> Option<Socket> {

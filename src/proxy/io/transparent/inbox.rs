@@ -45,12 +45,18 @@ pub(super) struct Inbox {
     messages: Mutex<Vec<Message>>,
     event: OwnedFd,
     clients: AtomicUsize,
+    missed_checks: AtomicUsize,
 }
 
 impl Inbox {
     pub(super) fn new() -> io::Result<Arc<Self>> {
         let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        Ok(Arc::new(Inbox { messages: Mutex::default(), event, clients: AtomicUsize::new(0) }))
+        Ok(Arc::new(Inbox {
+            messages: Mutex::default(),
+            event,
+            clients: AtomicUsize::new(0),
+            missed_checks: AtomicUsize::new(0),
+        }))
     }
 
     pub(super) fn send(&self, message: Message) {
@@ -59,12 +65,24 @@ impl Inbox {
         messages.push(message);
         drop(messages);
         if is_first {
-            // Fails only if the 64-bit counter would overflow.
-            let _ = rustix::io::write(&self.event, &1_u64.to_ne_bytes());
+            self.wake();
         }
     }
 
+    fn wake(&self) {
+        // Fails only if the 64-bit counter would overflow.
+        let _ = rustix::io::write(&self.event, &1_u64.to_ne_bytes());
+    }
+
+    /// Returns how many earlier checks the worker has not reacted to.
+    pub(super) fn check_liveness(&self) -> usize {
+        let missed = self.missed_checks.fetch_add(1, Relaxed);
+        self.wake();
+        missed
+    }
+
     pub(super) fn take(&self) -> Vec<Message> {
+        self.missed_checks.store(0, Relaxed);
         std::mem::take(&mut *self.messages.lock())
     }
 

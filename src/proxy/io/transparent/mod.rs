@@ -19,7 +19,7 @@ mod worker;
 
 pub(crate) use secrets::{SecretFiles, Secrets};
 
-use super::discovery::{Discovery, Scope, View};
+use super::discovery::{Discovery, Probe, Scope, View};
 use super::warnings::Warnings;
 use super::{Settings, cannot_start, listener};
 use crate::base::model::Address;
@@ -42,13 +42,18 @@ use tokio::time::{sleep, timeout};
 
 /// An epoll instance, a wakeup descriptor and an `io_uring`.
 const DESCRIPTORS_PER_WORKER: usize = 3;
+const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
+const MISSED_CHECKS_MAX: usize = 5;
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// A drain starts this long after the last accept, so that a new client can log in and send its first requests.
+const NEW_CLIENT_GRACE: Duration = Duration::from_millis(200);
 
 /// The settings that only this mode has.
 pub(crate) struct Options {
     pub(crate) threads: usize,
     pub(crate) http: Option<Address>,
     pub(crate) splits_cross_slot: bool,
+    pub(crate) recorded_read_bytes: Option<usize>,
 }
 
 /// What all threads share.
@@ -89,7 +94,7 @@ pub(crate) fn run(
     panics::abort_on_panic(logger);
     machine::disable_huge_pages(logger);
     let clients_max = fit_clients(settings, options, 1, logger);
-    let socket = listener::bind(&settings.listen, "--listen")?;
+    let socket = listener::open_client_port(&settings.listen)?;
     let http = options.http.as_ref().map(|address| listener::bind(address, "--http")).transpose()?;
     let connect_threads = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(options.threads)
@@ -98,13 +103,15 @@ pub(crate) fn run(
         .build()
         .map_err(cannot_start)?;
     let dialer = Dialer::plain();
+    let mut core = proxy::Shared::new(proxy::Settings {
+        name: settings.name.clone(),
+        wait: settings.wait,
+        splits_cross_slot: options.splits_cross_slot,
+        ..proxy::Settings::default()
+    });
+    core.recorded_read_bytes = options.recorded_read_bytes.unwrap_or(core.recorded_read_bytes);
     let context = Arc::new(Context {
-        core: Arc::new(proxy::Shared::new(proxy::Settings {
-            name: settings.name.clone(),
-            wait: settings.wait,
-            splits_cross_slot: options.splits_cross_slot,
-            ..proxy::Settings::default()
-        })),
+        core: Arc::new(core),
         discovery: Discovery::new(settings, Scope::GroupOrCluster, &dialer, logger),
         dialer,
         client_tls: secrets.acceptor(),
@@ -130,6 +137,8 @@ pub(crate) fn run(
             biased;
             ended = serve(socket, settings, &context) => ended,
             () = follow_topology(settings, options, &context) => Ok(()),
+            () = report_workers(&context) => Ok(()),
+            () = context.discovery.check_masters(Probe::Request(context.server_tls.as_deref())) => Ok(()),
         }
     });
     connect_threads.shutdown_background();
@@ -150,14 +159,15 @@ async fn serve(socket: TcpListener, settings: &Settings, context: &Arc<Context>)
     // The port closes first, so that a drained client cannot connect to this process again.
     let _ = accepting.await;
     notifier.stopping();
-    info!(logger, "stopping; draining {} connections", context.clients(); "reason" => signal);
-    context.workers.iter().for_each(|worker| worker.send(Message::Drain));
-    let drained = async {
+    let drained = async || {
         while context.clients() > 0 {
             sleep(DRAIN_POLL_INTERVAL).await;
         }
     };
-    if timeout(settings.drain, drained).await.is_err() {
+    let _ = timeout(NEW_CLIENT_GRACE.min(settings.drain), drained()).await;
+    info!(logger, "stopping; draining {} connections", context.clients(); "reason" => signal);
+    context.workers.iter().for_each(|worker| worker.send(Message::Drain));
+    if timeout(settings.drain, drained()).await.is_err() {
         warn!(logger, "closing {} connections with requests in progress", context.clients());
     }
     Ok(())
@@ -186,6 +196,17 @@ async fn follow_topology(settings: &Settings, options: &Options, context: &Conte
         context.knows_masters.store(current.is_ready(), Relaxed);
     };
     context.discovery.clone().follow(publish).await;
+}
+
+/// Reports the number of clients to the sentinels, and a worker that has stopped while this thread still runs.
+async fn report_workers(context: &Context) {
+    loop {
+        let missed_checks = context.workers.iter().map(|worker| worker.check_liveness()).max();
+        context.discovery.update_report(|report| {
+            (report.clients, report.hangs) = (context.clients(), missed_checks >= Some(MISSED_CHECKS_MAX));
+        });
+        sleep(LIVENESS_INTERVAL).await;
+    }
 }
 
 fn fit_clients(settings: &Settings, options: &Options, shards: usize, logger: &Logger) -> usize {

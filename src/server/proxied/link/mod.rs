@@ -8,6 +8,7 @@ pub(crate) mod slots;
 
 use crate::base::resp::Writer;
 use crate::base::resp::proxy::{Attached, Credentials, Notice};
+use crate::base::resp::proxy_extensions::{ACK_WANTED, Extensions};
 use crate::base::session::{Class, Session, SessionId};
 use crate::base::stdx::time::Now;
 use crate::data::commands::{CommandError, CommandResult};
@@ -50,6 +51,7 @@ pub(crate) fn attach(
     };
     let mut reply = Vec::new();
     attached.encode(&mut reply);
+    Extensions { has_keyspace_events: cx.config.notify_events != 0 }.append_to(&mut reply);
     out.raw(&reply);
     Ok(())
 }
@@ -57,6 +59,12 @@ pub(crate) fn attach(
 /// Refuses a request of an attached link that has not run.
 pub(crate) fn refuse(session: &mut Session, error: &CommandError, out: &mut Writer<'_>) {
     out.raw(&halt(session, &error.to_string()));
+}
+
+/// Asks the proxy to confirm its replies, because the next write waits for that.
+pub(crate) fn request_ack(session: &mut Session, out: &mut Vec<u8>) {
+    session.link.needs_ack = true;
+    Notice::Other { kind: ACK_WANTED, text: &[] }.encode(out);
 }
 
 fn halt(session: &mut Session, error: &str) -> Vec<u8> {

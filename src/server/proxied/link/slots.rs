@@ -1,9 +1,10 @@
 //! Commands for all keys on an attached link in a cluster. They are routed by the slots that they must cover, so
 //! that the proxy neither misses a moved slot nor counts it twice.
 
-use crate::base::model::cluster::{Slot, SlotSet};
+use crate::base::model::cluster::{Slot, SlotSet, key_slot};
 use crate::base::session::Session;
 use crate::data::commands::scan::start_slot;
+use crate::data::commands::{CommandError, CommandResult};
 use crate::server::cluster::Cluster;
 use crate::server::context::Context;
 
@@ -37,4 +38,31 @@ pub(crate) fn routing_slot(
 pub(crate) fn hidden_during_and_after(cluster: &Cluster, covered: &SlotSet) -> Option<(SlotSet, SlotSet)> {
     let own = &cluster.own_shard()?.slots;
     (own != covered).then(|| (own.intersection(covered).complement(), own.complement()))
+}
+
+/// A script runs on one shard, but the proxy's client takes the cluster for one server. A command that would miss the
+/// keys of other shards is therefore refused.
+pub(crate) fn check_script_call(cluster: &Cluster, name: &str, argv: &[&[u8]]) -> CommandResult {
+    let pattern = match name {
+        "keys" => Some(argv[1]),
+        "scan" => argv[2..].chunks_exact(2).rfind(|it| it[0].eq_ignore_ascii_case(b"match")).map(|it| it[1]),
+        _ if covers_all_keys(name) => None,
+        _ => return Ok(()),
+    };
+    let needed = pattern.and_then(pattern_slot).map_or_else(SlotSet::all, |slot| SlotSet::range(slot, slot));
+    if cluster.own_shard().is_some_and(|shard| needed.is_subset(&shard.slots)) {
+        return Ok(());
+    }
+    Err(CommandError::Text(format!(
+        "ERR {} in a script would see only one shard of the cluster; send it outside the script, or use a pattern \
+         with the hash tag of the script's keys",
+        name.to_uppercase()
+    )))
+}
+
+/// The slot of all keys that match the pattern, if a hash tag precedes its first wildcard.
+fn pattern_slot(pattern: &[u8]) -> Option<Slot> {
+    let literal = pattern.split(|byte| b"*?[\\".contains(byte)).next()?;
+    let after_brace = &literal[memchr::memchr(b'{', literal)? + 1..];
+    (memchr::memchr(b'}', after_brace)? > 0).then(|| key_slot(literal))
 }

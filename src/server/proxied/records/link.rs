@@ -17,13 +17,21 @@ pub(super) struct Link {
     last: u64,
     /// The last request whose effects lack a record: its number, and the end of its reply in the buffer.
     unrecorded: Option<(u64, usize)>,
+    /// How many bytes of read replies may be recorded with one write. `None` if writes must not wait.
+    read_bytes_max: Option<usize>,
+    /// Of the buffered replies since the last write.
+    read_bytes: usize,
+    /// The next write waits until the proxy has confirmed this number.
+    awaited: u64,
+    /// Of the session's unconfirmed replies in the table.
+    pub(super) recorded_bytes: usize,
     /// The reply of the blocked request already has its number and its record.
     pub(super) is_deferred_reply_recorded: bool,
 }
 
 impl Link {
-    /// The next request gets the number after `last`.
-    pub(super) fn new(secret: Secret, header: Header, last: u64) -> Self {
+    pub(super) fn new(secret: Secret, header: Header, read_bytes_max: Option<usize>) -> Self {
+        let last = header.highest.max(header.confirmed);
         Link {
             secret,
             attempt: header.attempt,
@@ -32,6 +40,11 @@ impl Link {
             before_buffer: last,
             last,
             unrecorded: None,
+            read_bytes_max,
+            read_bytes: 0,
+            // Replayed replies may already fill the window.
+            awaited: last,
+            recorded_bytes: 0,
             is_deferred_reply_recorded: false,
         }
     }
@@ -44,8 +57,28 @@ impl Link {
         self.buffer.len()
     }
 
+    #[inline]
+    pub(super) fn admit_write(&mut self, window_bytes: usize) -> bool {
+        let is_full = self.recorded_bytes + self.buffer.len() > window_bytes;
+        let awaited = if is_full { self.last } else { self.awaited };
+        let is_admitted = self.confirmed >= awaited || self.read_bytes_max.is_none();
+        if is_admitted {
+            self.read_bytes = 0;
+        }
+        is_admitted
+    }
+
     /// Beyond `bytes_max`, the oldest replies are dropped: the proxy is most likely to have those.
-    pub(super) fn push(&mut self, reply: Reply<'_>, bytes_max: usize) {
+    pub(super) fn push(&mut self, mut reply: Reply<'_>, bytes_max: usize) {
+        if let Some(read_bytes_max) = self.read_bytes_max
+            && !reply.had_effects
+            && reply.frame != b"+QUEUED\r\n"
+        {
+            self.read_bytes += reply.frame.len() + 1;
+            if self.read_bytes > read_bytes_max || reply.frame.is_empty() {
+                (self.awaited, self.read_bytes, reply.frame) = (self.last + 1, 0, &[]);
+            }
+        }
         if self.buffer.len() + reply.frame.len() > bytes_max {
             // Dropping half keeps the cost of moving the rest linear.
             self.drop_oldest_while(|_, bytes| bytes > bytes_max / 2);
@@ -61,6 +94,7 @@ impl Link {
     pub(super) fn confirm(&mut self, number: u64) -> u64 {
         self.confirmed = self.confirmed.max(number.min(self.last));
         self.drop_oldest_while(|oldest, _| oldest <= number);
+        self.read_bytes = self.read_bytes.min(self.buffer.len());
         self.confirmed
     }
 
@@ -69,6 +103,7 @@ impl Link {
         let (highest, end) = self.unrecorded.take()?;
         let replies = self.secret.encrypt(self.attempt, highest, &self.buffer[..end]).unwrap_or_default();
         self.before_buffer = self.before_buffer.max(highest);
+        self.recorded_bytes += replies.len();
         self.drop_bytes(end);
         let header = Header { state: State::Open, attempt: self.attempt, highest, confirmed: self.confirmed };
         Some(Record { name: self.name(), header, replies: replies.into() })

@@ -16,6 +16,7 @@ mod table;
 
 use crate::base::model::info::InfoWriter;
 use crate::base::resp::proxy::{NOTICE_PREFIX, Notice, SessionReply, SessionToken};
+use crate::base::resp::proxy_extensions::Resume;
 use crate::base::session::{Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::server::CompletionBugs;
@@ -26,10 +27,16 @@ use secret::{Name, Secret};
 use std::collections::{BTreeMap, BTreeSet};
 use table::{Entry, Table};
 
-/// Limit for the recorded replies of a session. Its link buffers half as much, and one reply may take a quarter.
-const SESSION_BYTES_MAX: usize = 4 << 20;
-/// Above this total, each session gets only `SESSION_BYTES_MIN`, so that large replies cannot displace small ones.
-const TOTAL_BYTES_MAX: usize = 64 << 20;
+/// A session's next write waits while it has more unconfirmed replies.
+const WINDOW_BYTES_MAX: usize = 1 << 20;
+/// Above this total, writes already wait at `SESSION_BYTES_MIN`.
+const TOTAL_WINDOW_BYTES: usize = 64 << 20;
+/// A proxy streams a larger reply to its client, and so could not use a second copy.
+const REPLY_BYTES_MAX: usize = 16 << 20;
+/// Beyond this, a session loses its oldest replies. Only links without `VPROXY DELAY` reach it.
+const SESSION_BYTES_MAX: usize = REPLY_BYTES_MAX + 4 * WINDOW_BYTES_MAX;
+/// Above this total, each session keeps only `SESSION_BYTES_MIN`, so that large replies cannot displace small ones.
+const TOTAL_BYTES_MAX: usize = 256 << 20;
 const SESSION_BYTES_MIN: usize = 4096;
 /// A smaller confirmation reaches the replicas only with the session's next record.
 const FREED_BYTES_MIN: usize = 1024;
@@ -40,15 +47,6 @@ const REPLAY_COUNT_MAX: u64 = 1 << 16;
 const NUMBER_MAX: u64 = 1 << 62;
 /// Limit for the updates of one tick, so that they do not fill the backlog at once.
 const UPDATES_MAX: usize = 512;
-
-/// The arguments of `VPROXY RESUME`.
-#[derive(Clone, Copy)]
-pub(crate) struct Resume {
-    pub(crate) token: SessionToken,
-    pub(crate) attempt: u64,
-    pub(crate) answered: u64,
-    pub(crate) established: u64,
-}
 
 /// The result of a successful `OPEN` or `RESUME`.
 pub(crate) struct Established {
@@ -106,7 +104,7 @@ impl Completions {
             self.evict_detached();
         }
         SessionReply::Opened { is_sync }.encode(out);
-        Some(self.establish(link.id, secret, Header::default()))
+        Some(self.establish(link, secret, Header::default()))
     }
 
     /// Answers `VPROXY RESUME`.
@@ -128,33 +126,53 @@ impl Completions {
     fn try_resume(
         &mut self,
         link: &Session,
-        Resume { token, attempt, answered, established }: Resume,
+        request: Resume,
         is_sync: bool,
         out: &mut Vec<u8>,
     ) -> Result<Established, SessionReply> {
+        let (secret, entry, header) = self.find(link, request, REPLAY_COUNT_MAX)?;
+        SessionReply::Resumed { highest: header.highest, is_sync }.encode(out);
+        let lost = entry.replay(&secret, request.answered, out);
+        self.counters.resumed += 1;
+        self.counters.replayed += header.highest.saturating_sub(request.answered) - lost;
+        self.counters.lost += lost;
+        Ok(self.establish(link, secret, header))
+    }
+
+    /// `VPROXY REJOIN`. Returns the session's highest number, and its previous link.
+    pub(crate) fn rejoin(
+        &mut self,
+        link: &Session,
+        request: Resume,
+    ) -> Result<(u64, Option<SessionId>), SessionReply> {
+        let (secret, _, header) = self.find(link, request, 0)?;
+        Ok((header.highest, self.establish(link, secret, header).replaced))
+    }
+
+    /// The session that a request may continue, and its new header. The proxy may lack `unanswered_max` replies.
+    fn find(
+        &mut self,
+        link: &Session,
+        Resume { token, attempt, answered, established }: Resume,
+        unanswered_max: u64,
+    ) -> Result<(Secret, &Entry, Header), SessionReply> {
         let secret = Secret::derive(token, &link.user).ok_or(SessionReply::NoSession)?;
-        let entry = self.table.get_mut(secret.name).ok_or(SessionReply::NoSession)?;
+        let entry = &*self.table.get_mut(secret.name).ok_or(SessionReply::NoSession)?;
         let known = entry.header;
         if known.state == State::Killed {
             return Err(SessionReply::Ended);
         }
         // Numbers are reused after a resume, so in a history without that resume they belong to other requests.
         let is_current = (established..attempt).contains(&known.attempt.into());
-        let count = known.highest.saturating_sub(answered);
-        if !is_current || count > REPLAY_COUNT_MAX || answered > NUMBER_MAX {
+        if !is_current || known.highest.saturating_sub(answered) > unanswered_max || answered > NUMBER_MAX {
             return Err(SessionReply::NoSession);
         }
         let attempt = attempt.try_into().map_err(|_| SessionReply::NoSession)?;
-        SessionReply::Resumed { highest: known.highest, is_sync }.encode(out);
-        let lost = entry.replay(&secret, answered, out);
-        self.counters.resumed += 1;
-        self.counters.replayed += count - lost;
-        self.counters.lost += lost;
-        Ok(self.establish(link.id, secret, Header { attempt, confirmed: answered, ..known }))
+        Ok((secret, entry, Header { attempt, confirmed: answered, ..known }))
     }
 
-    fn establish(&mut self, link: SessionId, secret: Secret, header: Header) -> Established {
-        let name = secret.name;
+    fn establish(&mut self, session: &Session, secret: Secret, header: Header) -> Established {
+        let (link, name) = (session.id, secret.name);
         self.removed.remove(&name);
         let replaced = self.table.apply(Record::without_replies(name, header), usize::MAX);
         if let Some(replaced) = replaced {
@@ -164,14 +182,23 @@ impl Completions {
         if let Some(entry) = self.table.get_mut(name) {
             entry.link = Some(link);
         }
-        self.links.insert(link, Box::new(Link::new(secret, header, header.highest.max(header.confirmed))));
+        self.links.insert(link, Box::new(Link::new(secret, header, session.link.read_bytes_max)));
         Established { record: self.table.state_record(name), replaced: replaced.filter(|&id| id != link) }
+    }
+
+    /// Whether the link's next write may run. If not, the proxy must first confirm its replies.
+    #[inline]
+    pub(crate) fn admit_write(&mut self, link: SessionId) -> bool {
+        let window =
+            if self.reply_bytes() < TOTAL_WINDOW_BYTES { WINDOW_BYTES_MAX } else { SESSION_BYTES_MIN };
+        self.links.get_mut(&link).is_none_or(|link| link.admit_write(window))
     }
 
     /// `VPROXY ACK`.
     pub(crate) fn confirm(&mut self, link: SessionId, number: u64) {
         if let Some((name, confirmed)) = self.change_link(link, |link| (link.name(), link.confirm(number))) {
-            self.table.confirm(name, confirmed);
+            let bytes = self.table.confirm(name, confirmed);
+            self.change_link(link, |link| link.recorded_bytes = bytes);
         }
     }
 
@@ -185,8 +212,8 @@ impl Completions {
     /// Numbers the reply of a request, and keeps it if it is not empty.
     pub(crate) fn push_reply(&mut self, link: SessionId, frame: &[u8], had_effects: bool) {
         let bytes_max = self.session_bytes_max();
-        let frame = if frame.len() > bytes_max / 4 { &[] } else { frame };
-        self.change_link(link, |link| link.push(Reply { frame, had_effects }, bytes_max / 2));
+        let frame = if frame.len() > bytes_max.min(REPLY_BYTES_MAX) { &[] } else { frame };
+        self.change_link(link, |link| link.push(Reply { frame, had_effects }, bytes_max));
     }
 
     /// Like [`Self::push_reply`], for a blocked request with effects. [`Self::on_deferred_reply`] follows.

@@ -123,13 +123,14 @@ impl Table {
         entry.link
     }
 
-    pub(super) fn confirm(&mut self, name: Name, number: u64) {
-        if let Some(entry) = self.entries.get_mut(&name) {
-            entry.header.confirmed = number;
-            let freed = entry.trim(usize::MAX);
-            entry.freed_bytes += freed;
-            self.reply_bytes -= freed;
-        }
+    /// Returns the size of the session's remaining replies.
+    pub(super) fn confirm(&mut self, name: Name, number: u64) -> usize {
+        let Some(entry) = self.entries.get_mut(&name) else { return 0 };
+        entry.header.confirmed = number;
+        let freed = entry.trim(usize::MAX);
+        entry.freed_bytes += freed;
+        self.reply_bytes -= freed;
+        entry.bytes
     }
 
     /// Returns the session's link.

@@ -36,6 +36,8 @@ pub struct Connection {
     /// Applies to the next link.
     pub planned_cut: Option<Cut>,
     pub wakeup_us: u64,
+    /// A link has ended, or the topology has changed.
+    pub was_interrupted: bool,
     id: usize,
     core: Client,
     links: BTreeMap<LinkId, Link>,
@@ -54,6 +56,7 @@ impl Connection {
             application: Runner::new(id, role, context),
             close_reason: None,
             planned_cut: None,
+            was_interrupted: false,
             wakeup_us: context.now_us,
             id,
             core: Client::new(shell.shared.clone(), peer, seed, shell.topology.clone(), now),
@@ -70,7 +73,7 @@ impl Connection {
             self.application.pipeline.interrupted_us = now_us;
         }
         self.core.handle(Instant::from_micros(now_us), Input::Topology(topology));
-        self.wakeup_us = now_us;
+        (self.wakeup_us, self.was_interrupted) = (now_us, true);
     }
 
     pub fn run(&mut self, world: &mut World, shell: &mut Shell, context: &mut Context) -> Verdict {
@@ -148,6 +151,7 @@ impl Connection {
 
     fn close_link(&mut self, id: LinkId, shell: &mut Shell, context: &mut Context) {
         let Some(link) = self.links.remove(&id) else { return };
+        self.was_interrupted |= self.close_reason.is_none();
         self.application.pipeline.interrupted_us = context.now_us;
         match link.cut().map(|cut| cut.direction) {
             Some(Direction::ToServer) => context.counts.count("cut_requests"),
@@ -203,6 +207,10 @@ impl Connection {
         let written = piece_length(&mut context.rng, output.len());
         if written > 0 {
             self.trace(world, shell, || format!("{id:?} > {}", excerpt(&output[..written])));
+            if let Some(at) = memchr::memmem::find(output, b"REJOIN") {
+                // Only the REJOIN of a spare session has a request behind it.
+                context.counts.count(if output[at..].contains(&b'*') { "spare_sessions" } else { "rejoins" });
+            }
             self.links.get_mut(&id).unwrap().write(world, &output[..written]);
             self.core.handle(now, Input::Written(socket, written));
         }
@@ -214,6 +222,9 @@ impl Connection {
         if read > 0 {
             self.application.observe_link(context, &link.received, read);
             let bytes: Vec<u8> = link.received.drain(..read).collect();
+            context
+                .counts
+                .increase("delayed_writes", memchr::memmem::find(&bytes, b"@A\r\n").is_some().into());
             self.trace(world, shell, || format!("{id:?} < {}", excerpt(&bytes)));
             self.core.handle(now, Input::Received(socket, &bytes));
         } else if link.fails_at_us.is_some_and(|at_us| at_us <= world.now_us) {

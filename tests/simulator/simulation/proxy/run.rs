@@ -203,7 +203,9 @@ impl<'a> Run<'a> {
     /// Reads without the proxy, which also finds a write that ran again after its client had gone.
     pub(super) fn check_final_data(&mut self) -> Verdict {
         self.run_for(100 * MS)?;
-        let is_exact = !self.context.may_lose_writes && self.context.counts.get("justified_closes") == 0;
+        let is_exact = !self.context.may_lose_writes
+            && self.context.counts.get("justified_closes")
+                == self.context.counts.get(CloseReason::MessagesLost.name());
         for (key, name) in std::mem::take(&mut self.context.logs) {
             let request = format!("LRANGE {name} 0 -1");
             let found = self.world.call_server(self.world.master_of(key), &request);
@@ -374,7 +376,8 @@ impl<'a> Run<'a> {
             }
             CloseReason::RepeatLimit => self.has_reached_repeat_limit(id),
             CloseReason::StateLost => plan.has_short_wait,
-            CloseReason::MessagesLost if !self.context.is_cluster() => {
+            CloseReason::MessagesLost if self.context.is_cluster() => self.connections[&id].was_interrupted,
+            CloseReason::MessagesLost => {
                 let silence_us = self.world.now_us - self.connections[&id].application.last_message_us;
                 may_have_lost_write || self.world.message_history_us() < silence_us + MESSAGE_DELAY_US
             }

@@ -1,18 +1,24 @@
 //! The proxy's side of a session: the numbers by which a server's completion records are matched to requests.
 
 use crate::base::resp::proxy::{Request as Command, SessionToken};
+use crate::base::resp::proxy_extensions::{ExtensionRequest, Resume};
 use crate::proxy::{CloseReason, Outcome};
 
 /// After this many replies, an ACK goes out with the next request.
 const ACK_REPLIES: u64 = 32;
 /// After this many bytes of replies, an ACK goes out at once.
 const ACK_BYTES: usize = 64 << 10;
+/// The servers keep the unconfirmed replies of a spare session.
+const SPARE_BYTES_MAX: usize = 4096;
+/// Servers count attempts in 32 bits.
+const SPARE_ATTEMPTS_MAX: u64 = 1 << 20;
 
 pub(super) struct Session {
     token: SessionToken,
-    /// Of the last RESUME that was sent.
+    /// Of the last RESUME or REJOIN that was sent.
     attempt: u64,
-    /// The last attempt that a server accepted.
+    is_rejoin: bool,
+    /// The last attempt that a server accepted and replicated.
     established: u64,
     is_sync: bool,
     answered: u64,
@@ -31,6 +37,7 @@ impl Session {
         Session {
             token,
             attempt: 0,
+            is_rejoin: false,
             established: 0,
             is_sync,
             answered: 0,
@@ -85,9 +92,31 @@ impl Session {
     }
 
     pub(super) fn write_resume(&mut self, out: &mut Vec<u8>) {
-        self.attempt += 1;
+        (self.attempt, self.is_rejoin) = (self.attempt + 1, false);
         let Session { token, attempt, answered, established, .. } = *self;
         Command::Resume { session: token, attempt, answered, established }.encode(out);
+    }
+
+    /// No write may be in doubt.
+    pub(super) fn write_rejoin(&mut self, out: &mut Vec<u8>) {
+        (self.attempt, self.is_rejoin) = (self.attempt + 1, true);
+        let Session { token, attempt, answered, established, .. } = *self;
+        ExtensionRequest::Rejoin(Resume { token, attempt, answered, established }).encode(out);
+        (self.acked, self.unacked_bytes, self.has_unrecorded_reply) = (answered, 0, false);
+    }
+
+    /// Gives up the numbers of unanswered reads. A server may have recorded them, and only RESUME may reuse a number.
+    pub(super) fn skip(&mut self, count: usize) {
+        self.answered += count as u64;
+    }
+
+    /// The session for another client of the same user. All requests must have been answered.
+    pub(super) fn into_spare(self) -> Option<Self> {
+        (self.unacked_bytes <= SPARE_BYTES_MAX && self.attempt < SPARE_ATTEMPTS_MAX).then_some(Session {
+            last_write: 0,
+            has_async_write: false,
+            ..self
+        })
     }
 
     /// Returns the number of stored replies that follow.
@@ -95,7 +124,10 @@ impl Session {
         if highest < self.last_write {
             return Err(CloseReason::WriteLost);
         }
-        (self.established, self.is_sync) = (self.attempt, is_sync);
+        self.is_sync = is_sync;
+        if !self.is_rejoin {
+            self.established = self.attempt;
+        }
         usize::try_from(highest.saturating_sub(self.answered)).map_err(|_| CloseReason::BadReply)
     }
 }

@@ -1,0 +1,82 @@
+//! What happens to a client's remaining requests when it leaves, or when the proxy drains it.
+
+use super::Client;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::proxy::link::Link;
+use crate::proxy::{CloseReason, Outcome};
+
+/// A client that half-closes does so right after its last request. A later end of file means that it gave up.
+const HALF_CLOSE_WINDOW: Duration = Duration::from_millis(100);
+/// How long the reply to a cancelled command may take after the client's end of file.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
+/// A drain cancels a command that has blocked for this long. Most calls of WAIT end sooner.
+const DRAIN_BLOCKED_MAX: Duration = Duration::from_millis(500);
+/// How long a drain waits for a silent client to finish its request or transaction.
+const DRAIN_SILENCE_MAX: Duration = Duration::from_secs(2);
+
+impl Client {
+    /// A server runs the requests that it has received from a client that has closed.
+    pub(super) fn on_client_failed(&mut self) -> Outcome {
+        self.eof_at.get_or_insert(self.cx.now);
+        self.is_gone = true;
+        // This client has stopped reading, and further pops would only lose more of its elements.
+        let is_stuck = self.has_given_up() && self.cx.replies.output().len() >= self.flow.bytes_max();
+        if is_stuck { Err(CloseReason::ClientLeft) } else { Ok(()) }
+    }
+
+    fn has_given_up(&self) -> bool {
+        self.eof_at.is_some_and(|at| at >= self.last_input_at + HALF_CLOSE_WINDOW)
+    }
+
+    /// A client that gave up may have retried elsewhere, and its old request could overwrite the new one.
+    pub(super) fn check_abandoned(&self) -> Outcome {
+        let is_delayed = || !self.cx.topology.is_known() || self.links.iter().any(Link::is_delayed);
+        if self.has_given_up() && is_delayed() { Err(CloseReason::ClientLeft) } else { Ok(()) }
+    }
+
+    /// Cancels a blocked command, or closes the client, if that is due.
+    #[inline]
+    pub(super) fn check_finished(&mut self) -> Outcome {
+        let reason = match (self.eof_at, self.drain) {
+            (None, None) => return Ok(()),
+            (None, Some((reason, _))) => reason,
+            (Some(_), _) => CloseReason::ClientLeft,
+        };
+        if self.cancel_deadline().is_some_and(|at| self.cx.now >= at) {
+            self.links.iter_mut().for_each(|link| link.cancel_blocked(reason));
+        }
+        let has_left = self.eof_at.is_some() && self.cx.replies.output().len() == 0;
+        let is_finished = self.is_answered() && (has_left || self.refuses_requests());
+        if is_finished || self.close_deadline().is_some_and(|at| self.cx.now >= at) {
+            Err(reason)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn is_answered(&self) -> bool {
+        self.cx.replies.is_empty() && (self.reader.is_empty() || self.reader.is_incomplete())
+    }
+
+    /// A drain reads only the rest of a request or transaction. It also watches a blocked client, so that no element
+    /// is popped for one that has left.
+    pub(super) fn refuses_requests(&self) -> bool {
+        let transaction = self.dispatcher.transaction();
+        self.drain.is_some()
+            && !(self.reader.is_incomplete() || transaction.is_open() || transaction.is_watching())
+            && self.links.iter().all(|link| link.blocked_at().is_none())
+    }
+
+    pub(super) fn cancel_deadline(&self) -> Option<Instant> {
+        let delay = self.eof_at.map(|_| Duration::ZERO).or(self.drain.map(|_| DRAIN_BLOCKED_MAX))?;
+        self.links.iter().filter(|link| !link.is_cancelled()).find_map(Link::blocked_at).map(|at| at + delay)
+    }
+
+    pub(super) fn close_deadline(&self) -> Option<Instant> {
+        if let Some(eof_at) = self.eof_at {
+            return self.links.iter().find_map(Link::blocked_at).map(|at| at.max(eof_at) + CANCEL_TIMEOUT);
+        }
+        let (_, since) = self.drain.filter(|_| self.is_answered())?;
+        Some(since.max(self.last_input_at).max(self.last_output_at) + DRAIN_SILENCE_MAX)
+    }
+}
