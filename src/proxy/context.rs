@@ -1,6 +1,7 @@
 //! What the components of one client share, and where its links leave their results.
 
 use super::commands::ConnectionState;
+use super::ordering::SendLimits;
 use super::replies::{ReplyQueue, Sequence};
 use super::request::{Generation, Request};
 use super::subscriptions::{LinkInfo, Pushes};
@@ -41,8 +42,8 @@ pub(super) struct Context {
     pub(super) actions: VecDeque<Action>,
     /// A link has answered or taken back requests on its own, which may let other components continue.
     pub(super) needs_another_pass: bool,
-    /// Later requests are not sent yet, because this write waits for its shard.
-    pub(super) send_limit: Sequence,
+    /// For the link that is being polled.
+    pub(super) send_limits: SendLimits,
     seed: [u8; 16],
     last_id: u64,
 }
@@ -96,7 +97,7 @@ impl Context {
             parts: Vec::new(),
             actions: VecDeque::new(),
             needs_another_pass: false,
-            send_limit: Sequence::MAX,
+            send_limits: SendLimits::up_to(Sequence::MAX),
             seed,
             last_id: 0,
         }

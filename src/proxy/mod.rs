@@ -16,6 +16,7 @@ mod framing;
 pub(crate) mod io;
 mod link;
 mod masters;
+mod ordering;
 mod replies;
 mod request;
 mod session;

@@ -33,6 +33,8 @@ pub(super) struct Details {
     pub(super) prefix: Option<&'static [u8]>,
     /// Replaces the server's reply.
     pub(super) reply: Option<Vec<u8>>,
+    /// Replaces the error of a refused script that was tried again as a read-only one.
+    pub(super) fallback: Option<Vec<u8>>,
     /// The IDs at which an XREAD first blocked.
     pub(super) stream_ids: Vec<Vec<u8>>,
     /// A failover may have lost this write's record after a slot move had copied its effect.
@@ -109,6 +111,7 @@ impl Request {
             watch: None,
             prefix: None,
             reply: None,
+            fallback: None,
             stream_ids: Vec::new(),
             must_stay_on_shard: false,
         };

@@ -3,7 +3,6 @@
 use super::decision::Decision;
 use super::fanout::RunningFanout;
 use super::links::Links;
-use super::ordering::SignalOrder;
 use super::reader::RequestReader;
 use super::transaction::Transaction;
 use crate::base::resp::ProtocolError;
@@ -23,7 +22,6 @@ const CLIENT_REPLY_ON: &[u8] = b"*3\r\n$6\r\nCLIENT\r\n$5\r\nREPLY\r\n$2\r\nON\r
 pub(super) struct Dispatcher {
     transaction: Transaction,
     fanout: Option<Box<RunningFanout>>,
-    signals: SignalOrder,
     reply_mode: ReplyMode,
     /// The last or the next request is a barrier.
     is_at_barrier: bool,
@@ -44,9 +42,6 @@ impl Dispatcher {
         links: &mut Links,
         bytes_max: usize,
     ) -> Outcome {
-        if cx.replies.is_empty() {
-            self.signals.reset();
-        }
         let mut count = 0;
         let outcome = loop {
             match self.dispatch_next(cx, reader, links, bytes_max, &mut count) {
@@ -90,12 +85,6 @@ impl Dispatcher {
         self.is_at_barrier = decision.is_barrier(command, &self.transaction);
         // A link can still be restoring a transaction for which the client has all replies.
         if self.is_at_barrier && !(cx.replies.is_empty() && links.are_idle()) {
-            return Ok(false);
-        }
-        if command.is_signal()
-            && let Decision::Forward(slot) = decision
-            && self.signals.must_wait(slot, &cx.replies)
-        {
             return Ok(false);
         }
         let (mut prefix, is_cluster) = (None, cx.topology.is_cluster());
@@ -201,7 +190,6 @@ impl Dispatcher {
         }
         request.route = slot.map_or(Route::Home, Route::Slot);
         self.transaction.add(&mut request, size);
-        self.signals.add(&request, slot, &cx.replies);
         links.route(cx, request);
         Ok(())
     }

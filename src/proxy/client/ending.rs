@@ -1,37 +1,47 @@
 //! What happens to a client's remaining requests when it leaves, or when the proxy drains it.
 
 use super::Client;
+use super::reader::RequestReader;
 use crate::base::stdx::time::{Duration, Instant};
+use crate::proxy::commands::Class;
 use crate::proxy::link::Link;
 use crate::proxy::{CloseReason, Outcome};
 
-/// A client that half-closes does so right after its last request. A later end of file means that it gave up.
-const HALF_CLOSE_WINDOW: Duration = Duration::from_millis(100);
+/// A client that half-closes, or wants no reply, closes right after its request. A later close means that it gave up.
+const HALF_CLOSE_WINDOW: Duration = Duration::from_millis(10);
+/// The same for a request that only waits for its first connection, which a busy proxy can delay.
+const CONNECT_WINDOW: Duration = Duration::from_millis(100);
 /// How long the reply to a cancelled command may take after the client's end of file.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
-/// A drain cancels a command that has blocked for this long. Most calls of WAIT end sooner.
+/// A drain cancels a command that has blocked for this long.
 const DRAIN_BLOCKED_MAX: Duration = Duration::from_millis(500);
-/// How long a drain waits for a silent client to finish its request or transaction.
+/// How long a drain waits for a silent client to finish its request or transaction, and for a WAIT.
 const DRAIN_SILENCE_MAX: Duration = Duration::from_secs(2);
 
 impl Client {
     /// A server runs the requests that it has received from a client that has closed.
-    pub(super) fn on_client_failed(&mut self) -> Outcome {
+    pub(super) fn on_client_failed(&mut self) {
         self.eof_at.get_or_insert(self.cx.now);
         self.is_gone = true;
-        // This client has stopped reading, and further pops would only lose more of its elements.
-        let is_stuck = self.has_given_up() && self.cx.replies.output().len() >= self.flow.bytes_max();
-        if is_stuck { Err(CloseReason::ClientLeft) } else { Ok(()) }
-    }
-
-    fn has_given_up(&self) -> bool {
-        self.eof_at.is_some_and(|at| at >= self.last_input_at + HALF_CLOSE_WINDOW)
+        // A server would also have stopped taking the requests of a client that does not read.
+        if self.cx.replies.output().len() >= self.flow.bytes_max() {
+            self.reader = RequestReader::default();
+        }
     }
 
     /// A client that gave up may have retried elsewhere, and its old request could overwrite the new one.
     pub(super) fn check_abandoned(&self) -> Outcome {
-        let is_delayed = || !self.cx.topology.is_known() || self.links.iter().any(Link::is_delayed);
-        if self.has_given_up() && is_delayed() { Err(CloseReason::ClientLeft) } else { Ok(()) }
+        let Some(eof_at) = self.eof_at else { return Ok(()) };
+        let is_abandoned = |link: &Link| {
+            let window = if link.is_interrupted() { HALF_CLOSE_WINDOW } else { CONNECT_WINDOW };
+            link.is_delayed() && link.oldest_request().is_some_and(|it| eof_at >= it.received_at + window)
+        };
+        let lacks_topology = !self.cx.topology.is_known() && eof_at >= self.first_input_at + CONNECT_WINDOW;
+        if lacks_topology || self.links.iter().any(is_abandoned) {
+            Err(CloseReason::ClientLeft)
+        } else {
+            Ok(())
+        }
     }
 
     /// Cancels a blocked command, or closes the client, if that is due.
@@ -68,8 +78,15 @@ impl Client {
     }
 
     pub(super) fn cancel_deadline(&self) -> Option<Instant> {
-        let delay = self.eof_at.map(|_| Duration::ZERO).or(self.drain.map(|_| DRAIN_BLOCKED_MAX))?;
-        self.links.iter().filter(|link| !link.is_cancelled()).find_map(Link::blocked_at).map(|at| at + delay)
+        self.eof_at.or(self.drain.map(|(_, since)| since))?;
+        self.links.iter().filter(|link| !link.is_cancelled()).find_map(|link| {
+            let delay = match link.oldest_request()?.command.class {
+                _ if self.eof_at.is_some() => Duration::ZERO,
+                Class::Wait => DRAIN_SILENCE_MAX,
+                _ => DRAIN_BLOCKED_MAX,
+            };
+            Some(link.blocked_at()? + delay)
+        })
     }
 
     pub(super) fn close_deadline(&self) -> Option<Instant> {

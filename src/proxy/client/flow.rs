@@ -17,6 +17,10 @@ const BUDGET_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// While the budget is used up, a client that has read nothing for this long is closed to make room for the others.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for a subscriber, from half of the budget on.
+const UNREAD_MESSAGES_TIMEOUT: Duration = Duration::from_secs(60);
+/// The output may grow to this many times its limit, so that a write runs although its client reads late.
+const DELAYED_WRITE_FACTOR: usize = 16;
 const UNREAD_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct FlowControl {
@@ -62,7 +66,12 @@ impl FlowControl {
         if link.is_master_replaced() && cx.shared.budget.has_room() {
             return true;
         }
-        if cx.replies.output().len() >= self.bytes_max {
+        let output_bytes = cx.replies.output().len();
+        if output_bytes >= self.bytes_max
+            && !(output_bytes < DELAYED_WRITE_FACTOR * self.bytes_max
+                && !cx.shared.budget.is_half_used()
+                && link.may_delay_write())
+        {
             return link.is_in_handshake();
         }
         if cx.replies.held_bytes() + link.input_bytes() < self.bytes_max && cx.parts.is_empty() {
@@ -127,9 +136,13 @@ impl FlowControl {
         self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or(cx.now));
         let stall_deadline = self.stalled_since.map(|since| since + STALL_TIMEOUT);
         self.unread_since = is_output_full.then(|| self.unread_since.unwrap_or(cx.now));
-        let is_evicted = self
-            .unread_since
-            .is_some_and(|since| cx.now >= since + UNREAD_TIMEOUT && !cx.shared.budget.has_room());
+        let is_evicted = self.unread_since.is_some_and(|since| {
+            let (budget, unread_for) = (&cx.shared.budget, cx.now.since(since));
+            (unread_for >= UNREAD_TIMEOUT && !budget.has_room())
+                || (unread_for >= UNREAD_MESSAGES_TIMEOUT
+                    && budget.is_half_used()
+                    && cx.pushes.is_subscribed())
+        });
         self.deadline = match (may_grow, is_output_full) {
             (false, _) => Some(cx.now + BUDGET_POLL_INTERVAL),
             (true, true) => Some(cx.now + UNREAD_POLL_INTERVAL),

@@ -6,8 +6,10 @@
 use crate::base::stdx::time::Instant;
 use crate::proxy::context::Context;
 use crate::proxy::link::Link;
+use crate::proxy::ordering::SendLimits;
 use crate::proxy::replies::Sequence;
 use crate::proxy::request::{Request, Route};
+use crate::proxy::topology::HOME;
 use crate::proxy::{CloseReason, LinkId, Outcome, Topology};
 use std::sync::Arc;
 
@@ -16,11 +18,13 @@ pub(super) struct Links {
     by_shard: Vec<Option<Box<Link>>>,
     /// A newer topology with another layout.
     next: Option<Arc<Topology>>,
+    /// The newest request that adds an element or publishes a message.
+    last_signal: Sequence,
 }
 
 impl Links {
     pub(super) fn new(topology: &Topology) -> Self {
-        Links { by_shard: topology.shards().iter().map(|_| None).collect(), next: None }
+        Links { by_shard: topology.shards().iter().map(|_| None).collect(), next: None, last_signal: 0 }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Link> {
@@ -72,6 +76,9 @@ impl Links {
     /// Queues a request at the shard of its route, or at each owner of its slots.
     #[inline]
     pub(super) fn route(&mut self, cx: &mut Context, request: Request) {
+        if request.command.signal().is_some() {
+            self.last_signal = self.last_signal.max(request.sequence);
+        }
         let Route::Slots(slots) = &request.route else {
             let shard = request.route.shard(&cx.topology);
             return self.get_or_create(cx, shard).push(request);
@@ -96,15 +103,28 @@ impl Links {
 
     pub(super) fn poll(&mut self, cx: &mut Context) -> Outcome {
         let may_send = !self.is_rerouting();
-        cx.send_limit = self.first_waiting_write(cx.now);
+        let (waiting, pending) = (self.first_waiting_write(cx.now), self.pending_writes(cx));
         for shard in 0..self.by_shard.len() {
             if self.by_shard[shard].is_some() || cx.pushes.wants_link(cx.link_info(shard)) {
+                let others = pending.iter().filter(|(other, _)| *other != shard).map(|(_, limits)| *limits);
+                cx.send_limits = others.fold(SendLimits::up_to(waiting), SendLimits::min);
                 self.get_or_create(cx, shard).poll(cx, may_send)?;
             }
         }
-        cx.needs_another_pass |=
-            cx.send_limit != Sequence::MAX && self.first_waiting_write(cx.now) > cx.send_limit;
+        cx.needs_another_pass |= waiting != Sequence::MAX && self.first_waiting_write(cx.now) > waiting;
         Ok(())
+    }
+
+    /// The limits that each busy shard puts on the others. Empty if no request could have to wait for them.
+    #[inline]
+    fn pending_writes(&self, cx: &Context) -> Vec<(usize, SendLimits)> {
+        if cx.replies.is_next(self.last_signal) || !cx.topology.is_cluster() {
+            return Vec::new();
+        }
+        let links =
+            self.by_shard.iter().enumerate().filter_map(|(shard, link)| Some((shard, link.as_deref()?)));
+        let busy = links.filter(|(_, link)| link.oldest_request().is_some());
+        busy.map(|(shard, link)| (shard, SendLimits::behind(link.requests()))).collect()
     }
 
     /// No request overtakes a write that waits for a connection or a master.
@@ -154,6 +174,9 @@ impl Links {
                 link.set_shard(shard);
                 self.by_shard[shard] = Some(link);
             }
+        }
+        if cx.topology.position(&next.shards()[HOME].name) != Some(HOME) {
+            cx.pushes.on_home_changed();
         }
         cx.pushes.on_topology(&next);
         cx.topology = next;

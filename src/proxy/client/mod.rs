@@ -6,7 +6,6 @@ mod ending;
 mod fanout;
 mod flow;
 mod links;
-mod ordering;
 mod reader;
 mod transaction;
 
@@ -172,7 +171,7 @@ impl Client {
                 return Ok(());
             }
             Input::ClientEof => self.eof_at = self.eof_at.or(Some(now)),
-            Input::Closed(Socket::Client) => self.on_client_failed()?,
+            Input::Closed(Socket::Client) => self.on_client_failed(),
             Input::Closed(Socket::Link(id)) => {
                 if let Some(link) = self.links.find_mut(id) {
                     link.on_closed(&mut self.cx)?;

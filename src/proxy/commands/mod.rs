@@ -14,7 +14,7 @@ pub(crate) use class::Class;
 pub(crate) use refusal::{FAILING_REQUEST, is_refusal, write_refusal};
 pub(crate) use scripts::{LinkScripts, Preload, ScriptCache};
 pub(crate) use state::ConnectionState;
-pub(crate) use table::{CommandTable, Request};
+pub(crate) use table::{CommandTable, Request, Signal};
 
 /// Whether the argument at `index` is this keyword.
 pub(super) fn has_keyword(argv: &[&[u8]], index: usize, keyword: &str) -> bool {

@@ -3,6 +3,7 @@
 use super::{Class, has_keyword};
 use crate::base::resp::command::Command;
 use crate::base::resp::proxy;
+use crate::base::resp::spec::Flags;
 use crate::server::all_commands;
 use crate::server::pipeline::transaction::bypasses_queue;
 use foldhash::fast::FixedState;
@@ -17,22 +18,30 @@ pub(crate) struct Request {
     pub(crate) class: Class,
     command: Option<&'static Command>,
     uses_scripts: bool,
-    is_signal: bool,
+    signal: Option<Signal>,
+}
+
+/// What a command adds that another client may be waiting for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Signal {
+    Element,
+    Message,
 }
 
 impl Request {
     fn of(command: &'static Command) -> Self {
         let name = command.spec.name;
         let uses_scripts = name.starts_with("eval") || matches!(name, "script|load" | "script|flush");
-        let is_signal = matches!(
-            name,
-            "lpush" | "rpush" | "lmove" | "rpoplpush" | "zadd" | "xadd" | "publish" | "spublish"
-        );
-        Request { class: Class::of(&command.spec), command: Some(command), uses_scripts, is_signal }
+        let signal = match name {
+            "lpush" | "rpush" | "lmove" | "rpoplpush" | "zadd" | "xadd" => Some(Signal::Element),
+            "publish" | "spublish" => Some(Signal::Message),
+            _ => None,
+        };
+        Request { class: Class::of(&command.spec), command: Some(command), uses_scripts, signal }
     }
 
     fn without_command(class: Class) -> Self {
-        Request { class, command: None, uses_scripts: false, is_signal: false }
+        Request { class, command: None, uses_scripts: false, signal: None }
     }
 
     /// The row of the command or subcommand. `None` if it is unknown or has the wrong number of arguments.
@@ -55,9 +64,14 @@ impl Request {
         self.uses_scripts && self.name() == "script|flush"
     }
 
-    /// Whether the command adds an element or a message that another client may be waiting for.
-    pub(crate) fn is_signal(&self) -> bool {
-        self.is_signal
+    pub(crate) fn signal(&self) -> Option<Signal> {
+        self.signal
+    }
+
+    /// Whether the command's row has any of these flags.
+    #[inline]
+    pub(crate) fn has_flag(&self, flags: Flags) -> bool {
+        self.command.is_some_and(|command| command.spec.flags & flags != 0)
     }
 
     /// Whether the request runs at once inside MULTI.

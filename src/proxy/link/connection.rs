@@ -62,6 +62,8 @@ pub(super) struct Connection {
     pub(super) replaced_at: Option<Instant>,
     /// Large replies were arriving when the master was replaced.
     pub(super) has_backlog: bool,
+    /// The master has been down for `--wait`, and has not accepted this connection since.
+    pub(super) is_suspect: bool,
     pub(super) is_loopback: bool,
     pub(super) is_attached: bool,
     /// The server knows DELAY and REJOIN.
@@ -103,6 +105,7 @@ impl Connection {
             cancellation: None,
             replaced_at: None,
             has_backlog: false,
+            is_suspect: false,
             is_loopback: false,
             is_attached: false,
             has_extensions: false,

@@ -16,7 +16,7 @@ mod timeouts;
 use super::context::Context;
 use super::masters::MasterId;
 use super::replies::Sequence;
-use super::request::Request;
+use super::request::{Effect, Request};
 use super::session::Session;
 use super::{CloseReason, LinkId, Outcome, Topology};
 use crate::base::model::Address;
@@ -39,6 +39,8 @@ pub(super) struct Link {
     down_since: Option<Instant>,
     /// The master has been down for all of `--wait`.
     is_overdue: bool,
+    /// The master has refused a write for lack of replicas or disk, and has accepted none since.
+    is_degraded: bool,
     /// The client has had a request for this shard.
     is_used: bool,
     /// The epoch in which the session was last opened or resumed.
@@ -84,6 +86,7 @@ impl Link {
             epoch: listed.epoch,
             down_since: cx.topology.is_master_down(&listed.name).then_some(cx.now),
             is_overdue: cx.topology.is_master_overdue(&listed.name),
+            is_degraded: false,
             is_used: false,
             session_epoch: listed.epoch,
             sent_epoch: listed.epoch,
@@ -130,6 +133,16 @@ impl Link {
         self.queue.oldest()
     }
 
+    /// All unanswered requests, oldest first.
+    pub(super) fn requests(&self) -> impl Iterator<Item = &Request> {
+        self.queue.iter()
+    }
+
+    /// Whether the server may be holding a write until the proxy has read the replies before it.
+    pub(super) fn may_delay_write(&self) -> bool {
+        self.connection.has_extensions && self.queue.sent().any(|request| request.effect == Effect::Recorded)
+    }
+
     pub(super) fn is_connected(&self) -> bool {
         !matches!(self.connection.stage, Stage::Disconnected | Stage::Connecting)
     }
@@ -142,11 +155,15 @@ impl Link {
 
     /// Whether requests are waiting for a master, or have had to.
     pub(super) fn is_delayed(&self) -> bool {
+        self.is_interrupted() || (self.queue.oldest().is_some() && !self.is_connected())
+    }
+
+    /// Whether requests have met a failure, a refusal or a change of master.
+    pub(super) fn is_interrupted(&self) -> bool {
         self.queue.oldest().is_some_and(|request| {
             self.interrupted_at > Some(request.received_at)
                 || self.outage.cause().is_some()
                 || self.down_since.is_some()
-                || !self.is_connected()
         })
     }
 
@@ -208,7 +225,8 @@ impl Link {
             self.outage.retry_at_once();
         }
         self.down_since = topology.is_master_down(&self.name).then(|| self.down_since.unwrap_or(now));
-        self.is_overdue = topology.is_master_overdue(&self.name);
+        let was_overdue = std::mem::replace(&mut self.is_overdue, topology.is_master_overdue(&self.name));
+        self.connection.is_suspect = self.is_overdue && (self.connection.is_suspect || !was_overdue);
         if let (Some(master), Some(address)) = (&self.master, &self.connection.address) {
             // Only a resume shows whether a restarted master has lost writes, whose slots may move away.
             let must_resume = topology.is_cluster()

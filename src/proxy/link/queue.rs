@@ -53,7 +53,15 @@ impl RequestQueue {
     }
 
     pub(super) fn oldest(&self) -> Option<&Request> {
-        self.refused.iter().chain(self.sent()).chain(&self.unsent).next()
+        self.iter().next()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Request> {
+        self.refused.iter().chain(self.sent()).chain(&self.unsent)
+    }
+
+    pub(super) fn is_write_last_sent(&self) -> bool {
+        matches!(self.sent.back(), Some(Some(last)) if last.effect == Effect::Recorded)
     }
 
     pub(super) fn refused(&self) -> &[Request] {
@@ -165,6 +173,8 @@ impl RequestQueue {
         if request.step != Step::Outside {
             reply = self.track_transaction(cx, &mut request, reply, source)?;
         }
+        let fallback = request.details().fallback.as_deref();
+        let reply = fallback.filter(|_| is_error(reply) && !reply.starts_with(b"-NOSCRIPT")).unwrap_or(reply);
         let reply = request.details().reply.as_deref().unwrap_or(reply);
         match request.delivery {
             Delivery::Client => cx.replies.complete(request.sequence, reply),

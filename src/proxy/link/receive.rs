@@ -6,6 +6,7 @@ use super::{Link, UnconfirmedWrites};
 use crate::base::resp::Protocol;
 use crate::base::resp::proxy::Notice;
 use crate::base::resp::proxy_extensions::ACK_WANTED;
+use crate::base::resp::spec::WRITE;
 use crate::proxy::buffer::KEPT_BYTES;
 use crate::proxy::commands::{Class, is_refusal};
 use crate::proxy::context::{Context, Source};
@@ -240,7 +241,12 @@ impl Link {
         }
         if request.effect == Effect::Recorded && request.step != Step::Queued {
             self.writes = self.writes.max(UnconfirmedWrites::OnMaster);
-            if !reply.starts_with(b"-") {
+            self.is_degraded = false;
+            // A degraded master still loads scripts, and a stock one also runs PUBLISH and scripts that only read.
+            let command = request.command;
+            let needs_writable_master = command.has_flag(WRITE)
+                || (self.connection.is_attached && !command.name().starts_with("script"));
+            if needs_writable_master && !reply.starts_with(b"-") {
                 cx.shared.masters.note_write(self.connection.address.as_ref(), cx.now, cx.wait());
             }
         }

@@ -88,6 +88,13 @@ impl Link {
 
     /// A hung master keeps its connections open, so only the sentinels can tell it from a slow request.
     fn check_down_master(&mut self, cx: &mut Context, down_since: Instant, is_rerouting: bool) -> Outcome {
+        // The next request would wait again, and a write would be in doubt.
+        if std::mem::take(&mut self.connection.is_suspect)
+            && self.queue.sent_count() == 0
+            && !self.is_monitor()
+        {
+            return self.fail(cx, Cause::Local("the master is down"));
+        }
         let asked_at = self.queue.oldest().map(|request| request.received_at);
         let asked_at = asked_at.or(cx.push_request.map(|_| cx.pushes_wait_from));
         let is_awaited = match self.connection.stage {
@@ -172,6 +179,7 @@ impl Link {
         self.outage.note_failure(cx.now, cause);
         let master =
             self.master_id().filter(|_| self.connection.stage == Stage::Ready && self.outage.is_degraded());
+        self.is_degraded |= master.is_some();
         self.outage.refusing_since =
             master.map(|it| cx.shared.masters.note_refused_write(it, cx.now, cx.wait()));
         cx.actions.push_back(Action::RefreshTopology);
@@ -201,7 +209,7 @@ impl Link {
         if old.stage != Stage::Disconnected {
             cx.actions.push_back(Action::Disconnect(old.id));
         }
-        cx.with_pushes(self.shard, |pushes, at, out| pushes.on_link_lost(old.pushes, at.protocol, out))
+        cx.with_pushes(self.shard, |pushes, at, out| pushes.on_link_lost(old.pushes, at, out))
     }
 
     /// Whether another connection could continue where this one is.

@@ -28,8 +28,10 @@ impl Link {
         }
         let failed_masters = self.outage.failed_masters(self.epoch);
         self.sent_epoch = self.epoch;
-        while self.prepare_next(cx)
-            && self.queue.next_unsent().is_some_and(|request| request.sequence <= cx.send_limit)
+        // After a refusal, everything behind the write has to be sent again.
+        while !(self.is_degraded && self.queue.is_write_last_sent())
+            && self.prepare_next(cx)
+            && self.queue.next_unsent().is_some_and(|request| cx.send_limits.allow(request))
             && let Some(request) = self.queue.pop_unsent()
         {
             if failed_masters > 0 && failed_masters >= failed_masters_max(&request) {

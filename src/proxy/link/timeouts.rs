@@ -5,9 +5,12 @@
 
 use super::Link;
 use super::connection::Stage;
+use crate::base::resp::spec::WRITE;
 use crate::base::stdx::time::Instant;
+use crate::proxy::commands::encode_request;
 use crate::proxy::context::{Context, Source, WAIT_MIN};
-use crate::proxy::request::{Delivery, Step};
+use crate::proxy::framing::with_argv;
+use crate::proxy::request::{Delivery, Effect, Step};
 use crate::proxy::{CloseReason, Outcome};
 
 impl Link {
@@ -24,6 +27,7 @@ impl Link {
                 while self.expire_next(cx)?.is_some() {}
             }
         }
+        let wait = if self.is_overdue && cx.push_request.is_some() { WAIT_MIN } else { wait };
         if !self.is_due(cx.now, since + wait) {
             return Ok(());
         }
@@ -53,13 +57,41 @@ impl Link {
         self.queue.next_unsent().map(|request| request.received_at)
     }
 
-    /// Fails only the refused request, because the master may serve the reads behind it.
+    /// Fails only the refused request and the writes directly behind it, because the master may serve the reads.
     fn expire_refused(&mut self, cx: &mut Context, deadline: Instant) -> Outcome {
-        if self.is_due(cx.now, deadline) {
-            while self.expire_next(cx)? == Some(Delivery::Dropped) {}
-            self.outage.end();
+        if !self.is_due(cx.now, deadline) {
+            return Ok(());
         }
+        if !self.retry_script_as_read(cx) {
+            while self.expire_next(cx)? == Some(Delivery::Dropped) {}
+            while self.queue.next_unsent().is_some_and(|request| request.command.has_flag(WRITE)) {
+                self.expire_next(cx)?;
+            }
+        }
+        self.outage.end();
         Ok(())
+    }
+
+    /// A bundled server refuses a script before it can know whether the script writes.
+    fn retry_script_as_read(&mut self, cx: &mut Context) -> bool {
+        let next = self
+            .queue
+            .next_unsent()
+            .filter(|it| it.step == Step::Outside && !it.details().must_stay_on_shard);
+        let name: &[u8] = match next.filter(|_| self.connection.is_attached).map(|it| it.command.name()) {
+            Some("eval") => b"EVAL_RO",
+            Some("evalsha") => b"EVALSHA_RO",
+            _ => return false,
+        };
+        let fallback = self.timeout_reply(cx);
+        let Some(request) = self.queue.next_unsent_mut() else { return false };
+        (request.bytes, request.command) = with_argv(&request.bytes, |argv| {
+            let argv = [&[name], &argv[1..]].concat();
+            (encode_request(&argv).into(), cx.shared.commands.classify(&argv))
+        });
+        (request.effect, request.details_mut().fallback) = (Effect::None, Some(fallback));
+        cx.needs_another_pass = true;
+        true
     }
 
     /// Answers the next unsent request, and returns where its reply went.

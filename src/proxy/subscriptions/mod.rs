@@ -162,7 +162,7 @@ impl Pushes {
     pub(crate) fn on_link_lost(
         &mut self,
         mut link: LinkPushes,
-        protocol: Protocol,
+        at: LinkInfo<'_>,
         pushes: &mut Vec<u8>,
     ) -> Result<(), CloseReason> {
         // A failed attempt to reconnect has delivered no reply that the client could have cached.
@@ -172,12 +172,12 @@ impl Pushes {
         if let Some(change) = &mut self.change {
             change.needs_sync = true;
         }
-        // The invalidation of all keys replaces those that a client misses.
-        let invalidations = usize::from(link.names.contains(SubscriptionKind::Channel, CHANNEL));
-        if link.names.len() > invalidations && !self.names.is_empty() {
-            self.may_miss_keyspace_events = self.names.may_receive_keyspace_events();
-            self.has_gap |=
-                self.cursor.is_none() || (self.may_miss_keyspace_events && link.has_keyspace_events);
+        let has_channels = receives_published(&link.names) && receives_published(&self.names);
+        let has_shard_channels = link.names.count(SubscriptionKind::ShardChannel) > 0;
+        self.has_gap |= self.cursor.is_none() && ((has_channels && at.is_home()) || has_shard_channels);
+        if has_channels && self.names.may_receive_keyspace_events() {
+            self.may_miss_keyspace_events = true;
+            self.has_gap |= link.has_keyspace_events || !link.is_attached;
         }
         // Without stable IDs, the two ends of a REDIRECT cannot find each other again.
         let is_plain_target = !link.is_attached
@@ -188,9 +188,14 @@ impl Pushes {
             return Err(CloseReason::StateLost);
         }
         if was_in_use {
-            self.flush_cache(protocol, pushes);
+            self.flush_cache(at.protocol, pushes);
         }
         Ok(())
+    }
+
+    /// Each shard gets a message at another time, so the client could miss one or get it twice.
+    pub(crate) fn on_home_changed(&mut self) {
+        self.has_gap |= receives_published(&self.names);
     }
 
     pub(crate) fn on_topology(&mut self, topology: &Topology) {
@@ -273,6 +278,12 @@ impl Pushes {
             write_flush(protocol, pushes);
         }
     }
+}
+
+/// Whether a subscription can match a PUBLISH. Missed invalidations are replaced by the invalidation of all keys.
+fn receives_published(names: &Names) -> bool {
+    let invalidations = usize::from(names.contains(SubscriptionKind::Channel, CHANNEL));
+    names.len() > invalidations + names.count(SubscriptionKind::ShardChannel)
 }
 
 /// The reply of a server to a subscribed RESP2 client, if it differs from that to other clients.

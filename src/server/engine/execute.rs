@@ -1,6 +1,6 @@
 //! The hot path: a batch of requests of one session, run in one call under the engine's lock.
 
-use super::proxy::{ProxyOutcome, needs_record};
+use super::proxy::ProxyOutcome;
 use crate::base::config::server::compatibility::Compatibility;
 use crate::base::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, SUPERVISOR, WRITE};
 use crate::base::resp::{Batch, Writer, proxy};
@@ -305,8 +305,8 @@ impl Server {
             self.hold_request_until_retry(now.mono, session, &spec);
             return RequestOutcome::Held;
         }
-        let is_recorded = IS_ATTACHED && needs_record(&spec);
-        if is_recorded && !self.cx.completions.admit_write(session.id) {
+        let is_recorded = IS_ATTACHED && self.needs_record(session.id, &spec);
+        if is_recorded && !self.cx.completions.admit_write(session.id, spec.name) {
             return RequestOutcome::AwaitsAck;
         }
         if IS_ATTACHED {

@@ -24,12 +24,12 @@ pub(super) enum ProxyOutcome {
 
 const NO_AUTH: &str = "NOAUTH Authentication required.";
 
-/// Whether the effects of a command get a completion record. A read needs none for deleting an expired key.
+/// Deleting an expired key does not count, because a read that does so can still be repeated.
 #[inline]
-pub(super) fn needs_record(spec: &CommandSpec) -> bool {
+fn may_have_effects(spec: &CommandSpec) -> bool {
     !spec.has(READONLY)
         && (spec.flags & (WRITE | MAY_REPLICATE | RUNS_SCRIPT) != 0
-            || matches!(spec.name, "exec" | "function" | "script"))
+            || matches!(spec.name, "function" | "script"))
 }
 
 impl Server {
@@ -150,6 +150,17 @@ impl Server {
             true => Some("MASTERDOWN This server is shutting down or failing over.".into()),
             false => self.attached_write_refusal(now),
         })
+    }
+
+    /// Whether the effects of a request get a completion record.
+    #[inline]
+    pub(super) fn needs_record(&self, link: SessionId, spec: &CommandSpec) -> bool {
+        match spec.name {
+            "exec" => {
+                self.transactions.queued(link).any(|(id, _)| may_have_effects(&self.cx.table.entry(id).spec))
+            }
+            _ => may_have_effects(spec),
+        }
     }
 
     /// Call before a request of an attached link runs. Consecutive data commands share one record.

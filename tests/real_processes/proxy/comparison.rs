@@ -40,16 +40,17 @@ fn draw(rng: &mut Rng, tags: usize, style: Style, can_write: bool) -> Vec<Step> 
         let (tag, size, number) = (rng.usize(..tags), SIZES[rng.usize(..SIZES.len())], rng.u8(..));
         let fixed = format!("{{{}}}fixed{size}", TAGS[tag]);
         let is_write = style == Style::EarlyClose || rng.u8(..3) == 0;
-        let requests = match (is_write, rng.u8(..if can_write { 7 } else { 4 })) {
+        let requests = match (is_write, rng.u8(..if can_write { 7 } else { 5 })) {
             (false, 0) => "LRANGE #list 0 -1".to_owned(),
             (false, 1) => format!("MULTI; GET #count; GET {fixed}; EXEC"),
             (false, 2) => format!("WATCH #count; GET {fixed}; UNWATCH"),
-            (false, 4) => format!("EVAL return(redis.call('GET',KEYS[1])) 1 {fixed}"),
+            (false, 3) => format!("EVAL return(redis.call('GET',KEYS[1])) 1 {fixed}"),
             (false, _) => format!("GET {fixed}"),
             (true, 0) => "INCR #count".to_owned(),
             (true, 1) => format!("RPUSH #list {number}"),
             (true, 2) => "LPOP #list".to_owned(),
             (true, 3) => format!("CLIENT SETNAME c{number}; APPEND #text {number}"),
+            (true, 4) if !can_write => "DEL #count; DEL #list".to_owned(),
             (true, 4) => format!("MULTI; INCR #count; RPUSH #list {number}; EXEC"),
             (true, 5) if style != Style::EarlyClose => {
                 format!("WATCH #count; GET {fixed}; MULTI; INCR #count; EXEC")

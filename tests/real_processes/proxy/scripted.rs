@@ -398,3 +398,27 @@ fn clients_that_do_not_read_are_closed_only_when_others_need_their_memory() {
     second.sleep(60);
     assert_eq!(second.closed, None);
 }
+
+#[test]
+fn a_busy_client_that_closes_during_an_outage_leaves_no_write_behind() {
+    for end in [Input::ClientEof, Input::Closed(Socket::Client)] {
+        let mut script = Script::attached(&small_buffers());
+        script.cut();
+        script.request("SET key old\r\n");
+        script.sleep(1);
+        script.request("PING\r\n");
+        script.handle(end);
+        assert_eq!(script.closed, Some(CloseReason::ClientLeft));
+    }
+}
+
+#[test]
+fn a_degraded_master_gets_one_write_at_a_time() {
+    let mut script = Script::attached(&small_buffers());
+    script.request("INCR a\r\nINCR b\r\n");
+    assert!(script.reply("+OK sync\r\n").ends_with("INCR b\r\n"));
+    script.reply("@R NOREPLICAS Not enough good replicas to write.\r\n");
+    script.sleep(1);
+    assert_eq!(script.take(script.server()), "INCR a\r\n");
+    assert_eq!(script.reply("@W\r\n:1\r\n"), "INCR b\r\n");
+}

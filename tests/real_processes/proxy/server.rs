@@ -284,15 +284,18 @@ fn replicas_free_confirmed_replies_and_ended_sessions() {
 #[test]
 fn replies_and_sessions_are_bounded() {
     let bench = &mut Bench::new();
-    ask(bench, "SETRANGE large 17000000 x|SETRANGE medium 4500000 x|CONFIG SET maxclients 40");
-    ask_on_new_link(bench, &format!("{}|GETDEL large|INCR n", open(0)));
-    assert_eq!(ask_on_new_link(bench, &resume(0, 1, 0, 0)), "+RESUMED 2 async|@L|@W|:1");
+    ask(
+        bench,
+        "SETRANGE large 17000000 x|SETRANGE page 2000000 x|SETRANGE medium 900000 x|CONFIG SET maxclients 40",
+    );
+    ask_on_new_link(bench, &format!("{}|GETDEL large|GETEX page EX 9999|INCR n", open(0)));
+    assert_eq!(ask_on_new_link(bench, &resume(0, 1, 0, 0)), "+RESUMED 3 async|@L|@L|@W|:1");
     for token in 1..=20 {
         ask_on_new_link(bench, &open(token));
-        (0..5).for_each(|_| drop(bench.feed(b"GET medium\r\nINCR n\r\n")));
+        (0..25).for_each(|_| drop(bench.feed(b"GET medium\r\nINCR n\r\n")));
         assert!(stat(bench, "proxy_reply_bytes") < (20 * token as usize).min(266) << 20);
     }
-    assert_eq!(ask_on_new_link(bench, &resume(20, 1, 9, 0)), "+RESUMED 10 async|@W|:101");
+    assert_eq!(ask_on_new_link(bench, &resume(20, 1, 49, 0)), "+RESUMED 50 async|@W|:501");
 
     (21..200).for_each(|token| assert_eq!(ask_on_new_link(bench, &open(token)), "+OK async"));
     assert!((40..=80).contains(&stat(bench, "proxy_sessions")));

@@ -23,6 +23,7 @@ pub(super) struct Link {
     read_bytes: usize,
     /// The next write waits until the proxy has confirmed this number.
     awaited: u64,
+    last_write_command: &'static str,
     /// Of the session's unconfirmed replies in the table.
     pub(super) recorded_bytes: usize,
     /// The reply of the blocked request already has its number and its record.
@@ -44,6 +45,7 @@ impl Link {
             read_bytes: 0,
             // Replayed replies may already fill the window.
             awaited: last,
+            last_write_command: "",
             recorded_bytes: 0,
             is_deferred_reply_recorded: false,
         }
@@ -58,14 +60,19 @@ impl Link {
     }
 
     #[inline]
-    pub(super) fn admit_write(&mut self, window_bytes: usize) -> bool {
+    pub(super) fn admit_write(&mut self, command: &'static str, window_bytes: usize) -> bool {
         let is_full = self.recorded_bytes + self.buffer.len() > window_bytes;
         let awaited = if is_full { self.last } else { self.awaited };
         let is_admitted = self.confirmed >= awaited || self.read_bytes_max.is_none();
         if is_admitted {
-            self.read_bytes = 0;
+            (self.read_bytes, self.last_write_command) = (0, command);
         }
         is_admitted
+    }
+
+    /// Whether the last write removes the data that it returns.
+    pub(super) fn is_popping(&self) -> bool {
+        self.last_write_command.contains("pop") || self.last_write_command.ends_with("getdel")
     }
 
     /// Beyond `bytes_max`, the oldest replies are dropped: the proxy is most likely to have those.

@@ -31,10 +31,12 @@ use table::{Entry, Table};
 const WINDOW_BYTES_MAX: usize = 1 << 20;
 /// Above this total, writes already wait at `SESSION_BYTES_MIN`.
 const TOTAL_WINDOW_BYTES: usize = 64 << 20;
-/// A proxy streams a larger reply to its client, and so could not use a second copy.
-const REPLY_BYTES_MAX: usize = 16 << 20;
+/// Replicating larger replies, as of GETEX, would delay the writes of all clients.
+const REPLY_BYTES_MAX: usize = 1 << 20;
+/// The limit for a reply that holds removed data, which is its only copy. A proxy streams a larger one to its client.
+const POP_BYTES_MAX: usize = 16 << 20;
 /// Beyond this, a session loses its oldest replies. Only links without `VPROXY DELAY` reach it.
-const SESSION_BYTES_MAX: usize = REPLY_BYTES_MAX + 4 * WINDOW_BYTES_MAX;
+const SESSION_BYTES_MAX: usize = POP_BYTES_MAX + 4 * WINDOW_BYTES_MAX;
 /// Above this total, each session keeps only `SESSION_BYTES_MIN`, so that large replies cannot displace small ones.
 const TOTAL_BYTES_MAX: usize = 256 << 20;
 const SESSION_BYTES_MIN: usize = 4096;
@@ -188,10 +190,10 @@ impl Completions {
 
     /// Whether the link's next write may run. If not, the proxy must first confirm its replies.
     #[inline]
-    pub(crate) fn admit_write(&mut self, link: SessionId) -> bool {
+    pub(crate) fn admit_write(&mut self, link: SessionId, command: &'static str) -> bool {
         let window =
             if self.reply_bytes() < TOTAL_WINDOW_BYTES { WINDOW_BYTES_MAX } else { SESSION_BYTES_MIN };
-        self.links.get_mut(&link).is_none_or(|link| link.admit_write(window))
+        self.links.get_mut(&link).is_none_or(|link| link.admit_write(command, window))
     }
 
     /// `VPROXY ACK`.
@@ -212,8 +214,11 @@ impl Completions {
     /// Numbers the reply of a request, and keeps it if it is not empty.
     pub(crate) fn push_reply(&mut self, link: SessionId, frame: &[u8], had_effects: bool) {
         let bytes_max = self.session_bytes_max();
-        let frame = if frame.len() > bytes_max.min(REPLY_BYTES_MAX) { &[] } else { frame };
-        self.change_link(link, |link| link.push(Reply { frame, had_effects }, bytes_max));
+        self.change_link(link, |link| {
+            let is_kept = frame.len() <= bytes_max.min(REPLY_BYTES_MAX)
+                || (had_effects && link.is_popping() && frame.len() <= bytes_max.min(POP_BYTES_MAX));
+            link.push(Reply { frame: if is_kept { frame } else { &[] }, had_effects }, bytes_max);
+        });
     }
 
     /// Like [`Self::push_reply`], for a blocked request with effects. [`Self::on_deferred_reply`] follows.
