@@ -36,7 +36,8 @@ struct Attached {
 /// The session of a client that has left. Opening a session costs a commit, and continuing one does not.
 struct Spare {
     session: Session,
-    user: Box<[u8]>,
+    /// `None` without a login.
+    user: Option<Box<[u8]>>,
     since: Instant,
 }
 
@@ -56,20 +57,28 @@ impl Masters {
     }
 
     /// Returns whether the session was kept.
-    pub(super) fn put_spare(&self, master: &MasterId, user: &[u8], session: Session, now: Instant) -> bool {
+    pub(super) fn put_spare(
+        &self,
+        master: &MasterId,
+        user: Option<&[u8]>,
+        session: Session,
+        now: Instant,
+    ) -> bool {
         let mut attached = self.attached.lock();
         let Some(known) = attached.get_mut(master).filter(|it| it.spares.len() < SPARES_MAX) else {
             return false;
         };
-        known.spares.push_back(Spare { session, user: user.into(), since: now });
+        known.spares.push_back(Spare { session, user: user.map(Box::from), since: now });
         true
     }
 
-    pub(super) fn take_spare(&self, master: &MasterId, user: &[u8], now: Instant) -> Option<Session> {
+    pub(super) fn take_spare(&self, master: &MasterId, user: Option<&[u8]>, now: Instant) -> Option<Session> {
         let mut attached = self.attached.lock();
         let spares = &mut attached.get_mut(master)?.spares;
         while spares.pop_front_if(|spare| now >= spare.since + SPARE_VALIDITY).is_some() {}
-        spares.remove(spares.iter().position(|spare| *spare.user == *user)?).map(|spare| spare.session)
+        spares
+            .remove(spares.iter().position(|spare| spare.user.as_deref() == user)?)
+            .map(|spare| spare.session)
     }
 
     /// Returns since when the master has refused writes. Refusals that are more than `wait` apart are unrelated.

@@ -11,6 +11,8 @@ use crate::proxy::{CloseReason, Outcome};
 const HALF_CLOSE_WINDOW: Duration = Duration::from_millis(10);
 /// The same for a request that only waits for its first connection, which a busy proxy can delay.
 const CONNECT_WINDOW: Duration = Duration::from_millis(100);
+/// A client that shares its connection among callers keeps sending until it gives up, so its oldest request counts too.
+const OLDEST_REQUEST_WINDOW: Duration = Duration::from_millis(500);
 /// How long the reply to a cancelled command may take after the client's end of file.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 /// A drain cancels a command that has blocked for this long.
@@ -34,9 +36,11 @@ impl Client {
         let Some(eof_at) = self.eof_at else { return Ok(()) };
         let is_abandoned = |link: &Link| {
             let window = if link.is_interrupted() { HALF_CLOSE_WINDOW } else { CONNECT_WINDOW };
-            link.is_delayed() && link.oldest_request().is_some_and(|it| eof_at >= it.received_at + window)
+            let has_waited =
+                link.oldest_request().is_some_and(|it| eof_at >= it.received_at + OLDEST_REQUEST_WINDOW);
+            link.is_delayed() && (has_waited || eof_at >= self.last_input_at + window)
         };
-        let lacks_topology = !self.cx.topology.is_known() && eof_at >= self.first_input_at + CONNECT_WINDOW;
+        let lacks_topology = !self.cx.topology.is_known() && eof_at >= self.last_input_at + CONNECT_WINDOW;
         if lacks_topology || self.links.iter().any(is_abandoned) {
             Err(CloseReason::ClientLeft)
         } else {

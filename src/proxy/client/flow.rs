@@ -21,6 +21,10 @@ const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
 const UNREAD_MESSAGES_TIMEOUT: Duration = Duration::from_secs(60);
 /// The output may grow to this many times its limit, so that a write runs although its client reads late.
 const DELAYED_WRITE_FACTOR: usize = 16;
+/// The end of a client's input can be behind unread requests. To notice a client that gives up, the proxy reads this
+/// many times its limit once a request has been unanswered for `READ_AHEAD_DELAY`.
+const READ_AHEAD_FACTOR: usize = 16;
+const READ_AHEAD_DELAY: Duration = Duration::from_millis(20);
 const UNREAD_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct FlowControl {
@@ -123,10 +127,17 @@ impl FlowControl {
         let may_grow = bytes < guaranteed || self.reservation.may_grow();
         self.reads_links = may_grow || held_bytes < 4 * settings.client_bytes_max.max(GUARANTEED_BYTES);
 
+        let may_read_ahead =
+            reader.bytes() >= guaranteed && !cx.lacks_login() && !cx.shared.budget.is_half_used();
+        let oldest = links.iter().take_while(|_| may_read_ahead).filter_map(Link::oldest_request);
+        let read_ahead_at = oldest.map(|request| request.received_at + READ_AHEAD_DELAY).min();
         // Many clients write a whole pipeline before they read. Refusing their input would be a deadlock.
         let input_max = match (reader.is_incomplete(), is_output_full && is_trusted) {
             (true, _) => usize::MAX,
             (false, true) => settings.total_bytes_max / 2,
+            (false, false) if read_ahead_at.is_some_and(|at| cx.now >= at) => {
+                READ_AHEAD_FACTOR * settings.client_bytes_max
+            }
             (false, false) => guaranteed,
         };
         self.reads_client = reader.bytes() < input_max && (may_grow || request_bytes < guaranteed);
@@ -146,7 +157,7 @@ impl FlowControl {
         self.deadline = match (may_grow, is_output_full) {
             (false, _) => Some(cx.now + BUDGET_POLL_INTERVAL),
             (true, true) => Some(cx.now + UNREAD_POLL_INTERVAL),
-            (true, false) => stall_deadline,
+            (true, false) => read_ahead_at.filter(|&at| cx.now < at).or(stall_deadline),
         };
         if is_evicted || stall_deadline.is_some_and(|at| cx.now >= at) {
             Err(CloseReason::BufferLimit)

@@ -11,7 +11,7 @@ mod table;
 mod tests;
 
 pub(crate) use class::Class;
-pub(crate) use refusal::{FAILING_REQUEST, is_refusal, write_refusal};
+pub(crate) use refusal::{FAILING_REQUEST, is_refusal, rejects_read_only_script, write_refusal};
 pub(crate) use scripts::{LinkScripts, Preload, ScriptCache};
 pub(crate) use state::ConnectionState;
 pub(crate) use table::{CommandTable, Request, Signal};

@@ -79,3 +79,9 @@ fn is_script_refusal(argv: &[&[u8]], error: &str) -> bool {
         || WRITE_REFUSALS.iter().any(is_refused_write)
         || argv.get(3).is_some_and(|key| error.starts_with(&format!("MOVED {} ", key_slot(key))))
 }
+
+/// Whether EVAL_RO failed for a reason that EVAL would not have had.
+pub(crate) fn rejects_read_only_script(reply: &[u8]) -> bool {
+    let contains = |text: &&str| memchr::memmem::find(reply, text.as_bytes()).is_some();
+    reply.starts_with(b"-") && ["NOPERM", "read-only scripts", "*_ro command"].iter().any(contains)
+}

@@ -43,6 +43,10 @@ impl ConnectionState {
         self.login.as_ref().and_then(|login| login.user.as_deref()).unwrap_or(b"default")
     }
 
+    pub(crate) fn logged_in_user(&self) -> Option<&[u8]> {
+        self.has_login().then(|| self.user())
+    }
+
     pub(crate) fn has_login(&self) -> bool {
         self.login.is_some()
     }

@@ -46,6 +46,8 @@ pub(super) struct Connection {
     pub(super) output: OutputBuffer,
     /// Received bytes that have not been processed.
     pub(super) input: Vec<u8>,
+    /// A degraded plain server's replies to the refused requests, or to the first of them.
+    pub(super) refused_replies: Vec<u8>,
     pub(super) framer: ReplyFramer,
     /// The client's state as the server has it, or will have it after the handshake.
     pub(super) state: Arc<ConnectionState>,
@@ -96,6 +98,7 @@ impl Connection {
             generation: Generation(id),
             output: OutputBuffer::default(),
             input: Vec::new(),
+            refused_replies: Vec::new(),
             framer: ReplyFramer::default(),
             state: cx.state.clone(),
             pushes: LinkPushes::default(),

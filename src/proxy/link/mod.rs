@@ -126,7 +126,7 @@ impl Link {
     }
 
     pub(super) fn input_bytes(&self) -> usize {
-        self.connection.input.len()
+        self.connection.input.len() + self.connection.refused_replies.len()
     }
 
     pub(super) fn oldest_request(&self) -> Option<&Request> {
@@ -313,7 +313,7 @@ impl Link {
             && self.queue.is_empty()
             && let Some((master, spare)) =
                 self.master_id().zip(self.session.take().and_then(Session::into_spare))
-            && cx.shared.masters.put_spare(&master, cx.state.user(), spare, cx.now)
+            && cx.shared.masters.put_spare(&master, cx.state.logged_in_user(), spare, cx.now)
         {
             return;
         }

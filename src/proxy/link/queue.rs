@@ -2,7 +2,7 @@
 //! server has refused, those that were sent, and those that were not.
 
 use crate::base::resp::Protocol;
-use crate::proxy::commands::Class;
+use crate::proxy::commands::{Class, rejects_read_only_script};
 use crate::proxy::context::{Context, InspectedReply, PartReply, Source};
 use crate::proxy::framing::is_error;
 use crate::proxy::request::{Delivery, Effect, Generation, Request, Step};
@@ -112,6 +112,10 @@ impl RequestQueue {
         self.refused.push(request);
     }
 
+    pub(super) fn take_refused(&mut self) -> Vec<Request> {
+        std::mem::take(&mut self.refused)
+    }
+
     /// The most that the sent requests may have done. Commands in a confirmed MULTI do nothing before EXEC.
     pub(super) fn effect_in_doubt(&self) -> Effect {
         let only_queues = |request: &&Request| self.transaction.is_some() && request.step == Step::Queued;
@@ -174,7 +178,7 @@ impl RequestQueue {
             reply = self.track_transaction(cx, &mut request, reply, source)?;
         }
         let fallback = request.details().fallback.as_deref();
-        let reply = fallback.filter(|_| is_error(reply) && !reply.starts_with(b"-NOSCRIPT")).unwrap_or(reply);
+        let reply = fallback.filter(|_| rejects_read_only_script(reply)).unwrap_or(reply);
         let reply = request.details().reply.as_deref().unwrap_or(reply);
         match request.delivery {
             Delivery::Client => cx.replies.complete(request.sequence, reply),

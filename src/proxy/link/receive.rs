@@ -10,7 +10,7 @@ use crate::base::resp::spec::WRITE;
 use crate::proxy::buffer::KEPT_BYTES;
 use crate::proxy::commands::{Class, is_refusal};
 use crate::proxy::context::{Context, Source};
-use crate::proxy::framing::{FrameKind, elements, integer, with_argv};
+use crate::proxy::framing::{FrameKind, ReplyFramer, elements, integer, with_argv};
 use crate::proxy::request::{Delivery, Effect, Request, Route, Step};
 use crate::proxy::subscriptions::Handled;
 use crate::proxy::{CloseReason, Counter, Outcome};
@@ -184,13 +184,19 @@ impl Link {
             let is_prefix = self.queue.awaited().is_some_and(|next| next.details().prefix.is_some());
             return if is_error && is_prefix { Err(CloseReason::StateLost) } else { Ok(()) };
         };
-        if !self.connection.is_attached && self.must_repeat(&request, reply, is_error)? {
+        if !self.connection.is_attached && self.must_repeat(cx, &request, reply, is_error)? {
             if self.queue.refused().is_empty() {
                 cx.shared.add(Counter::Refusals, 1);
                 self.note_failure(cx, Cause::Reply(reply));
                 self.refused_by.clone_from(&self.connection.address);
             }
             self.queue.push_refused(request);
+            let kept = &mut self.connection.refused_replies;
+            if self.outage.is_degraded()
+                && kept.len() < cx.shared.settings.client_bytes_max * HELD_REPLY_FACTOR
+            {
+                kept.extend_from_slice(reply);
+            }
         } else {
             self.connection.blocked_at = None;
             self.connection.has_protocol_error = is_error && reply.starts_with(b"-ERR Protocol error");
@@ -269,7 +275,13 @@ impl Link {
 
     /// A plain server goes on after a refusal. The requests behind the refused one are repeated with it, to keep their
     /// order, which is impossible if one of them has written.
-    fn must_repeat(&self, request: &Request, reply: &[u8], is_error: bool) -> Outcome<bool> {
+    fn must_repeat(
+        &mut self,
+        cx: &mut Context,
+        request: &Request,
+        reply: &[u8],
+        is_error: bool,
+    ) -> Outcome<bool> {
         if is_error && with_argv(&request.bytes, |argv| is_refusal(argv, reply)) {
             return Ok(true);
         }
@@ -288,8 +300,21 @@ impl Link {
         if had_no_effect || request.effect == Effect::None {
             Ok(true)
         } else {
-            Err(CloseReason::OutcomeUnknown)
+            self.deliver_refused(cx).map(|()| false)
         }
+    }
+
+    /// A degraded stock master refuses writes, but runs PUBLISH and scripts. The client then gets the server's own replies.
+    fn deliver_refused(&mut self, cx: &mut Context) -> Outcome {
+        let replies = std::mem::take(&mut self.connection.refused_replies);
+        let mut rest = &replies[..];
+        for request in self.queue.take_refused() {
+            let frame = ReplyFramer::default().next(rest).ok().flatten();
+            let reply =
+                frame.and_then(|frame| rest.split_off(..frame.len)).ok_or(CloseReason::OutcomeUnknown)?;
+            self.deliver(cx, request, reply, Source::Connection(self.connection.generation))?;
+        }
+        Ok(())
     }
 }
 

@@ -5,7 +5,7 @@ use super::outage::Cause;
 use super::{Link, UnconfirmedWrites};
 use crate::base::resp::proxy::Request as Command;
 use crate::base::stdx::time::{Duration, Instant};
-use crate::proxy::context::Context;
+use crate::proxy::context::{Context, WAIT_MIN};
 use crate::proxy::request::Effect;
 use crate::proxy::{Action, CloseReason, Counter, Outcome};
 
@@ -89,13 +89,12 @@ impl Link {
     /// A hung master keeps its connections open, so only the sentinels can tell it from a slow request.
     fn check_down_master(&mut self, cx: &mut Context, down_since: Instant, is_rerouting: bool) -> Outcome {
         // The next request would wait again, and a write would be in doubt.
-        if std::mem::take(&mut self.connection.is_suspect)
-            && self.queue.sent_count() == 0
-            && !self.is_monitor()
-        {
+        let has_state = self.is_monitor() || self.connection.has_watch || self.connection.pushes.is_used();
+        if std::mem::take(&mut self.connection.is_suspect) && self.queue.sent_count() == 0 && !has_state {
             return self.fail(cx, Cause::Local("the master is down"));
         }
-        let asked_at = self.queue.oldest().map(|request| request.received_at);
+        let blocked_at = self.connection.blocked_at;
+        let asked_at = blocked_at.or(self.queue.oldest().map(|request| request.received_at));
         let asked_at = asked_at.or(cx.push_request.map(|_| cx.pushes_wait_from));
         let is_awaited = match self.connection.stage {
             Stage::Ready => self.queue.sent_count() > 0 || self.connection.pushes.is_waiting(),
@@ -108,7 +107,8 @@ impl Link {
             is_rerouting && self.queue.effect_in_doubt() == Effect::None && self.check_recoverable().is_ok();
         if blocks_rerouting || self.is_due(cx.now, since + cx.wait()) {
             self.fail(cx, Cause::Local("the master is down"))?;
-            self.outage.backdate(since);
+            // A working master does not answer a blocked command either, so that gets time to resume.
+            self.outage.backdate(if blocked_at.is_some() { since + WAIT_MIN } else { since });
             cx.needs_another_pass = true;
         }
         Ok(())

@@ -98,8 +98,8 @@ impl Link {
     /// Writes can follow the REJOIN of a spare session at once, because the next master knows that session too.
     fn start_session(&mut self, cx: &mut Context) {
         let master = self.master_id().filter(|_| self.connection.is_attach_pipelined);
-        self.session =
-            master.and_then(|master| cx.shared.masters.take_spare(&master, cx.state.user(), cx.now));
+        self.session = master
+            .and_then(|master| cx.shared.masters.take_spare(&master, cx.state.logged_in_user(), cx.now));
         let connection = &mut self.connection;
         if let Some(session) = &mut self.session {
             session.write_rejoin(connection.output.tail());

@@ -227,7 +227,12 @@ fn a_slow_reader_gets_every_popped_job_across_a_change_of_master() {
             assert_eq!(producer.ask(&["RPUSH", "jobs", &job(number)]).as_integer(), Some(number + 1));
         }
         worker.send_raw("LPOP jobs\r\n".repeat(jobs as usize).as_bytes());
-        eventually("pops have run", || producer.line("LLEN jobs").as_integer() < Some(jobs));
+        let mut left = jobs;
+        eventually("the unread replies have stopped the pops", || {
+            std::thread::sleep(Duration::from_millis(500));
+            let before = std::mem::replace(&mut left, producer.line("LLEN jobs").as_integer().unwrap());
+            left == before && left < jobs
+        });
         change(&mut fleet);
         // The proxy leaves a replaced master after 2 s.
         std::thread::sleep(Duration::from_millis(2500));

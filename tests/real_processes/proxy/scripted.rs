@@ -422,3 +422,19 @@ fn a_degraded_master_gets_one_write_at_a_time() {
     assert_eq!(script.take(script.server()), "INCR a\r\n");
     assert_eq!(script.reply("@W\r\n:1\r\n"), "INCR b\r\n");
 }
+
+#[test]
+fn a_long_pipeline_outlasts_an_outage_unless_its_client_waited_before_closing() {
+    for (seconds, expected) in [(0, None), (1, Some(CloseReason::ClientLeft))] {
+        let mut script = Script::attached(&small_buffers());
+        script.cut();
+        script.request(&"INCR n\r\n".repeat(500));
+        script.now = script.now + Duration::from_millis(50);
+        script.handle(Input::Timer);
+        assert!(script.client.wants_read(Socket::Client));
+        script.request("INCR n\r\n");
+        script.sleep(seconds);
+        script.handle(Input::ClientEof);
+        assert_eq!(script.closed, expected);
+    }
+}

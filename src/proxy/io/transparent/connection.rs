@@ -124,12 +124,12 @@ impl Connection {
             && !(self.is_at_eof && endpoint.id == SocketId::Client)
             && (self.closing.is_some()
                 || self.core.wants_read(endpoint.id)
-                || self.is_hung_up_client(endpoint))
+                || self.is_closed_client(endpoint))
     }
 
-    /// Its socket may still hold requests, and can receive no more.
-    fn is_hung_up_client(&self, endpoint: &Endpoint) -> bool {
-        self.has_hung_up && endpoint.id == SocketId::Client
+    /// Its socket can receive no more. Reading the rest at once loses no request, and shows the core when it closed.
+    fn is_closed_client(&self, endpoint: &Endpoint) -> bool {
+        endpoint.id == SocketId::Client && (self.has_hung_up || endpoint.socket.is_peer_closed())
     }
 
     pub(super) fn can_write(&self, endpoint: &Endpoint) -> bool {

@@ -21,10 +21,12 @@ use crate::base::session::{Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::server::CompletionBugs;
 use bytes::Bytes;
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
 use link::Link;
 use record::{Header, Record, Reply, State};
 use secret::{Name, Secret};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use table::{Entry, Table};
 
 /// A session's next write waits while it has more unconfirmed replies.
@@ -69,7 +71,7 @@ struct Counters {
 #[derive(Default)]
 pub(crate) struct Completions {
     table: Table,
-    links: BTreeMap<SessionId, Box<Link>>,
+    links: HashMap<SessionId, Box<Link>, FixedState>,
     buffered_bytes: usize,
     /// The link whose script or transaction is running, and whether its connection has closed meanwhile.
     running: Option<(SessionId, bool)>,
@@ -291,7 +293,7 @@ impl Completions {
         (self.table, self.buffered_bytes) = (Table::default(), 0);
         self.outdated.clear();
         self.removed.clear();
-        std::mem::take(&mut self.links).into_keys().collect()
+        BTreeSet::from_iter(std::mem::take(&mut self.links).into_keys()).into_iter().collect()
     }
 
     pub(crate) fn snapshot(&self) -> Vec<Vec<u8>> {
