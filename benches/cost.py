@@ -1,0 +1,72 @@
+"""Shared by `command_cost` and `memory_cost`: the compared servers, pre-encoded pipelines and tables of ratios."""
+
+import os
+import re
+import select
+import socket
+import statistics
+from collections.abc import Iterable, Sequence
+
+from programs import ROOT, select_peer
+from resp import ReplyError
+
+PAGE = os.path.join(ROOT, "docs", "internals", "performance.md")
+SERVERS = ("vedette", "redis-server", "valkey-server")
+HIGH_RATIO = 1.5
+PUBLISHED_ROWS = 10
+TIMEOUT_SECONDS = 120
+MARKER = b"end of the pipeline"
+# Replies are searched and not parsed, because parsing would take far longer than the server does.
+ERROR = re.compile(rb"\r\n-([A-Z]{3,} [^\r]*)")
+
+Word = bytes | str | int | float
+
+
+def select_both_peers() -> None:
+    # Redis must end up first on PATH, because Valkey also installs a `redis-server`.
+    select_peer("valkey9")
+    select_peer("redis8")
+
+
+def bulk(word: Word) -> bytes:
+    data = word if isinstance(word, bytes) else str(word).encode()
+    return b"$%d\r\n%s\r\n" % (len(data), data)
+
+
+def encode(*words: Word) -> bytes:
+    return b"*%d\r\n" % len(words) + b"".join(map(bulk, words))
+
+
+def exchange(connection: socket.socket, requests: bytes) -> bytes:
+    """Sends a pipeline and returns its unparsed replies. An error among them raises ReplyError."""
+    unsent, end = memoryview(requests + encode("ECHO", MARKER)), bulk(MARKER)
+    replies = bytearray(b"\r\n")
+    while not replies.endswith(end):
+        # A server may stop reading while its replies are unread.
+        readable, writable, _ = select.select([connection], [connection] if unsent else [], [], TIMEOUT_SECONDS)
+        if not readable and not writable:
+            raise TimeoutError(f"no reply within {TIMEOUT_SECONDS} s")
+        if writable:
+            unsent = unsent[connection.send(unsent) :]
+        if readable:
+            if not (data := connection.recv(1 << 18)):
+                raise ConnectionError("the server closed the connection")
+            replies += data
+    if b"-" in replies and (error := ERROR.search(replies)):
+        raise ReplyError(error[1].decode(errors="replace"))
+    return bytes(memoryview(replies)[2 : -len(end)])
+
+
+def ratio(figures: dict[str, float]) -> float:
+    """Vedette's figure divided by that of the better peer."""
+    return figures["vedette"] / min(value for name, value in figures.items() if name != "vedette")
+
+
+def summary(ratios: Sequence[float]) -> str:
+    high = sum(value > HIGH_RATIO for value in ratios)
+    return f"{len(ratios):,} rows: the median ratio is {statistics.median(ratios):.2f}, with {high} above {HIGH_RATIO}.\n"
+
+
+def ratio_table(rows: Iterable[Sequence[str]]) -> str:
+    lines = [("Ratio", *SERVERS, "Shape"), ("--:",) * (1 + len(SERVERS)) + ("---",), *rows]
+    return "".join(f"| {' | '.join(cells)} |\n" for cells in lines)
