@@ -263,6 +263,10 @@ fn cluster_problems_yield_to_the_outage_of_a_shard() {
     }]))
     .unwrap();
     assert_eq!(keys(&problems::of(&status)), ["shard-not-serving/c", "move-stuck/c"]);
+    status.clusters[0].moves[0].queued_ms = status.time_ms;
+    assert_eq!(keys(&problems::of(&status)), ["shard-not-serving/c"]);
+    status.clusters[0].moves[0].attempts = 6;
+    assert_eq!(keys(&problems::of(&status)), ["shard-not-serving/c", "move-stuck/c"]);
     status.groups[0].situation = "failover-refused".into();
     status.groups[0].master.sdown = true;
     assert_eq!(keys(&problems::of(&status)), ["shard-lost/m"]);

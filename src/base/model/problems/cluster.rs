@@ -67,7 +67,7 @@ fn stuck_move(cluster: &ClusterStatus, now_ms: u64, has_outage: &dyn Fn(&str) ->
     let last_end_ms = cluster.moves.iter().filter_map(|it| it.ended_ms).max().unwrap_or(0);
     let is_stuck = |it: &&MoveStatus| {
         let waited_ms = now_ms.saturating_sub(it.queued_ms.max(last_end_ms));
-        waited_ms > MOVE_WAIT_MAX_MS && (is_idle || it.attempts > MOVE_ATTEMPTS_MAX)
+        (is_idle && waited_ms > MOVE_WAIT_MAX_MS) || it.attempts > MOVE_ATTEMPTS_MAX
     };
     let MoveStatus { id, source, target, reason, .. } =
         open().filter(is_stuck).find(|it| !has_outage(&it.source) && !has_outage(&it.target))?;
