@@ -105,7 +105,7 @@ impl Report {
         if self.checksum_mismatch {
             lines.push(
                 "The commands do not match their checksums. The server loads them, but unless you edited the file, \
-                 values are damaged: restore a good copy.".to_owned(),
+                 values are damaged: restore a good copy. BGREWRITEAOF accepts the data as it is.".to_owned(),
             );
         }
         if self.valid {

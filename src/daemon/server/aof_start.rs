@@ -209,6 +209,13 @@ fn load(
         }
     }
     engine.server.lock().replay_ends(now);
+    if replay.has_wrong_checksum() {
+        warn!(
+            engine.logger,
+            "the append-only file does not match its checksums, so values may be damaged; restore a good \
+            copy, or run BGREWRITEAOF to accept the data"
+        );
+    }
     info!(engine.logger, "append-only file loaded"; "keys" => engine.server.lock().key_count(),
         "commands" => replay.commands, "ms" => clock::now().mono.since(now.mono).as_millis() as u64);
     Ok(replay.position())

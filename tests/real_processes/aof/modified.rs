@@ -157,3 +157,24 @@ fn stored_formats_stay_readable() {
     fs::write(server.path("appendonly.aof"), include_str!("../../released/level-8/checksums.aof")).unwrap();
     assert!(keeps_position(&mut server, &"a".repeat(40)));
 }
+
+fn run_check(server: &Process) -> std::process::Output {
+    std::process::Command::new(crate::support::vedette())
+        .arg("check-aof")
+        .arg(server.path(MANIFEST))
+        .output()
+        .unwrap()
+}
+
+#[test]
+fn check_aof_reports_a_wrong_checksum_until_a_rewrite() {
+    let (mut server, replid) = start(&[]);
+    server.kill();
+    edit(&last_increment(&server), |text| text.replace("second", "SECOND"));
+    assert!(!keeps_position(&mut server, &replid));
+    promote(&server, 2);
+    run(&server, &["SET later 1"]);
+    assert_eq!(run_check(&server).status.code(), Some(1));
+    rewrite(&mut server.connect());
+    assert_eq!(run_check(&server).status.code(), Some(0));
+}

@@ -27,7 +27,7 @@ pub(crate) fn check(folder: &Folder, manifest: &Manifest, now: Now) -> Findings 
     Findings {
         base_keys: checker.base_keys,
         commands: replay.commands,
-        has_wrong_checksum: replay.is_modified(false),
+        has_wrong_checksum: replay.has_wrong_checksum(),
         fault,
     }
 }

@@ -59,6 +59,8 @@ pub(super) struct Verifier {
     /// The last position ended a batch, so a supervised server wrote it.
     was_in_batch: bool,
     has_mismatch: bool,
+    /// Some `#C` line was wrong. Later lines match again if a server has loaded the file and continued it.
+    pub(super) had_wrong_checksum: bool,
 }
 
 impl Verifier {
@@ -80,7 +82,10 @@ impl Verifier {
         let batch_end = self.batch_end.take();
         self.was_in_batch = batch_end.is_some();
         match self.stated.take() {
-            Some(hex) => self.has_mismatch = u32::from_str_radix(&hex, 16) != Ok(self.checksum.at(offset)),
+            Some(hex) => {
+                self.has_mismatch = u32::from_str_radix(&hex, 16) != Ok(self.checksum.at(offset));
+                self.had_wrong_checksum |= self.has_mismatch;
+            }
             // Earlier releases wrote no checksum.
             None => self.has_mismatch |= batch_end.is_some_and(|declared| declared != end),
         }

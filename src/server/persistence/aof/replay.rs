@@ -304,6 +304,11 @@ impl Replay {
         self.verifier.is_modified(self.offset_and_db.is_some(), is_supervised)
     }
 
+    /// Like `is_modified`, but later writes do not hide the difference. Only a rewrite does.
+    pub(crate) fn has_wrong_checksum(&self) -> bool {
+        self.verifier.had_wrong_checksum || self.is_modified(false)
+    }
+
     /// Whether commands were replayed since the last call that may lack their state records.
     pub(crate) fn take_lacks_records(&mut self) -> bool {
         std::mem::take(&mut self.lacks_records)
