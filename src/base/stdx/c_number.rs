@@ -11,6 +11,9 @@ pub fn general(value: f64, precision: usize) -> String {
         return if value > 0.0 { "inf".into() } else { "-inf".into() };
     }
     let precision = precision.max(1);
+    if let Some(text) = general_without_exponent(value, precision) {
+        return text;
+    }
     let scientific = format!("{value:.*e}", precision - 1);
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
@@ -28,6 +31,41 @@ pub fn general(value: f64, precision: usize) -> String {
     }
     let sign = if exponent < 0 { '-' } else { '+' };
     format!("{}e{sign}{:02}", trimmed(mantissa), exponent.abs())
+}
+
+/// Splits a magnitude into `mantissa / 2^shift`, if 128-bit arithmetic can print it exactly. That is several times as fast
+/// as `format!`.
+fn binary_fraction(value: f64) -> Option<(u128, u64)> {
+    let bits = value.abs().to_bits();
+    (1e-4..1e15)
+        .contains(&value.abs())
+        .then(|| (u128::from(bits & ((1 << 52) - 1) | 1 << 52), 1075 - (bits >> 52)))
+}
+
+/// The common case of [`general`].
+fn general_without_exponent(value: f64, precision: usize) -> Option<String> {
+    let (mantissa, shift) = binary_fraction(value).filter(|_| precision <= 17)?;
+    // The decimal exponent, plus 4.
+    let magnitude = (((mantissa * 10_000) >> shift) as u64).checked_ilog10()? as usize;
+    let mut text =
+        fixed_point(value, (precision + 3).checked_sub(magnitude).filter(|&decimals| decimals > 0)?);
+    text.truncate(trimmed(&text).len());
+    Some(text)
+}
+
+/// Formats like `%.*f`.
+pub(crate) fn fixed_point(value: f64, decimals: usize) -> String {
+    let Some((mantissa, shift)) = binary_fraction(value).filter(|_| (1..=20).contains(&decimals)) else {
+        return format!("{value:.decimals$}");
+    };
+    let scaled = mantissa * 10_u128.pow(decimals as u32);
+    // Ties round to even.
+    let rounded = (scaled + (1 << (shift - 1)) - 1 + (scaled >> shift & 1)) >> shift;
+    let mut buffer = itoa::Buffer::new();
+    let digits = buffer.format(rounded);
+    let (whole, fraction) = digits.split_at(digits.len().saturating_sub(decimals));
+    let (sign, whole) = (if value < 0.0 { "-" } else { "" }, if whole.is_empty() { "0" } else { whole });
+    [sign, whole, &".0000"[..=decimals - fraction.len()], fraction].concat()
 }
 
 fn trimmed(digits: &str) -> &str {
@@ -181,5 +219,20 @@ mod tests {
         assert!(leading_f64(b"nan(1)]").is_some_and(|(value, length)| value.is_nan() && length == 6));
         assert_eq!(leading_f64(b"-"), None);
         assert_eq!(leading_f64(b"."), None);
+    }
+
+    #[test]
+    fn the_fast_path_has_the_digits_of_the_standard_library() {
+        let mut rng = crate::base::stdx::Rng::with_seed(1);
+        for _ in 0..100_000 {
+            let (power, precision) = (10_f64.powi(rng.i32(-4..15)), rng.usize(1..=17));
+            let value = [power * rng.f64(), -power.next_down(), power, f64::from(rng.u32(..)) / 1024.0]
+                [rng.usize(..4)];
+            assert_eq!(fixed_point(value, precision), format!("{value:.precision$}"));
+            let Some(text) = general_without_exponent(value, precision) else { continue };
+            let scientific = format!("{value:.*e}", precision - 1);
+            let exponent: i32 = scientific.split_once('e').unwrap().1.parse().unwrap();
+            assert_eq!(text, trimmed(&format!("{value:.*}", (precision as i32 - 1 - exponent) as usize)));
+        }
     }
 }
