@@ -93,6 +93,8 @@ pub enum Input {
     Restore(restore::job::Event),
     /// An attempt to execute [`Action::StoreSharedState`] has ended. A failed one is repeated.
     SharedStateStored { result: Result<(), String> },
+    /// A result of [`Action::Spill`].
+    Spill(replication::spill::SnapshotId, replication::spill::Event),
 }
 
 /// Passwords reloaded from files; `None` means unchanged. They apply to subsequent logins.
@@ -206,6 +208,8 @@ pub enum Action {
     StoreSharedState(Option<Bytes>),
     /// Append these bytes to that file, and report it in the same way.
     AppendSharedState(Bytes),
+    /// Write, read or remove the temporary file of a full sync in the background.
+    Spill(replication::spill::Job),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

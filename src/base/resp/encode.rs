@@ -3,7 +3,7 @@
 //!
 //! No reply can corrupt the stream: CR, LF and NUL in simple strings and errors are replaced by spaces.
 
-use crate::base::stdx::number::format_f64;
+use crate::base::stdx::number::{exact_integer, format_f64};
 use crate::base::stdx::short_double;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,18 +24,33 @@ pub struct Writer<'a> {
     bytes_max: usize,
     is_full: bool,
     has_latest_forms: bool,
+    has_current_stream_rules: bool,
 }
 
 impl<'a> Writer<'a> {
     pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> Self {
-        Writer { out, protocol, bytes_max: usize::MAX, is_full: false, has_latest_forms: false }
+        Writer {
+            out,
+            protocol,
+            bytes_max: usize::MAX,
+            is_full: false,
+            has_latest_forms: false,
+            has_current_stream_rules: false,
+        }
     }
 
     /// Limits the reply to `room_bytes` plus one more string, or plus 2 KiB of short strings. Further strings
     /// are dropped, which makes the reply invalid.
     pub fn with_room(out: &'a mut Vec<u8>, protocol: Protocol, room_bytes: usize) -> Self {
         let bytes_max = out.len().saturating_add(room_bytes);
-        Writer { out, protocol, bytes_max, is_full: false, has_latest_forms: false }
+        Writer {
+            out,
+            protocol,
+            bytes_max,
+            is_full: false,
+            has_latest_forms: false,
+            has_current_stream_rules: false,
+        }
     }
 
     /// Whether output was dropped. Handlers whose reply size is set by the client rather than by the data
@@ -51,6 +66,15 @@ impl<'a> Writer<'a> {
 
     pub fn set_latest_forms(&mut self, has_latest_forms: bool) {
         self.has_latest_forms = has_latest_forms;
+    }
+
+    /// Whether the idle times of consumers and the lag of groups follow the rules that Redis corrected after 7.0.
+    pub(crate) fn has_current_stream_rules(&self) -> bool {
+        self.has_latest_forms || self.has_current_stream_rules
+    }
+
+    pub(crate) fn set_current_stream_rules(&mut self, are_current: bool) {
+        self.has_current_stream_rules = are_current;
     }
 
     pub fn protocol(&self) -> Protocol {
@@ -82,10 +106,12 @@ impl<'a> Writer<'a> {
     }
 
     /// Appends bytes that are already RESP-encoded.
+    #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
     }
 
+    #[inline]
     pub fn ok(&mut self) {
         self.raw(b"+OK\r\n");
     }
@@ -99,6 +125,7 @@ impl<'a> Writer<'a> {
         self.line(b'-', text.as_bytes());
     }
 
+    #[inline]
     pub fn integer(&mut self, value: i64) {
         self.number(b':', value);
     }
@@ -115,6 +142,12 @@ impl<'a> Writer<'a> {
         self.number(b'$', bytes.len() as i64);
         self.raw(bytes);
         self.raw(b"\r\n");
+    }
+
+    /// Makes room for strings of these lengths, as far as the size limit allows.
+    pub(crate) fn reserve_bulks(&mut self, lengths: impl Iterator<Item = usize>) {
+        let bytes = lengths.fold(0_usize, |sum, length| sum.saturating_add(length + 32));
+        let _ = self.out.try_reserve(bytes.min(self.bytes_max.saturating_sub(self.out.len())));
     }
 
     /// Checks the size limit before a string is written, and marks the reply as full if it is exceeded.
@@ -148,6 +181,7 @@ impl<'a> Writer<'a> {
         });
     }
 
+    #[inline]
     pub fn array(&mut self, len: usize) {
         self.number(b'*', len as i64);
     }
@@ -178,6 +212,10 @@ impl<'a> Writer<'a> {
     }
 
     pub fn double(&mut self, value: f64) {
+        if let Some(integer) = exact_integer(value) {
+            return self.double_text(itoa::Buffer::new().format(integer));
+        }
+
         let text = if self.has_latest_forms { short_double::format(value) } else { format_f64(value) };
         self.double_text(&text);
     }

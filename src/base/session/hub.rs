@@ -71,6 +71,8 @@ pub struct Hub {
     pub(super) disconnect_due: bool,
     /// The entry is `None` while the caller has taken the session to run its requests.
     pub(super) sessions: BTreeMap<SessionId, Option<Box<Session>>>,
+    /// The sessions of each class, without the running one. Only a running session changes its class.
+    class_counts: [usize; 3],
     /// The ID, protocol and subscription state of the session that is taken.
     pub(super) running: Option<(SessionId, Protocol, bool)>,
     /// Number of maintenance notifications sent so far. `announcing` is set during a planned switchover.
@@ -118,6 +120,7 @@ impl Hub {
             master_link: None,
             disconnect_due: false,
             sessions: BTreeMap::new(),
+            class_counts: [0; 3],
             memory: ClientMemory::default(),
             open_batch: Arc::default(),
             last_plaintext: None,
@@ -170,6 +173,7 @@ impl Hub {
         if !session.authenticated {
             self.unauthenticated.insert(id, now.mono);
         }
+        self.class_counts[session.class as usize] += 1;
         self.sessions.insert(id, Some(Box::new(session)));
         Ok(id)
     }
@@ -199,6 +203,7 @@ impl Hub {
         self.memory.forget(id);
         self.client_ids.forget(id);
         let session = self.sessions.remove(&id)??;
+        self.uncount(&session);
         self.end_login(&session);
         self.killed_links.on_closed(&session);
         self.pubsub.forget(&session);
@@ -209,6 +214,7 @@ impl Hub {
     /// Takes a session out of the table while its requests run. [`Hub::put_back`] returns it.
     pub fn take(&mut self, id: SessionId) -> Option<Box<Session>> {
         let session = self.sessions.get_mut(&id)?.take()?;
+        self.uncount(&session);
         self.running = Some((id, session.protocol, session.is_subscribed()));
         Some(session)
     }
@@ -216,6 +222,7 @@ impl Hub {
     pub fn put_back(&mut self, session: Box<Session>) {
         self.running = None;
         if let Some(place) = self.sessions.get_mut(&session.id) {
+            self.class_counts[session.class as usize] += 1;
             *place = Some(session);
         }
     }
@@ -226,6 +233,20 @@ impl Hub {
 
     pub fn session_mut(&mut self, id: SessionId) -> Option<&mut Session> {
         self.sessions.get_mut(&id)?.as_deref_mut()
+    }
+
+    fn uncount(&mut self, session: &Session) {
+        let count = &mut self.class_counts[session.class as usize];
+        *count = count.saturating_sub(1);
+    }
+
+    /// The number of [`Hub::others`] of this class.
+    pub(crate) fn count_of(&self, class: Class) -> usize {
+        debug_assert_eq!(
+            self.class_counts[class as usize],
+            self.others().filter(|other| other.class == class).count()
+        );
+        self.class_counts[class as usize]
     }
 
     /// All sessions except the running one, in ID order.

@@ -42,6 +42,7 @@ pub struct Hold {
 impl Hold {
     /// Combines the holds of replies that are sent together. It keeps the higher AOF position and batch. Replies of
     /// different generations are discarded, because neither generation's condition is safe for both.
+    #[inline]
     pub fn join(one: Option<Hold>, other: Option<Hold>) -> Option<Hold> {
         match (one, other) {
             (Some(one), Some(other)) => {

@@ -1,6 +1,7 @@
 //! Bit operations on byte slices: counting, searching, and integers of any width at any offset. As in Redis
 //! bitmaps, the most significant bit of each byte comes first. Bits past the end read as 0.
 
+use multiversion::multiversion;
 use std::ops::Range;
 
 pub fn get(bytes: &[u8], offset: u64) -> bool {
@@ -28,14 +29,22 @@ fn ends(bytes: &[u8], range: &Range<u64>) -> Option<(Range<usize>, u8, u8)> {
     Some((whole, first, last))
 }
 
+#[multiversion(targets("x86_64+avx2+popcnt"))]
+fn count_words(words: &[[u8; 8]]) -> u64 {
+    let mut ones = 0;
+    for word in words {
+        ones += u64::from(u64::from_ne_bytes(*word).count_ones());
+    }
+    ones
+}
+
 /// How many bits of a range are set.
 pub fn count(bytes: &[u8], range: Range<u64>) -> u64 {
     let Some((whole, first, last)) = ends(bytes, &range) else { return 0 };
     let bytes = &bytes[whole];
     let ones = |byte: u8| u64::from(byte.count_ones());
     let (words, rest) = bytes.as_chunks::<8>();
-    let all = words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones())).sum::<u64>()
-        + rest.iter().map(|&byte| ones(byte)).sum::<u64>();
+    let all = count_words(words) + rest.iter().map(|&byte| ones(byte)).sum::<u64>();
     all - ones(bytes[0] & !first) - ones(bytes[bytes.len() - 1] & !last)
 }
 

@@ -10,6 +10,9 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let mut star: Option<(usize, usize)> = None;
     loop {
         if p < pattern.len() && pattern[p] == b'*' {
+            if p + 1 == pattern.len() {
+                return true;
+            }
             star = Some((p + 1, t));
             p += 1;
             continue;

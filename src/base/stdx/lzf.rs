@@ -43,6 +43,20 @@ fn take(rest: &mut &[u8]) -> Result<u8, &'static str> {
     Ok(byte)
 }
 
+/// The length of the common prefix, or at least `REFERENCE_BYTES_MAX`. `earlier` must be the longer slice.
+#[inline]
+fn common_prefix(earlier: &[u8], later: &[u8]) -> usize {
+    let mut length = 0;
+    while let Some((one, other)) = earlier[length..].first_chunk().zip(later[length..].first_chunk()) {
+        let difference = u64::from_le_bytes(*one) ^ u64::from_le_bytes(*other);
+        if difference != 0 || length >= REFERENCE_BYTES_MAX {
+            return length + difference.trailing_zeros() as usize / 8;
+        }
+        length += 8;
+    }
+    length + earlier[length..].iter().zip(&later[length..]).take_while(|(one, other)| one == other).count()
+}
+
 const TABLE_BITS: u32 = 13;
 const RUN_BYTES_MAX: usize = 32;
 const REFERENCE_BYTES_MAX: usize = 264;
@@ -107,6 +121,7 @@ impl Compressor {
         }
         self.base.checked_add(length)?;
         self.out.clear();
+        self.out.reserve(bytes.len().min(1 << 16));
         let (mut at, mut run) = (0, 0);
         while let Some(&[a, b, c]) = bytes.get(at..).and_then(|rest| rest.first_chunk::<3>()) {
             let hash = u32::from_le_bytes([a, b, c, 0]).wrapping_mul(0x9e37_79b1) >> (32 - TABLE_BITS);
@@ -120,7 +135,7 @@ impl Compressor {
                 continue;
             };
             let limit = (bytes.len() - at).min(REFERENCE_BYTES_MAX);
-            let count = 3 + (3..limit).take_while(|&ahead| bytes[from + ahead] == bytes[at + ahead]).count();
+            let count = 3 + common_prefix(&bytes[from + 3..], &bytes[at + 3..]).min(limit - 3);
             self.put_run(&bytes[run..at]);
             self.put_reference(at - from - 1, count - 2);
             if self.out.len() > bytes_max {
@@ -141,6 +156,7 @@ impl Compressor {
         (self.out.len() <= bytes_max).then_some(&self.out[..])
     }
 
+    #[inline]
     fn put_run(&mut self, bytes: &[u8]) {
         for run in bytes.chunks(RUN_BYTES_MAX) {
             self.out.push(run.len() as u8 - 1);
@@ -148,6 +164,7 @@ impl Compressor {
         }
     }
 
+    #[inline]
     fn put_reference(&mut self, distance: usize, count: usize) {
         let high = (distance >> 8) as u8;
         if count < 7 {

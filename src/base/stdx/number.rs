@@ -1,6 +1,7 @@
 //! Integers and doubles exactly as Redis clients expect them.
 
 /// An `i64` in canonical decimal, as Redis' `string2ll`: no plus sign, no leading zero, no space.
+#[inline]
 pub fn parse_i64(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),
@@ -16,7 +17,8 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
         if !digit.is_ascii_digit() {
             return None;
         }
-        value = value.checked_mul(10)?.checked_add(u64::from(digit - b'0'))?;
+        // 19 digits cannot overflow.
+        value = value * 10 + u64::from(digit - b'0');
     }
     if negative { 0i64.checked_sub_unsigned(value) } else { i64::try_from(value).ok() }
 }
@@ -55,6 +57,13 @@ pub fn read_f64(text: &[u8]) -> Option<f64> {
         }
         _ => text.parse::<f64>().ok().filter(|value| !value.is_nan()),
     }
+}
+
+/// The value as an integer, if it is one of at most 2^53 and is not -0.
+#[inline]
+pub(crate) fn exact_integer(value: f64) -> Option<i64> {
+    let integer = value as i64;
+    ((integer as f64).to_bits() == value.to_bits() && integer.unsigned_abs() <= 1 << 53).then_some(integer)
 }
 
 /// Formats a double as Redis 7.0 does in replies, with C's `%.17g`: 17 significant digits without trailing

@@ -15,7 +15,7 @@ use crate::io::process::clock;
 use crate::io::process::machine;
 use crate::io::process::memory_meter;
 use crate::io::secrets::acl_file;
-use crate::server::migrate::{MigrateRequest, MigrateTransport, Outcome};
+use crate::server::migrate::{MigrateRequest, MigrateTransport};
 use crate::server::replication::divergent::Content;
 use crate::server::{Action, Input, Level};
 use slog::{debug, error, info, warn};
@@ -36,6 +36,7 @@ pub(super) struct Workers {
     pub(super) cluster_links: LinkWorker,
     pub(super) snapshot_jobs: Sender<SnapshotJob>,
     pub(super) restore_jobs: Sender<crate::server::restore::job::Job>,
+    pub(super) spill_jobs: Sender<crate::server::replication::spill::Job>,
     pub(super) state: state_writer::StateWriter,
     /// `None` outside cluster mode.
     pub(super) map: Option<FileWriter>,
@@ -71,6 +72,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
             Action::SnapshotEnd => drop(workers.snapshot_jobs.send(SnapshotJob::End)),
             Action::SnapshotCancel => drop(workers.snapshot_jobs.send(SnapshotJob::Cancel)),
             Action::Restore(job) => drop(workers.restore_jobs.send(job)),
+            Action::Spill(job) => drop(workers.spill_jobs.send(job)),
             Action::Free(garbage) => {
                 // If the lazy-free thread is gone, free the values here.
                 if let Err(unsent) = workers.garbage.send(garbage) {
@@ -138,15 +140,11 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
 
 /// Runs MIGRATE on its own thread, so that the loop does not block on the network.
 fn migrate(engine: &Arc<Engine>, transport: MigrateTransport, session: SessionId, request: MigrateRequest) {
-    let thread_engine = engine.clone();
-    let run = move || {
-        let outcome = transport(&request);
-        thread_engine.send_input(Input::Migrated { session, outcome });
-    };
-    if let Err(error) = std::thread::Builder::new().name("migrate".into()).spawn(run) {
-        let failed = Some(format!("IOERR cannot start the MIGRATE thread: {error}"));
-        engine.send_input(Input::Migrated { session, outcome: Outcome { failed, ..Outcome::default() } });
-    }
+    let engine = engine.clone();
+    // Starting a thread costs several times as much as migrating a small key, so it comes from the pool.
+    tokio::task::spawn_blocking(move || {
+        engine.send_input(Input::Migrated { session, outcome: transport(&request) })
+    });
 }
 
 /// No request waits for this, because a missing file only makes the sentinels more careful.

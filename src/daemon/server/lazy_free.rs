@@ -4,10 +4,11 @@
 use crate::data::store::garbage::Garbage;
 use crate::io::process::memory_meter;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// Minimum freed bytes that justify purging the heaps of all threads.
-const PURGE_BYTES_MIN: u64 = 4 << 20;
+/// Minimum bytes freed at once that justify purging the heaps of all threads. Less is usually reused soon, and the
+/// engine asks for a purge if it is not.
+const PURGE_BYTES_MIN: u64 = 64 << 20;
 /// mimalloc has no background thread. Pages that have been free for 1 s (`purge_delay`) are released by the
 /// next caller, at 7 MB/ms, and never in an idle server. A shorter period makes this thread do that work
 /// first.
@@ -22,19 +23,18 @@ pub fn start(
 ) -> std::io::Result<Sender<Vec<Garbage>>> {
     let (sender, inbox) = channel::<Vec<Garbage>>();
     std::thread::Builder::new().name("freeing".into()).spawn(move || {
-        let mut freed_bytes = 0;
-        while let Some(garbage) = purge_until_next(&inbox) {
+        let mut purged_at = Instant::now();
+        while let Some(garbage) = purge_until_next(&inbox, &mut purged_at) {
             let before = memory_meter::allocated_bytes();
             drop(garbage);
             inbox.try_iter().for_each(drop);
-            memory_meter::purge();
             memory_meter::flush();
             let left = memory_meter::allocated_bytes();
-            freed_bytes += before.saturating_sub(left);
+            let freed_bytes = before.saturating_sub(left);
             // A purge costs time proportional to the live heap, so require a proportional amount of freed
             // memory.
             if freed_bytes >= PURGE_BYTES_MIN.max(left / 8) {
-                freed_bytes = 0;
+                memory_meter::purge();
                 everywhere(memory_meter::purge);
             }
             freed();
@@ -43,10 +43,13 @@ pub fn start(
     Ok(sender)
 }
 
-fn purge_until_next(inbox: &Receiver<Vec<Garbage>>) -> Option<Vec<Garbage>> {
+fn purge_until_next(inbox: &Receiver<Vec<Garbage>>, purged_at: &mut Instant) -> Option<Vec<Garbage>> {
     loop {
-        match inbox.recv_timeout(PURGE_PERIOD) {
-            Err(RecvTimeoutError::Timeout) => memory_meter::purge(),
+        match inbox.recv_timeout(PURGE_PERIOD.saturating_sub(purged_at.elapsed())) {
+            Err(RecvTimeoutError::Timeout) => {
+                memory_meter::purge();
+                *purged_at = Instant::now();
+            }
             next => return next.ok(),
         }
     }

@@ -18,6 +18,7 @@ pub(crate) mod ports;
 pub(crate) mod replica_follower;
 mod restore_worker;
 pub mod snapshot_writer;
+mod spill_file;
 mod start;
 pub mod state_writer;
 pub(crate) mod tls;

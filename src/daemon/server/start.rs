@@ -149,6 +149,11 @@ pub(super) fn start_workers(
         snapshot_writer::start(snapshot_path, base_path, move |input| engine.send_input(input))
             .map_err(cannot_start("snapshot"))?
     };
+    let spill_jobs = {
+        let engine = engine.clone();
+        super::spill_file::start(config.dir.clone(), move |input| engine.send_input(input))
+            .map_err(cannot_start("full sync file"))?
+    };
     let position_file = state.position_file();
     let restore_jobs = super::restore_worker::start(
         engine.clone(),
@@ -207,6 +212,7 @@ pub(super) fn start_workers(
         cluster_links: LinkWorker::new(engine.clone(), credentials.clone()),
         snapshot_jobs: orders,
         restore_jobs,
+        spill_jobs,
         state,
         map,
         shared_state,

@@ -64,7 +64,7 @@ impl CommandContext<'_> {
     /// Deletes an expired key and returns the place where it would be inserted.
     #[cold]
     fn expire(&mut self, db: usize, key: &[u8]) -> Place {
-        self.keyspace.remove(db, key);
+        self.keyspace.remove_expired(db, key);
         self.effects.expired.push((db, key.into()));
         self.keyspace.locate(db, key)
     }
@@ -74,7 +74,7 @@ impl CommandContext<'_> {
     pub fn peek(&mut self, key: &[u8]) -> Option<Place> {
         let place = self.keyspace.locate(self.db, key);
         if self.hides(self.keyspace.at(place)?) {
-            if !self.keep_expired {
+            if !self.keep_expired && !self.keyspace.is_frozen(key) {
                 self.expire(self.db, key);
             }
             return None;

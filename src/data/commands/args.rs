@@ -5,6 +5,7 @@ use crate::base::resp::command::Command;
 use crate::base::stdx::number::{parse_f64, parse_i64, read_f64};
 use crate::data::store::Keyspace;
 
+#[inline]
 pub fn is(arg: &[u8], option: &str) -> bool {
     arg.eq_ignore_ascii_case(option.as_bytes())
 }
@@ -66,6 +67,7 @@ pub fn span(start: i64, stop: i64, len: usize) -> std::ops::Range<usize> {
 }
 
 /// Copies arguments for propagation.
+#[inline]
 pub fn owned(args: &[&[u8]]) -> Vec<Vec<u8>> {
     args.iter().map(|arg| arg.to_vec()).collect()
 }
@@ -193,12 +195,10 @@ pub fn store_destination(argv: &[&[u8]], mut at: usize, keywords: &[&str], has_l
 
 /// Checks that the subcommand exists and has a valid number of arguments.
 pub fn check_subcommand(argv: &[&[u8]], known: &[Command]) -> Result<(), CommandError> {
-    let given = String::from_utf8_lossy(argv[1]).to_ascii_lowercase();
-    let container = String::from_utf8_lossy(argv[0]).to_ascii_lowercase();
-    match known.iter().find(|subcommand| subcommand.short_name() == given) {
+    match known.iter().find(|subcommand| subcommand.short_name().as_bytes().eq_ignore_ascii_case(argv[1])) {
         None => {
             let (given, container) =
-                (String::from_utf8_lossy(argv[1]).into_owned(), container.to_ascii_uppercase());
+                (String::from_utf8_lossy(argv[1]), String::from_utf8_lossy(argv[0]).to_ascii_uppercase());
             Err(CommandError::Text(format!("ERR unknown subcommand '{given}'. Try {container} HELP.")))
         }
         Some(Command { spec, .. }) if !spec.arity.accepts(argv.len()) => {

@@ -52,6 +52,16 @@ pub struct Effects {
 }
 
 impl Effects {
+    /// Whether only `dirty`, `propagate` and the counters need to be applied.
+    #[inline]
+    pub(crate) fn is_plain(&self) -> bool {
+        self.expired.is_empty()
+            && self.expired_fields.is_empty()
+            && self.replaced.is_empty()
+            && self.notes.is_empty()
+            && !(self.flushed || self.noting && self.dirty > 0)
+    }
+
     /// Resets the effects for the next command, keeping allocations.
     pub fn clear(&mut self) {
         self.dirty = 0;

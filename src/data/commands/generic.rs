@@ -149,7 +149,9 @@ fn copy(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
         return Ok(());
     }
     ctx.note_new(to_db, argv[2]);
-    ctx.keyspace.insert(to_db, argv[2], value, expire_at_ms);
+    if let Some(old) = ctx.keyspace.insert(to_db, argv[2], value, expire_at_ms) {
+        ctx.keyspace.replaced(old);
+    }
     ctx.effects.dirty += 1;
     reply.integer(1);
     Ok(())

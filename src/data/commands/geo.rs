@@ -5,6 +5,7 @@ use super::notify::{Notify, class};
 use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::base::resp::Writer;
 use crate::base::resp::command::prelude::*;
+use crate::base::stdx::c_number::fixed_point;
 use crate::base::stdx::geohash::{self, Point};
 use crate::data::store::ZSet;
 
@@ -36,7 +37,7 @@ pub(super) fn position_of(zset: &ZSet, member: &[u8]) -> Option<Point> {
 }
 
 pub(super) fn reply_distance(reply: &mut Writer<'_>, distance: f64) {
-    reply.bulk(format!("{distance:.4}").as_bytes());
+    reply.bulk(fixed_point(distance, 4).as_bytes());
 }
 
 /// Writes a coordinate with up to 17 decimals, as Redis 7.0 prints a `long double`.
@@ -44,7 +45,7 @@ fn reply_coordinate(reply: &mut Writer<'_>, value: f64) {
     if reply.has_latest_forms() {
         return reply.double(value);
     }
-    let text = format!("{value:.17}");
+    let text = fixed_point(value, 17);
     let text = text.trim_end_matches('0').trim_end_matches('.');
     reply.double_text(if text == "-0" { "0" } else { text });
 }

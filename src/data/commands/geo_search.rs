@@ -8,6 +8,7 @@ use crate::base::resp::Writer;
 use crate::base::resp::command::prelude::*;
 use crate::base::stdx::geohash::{self, Cell, Point, Polygon, Search, Shape};
 use crate::base::stdx::number::parse_f64;
+use crate::data::store::listpack::Element;
 use crate::data::store::tree::Scored;
 use crate::data::store::{SmallBytes, ZSet};
 
@@ -269,14 +270,20 @@ impl<'a> Query<'a> {
     fn collect(&self, zset: &ZSet, cells: Vec<Cell>, reach_m: impl Fn(Point) -> Option<f64>) -> Vec<Found> {
         let limit = if self.any { self.count } else { usize::MAX };
         let mut found = Vec::new();
+        // A packed set is decoded once, and not for each cell.
+        let packed = zset.is_small().then(|| zset.members(0..zset.len()));
         for cell in cells {
             if found.len() >= limit {
                 break;
             }
             let (from, before) = cell.scores();
-            let first = zset.count_while(|entry| entry.score < from);
-            let end = zset.count_while(|entry| entry.score < before).max(first);
-            let mut at = first;
+            let std::ops::Range { start: mut at, end } = match &packed {
+                Some(members) => {
+                    members.partition_point(|member| member.1 < from)
+                        ..members.partition_point(|member| member.1 < before)
+                }
+                None => zset.ranks(|_, score| score < from, |_, score| score < before),
+            };
             while at < end && found.len() < limit {
                 let next = end.min(at + RANKS_AT_A_TIME);
                 zset.visit(at..next, &mut |entry: &Scored| {
@@ -285,7 +292,7 @@ impl<'a> Query<'a> {
                         && let Some(distance_m) = reach_m(point)
                     {
                         found.push(Found {
-                            member: entry.member.clone(),
+                            member: entry.member.share(),
                             score: entry.score,
                             point,
                             distance_m,
@@ -356,12 +363,13 @@ fn search(
         None => query.reply(reply, &found, unit_m),
         Some(target) => {
             let score = |one: &Found| if query.store_distance { one.distance_m / unit_m } else { one.score };
-            let scored: Vec<Scored> =
-                found.iter().map(|one| Scored { score: score(one), member: one.member.clone() }).collect();
-            super::zset_range::store_result(ctx, target, &scored);
+            let members = found.iter().map(|one| (Element::Text(&one.member), score(one))).collect();
+            let result = ZSet::from_members(ctx.keyspace.seed(), members, false);
+
             // Trigonometric functions on a replica may differ in the last digit, and Redis lacks BYPOLYGON.
-            super::zset_range::propagate_result(ctx, target, &scored);
-            reply.integer(scored.len() as i64);
+            super::zset_range::propagate_result(ctx, target, &result);
+            reply.integer(result.len() as i64);
+            super::zset_range::store_result(ctx, target, result);
         }
     }
     Ok(())

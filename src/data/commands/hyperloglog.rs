@@ -140,9 +140,7 @@ fn pfmerge(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
     if any_dense {
         hll::make_dense(&mut bytes)?;
     }
-    for (index, value) in registers.iter().enumerate().filter(|(_, value)| *value > 0) {
-        hll::raise(&mut bytes, index, value, sparse_max)?;
-    }
+    registers.store(&mut bytes, sparse_max)?;
     hll::invalidate_cache(&mut bytes);
     put(ctx, place, argv[1], bytes);
     ctx.effects.dirty += 1;

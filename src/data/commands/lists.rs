@@ -138,15 +138,20 @@ fn pop_command(
         return Err(CommandError::Arity(name));
     }
     let wanted = argv.get(2).map(|arg| count(arg)).transpose()?;
-    let items = pop(ctx, argv[1], side, wanted.unwrap_or(1))?;
-    match (wanted, items) {
-        (None, Some(items)) => match items.first() {
-            Some(item) => reply.bulk(item),
-            None => reply.null(),
-        },
-        (None, None) => reply.null(),
-        (Some(_), None) => reply.null_array(),
-        (Some(_), Some(items)) => {
+    let Some(wanted) = wanted else {
+        let place = ctx.place(argv[1]);
+        let Some(list) = ctx.change_list(place)? else {
+            reply.null();
+            return Ok(());
+        };
+        list.pop_with(side == Side::Right, |item| reply.bulk(item));
+        ctx.delete_if_empty(place);
+        ctx.effects.dirty += 1;
+        return Ok(());
+    };
+    match pop(ctx, argv[1], side, wanted)? {
+        None => reply.null_array(),
+        Some(items) => {
             reply.array(items.len());
             items.iter().for_each(|item| reply.bulk(item));
         }

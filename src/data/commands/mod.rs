@@ -3,6 +3,7 @@
 //! not depend on connections, replication roles or files.
 
 mod access;
+mod algebra;
 mod args;
 mod bitfield;
 mod bitmap;

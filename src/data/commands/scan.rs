@@ -3,24 +3,58 @@
 use super::args::{ScanOptions, Scanned, cursor};
 use super::scan_cursor::ScanCursor;
 use super::{CommandContext, CommandResult, DataRow};
-use crate::base::model::cluster::Slot;
-use crate::base::resp::Writer;
+use crate::base::model::cluster::{Slot, key_slot};
 use crate::base::resp::command::prelude::*;
 use crate::base::resp::proxy::scan_slot;
+use crate::base::resp::{Protocol, Writer};
 use crate::base::stdx::number::format_f64;
 use crate::base::stdx::{glob, short_double};
 use crate::data::store::{Entry, SmallBytes};
-use std::ops::Deref;
+
+/// The slot of all keys that match the pattern, if a hash tag precedes its first wildcard.
+pub(crate) fn pattern_slot(pattern: &[u8]) -> Option<Slot> {
+    let literal = pattern.split(|byte| b"*?[\\".contains(byte)).next()?;
+    let after_brace = &literal[memchr::memchr(b'{', literal)? + 1..];
+    (memchr::memchr(b'}', after_brace)? > 0).then(|| key_slot(literal))
+}
+
+/// The elements of a reply, which are encoded before their number is known.
+struct Page {
+    encoded: Vec<u8>,
+    len: usize,
+}
+
+impl Page {
+    fn new() -> Self {
+        Page { encoded: Vec::with_capacity(1024), len: 0 }
+    }
+
+    #[inline]
+    fn push(&mut self, element: &[u8]) {
+        Writer::new(&mut self.encoded, Protocol::Resp2).bulk(element);
+        self.len += 1;
+    }
+
+    fn reply(&self, reply: &mut Writer<'_>, from: &ScanCursor, next: u64) {
+        let (next, encoded) = from.reply(next, &self.encoded);
+        reply.array(2);
+        reply.bulk(itoa::Buffer::new().format(next).as_bytes());
+        reply.array(if encoded.is_empty() { 0 } else { self.len });
+        reply.raw(encoded);
+    }
+}
 
 fn keys(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let now_ms = ctx.now_ms();
     let (mut found, mut expired) = (Vec::new(), Vec::new());
-    for entry in ctx.keyspace.iter_visible(ctx.db).filter(|entry| glob::matches(argv[1], entry.key())) {
-        if entry.is_expired(now_ms) {
-            expired.push(SmallBytes::new(entry.key()));
-        } else {
-            found.push(entry.key());
-        }
+    let visit = |entry| match Entry::key(entry) {
+        key if !glob::matches(argv[1], key) => {}
+        key if entry.is_expired(now_ms) => expired.push(SmallBytes::new(key)),
+        key => found.push(key),
+    };
+    match pattern_slot(argv[1]).filter(|_| ctx.keyspace.has_slots()) {
+        Some(slot) => _ = ctx.keyspace.scan_one_slot(slot, 0, usize::MAX, visit),
+        None => ctx.keyspace.iter_visible(ctx.db).for_each(visit),
     }
     reply.array(found.len());
     found.iter().for_each(|key| reply.bulk(key));
@@ -63,68 +97,68 @@ fn scan_keys(
 ) -> CommandResult {
     let options = ScanOptions::parse(&argv[2..], Scanned::Keys, reply.has_latest_forms())?;
     let now_ms = ctx.now_ms();
-    let (mut found, mut expired): (Vec<SmallBytes>, Vec<SmallBytes>) = (Vec::new(), Vec::new());
+    let (mut found, mut expired) = (Page::new(), Vec::new());
     let visit = |entry: &Entry| {
         if entry.is_expired(now_ms) {
             expired.push(SmallBytes::new(entry.key()));
         } else if options.matches(entry.key())
             && options.type_name.is_none_or(|name| super::args::is(name, entry.value().type_name()))
         {
-            found.push(SmallBytes::new(entry.key()));
+            found.push(entry.key());
         }
     };
-    let next = match last_slot {
-        Some(last) => ctx.keyspace.scan_through_slot(last, from.table_cursor(), options.count, visit),
-        None => ctx.keyspace.scan(ctx.db, from.table_cursor(), options.count, visit),
+    let (cursor, slot) =
+        (from.table_cursor(), options.pattern.filter(|_| ctx.keyspace.has_slots()).and_then(pattern_slot));
+    let next = match (slot, last_slot) {
+        // The cursor of the slot's start sends the proxy to its shard.
+        (Some(slot), Some(last)) if slot > last => scan_slot(slot.into()).into(),
+        (Some(slot), _) => ctx.keyspace.scan_one_slot(slot, cursor, options.count, visit),
+        (None, Some(last)) => ctx.keyspace.scan_through_slot(last, cursor, options.count, visit),
+        (None, None) => ctx.keyspace.scan(ctx.db, cursor, options.count, visit),
     };
     for key in expired {
         ctx.peek(&key);
     }
-    write_page(reply, from.reply(next, &found));
+    found.reply(reply, from, next);
     Ok(())
-}
-
-fn write_page(reply: &mut Writer<'_>, (next, elements): (u64, &[impl Deref<Target = [u8]>])) {
-    reply.array(2);
-    reply.bulk(itoa::Buffer::new().format(next).as_bytes());
-    reply.array(elements.len());
-    elements.iter().for_each(|element| reply.bulk(element));
 }
 
 fn hscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let from = ScanCursor::new(cursor(argv[2], reply.has_latest_forms())?, ctx.keyspace.scan_tag());
-    let mut elements = Vec::new();
+    let mut elements = Page::new();
     let next = match ctx.read_fields(argv[1], &[])? {
         None => 0,
         Some(hash) => {
             let options = ScanOptions::parse(&argv[3..], Scanned::Hash, reply.has_latest_forms())?;
             hash.scan(from.table_cursor(), options.count, |name, value| {
                 if options.matches(name) {
-                    elements.push(name.to_vec());
-                    elements.extend((!options.names_only).then(|| value.to_vec()));
+                    elements.push(name);
+                    if !options.names_only {
+                        elements.push(value);
+                    }
                 }
             })
         }
     };
-    write_page(reply, from.reply(next, &elements));
+    elements.reply(reply, &from, next);
     Ok(())
 }
 
 fn sscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let from = ScanCursor::new(cursor(argv[2], reply.has_latest_forms())?, ctx.keyspace.scan_tag());
-    let mut elements = Vec::new();
+    let mut elements = Page::new();
     let next = match ctx.read_set(argv[1])? {
         None => 0,
         Some(set) => {
             let options = ScanOptions::parse(&argv[3..], Scanned::Set, reply.has_latest_forms())?;
             set.scan(from.table_cursor(), options.count, |member| {
                 if options.matches(member) {
-                    elements.push(member.to_vec());
+                    elements.push(member);
                 }
             })
         }
     };
-    write_page(reply, from.reply(next, &elements));
+    elements.reply(reply, &from, next);
     Ok(())
 }
 
@@ -133,7 +167,7 @@ const WHOLE_MAX: f64 = (i64::MAX / 2) as f64;
 
 fn zscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let from = ScanCursor::new(cursor(argv[2], reply.has_latest_forms())?, ctx.keyspace.scan_tag());
-    let mut elements = Vec::new();
+    let mut elements = Page::new();
     let next = match ctx.read_zset(argv[1])? {
         None => 0,
         Some(zset) => {
@@ -148,13 +182,15 @@ fn zscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
             };
             zset.scan(from.table_cursor(), options.count, |entry| {
                 if options.matches(&entry.member) {
-                    elements.push(entry.member.to_vec());
-                    elements.extend((!options.names_only).then(|| shown(entry.score).into_bytes()));
+                    elements.push(&entry.member);
+                    if !options.names_only {
+                        elements.push(shown(entry.score).as_bytes());
+                    }
                 }
             })
         }
     };
-    write_page(reply, from.reply(next, &elements));
+    elements.reply(reply, &from, next);
     Ok(())
 }
 

@@ -149,10 +149,11 @@ fn push_field_expiry(commands: &mut Vec<Vec<Vec<u8>>>, key: &[u8], hash: &Hash) 
     for (at_ms, mut names) in by_time {
         // A small hash puts a field before those with the same time, so the reverse order restores its order.
         names.reverse();
-        for names in names.chunks(FIELDS_PER_COMMAND_MAX) {
-            let (time, count) = (at_ms.to_string(), names.len().to_string());
+        for names in names.chunks_mut(FIELDS_PER_COMMAND_MAX) {
+            let (mut time, mut count) = (itoa::Buffer::new(), itoa::Buffer::new());
+            let (time, count) = (time.format(at_ms), count.format(names.len()));
             let mut command = owned(&[b"HPEXPIREAT", key, time.as_bytes(), b"FIELDS", count.as_bytes()]);
-            command.extend_from_slice(names);
+            command.extend(names.iter_mut().map(std::mem::take));
             commands.push(command);
         }
     }

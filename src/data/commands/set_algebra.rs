@@ -1,11 +1,12 @@
 //! Unions, intersections and differences of sets.
 
+use super::algebra::{Input, Member, Union, difference, intersection};
 use super::args::{at_least, is};
 use super::notify::{Notify, class};
 use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::base::resp::Writer;
 use crate::base::resp::command::prelude::*;
-use crate::data::store::{Place, Set, SmallBytes, Value};
+use crate::data::store::{Place, Set, Value};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -15,13 +16,13 @@ enum Operation {
 }
 
 /// Computes the members of the result, up to `limit`.
-fn combine(
-    ctx: &mut CommandContext<'_>,
+fn combine<'k>(
+    ctx: &'k mut CommandContext<'_>,
     keys: &[&[u8]],
     operation: Operation,
     limit: usize,
     storing: bool,
-) -> Result<Vec<SmallBytes>, CommandError> {
+) -> Result<Vec<Member<'k>>, CommandError> {
     // Look up all keys first, because a lookup may delete an expired key. Places found in the second pass
     // then stay valid.
     for key in keys {
@@ -32,39 +33,35 @@ fn combine(
             ctx.read_set(key)?;
         }
     }
-    let mut sets: Vec<Option<&Set>> = Vec::with_capacity(keys.len());
+    let mut sets: Vec<Option<Input<'_>>> = Vec::with_capacity(keys.len());
     let hidden = |ctx: &CommandContext<'_>, place: Place| {
         !storing && ctx.keyspace.at(place).is_some_and(|entry| ctx.hides(entry))
     };
     for key in keys {
         let place = ctx.keyspace.locate(ctx.db, key);
-        sets.push(if hidden(ctx, place) { None } else { ctx.set_at(place)? });
+        sets.push(if hidden(ctx, place) { None } else { ctx.set_at(place)?.map(Input::Plain) });
     }
-    match operation {
-        Operation::Union => {
-            let (mut result, seed) = (Set::default(), ctx.keyspace.seed());
-            sets.iter().flatten().flat_map(|set| set.iter()).for_each(|member| {
-                result.insert(seed, &member);
-            });
-            Ok(result.iter().collect())
-        }
-        Operation::Intersection => {
-            if sets.iter().any(Option::is_none) {
-                return Ok(Vec::new());
+    let (seed, mut existing) = (ctx.keyspace.seed(), Vec::from_iter(sets.iter().flatten().copied()));
+    Ok(match (operation, sets[0]) {
+        (Operation::Union, _) => {
+            let mut union = Union::new(seed);
+            existing.into_iter().for_each(|set| union.add(set, |_, score| score));
+            let mut members = union.into_members();
+            // Redis collects a few integers in an intset, so it returns them in order.
+            if members.len() <= ctx.keyspace.limits().set_ints as usize
+                && members.iter().all(|(member, _)| member.integer().is_some())
+            {
+                members.sort_by_key(|(member, _)| member.integer());
             }
-            let mut sets: Vec<&Set> = sets.into_iter().flatten().collect();
-            sets.sort_by_key(|set| set.len());
-            let Some((smallest, others)) = sets.split_first() else { return Ok(Vec::new()) };
-            let common = smallest.iter().filter(|member| others.iter().all(|set| set.contains(member)));
-            Ok(common.take(limit).collect())
+            members
         }
-        Operation::Difference => {
-            let Some(first) = sets[0] else { return Ok(Vec::new()) };
-            let others = &sets[1..];
-            let left = |member: &SmallBytes| !others.iter().flatten().any(|set| set.contains(member));
-            Ok(first.iter().filter(left).collect())
+        (Operation::Intersection, _) if existing.len() == sets.len() => {
+            existing.sort_by_key(|set| set.len());
+            intersection(seed, &existing, limit, |_, _, score| score)
         }
-    }
+        (Operation::Difference, Some(first)) => difference(seed, first, existing.split_off(1)),
+        _ => Vec::new(),
+    })
 }
 
 fn reply_combined(
@@ -75,7 +72,7 @@ fn reply_combined(
 ) -> CommandResult {
     let members = combine(ctx, &argv[1..], operation, usize::MAX, false)?;
     reply.set(members.len());
-    members.iter().for_each(|member| reply.bulk(member));
+    members.iter().for_each(|(member, _)| reply.bulk(member.bytes(&mut itoa::Buffer::new())));
     Ok(())
 }
 
@@ -85,18 +82,16 @@ fn store_combined(
     reply: &mut Writer<'_>,
     operation: Operation,
 ) -> CommandResult {
+    let seed = ctx.keyspace.seed().clone();
     let members = combine(ctx, &argv[2..], operation, usize::MAX, true)?;
-    if members.is_empty() {
+    let set = Set::from_members(&seed, members.iter().map(|&(member, _)| member));
+    reply.integer(set.len() as i64);
+    if set.is_empty() {
         ctx.effects.dirty += u64::from(ctx.delete(argv[1]));
     } else {
-        let (mut set, seed) = (Set::default(), ctx.keyspace.seed());
-        members.iter().for_each(|member| {
-            set.insert(seed, member);
-        });
         ctx.store(argv[1], Value::Set(set), None);
         ctx.effects.dirty += 1;
     }
-    reply.integer(members.len() as i64);
     Ok(())
 }
 

@@ -86,7 +86,7 @@ fn smismember(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
 fn smembers(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let set = ctx.read_set(argv[1])?;
     reply.set(set.map_or(0, Set::len));
-    set.into_iter().flat_map(Set::iter).for_each(|member| reply.bulk(&member));
+    set.into_iter().for_each(|set| set.visit(|member| reply.bulk(member)));
     Ok(())
 }
 
@@ -110,28 +110,28 @@ fn spop(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) ->
         }
         return Ok(());
     };
-    let chosen: Vec<SmallBytes> = match wanted {
-        None => set.random(&mut rng).into_iter().collect(),
-        Some(wanted) if wanted >= set.len() => set.iter().collect(),
-        Some(wanted) => random_members(set, wanted, &mut rng),
-    };
-    if let Some(set) = ctx.change_set(place)?.filter(|_| !chosen.is_empty()) {
-        chosen.iter().for_each(|member| {
-            set.remove(member);
-        });
-        ctx.effects.dirty += chosen.len() as u64;
-        if ctx.delete_if_empty(place) {
-            ctx.effects.rewrite(owned(&[b"DEL", argv[1]]));
-        } else {
-            let mut command = owned(&[b"SREM", argv[1]]);
-            command.extend(chosen.iter().map(|member| member.to_vec()));
-            ctx.effects.rewrite(command);
-        }
-    }
+    let count = wanted.unwrap_or(1).min(set.len());
     if wanted.is_some() {
-        reply.set(chosen.len());
+        reply.set(count);
     }
-    chosen.iter().for_each(|member| reply.bulk(member));
+    if count == set.len() {
+        set.visit(|member| reply.bulk(member));
+        if let Some((value, _)) = ctx.keyspace.remove_at(place) {
+            ctx.keyspace.deleted(value);
+        }
+        ctx.effects.rewrite(owned(&[b"DEL", argv[1]]));
+    } else if count > 0
+        && let Some(set) = ctx.change_set(place)?
+    {
+        let mut command = Vec::with_capacity(2 + count);
+        command.extend([b"SREM".to_vec(), argv[1].to_vec()]);
+        set.pop_random(count, &mut rng, |member| {
+            reply.bulk(member);
+            command.push(member.to_vec());
+        });
+        ctx.effects.rewrite(command);
+    }
+    ctx.effects.dirty += count as u64;
     Ok(())
 }
 

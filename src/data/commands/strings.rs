@@ -220,13 +220,27 @@ fn getex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
 }
 
 fn mget(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
+    /// From this size on, a second lookup of each key costs less than growing the reply in steps.
+    const LARGE_BYTES: usize = 8 << 10;
     reply.array(argv.len() - 1);
+    let mut is_reserved = false;
     for chunk in argv[1..].chunks(AHEAD_MAX) {
         ctx.keyspace.look_ahead_strings(ctx.db, chunk.iter().copied());
         for key in chunk {
-            match ctx.read(key) {
-                Some(Value::Str(string)) => reply_str(reply, string),
-                _ => reply.null(),
+            let Some(Value::Str(string)) = ctx.read(key) else {
+                reply.null();
+                continue;
+            };
+            reply_str(reply, string);
+            if !is_reserved && string.len() >= LARGE_BYTES {
+                is_reserved = true;
+                let later = argv.iter().rev().take_while(|later| !std::ptr::eq(*later, key));
+                reply.reserve_bulks(later.map(|key| {
+                    match ctx.keyspace.entry(ctx.db, key).map(|entry| entry.value()) {
+                        Some(Value::Str(string)) => string.len(),
+                        _ => 0,
+                    }
+                }));
             }
         }
     }

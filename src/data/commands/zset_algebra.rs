@@ -1,15 +1,16 @@
 //! Unions, intersections and differences of sorted sets. Members of plain sets have score 1.
 
+use super::algebra::{Input, Member, Union, difference, intersection};
 use super::args::is;
 use super::notify::{Notify, class};
 use super::zset_range::{propagate_result, store_result};
-use super::zsets::reply_scored;
+use super::zsets::{begin_scored, put_scored};
 use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::base::resp::Writer;
 use crate::base::resp::command::prelude::*;
 use crate::base::stdx::number::{parse_f64, parse_i64};
-use crate::data::store::tree::Scored;
-use crate::data::store::{HashSeed, Place, Set, SmallBytes, Value, ZSet};
+use crate::data::store::zset::sort_members;
+use crate::data::store::{HashSeed, Place, Value, ZSet};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -154,130 +155,50 @@ impl<'a> Query<'a> {
         found.zip(&self.weights).map(|(input, weight)| Ok((input?, *weight))).collect()
     }
 
-    /// Returns the result in sorted order.
-    fn run(&self, ctx: &mut CommandContext<'_>) -> Result<Vec<Scored>, CommandError> {
-        let seed = ctx.keyspace.seed().clone();
-        let inputs = self.inputs(ctx)?;
-        let mut result = match self.operation {
-            Operation::Union => return Ok(self.union(inputs, &seed)),
-            Operation::Intersection => self.intersection(inputs),
-            Operation::Difference => difference(inputs),
-        };
-        result.sort_unstable_by(|a, b| {
-            let by_score = a.score.partial_cmp(&b.score).unwrap_or(std::cmp::Ordering::Equal);
-            by_score.then_with(|| a.member.cmp(&b.member))
-        });
-        Ok(result)
-    }
-
-    fn union(&self, inputs: Vec<(Option<Input<'_>>, f64)>, seed: &HashSeed) -> Vec<Scored> {
-        let mut inputs: Vec<_> =
-            inputs.into_iter().filter_map(|(input, weight)| Some((input?, weight))).collect();
+    /// Returns the result in no particular order.
+    fn run<'u>(
+        &self,
+        ctx: &'u mut CommandContext<'_>,
+        seed: &'u HashSeed,
+    ) -> Result<Vec<Member<'u>>, CommandError> {
+        let all = self.inputs(ctx)?;
+        if self.operation == Operation::Difference {
+            let others = all[1..].iter().filter_map(|(input, _)| *input).collect();
+            return Ok(all[0].0.map(|first| difference(seed, first, others)).unwrap_or_default());
+        }
+        let mut inputs = Vec::from_iter(all.iter().filter_map(|&(input, weight)| Some((input?, weight))));
         // Start with the smallest input, as Redis does, because floating-point sums depend on the order.
         inputs.sort_by_key(|(input, _)| input.len());
-        // The packed encoding turns -0 into 0. Which members that affected would depend on the hash order of
-        // the inputs, which differs on a replica.
-        let mut result = ZSet::default();
-        result.grow(seed);
-        for (input, weight) in inputs {
-            input.visit(&mut |member, score| {
-                // A NaN product counts as 0.
-                let score = or_zero(self.aggregate.weighted(score, weight));
-                let score = result.score(member).map_or(score, |old| self.aggregate.join(old, score));
-                result.insert(seed, score, member);
-                true
-            });
+        let aggregate = self.aggregate;
+        if self.operation == Operation::Union {
+            let mut union = Union::new(seed);
+            for (input, weight) in inputs {
+                union.add(input, |old, score| {
+                    // A NaN product counts as 0.
+                    let score = or_zero(aggregate.weighted(score, weight));
+                    old.map_or(score, |old| aggregate.join(old, score))
+                });
+            }
+            return Ok(union.into_members());
         }
-        result.shrink(seed);
-        let mut entries: Vec<Scored> = Vec::with_capacity(result.len());
-        result.visit(0..result.len(), &mut |entry| entries.push(entry.clone()));
-        entries
-    }
-
-    /// Iterates over the smallest input and looks each member up in the others, so the size of the others
-    /// does not matter.
-    fn intersection(&self, inputs: Vec<(Option<Input<'_>>, f64)>) -> Vec<Scored> {
-        let wanted = inputs.len();
-        let mut inputs: Vec<_> =
-            inputs.into_iter().filter_map(|(input, weight)| Some((input?, weight))).collect();
-        inputs.sort_by_key(|(input, _)| input.len());
-        let Some(((first, weight), others)) = inputs.split_first().filter(|_| inputs.len() == wanted) else {
-            return Vec::new();
-        };
-        let mut common = Vec::new();
-        first.visit(&mut |member, score| {
-            let joined = others.iter().try_fold(
-                or_zero(self.aggregate.weighted(score, *weight)),
-                |joined, (other, weight)| {
-                    Some(self.aggregate.join(joined, self.aggregate.weighted(other.score(member)?, *weight)))
-                },
-            );
-            common.extend(joined.map(|score| Scored { score, member: SmallBytes::new(member) }));
-            self.limit == 0 || common.len() < self.limit
-        });
-        common
-    }
-}
-
-fn difference(inputs: Vec<(Option<Input<'_>>, f64)>) -> Vec<Scored> {
-    let mut inputs = inputs.into_iter().map(|(input, _)| input);
-    let Some(first) = inputs.next().flatten() else { return Vec::new() };
-    let others: Vec<Input<'_>> = inputs.flatten().collect();
-    let mut left = Vec::new();
-    first.visit(&mut |member, score| {
-        if others.iter().all(|other| other.score(member).is_none()) {
-            left.push(Scored { score, member: SmallBytes::new(member) });
+        if inputs.len() < all.len() {
+            return Ok(Vec::new());
         }
-        true
-    });
-    left
+        let (inputs, weights): (Vec<_>, Vec<_>) = inputs.into_iter().unzip();
+        Ok(intersection(
+            seed,
+            &inputs,
+            if self.limit == 0 { usize::MAX } else { self.limit },
+            |at, old, score| {
+                let score = aggregate.weighted(score, weights[at]);
+                old.map_or(or_zero(score), |old| aggregate.join(old, score))
+            },
+        ))
+    }
 }
 
 fn or_zero(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
-}
-
-/// A borrowed input collection.
-#[derive(Clone, Copy)]
-enum Input<'a> {
-    Sorted(&'a ZSet),
-    Plain(&'a Set),
-}
-
-impl Input<'_> {
-    fn len(self) -> usize {
-        match self {
-            Input::Sorted(zset) => zset.len(),
-            Input::Plain(set) => set.len(),
-        }
-    }
-
-    fn score(self, member: &[u8]) -> Option<f64> {
-        match self {
-            Input::Sorted(zset) => zset.score(member),
-            Input::Plain(set) => set.contains(member).then_some(1.0),
-        }
-    }
-
-    /// Visits members until `visitor` returns false.
-    fn visit(self, visitor: &mut impl FnMut(&[u8], f64) -> bool) {
-        /// Number of members visited between checks for an early stop.
-        const STRIDE: usize = 64;
-        match self {
-            Input::Sorted(zset) => {
-                let (mut from, mut more) = (0, true);
-                while more && from < zset.len() {
-                    zset.visit(from..(from + STRIDE).min(zset.len()), &mut |entry| {
-                        more = more && visitor(&entry.member, entry.score);
-                    });
-                    from += STRIDE;
-                }
-            }
-            Input::Plain(set) => {
-                let _ = set.iter().all(|member| visitor(&member, 1.0));
-            }
-        }
-    }
 }
 
 fn reply_query(
@@ -287,8 +208,11 @@ fn reply_query(
     operation: Operation,
 ) -> CommandResult {
     let query = Query::parse(ctx, argv[0], operation, &argv[1..], false, false)?;
-    let entries = query.run(ctx)?;
-    reply_scored(reply, &entries, query.with_scores);
+    let seed = ctx.keyspace.seed().clone();
+    let mut members = query.run(ctx, &seed)?;
+    sort_members(&mut members);
+    begin_scored(reply, members.len(), query.with_scores);
+    members.into_iter().for_each(|(member, score)| put_scored(reply, member, score, query.with_scores));
     Ok(())
 }
 
@@ -300,13 +224,19 @@ fn store_query(
 ) -> CommandResult {
     let query = Query::parse(ctx, argv[0], operation, &argv[2..], true, false)?;
     debug_assert!(query.name.ends_with("store"));
-    let entries = query.run(ctx)?;
-    store_result(ctx, argv[1], &entries);
-    // Redis 7.0 lacks COUNT, so replicas get the result.
-    if query.aggregate == Aggregate::Count {
-        propagate_result(ctx, argv[1], &entries);
+    let seed = ctx.keyspace.seed().clone();
+    let mut members = query.run(ctx, &seed)?;
+    // Redis 7.0 lacks COUNT, so replicas get the result. ZADD may store -0 as 0, so the master does too.
+    let is_rewritten = query.aggregate == Aggregate::Count;
+    if is_rewritten {
+        members.iter_mut().for_each(|(_, score)| *score += 0.0);
     }
-    reply.integer(entries.len() as i64);
+    let result = ZSet::from_members(&seed, members, false);
+    if is_rewritten {
+        propagate_result(ctx, argv[1], &result);
+    }
+    reply.integer(result.len() as i64);
+    store_result(ctx, argv[1], result);
     Ok(())
 }
 
@@ -336,8 +266,8 @@ fn zdiffstore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
 
 fn zintercard(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let query = Query::parse(ctx, argv[0], Operation::Intersection, &argv[1..], false, true)?;
-    let entries = query.run(ctx)?;
-    reply.integer(entries.len() as i64);
+    let seed = ctx.keyspace.seed().clone();
+    reply.integer(query.run(ctx, &seed)?.len() as i64);
     Ok(())
 }
 

@@ -3,12 +3,11 @@
 
 use super::args::{int, is, owned, span};
 use super::notify::{Notify, class};
-use super::zsets::reply_scored;
+use super::zsets::{begin_scored, put_scored};
 use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::base::resp::Writer;
 use crate::base::resp::command::prelude::*;
 use crate::base::stdx::number::read_f64;
-use crate::data::store::tree::Scored;
 use crate::data::store::{Value, ZSet};
 use std::ops::Range;
 
@@ -105,26 +104,21 @@ impl RangeSpec {
 
     /// Returns the ranks in ascending score order. `reverse` only affects ranges given by rank.
     fn ranks(&self, zset: &ZSet, reverse: bool) -> Range<usize> {
-        let (start, end) = match self {
-            RangeSpec::Ranks(start, stop) => {
-                let range = span(*start, *stop, zset.len());
-                if reverse && !range.is_empty() {
-                    return zset.len() - range.end..zset.len() - range.start;
-                }
-                (range.start, range.end)
-            }
-            RangeSpec::Scores(low, high) => {
-                let before =
-                    |e: &Scored| if low.exclusive { e.score <= low.score } else { e.score < low.score };
-                let within =
-                    |e: &Scored| if high.exclusive { e.score < high.score } else { e.score <= high.score };
-                (zset.count_while(before), zset.count_while(within))
-            }
-            RangeSpec::Bytes(low, high) => {
-                (zset.count_while(|e| low.is_after(&e.member)), zset.count_while(|e| high.reaches(&e.member)))
-            }
-        };
-        start..end.max(start)
+        match self {
+            RangeSpec::Ranks(start, stop) => match span(*start, *stop, zset.len()) {
+                range if range.is_empty() => 0..0,
+                range if reverse => zset.len() - range.end..zset.len() - range.start,
+                range => range,
+            },
+            RangeSpec::Scores(low, high) => zset.ranks(
+                |_, score| if low.exclusive { score <= low.score } else { score < low.score },
+                |_, score| if high.exclusive { score < high.score } else { score <= high.score },
+            ),
+            RangeSpec::Bytes(low, high) => zset.ranks(
+                |member, _| low.is_after(member.bytes(&mut itoa::Buffer::new())),
+                |member, _| high.reaches(member.bytes(&mut itoa::Buffer::new())),
+            ),
+        }
     }
 }
 
@@ -179,12 +173,12 @@ impl<'a> Query<'a> {
         Ok(Query { key: args[0], spec: wanted, reverse, with_scores, limit })
     }
 
-    fn entries(&self, zset: &ZSet) -> Vec<Scored> {
+    fn ranks(&self, zset: &ZSet) -> Range<usize> {
         let mut range = self.spec.ranks(zset, self.reverse);
         if let Some((offset, count)) = self.limit
             && !matches!(self.spec, RangeSpec::Ranks(..))
         {
-            let Ok(offset) = usize::try_from(offset) else { return Vec::new() };
+            let Ok(offset) = usize::try_from(offset) else { return 0..0 };
             let offset = offset.min(range.len());
             let count = usize::try_from(count).unwrap_or(usize::MAX).min(range.len() - offset);
             range = if self.reverse {
@@ -193,13 +187,7 @@ impl<'a> Query<'a> {
                 range.start + offset..range.start + offset + count
             };
         }
-        let mut entries = Vec::with_capacity(range.len());
-        if self.reverse {
-            zset.visit_back(range, &mut |entry| entries.push(entry.clone()));
-        } else {
-            zset.visit(range, &mut |entry| entries.push(entry.clone()));
-        }
-        entries
+        range
     }
 }
 
@@ -211,8 +199,14 @@ fn range(
     reverse: bool,
 ) -> CommandResult {
     let query = Query::parse(&argv[1..], by, reverse, false)?;
-    let entries = ctx.read_zset(query.key)?.map(|zset| query.entries(zset)).unwrap_or_default();
-    reply_scored(reply, &entries, query.with_scores);
+    let zset = ctx.read_zset(query.key)?;
+    let ranks = zset.map_or(0..0, |zset| query.ranks(zset));
+    begin_scored(reply, ranks.len(), query.with_scores);
+    if let Some(zset) = zset {
+        zset.visit_members(ranks, query.reverse, |member, score| {
+            put_scored(reply, member, score, query.with_scores)
+        });
+    }
     Ok(())
 }
 
@@ -243,37 +237,34 @@ fn zrevrangebylex(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writ
 fn zrangestore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let query = Query::parse(&argv[2..], None, false, true)?;
     let place = ctx.source(query.key);
-    let entries = ctx.zset_at(place)?.map(|zset| query.entries(zset)).unwrap_or_default();
-    store_result(ctx, argv[1], &entries);
-    reply.integer(entries.len() as i64);
+    let members = ctx.zset_at(place)?.map(|zset| zset.members(query.ranks(zset))).unwrap_or_default();
+    reply.integer(members.len() as i64);
+    let result = ZSet::from_members(ctx.keyspace.seed(), members, false);
+    store_result(ctx, argv[1], result);
     Ok(())
 }
 
-/// Stores `entries` at `key`, or deletes the key if there are none.
-pub(super) fn store_result(ctx: &mut CommandContext<'_>, key: &[u8], entries: &[Scored]) {
-    if entries.is_empty() {
+/// Stores `zset` at `key`, or deletes the key if it is empty.
+pub(super) fn store_result(ctx: &mut CommandContext<'_>, key: &[u8], zset: ZSet) {
+    if zset.is_empty() {
         ctx.effects.dirty += u64::from(ctx.delete(key));
-        return;
+    } else {
+        ctx.store(key, Value::ZSet(zset), None);
+        ctx.effects.dirty += 1;
     }
-    let (mut zset, seed) = (ZSet::default(), ctx.keyspace.seed());
-    for entry in entries {
-        zset.insert(seed, entry.score, &entry.member);
-    }
-    ctx.store(key, Value::ZSet(zset), None);
-    ctx.effects.dirty += 1;
 }
 
 /// Propagates what [`store_result`] stored instead of the command that computed it.
-pub(super) fn propagate_result(ctx: &mut CommandContext<'_>, key: &[u8], entries: &[Scored]) {
+pub(super) fn propagate_result(ctx: &mut CommandContext<'_>, key: &[u8], zset: &ZSet) {
     /// Keeps each command far below the limit on the number of arguments.
     const MEMBERS_PER_COMMAND: usize = 4096;
     let mut commands = vec![super::args::owned(&[b"DEL", key])];
-    for chunk in entries.chunks(MEMBERS_PER_COMMAND) {
+    for chunk in zset.members(0..zset.len()).chunks(MEMBERS_PER_COMMAND) {
         let mut command = super::args::owned(&[b"ZADD", key]);
-        for entry in chunk {
+        for (member, score) in chunk {
             command.extend([
-                crate::base::stdx::number::format_f64(entry.score).into_bytes(),
-                entry.member.to_vec(),
+                crate::base::stdx::number::format_f64(*score).into_bytes(),
+                member.bytes(&mut itoa::Buffer::new()).to_vec(),
             ]);
         }
         commands.push(command);
@@ -304,27 +295,22 @@ fn remove_range(
 ) -> CommandResult {
     let wanted = RangeSpec::parse(by, argv[2], argv[3])?;
     let place = ctx.place(argv[1]);
-    let mut members = Vec::new();
-    if let Some(zset) = ctx.zset_at(place)? {
-        zset.visit(wanted.ranks(zset, false), &mut |entry| members.push(entry.member.clone()));
-    }
-    if !members.is_empty()
+    let ranks = ctx.zset_at(place)?.map_or(0..0, |zset| wanted.ranks(zset, false));
+    reply.integer(ranks.len() as i64);
+    ctx.effects.dirty += ranks.len() as u64;
+    if !ranks.is_empty()
         && let Some(zset) = ctx.change_zset(place)?
     {
-        members.iter().for_each(|member| {
-            zset.remove(member);
-        });
-        ctx.delete_if_empty(place);
-        ctx.effects.dirty += members.len() as u64;
-        if by == By::Bytes {
-            // If scores differ, a lexicographic range depends on the shape of the tree, so propagate the
-            // members.
+        // If scores differ, a lexicographic range depends on the shape of the tree, so propagate the members.
+        let command = (by == By::Bytes).then(|| {
             let mut command = owned(&[b"ZREM", argv[1]]);
-            command.extend(members.iter().map(|member| member.to_vec()));
-            ctx.effects.rewrite(command);
-        }
+            zset.visit(ranks.clone(), &mut |entry| command.push(entry.member.to_vec()));
+            command
+        });
+        zset.remove_ranks(ranks);
+        ctx.delete_if_empty(place);
+        command.into_iter().for_each(|command| ctx.effects.rewrite(command));
     }
-    reply.integer(members.len() as i64);
     Ok(())
 }
 

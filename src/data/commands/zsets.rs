@@ -7,6 +7,7 @@ use super::notify::{Events, Notify, class};
 use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::base::resp::command::prelude::*;
 use crate::base::resp::{Protocol, Writer};
+use crate::data::store::listpack::Element;
 use crate::data::store::tree::Scored;
 use crate::data::store::{HashSeed, ZSet};
 use smallvec::SmallVec;
@@ -29,14 +30,13 @@ pub fn pop(
     let Some(zset) = ctx.zset_at(place)? else { return Ok(None) };
     let mut popped = Vec::new();
     let count = count.min(zset.len());
-    match end {
-        End::Min => zset.visit(0..count, &mut |entry| popped.push(entry.clone())),
-        End::Max => zset.visit_back(zset.len() - count..zset.len(), &mut |entry| popped.push(entry.clone())),
+    let ranks = if end == End::Min { 0..count } else { zset.len() - count..zset.len() };
+    zset.visit(ranks.clone(), &mut |entry| popped.push(entry.share()));
+    if end == End::Max {
+        popped.reverse();
     }
     if let Some(zset) = ctx.change_zset(place)?.filter(|_| count > 0) {
-        popped.iter().for_each(|entry| {
-            zset.remove(&entry.member);
-        });
+        zset.remove_ranks(ranks);
     }
     ctx.delete_if_empty(place);
     ctx.effects.dirty += popped.len() as u64;
@@ -44,19 +44,26 @@ pub fn pop(
 }
 
 /// Replies with members and, if `with_scores`, their scores: as pairs in RESP3 and as a flat array in RESP2.
-pub(super) fn reply_scored(reply: &mut Writer<'_>, entries: &[Scored], with_scores: bool) {
-    let nested = with_scores && reply.protocol() == Protocol::Resp3;
-    reply.array(if with_scores && !nested { entries.len() * 2 } else { entries.len() });
-    entries.iter().for_each(|entry| put_scored(reply, entry, with_scores));
+fn reply_scored(reply: &mut Writer<'_>, entries: &[Scored], with_scores: bool) {
+    begin_scored(reply, entries.len(), with_scores);
+    entries
+        .iter()
+        .for_each(|entry| put_scored(reply, Element::Text(&entry.member), entry.score, with_scores));
 }
 
-fn put_scored(reply: &mut Writer<'_>, entry: &Scored, with_scores: bool) {
+/// Starts such a reply, for `len` calls of [`put_scored`].
+pub(super) fn begin_scored(reply: &mut Writer<'_>, len: usize, with_scores: bool) {
+    reply.array(if with_scores && reply.protocol() == Protocol::Resp2 { len * 2 } else { len });
+}
+
+#[inline]
+pub(super) fn put_scored(reply: &mut Writer<'_>, member: Element<'_>, score: f64, with_scores: bool) {
     if with_scores && reply.protocol() == Protocol::Resp3 {
         reply.array(2);
     }
-    reply.bulk(&entry.member);
+    reply.bulk(member.bytes(&mut itoa::Buffer::new()));
     if with_scores {
-        reply.double(entry.score);
+        reply.double(score);
     }
 }
 
@@ -232,9 +239,9 @@ fn rank(
         [_, _, ..] => return Err(CommandError::Arity(String::from_utf8_lossy(argv[0]).to_lowercase())),
         _ => return Err(CommandError::Syntax),
     };
-    let found = ctx
-        .read_zset(argv[1])?
-        .and_then(|zset| Some((zset.rank(argv[2])?, zset.score(argv[2])?, zset.len())));
+    let found = ctx.read_zset(argv[1])?.and_then(|zset| {
+        Some((zset.rank(argv[2])?, if with_score { zset.score(argv[2])? } else { 0.0 }, zset.len()))
+    });
     match found {
         Some((rank, score, len)) => {
             if with_score {
@@ -346,23 +353,24 @@ fn zrandmember(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<
     if wanted < 0 {
         // Repeats are allowed and the count is unbounded, so write each member directly instead of collecting
         // them.
-        let flat = with_scores && reply.protocol() == Protocol::Resp2;
-        reply.array(if flat { count * 2 } else { count });
+        begin_scored(reply, count, with_scores);
         for _ in 0..count {
             if reply.is_full() {
                 break;
             }
-            zset.random(&mut rng).iter().for_each(|entry| put_scored(reply, entry, with_scores));
+            zset.random(&mut rng)
+                .iter()
+                .for_each(|entry| put_scored(reply, Element::Text(&entry.member), entry.score, with_scores));
         }
         return Ok(());
     }
     let mut chosen: Vec<Scored> = Vec::new();
     if let Some(drawn) =
-        super::sets::sample_distinct(len, count, || zset.random(&mut rng), |entry| entry.member.clone())
+        super::sets::sample_distinct(len, count, || zset.random(&mut rng), |entry| entry.member.share())
     {
         chosen = drawn;
     } else {
-        zset.visit(0..zset.len(), &mut |entry| chosen.push(entry.clone()));
+        zset.visit(0..zset.len(), &mut |entry| chosen.push(entry.share()));
         if (wanted as usize) < chosen.len() {
             super::sets::choose(&mut chosen, wanted as usize, &mut rng);
         }

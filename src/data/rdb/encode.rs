@@ -5,6 +5,7 @@ use super::expiring_hash::{self, FieldLayout};
 use super::output::Output;
 use super::primitive::put_length;
 use super::{kind, payload, stream};
+use crate::base::stdx::number::{exact_integer, format_f64};
 use crate::data::store::listpack::Elements;
 use crate::data::store::pieces::Piece;
 use crate::data::store::tree::Scored;
@@ -57,15 +58,19 @@ pub(super) fn put_value(out: &mut Output, value: &Value, kind: u8) {
         }
         Value::Set(set) => {
             put_length(out, set.len() as u64);
-            for member in set.iter() {
-                out.put_string(&member);
-            }
+            set.visit(|member| out.put_string(member));
         }
         Value::Hash(hash) if kind == kind::HASH_EXPIRING_LISTPACK => {
             let elements = expiring_hash::begin_listpack(out, hash);
             put_pack(out, &elements);
         }
         Value::Hash(hash) if kind == kind::HASH_LISTPACK => {
+            if let Some(packed) = hash.packed() {
+                let mut bytes = Vec::new();
+                packed.write(&mut bytes);
+                return out.put_string(&bytes);
+            }
+
             let mut elements = Elements::default();
             for (field, value) in hash.iter() {
                 elements.push(&field);
@@ -82,9 +87,12 @@ pub(super) fn put_value(out: &mut Output, value: &Value, kind: u8) {
         }
         Value::ZSet(zset) if zset.is_small() => {
             let mut elements = Elements::default();
-            zset.visit(0..zset.len(), &mut |scored| {
-                elements.push(&scored.member);
-                elements.push(crate::base::stdx::c_number::general(scored.score, 17).as_bytes());
+            zset.visit_members(0..zset.len(), false, |member, score| {
+                elements.push_element(member);
+                match exact_integer(score) {
+                    Some(integer) => elements.push_integer(integer),
+                    None => elements.push(format_f64(score).as_bytes()),
+                }
             });
             put_pack(out, &elements);
         }
@@ -102,21 +110,41 @@ fn put_scored(out: &mut Output, scored: &Scored) {
     out.extend_from_slice(&scored.score.to_le_bytes());
 }
 
-/// Writes one piece of a large value. The value's length must already have been written.
-pub(super) fn put_piece(out: &mut Output, piece: &Piece, layout: FieldLayout) {
+/// Writes about 64 KiB of a piece of a large value, after its first `skip` elements. Returns the number of elements
+/// written if the piece may have more. The value's length must already have been written.
+pub(super) fn put_piece(out: &mut Output, piece: &Piece, skip: usize, layout: FieldLayout) -> Option<usize> {
+    fn put_some<T>(
+        out: &mut Output,
+        mut elements: impl Iterator<Item = T>,
+        put: impl Fn(&mut Output, T),
+    ) -> Option<usize> {
+        let end = out.len() + 64 * 1024;
+        let last = elements.position(|element| {
+            put(out, element);
+            out.len() >= end
+        });
+        last.map(|last| last + 1)
+    }
     match piece {
         Piece::List(node) => {
             let mut pack = Vec::new();
             node.write(&mut pack);
             put_length(out, NODE_PACKED);
             out.put_string(&pack);
+            None
         }
-        Piece::Set(_) | Piece::ShortSet(_) => piece.set_members().for_each(|member| out.put_string(member)),
-        Piece::Hash(_) | Piece::ExpiringHash(_) => {
-            piece.hash_fields().for_each(|(name, value, at_ms)| layout.put_field(out, &name, &value, at_ms));
+        Piece::Set(_) | Piece::ShortSet(_) => {
+            put_some(out, piece.set_members().skip(skip), Output::put_string)
         }
-        Piece::ZSet(members) => members.iter().for_each(|scored| put_scored(out, scored)),
-        Piece::Stream(nodes) => stream::put_nodes(out, nodes.iter()),
+        Piece::Hash(_) | Piece::HashEntries(_) | Piece::ExpiringHash(_) => {
+            put_some(out, piece.hash_fields().skip(skip), |out, (name, value, at_ms)| {
+                layout.put_field(out, &name, &value, at_ms)
+            })
+        }
+        Piece::ZSet(members) => put_some(out, members.iter().skip(skip), put_scored),
+        Piece::Stream(nodes) => {
+            put_some(out, nodes.iter().skip(skip), |out, node| stream::put_nodes(out, std::iter::once(node)))
+        }
     }
 }
 
@@ -137,7 +165,8 @@ pub(crate) fn dump_without_field_expiry(value: &Value) -> Vec<u8> {
 }
 
 fn dump_as(value: &Value, kind: u8, dialect: Dialect) -> Vec<u8> {
-    let mut out = Output::new(vec![kind], true);
+    let mut out = Output::new(Vec::with_capacity(1024), true);
+    out.push(kind);
     put_value(&mut out, value, kind);
     payload::add_footer(out.into_bytes(), dialect.version())
 }

@@ -8,8 +8,8 @@ use super::source::Source;
 use super::value::Decoded;
 use super::{kind, packed};
 use crate::base::stdx::number::parse_i64;
+use crate::data::store::Hash;
 use crate::data::store::listpack::Elements;
-use crate::data::store::{Hash, HashSeed};
 use std::io::Read;
 
 /// A field's name, value and expiry time in Unix milliseconds.
@@ -76,26 +76,6 @@ fn triples(listpack: &[u8]) -> Result<ExpiringFields, BlobError> {
     Ok(fields)
 }
 
-/// Builds the hash. A small hash puts a field before those with the same time, so expiring fields are added in
-/// reverse to restore their order.
-pub(super) fn to_store(fields: &ExpiringFields, is_packed: bool, seed: &HashSeed) -> Hash {
-    let mut hash = Hash::default();
-    for (name, value, at_ms) in fields {
-        if is_packed {
-            hash.set_as_it_is(seed, name, value);
-        } else if at_ms.is_none() {
-            hash.set(seed, name, value);
-        }
-    }
-    for (name, value, at_ms) in fields.iter().rev().filter(|(_, _, at_ms)| at_ms.is_some()) {
-        match is_packed {
-            true => hash.set_expiry(seed, name, *at_ms),
-            false => hash.set_with_expiry(seed, name, value, *at_ms),
-        };
-    }
-    hash
-}
-
 /// How the fields of a hash table are written.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum FieldLayout {
@@ -142,7 +122,7 @@ pub(super) fn begin_listpack(out: &mut Output, hash: &Hash) -> Elements {
     for (name, value, at_ms) in hash.iter_with_expiry() {
         elements.push(&name);
         elements.push(&value);
-        elements.push(itoa::Buffer::new().format(stored(at_ms)).as_bytes());
+        elements.push_integer(i64::try_from(stored(at_ms)).unwrap_or(i64::MAX));
     }
     elements
 }

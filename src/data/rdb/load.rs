@@ -7,9 +7,10 @@ use super::source::Source;
 use super::value::{self, Decoded};
 use super::version::Version;
 use super::write::Position;
-use super::{SkippedModules, expiring_hash, module, opcode};
+use super::{SkippedModules, module, opcode};
 use crate::base::model::carrier::{RDB_FIELD, StateRecord};
 use crate::data::store::access::AccessClock;
+use crate::data::store::listpack::Element;
 use crate::data::store::table::AHEAD_MAX;
 use crate::data::store::{DATABASES, Hash, HashSeed, Keyspace, Limits, List, Set, Str, Value, ZSet};
 use std::io::Read;
@@ -247,7 +248,7 @@ pub(crate) fn restore_with(
 }
 
 fn read_payload_body(body: &[u8], version: Version, key: &[u8]) -> Result<Decoded, RdbError> {
-    let mut source = Source::new(body);
+    let mut source = Source::with_buffer(body, body.len());
     let mut kind = source.byte()?;
     if kind == opcode::KEY_METADATA && !version.is_valkey() {
         if let Some(name) = module::read_key_metadata(&mut source)? {
@@ -262,8 +263,36 @@ fn read_payload_body(body: &[u8], version: Version, key: &[u8]) -> Result<Decode
     Ok(decoded)
 }
 
+fn is_large(lengths: impl Iterator<Item = usize>) -> bool {
+    lengths.map(|length| size_of::<Vec<u8>>() + length).sum::<usize>() > 4 << 20
+}
+
 pub(crate) fn to_store(decoded: Decoded, seed: &HashSeed) -> Value {
+    let was_packed = matches!(
+        decoded,
+        Decoded::PackedHash(_) | Decoded::PackedSortedSet(_) | Decoded::PackedExpiringHash(_)
+    );
     match decoded {
+        // A large collection is freed element by element, so that loading does not hold it twice.
+        Decoded::Set(members) if is_large(members.iter().map(Vec::len)) => {
+            let mut set = Set::default();
+            members.into_iter().for_each(|member| _ = set.insert(seed, &member));
+            Value::Set(set)
+        }
+        Decoded::Hash(pairs) if is_large(pairs.iter().map(|(name, value)| name.len() + value.len())) => {
+            let mut hash = Hash::default();
+            pairs.into_iter().for_each(|(name, value)| _ = hash.set(seed, &name, &value));
+            Value::Hash(hash)
+        }
+        Decoded::SortedSet(mut pairs) if is_large(pairs.iter().map(|(member, _)| member.len())) => {
+            // Ascending inserts are faster and fill the tree's leaves.
+            pairs.sort_unstable_by(|one, other| one.1.total_cmp(&other.1).then_with(|| one.0.cmp(&other.0)));
+            let mut zset = ZSet::default();
+            zset.grow(seed);
+            pairs.into_iter().for_each(|(member, score)| _ = zset.insert(seed, score, &member));
+            Value::ZSet(zset)
+        }
+
         Decoded::String(bytes) => Value::Str(Str::new(&bytes)),
         Decoded::List(items) => {
             let mut list = List::new(seed);
@@ -273,45 +302,25 @@ pub(crate) fn to_store(decoded: Decoded, seed: &HashSeed) -> Value {
             Value::List(Box::new(list))
         }
         Decoded::Set(members) => {
-            let mut set = Set::default();
-            for member in members {
-                set.insert(seed, &member);
-            }
-            Value::Set(set)
+            Value::Set(Set::from_members(seed, members.iter().map(|member| Element::Text(member))))
         }
-        Decoded::Hash(pairs) => {
-            let mut hash = Hash::default();
-            for (field, value) in pairs {
-                hash.set(seed, &field, &value);
-            }
-            Value::Hash(hash)
+        Decoded::Hash(pairs) | Decoded::PackedHash(pairs) => Value::Hash(Hash::from_fields(
+            seed,
+            pairs.iter().map(|(name, value)| (&name[..], &value[..], None)),
+            was_packed,
+        )),
+        Decoded::ExpiringHash(fields) | Decoded::PackedExpiringHash(fields) => {
+            Value::Hash(Hash::from_fields(
+                seed,
+                fields.iter().map(|(name, value, at_ms)| (&name[..], &value[..], *at_ms)),
+                was_packed,
+            ))
         }
-        Decoded::SortedSet(mut pairs) => {
-            // Redis writes members in descending order, and we write large sets unordered. Ascending inserts
-            // are faster and fill the tree's leaves.
-            pairs.sort_unstable_by(|one, other| one.1.total_cmp(&other.1).then_with(|| one.0.cmp(&other.0)));
-            let mut zset = ZSet::default();
-            for (member, score) in pairs {
-                zset.insert(seed, score, &member);
-            }
-            Value::ZSet(zset)
-        }
-        Decoded::PackedHash(pairs) => {
-            let mut hash = Hash::default();
-            for (field, value) in pairs {
-                hash.set_as_it_is(seed, &field, &value);
-            }
-            Value::Hash(hash)
-        }
-        Decoded::PackedSortedSet(pairs) => {
-            let mut zset = ZSet::default();
-            for (member, score) in pairs {
-                zset.insert_as_it_is(seed, score, &member);
-            }
-            Value::ZSet(zset)
-        }
-        Decoded::ExpiringHash(fields) => Value::Hash(expiring_hash::to_store(&fields, false, seed)),
-        Decoded::PackedExpiringHash(fields) => Value::Hash(expiring_hash::to_store(&fields, true, seed)),
+        Decoded::SortedSet(pairs) | Decoded::PackedSortedSet(pairs) => Value::ZSet(ZSet::from_members(
+            seed,
+            pairs.iter().map(|(member, score)| (Element::Text(member), *score)).collect(),
+            was_packed,
+        )),
         Decoded::Stream(stream) => Value::Stream(stream),
     }
 }

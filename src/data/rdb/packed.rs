@@ -47,7 +47,7 @@ pub(super) fn listpack(blob: &[u8]) -> Result<Vec<Vec<u8>>, BlobError> {
         return Err(BlobError("listpack length does not match its size"));
     }
     let count = u16::from_le_bytes(cursor.array()?);
-    let mut items = Vec::new();
+    let mut items = Vec::with_capacity(usize::from(count).min(blob.len()));
     while cursor.0.len() > 1 {
         let before = cursor.0.len();
         let head = cursor.byte()?;

@@ -1,7 +1,7 @@
 //! Queue between the snapshot scan and the consumer of its output. A value must be contiguous
 //! in an RDB, so later output waits while a large one is written piece by piece.
 //!
-//! Output keeps its order. One step moves one piece or a few parts.
+//! Output keeps its order. One step moves about 64 KiB of a large value, or a few parts.
 
 use super::encode::put_piece;
 use super::expiring_hash::FieldLayout;
@@ -20,6 +20,8 @@ pub(super) struct Queue {
     waiting: VecDeque<Waiting>,
     /// Memory used by `waiting`, excluding data that pieces share with the keyspace.
     waiting_bytes: usize,
+    /// Elements of the first waiting piece that have been written.
+    written_elements: usize,
     /// Receives new output while `waiting` is not empty.
     back: Output,
 }
@@ -50,7 +52,13 @@ impl Waiting {
 
 impl Queue {
     pub(super) fn new(front: Output) -> Self {
-        Queue { back: front.continuation(), front, waiting: VecDeque::new(), waiting_bytes: 0 }
+        Queue {
+            back: front.continuation(),
+            front,
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
+            written_elements: 0,
+        }
     }
 
     pub(super) fn is_behind(&self) -> bool {
@@ -98,9 +106,16 @@ impl Queue {
     /// Moves the next waiting output to the front.
     pub(super) fn step(&mut self) {
         if let Some(Waiting::Pieces(pieces, layout)) = self.waiting.front_mut()
-            && let Some(piece) = pieces.pop_front()
+            && let Some(piece) = pieces.front()
         {
-            return put_piece(&mut self.front, &piece, *layout);
+            match put_piece(&mut self.front, piece, self.written_elements, *layout) {
+                Some(count) => self.written_elements += count,
+                None => {
+                    pieces.pop_front();
+                    self.written_elements = 0;
+                }
+            }
+            return;
         }
         if let Some(Waiting::String(string)) = self.waiting.front_mut() {
             string.put_piece(&mut self.front);

@@ -22,9 +22,14 @@ pub(super) struct Source<R> {
 
 impl<R: Read> Source<R> {
     pub(super) fn new(from: R) -> Self {
+        Source::with_buffer(from, BUFFER_BYTES)
+    }
+
+    /// For input of a known length, which may need only a small buffer.
+    pub(super) fn with_buffer(from: R, bytes: usize) -> Self {
         Source {
             from,
-            buffer: vec![0; BUFFER_BYTES],
+            buffer: vec![0; bytes.clamp(1, BUFFER_BYTES)],
             position: 0,
             unsummed: 0,
             end: 0,
@@ -71,6 +76,7 @@ impl<R: Read> Source<R> {
         }
     }
 
+    #[inline]
     pub(super) fn byte(&mut self) -> Result<u8, RdbError> {
         if self.position == self.end {
             self.refill()?;
@@ -88,6 +94,7 @@ impl<R: Read> Source<R> {
         Ok(array)
     }
 
+    #[inline]
     pub(super) fn bytes(&mut self, length: u64) -> Result<Vec<u8>, RdbError> {
         let mut missing =
             usize::try_from(length).map_err(|_| self.malformed("length exceeds addressable memory"))?;

@@ -1,22 +1,38 @@
 //! Byte strings that store short values inline. Used for keys, fields, members and list items: most are
 //! short, and inline data avoids a second cache miss.
 
-use super::defrag::{Cycle, Defrag};
+use super::defrag::{Block, Cycle, Defrag};
+use crate::base::stdx::size_class::block_bytes;
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
+use triomphe::Arc;
 
 const INLINE_BYTES_MAX: usize = 22;
+const REFERENCE_COUNT_BYTES: usize = size_of::<usize>();
+/// Copying a shorter element is about as fast as counting references to it.
+const SHARED_ELEMENT_BYTES_MIN: usize = 128;
 
 /// An immutable byte string of size 24 that stores up to 22 bytes inline.
-#[derive(Clone)]
 pub struct SmallBytes(Repr);
 
 #[derive(Clone)]
 enum Repr {
     Inline { len: u8, data: [u8; INLINE_BYTES_MAX] },
     Heap(Box<[u8]>),
+    Shared(Arc<[u8]>),
+}
+
+/// A clone has its own memory. Keys that shared elements would need more memory on a replica or after a restart.
+impl Clone for SmallBytes {
+    #[inline]
+    fn clone(&self) -> Self {
+        match &self.0 {
+            Repr::Shared(bytes) => SmallBytes::shareable(bytes),
+            other => SmallBytes(other.clone()),
+        }
+    }
 }
 
 impl SmallBytes {
@@ -31,11 +47,42 @@ impl SmallBytes {
         }
     }
 
+    /// Creates a string that [`SmallBytes::share`] does not copy.
+    #[inline]
+    pub(super) fn shareable(bytes: &[u8]) -> Self {
+        if bytes.len() <= INLINE_BYTES_MAX {
+            SmallBytes::new(bytes)
+        } else {
+            SmallBytes(Repr::Shared(bytes.into()))
+        }
+    }
+
+    /// Creates an element that a snapshot can share, if it is long and the reference count needs no larger block.
+    #[inline]
+    pub(super) fn element(bytes: &[u8]) -> Self {
+        let len = bytes.len();
+        if len >= SHARED_ELEMENT_BYTES_MIN && len + REFERENCE_COUNT_BYTES <= block_bytes(len) {
+            SmallBytes::shareable(bytes)
+        } else {
+            SmallBytes::new(bytes)
+        }
+    }
+
+    #[inline]
+    pub(crate) fn share(&self) -> Self {
+        SmallBytes(self.0.clone())
+    }
+
+    pub(super) fn block(&self) -> Block {
+        Block { bytes: self.heap_bytes(), ..Block::of(self.as_slice()) }
+    }
+
     #[inline]
     pub fn as_slice(&self) -> &[u8] {
         match &self.0 {
             Repr::Inline { len, data } => &data[..usize::from(*len)],
             Repr::Heap(bytes) => bytes,
+            Repr::Shared(bytes) => bytes,
         }
     }
 
@@ -44,6 +91,7 @@ impl SmallBytes {
         match &self.0 {
             Repr::Inline { .. } => 0,
             Repr::Heap(bytes) => bytes.len(),
+            Repr::Shared(bytes) => REFERENCE_COUNT_BYTES + bytes.len(),
         }
     }
 }
@@ -105,8 +153,8 @@ impl std::fmt::Debug for SmallBytes {
 
 impl Defrag for SmallBytes {
     fn defrag(&mut self, cycle: &mut Cycle) {
-        if let Repr::Heap(bytes) = &mut self.0 {
-            cycle.slice(bytes);
+        if !matches!(&self.0, Repr::Shared(bytes) if !bytes.is_unique()) {
+            cycle.block(self, SmallBytes::block, |bytes| *bytes = bytes.clone());
         }
     }
 }

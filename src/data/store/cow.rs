@@ -53,6 +53,16 @@ struct Shared<T> {
 impl<T: Clone + Default> CowCell<T> {
     /// Shares the piece. Costs one small allocation regardless of its size.
     pub fn lend(&mut self, retained: &Retained, heap_bytes: fn(&T) -> usize) -> CowView<T> {
+        self.lend_with(retained, heap_bytes, T::clone)
+    }
+
+    /// Like `lend`, with the function that copies the piece for its owner.
+    pub(super) fn lend_with(
+        &mut self,
+        retained: &Retained,
+        heap_bytes: fn(&T) -> usize,
+        copy: fn(&T) -> T,
+    ) -> CowView<T> {
         // A snapshot and a slot copy may need the same piece. Taking it from the first would copy it.
         if let State::Shared(OwnerRef(shared)) = &self.0
             && Arc::strong_count(shared) > 1
@@ -61,7 +71,7 @@ impl<T: Clone + Default> CowCell<T> {
         }
         let shared = Arc::new(Shared {
             piece: std::mem::take(&mut **self),
-            copy: T::clone,
+            copy,
             heap_bytes,
             retained: retained.clone(),
             counted_bytes: AtomicUsize::new(0),

@@ -111,9 +111,16 @@ impl Keyspace {
             for (mut from, end) in [(begin, usize::MAX), (0, begin)] {
                 while let Some(db) = self.next_opened(from).filter(|&db| db < end) {
                     from = db + 1;
-                    if let Some(entry) = self.sample(db, volatile, rng) {
-                        pool.next_db = from;
-                        return Some((db, SmallBytes::new(entry.key())));
+                    for _ in 0..TRIES {
+                        let Some(key) =
+                            self.sample(db, volatile, rng).map(|entry| SmallBytes::new(entry.key()))
+                        else {
+                            break;
+                        };
+                        if !self.is_frozen(&key) {
+                            pool.next_db = from;
+                            return Some((db, key));
+                        }
                     }
                 }
             }
@@ -141,7 +148,9 @@ impl Keyspace {
                 return None;
             }
             while let Some(best) = pool.candidates.pop() {
-                let there = self.entry(best.db, &best.key).filter(|_| !self.hidden.has_key(&best.key));
+                let there = self
+                    .entry(best.db, &best.key)
+                    .filter(|_| !self.hidden.has_key(&best.key) && !self.is_frozen(&best.key));
                 if there.is_some_and(|entry| !volatile || entry.expire_at_ms().is_some()) {
                     return Some((best.db, best.key));
                 }

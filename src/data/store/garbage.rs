@@ -2,24 +2,33 @@
 //! value, and the owner of the `Garbage` drops it in the background. Counters track how much is still
 //! pending. Does not depend on threads.
 
+use super::footprint;
 use super::keyspace::{DbTable, Keyspace};
 use super::value::Value;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// Values with more parts than this are freed lazily, as in Redis.
 pub const HEAVY_PARTS: usize = 64;
+/// See [`Keyspace::discard_for_new_data`].
+const PENDING_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Debug, Default)]
 pub struct Counters {
     pending: AtomicU64,
+    pending_bytes: AtomicUsize,
     freed: AtomicU64,
 }
 
 impl Counters {
     pub fn pending(&self) -> u64 {
         self.pending.load(Relaxed)
+    }
+
+    /// An estimate of the memory that the pending frees will release.
+    pub(crate) fn pending_bytes(&self) -> usize {
+        self.pending_bytes.load(Relaxed)
     }
 
     pub fn freed(&self) -> u64 {
@@ -33,7 +42,6 @@ impl Counters {
 }
 
 /// Held only to be dropped.
-#[expect(dead_code, reason = "the contents are only dropped, never read")]
 pub(super) enum Content {
     Value(Value),
     Table(DbTable),
@@ -43,23 +51,37 @@ pub(super) enum Content {
 pub struct Garbage {
     content: Option<Content>,
     objects: u64,
+    bytes: usize,
     counters: Arc<Counters>,
 }
 
 impl Garbage {
     pub(super) fn new(content: Content, counters: &Arc<Counters>) -> Self {
-        let objects = match &content {
-            Content::Value(_) => 1,
-            Content::Table(table) => table.len() as u64,
+        let (objects, bytes) = match &content {
+            Content::Value(value) => (1, footprint::of_value(value, footprint::SAMPLES)),
+            Content::Table(table) => (table.len() as u64, footprint::of_table(table)),
         };
+        counters.pending_bytes.fetch_add(bytes, Relaxed);
         counters.pending.fetch_add(objects, Relaxed);
-        Garbage { content: Some(content), objects, counters: counters.clone() }
+        Garbage { content: Some(content), objects, bytes, counters: counters.clone() }
+    }
+
+    /// Drops a small value now.
+    #[inline]
+    pub(super) fn if_large(value: Value, counters: &Arc<Counters>) -> Option<Self> {
+        (value.free_effort() > HEAVY_PARTS).then(|| Garbage::new(Content::Value(value), counters))
+    }
+
+    pub(super) fn add_bytes(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        self.counters.pending_bytes.fetch_add(bytes, Relaxed);
     }
 }
 
 impl Drop for Garbage {
     fn drop(&mut self) {
         drop(self.content.take());
+        self.counters.pending_bytes.fetch_sub(self.bytes, Relaxed);
         self.counters.pending.fetch_sub(self.objects, Relaxed);
         self.counters.freed.fetch_add(self.objects, Relaxed);
     }
@@ -92,8 +114,23 @@ impl Default for Lazy {
 impl Keyspace {
     /// Queues a removed value for lazy freeing if it is large, and otherwise drops it now.
     pub fn discard_value(&mut self, value: Value) {
-        if value.parts() > HEAVY_PARTS {
-            self.garbage.push(Garbage::new(Content::Value(value), &self.counters));
+        if let Some(garbage) = Garbage::if_large(value, &self.counters) {
+            self.garbage.push(garbage);
+        }
+    }
+
+    /// Like `discard_value`, for an evicted or overwritten value. Writes could otherwise allocate faster than the
+    /// background thread frees, so the value is dropped now if that thread is behind by more than the value's size.
+    pub(crate) fn discard_for_new_data(&mut self, value: Value) {
+        let pending = self.counters.pending_bytes();
+        if pending <= PENDING_BYTES_MAX || pending <= footprint::of_value(&value, footprint::SAMPLES) {
+            self.discard_value(value);
+        }
+    }
+
+    pub(crate) fn remove_expired(&mut self, db: usize, key: &[u8]) {
+        if let Some(value) = self.remove(db, key).filter(|_| self.lazy.expired) {
+            self.discard_value(value);
         }
     }
 
@@ -108,7 +145,7 @@ impl Keyspace {
     #[inline]
     pub fn replaced(&mut self, value: Value) {
         if self.lazy.replaced && !matches!(value, Value::Str(_)) {
-            self.discard_value(value);
+            self.discard_for_new_data(value);
         }
     }
 
@@ -117,7 +154,7 @@ impl Keyspace {
         !self.garbage.is_empty()
     }
 
-    /// Whether removed values still count as used memory.
+    /// Whether removed values still take memory.
     pub(crate) fn is_freeing(&self) -> bool {
         self.has_garbage() || self.garbage_counters().pending() > 0
     }

@@ -3,48 +3,21 @@
 //!
 //! A hash has no clock: expired fields are present until the caller removes them.
 
-use super::bytes::SmallBytes;
 use super::cow::Retained;
 use super::defrag::{Cycle, Defrag};
 use super::entry::NEVER;
-use super::footprint::estimate;
+pub use super::hash_entry::Field;
+use super::hash_entry::HashEntry;
 use super::hash_expiry::tables::Tables;
 use super::hash_expiry::triples::{TRIPLES_MAX, Triples};
 use super::hash_expiry::{FieldWithExpiry, optional};
+use super::listpack::Element;
 use super::packed::{ElementBytes, PAIRS_MAX, Packed, encode};
 use super::pieces::Piece;
 use super::seed::HashSeed;
-use super::table::{CowEntry, Keyed, Table};
+use super::table::{Keyed, Table};
 use super::unaligned::UnalignedBox;
 use crate::base::stdx::Rng;
-
-#[derive(Clone, Debug)]
-pub struct Field {
-    name: SmallBytes,
-    pub value: SmallBytes,
-}
-
-impl Field {
-    pub(super) fn new(name: &[u8], value: &[u8]) -> Self {
-        Field { name: SmallBytes::new(name), value: SmallBytes::new(value) }
-    }
-
-    pub(super) fn parts(&self) -> FieldWithExpiry<'_> {
-        ((&self.name).into(), (&self.value).into(), None)
-    }
-}
-
-impl Keyed for Field {
-    fn key(&self) -> &[u8] {
-        &self.name
-    }
-}
-
-impl CowEntry for Field {
-    fn heap_bytes(&self) -> usize {
-        self.name.heap_bytes() + self.value.heap_bytes()
-    }
-}
 
 /// A hash in 15 bytes. The seed and limits needed to convert it to a table are passed in.
 #[derive(Clone, Default)]
@@ -53,7 +26,7 @@ pub struct Hash(Repr);
 #[derive(Clone)]
 enum Repr {
     Small(Packed),
-    Large(UnalignedBox<Table<Field>>),
+    Large(UnalignedBox<Table<HashEntry>>),
     /// Stays in use after the last expiry time is removed, as in Redis.
     SmallExpiring(Triples),
     /// Has at least one field that expires.
@@ -67,6 +40,48 @@ impl Default for Repr {
 }
 
 impl Hash {
+    /// Builds a hash in linear time from names, values and expiry times. A later field replaces one of the same name.
+    /// With `was_packed`, long fields do not make it a table, which matches how Redis loads a listpack.
+    pub(crate) fn from_fields<'a>(
+        seed: &HashSeed,
+        fields: impl ExactSizeIterator<Item = (&'a [u8], &'a [u8], Option<u64>)> + Clone,
+        was_packed: bool,
+    ) -> Self {
+        let (limits, expiring) =
+            (seed.limits().get(), fields.clone().filter(|field| field.2.is_some()).count());
+        let len_max = (limits.hash_entries as usize).min(if expiring > 0 { TRIPLES_MAX } else { PAIRS_MAX });
+        let is_small = fields.len() <= len_max
+            && (was_packed
+                || fields
+                    .clone()
+                    .all(|(name, value, _)| name.len().max(value.len()) <= limits.hash_bytes as usize));
+        if is_small && seed.are_distinct(fields.clone().map(|field| field.0)) {
+            if expiring == 0 {
+                return Hash(Repr::Small(Packed::from_tuples(
+                    fields.map(|(name, value, _)| [Element::parse(name), Element::parse(value)]),
+                )));
+            }
+            let mut triples = Vec::from_iter(fields.map(|(name, value, at_ms)| {
+                (Element::parse(name), Element::parse(value), at_ms.unwrap_or(NEVER))
+            }));
+            triples.sort_by_key(|triple| triple.2);
+            return Hash(Repr::SmallExpiring(Triples::of(triples.into_iter())));
+        }
+        let mut hash = match is_small {
+            true => Hash::default(),
+            false => {
+                Hash(Repr::Large(UnalignedBox::new(Table::with_capacity(seed, fields.len() - expiring))))
+            }
+        };
+        fields.for_each(|(name, value, at_ms)| _ = hash.set_as_it_is_with_expiry(seed, name, value, at_ms));
+        hash
+    }
+
+    /// The encoded fields and values of a small hash that never had expiry times.
+    pub(crate) fn packed(&self) -> Option<&Packed> {
+        if let Repr::Small(pairs) = &self.0 { Some(pairs) } else { None }
+    }
+
     pub fn len(&self) -> usize {
         match &self.0 {
             Repr::Small(pairs) => pairs.len() / 2,
@@ -86,7 +101,7 @@ impl Hash {
                 let (at, _) = pairs.find_pair(&encode(name))?;
                 pairs.get(pairs.skip(at, 1)?).map(|(value, _)| value)
             }
-            Repr::Large(table) => table.get(name).map(|field| ElementBytes::from(&field.value)),
+            Repr::Large(table) => table.get(name).map(|field| ElementBytes::Text(field.value())),
             Repr::SmallExpiring(triples) => triples.get(name).map(|(value, _)| value),
             Repr::LargeExpiring(tables) => tables.get(name).map(|(value, _)| value),
         }
@@ -170,8 +185,11 @@ impl Hash {
         at_ms: Option<u64>,
     ) -> bool {
         let Some(at_ms) = at_ms.and_then(optional) else { return self.set_as_it_is(seed, name, value) };
-        if matches!(self.0, Repr::Small(_)) && self.len() < TRIPLES_MAX {
-            self.0 = Repr::SmallExpiring(Triples::of(self.iter()));
+        if let Some(pairs) = self.packed().filter(|_| self.len() < TRIPLES_MAX) {
+            let mut elements = pairs.elements();
+            self.0 = Repr::SmallExpiring(Triples::of(std::iter::from_fn(move || {
+                Some((elements.next()?, elements.next()?, NEVER))
+            })));
         } else if matches!(self.0, Repr::Small(_)) {
             self.grow(seed);
         }
@@ -213,7 +231,7 @@ impl Hash {
     }
 
     /// Returns the table if it is large enough to benefit from prefetching.
-    pub(super) fn large_table(&self) -> Option<&Table<Field>> {
+    pub(super) fn large_table(&self) -> Option<&Table<HashEntry>> {
         match &self.0 {
             Repr::Large(table) if table.is_far() => Some(table),
             _ => None,
@@ -224,7 +242,7 @@ impl Hash {
     pub(super) fn lend(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
         match &mut self.0 {
             Repr::Small(_) | Repr::SmallExpiring(_) => None,
-            Repr::Large(table) => Some(table.lend(retained).map(Piece::Hash).collect()),
+            Repr::Large(table) => Some(table.lend(retained).map(Piece::HashEntries).collect()),
             Repr::LargeExpiring(tables) => Some(tables.lend(retained)),
         }
     }
@@ -253,14 +271,9 @@ impl Hash {
                 found.is_none()
             }
             Repr::Large(table) => {
-                let value = SmallBytes::new(value);
                 let spot = table.locate(name);
-                if let Some(field) = table.at_mut(spot) {
-                    field.value = value;
-                    return false;
-                }
-                table.insert_at(spot, Field { name: SmallBytes::new(name), value });
-                true
+                !table.at_mut(spot).is_some_and(|entry| entry.overwrite(value))
+                    && table.put_at(spot, HashEntry::new(name, value)).is_none()
             }
             Repr::SmallExpiring(_) | Repr::LargeExpiring(_) => self.put_expiring(seed, name, value, NEVER),
         }
@@ -275,7 +288,7 @@ impl Hash {
                 pairs.replace(at, end, &[], -2);
                 true
             }
-            Repr::Large(table) => table.remove(name).is_some(),
+            Repr::Large(table) => table.remove_and_shrink(name).is_some(),
             Repr::SmallExpiring(triples) => triples.remove(name),
             Repr::LargeExpiring(tables) => {
                 let is_removed = tables.remove(name);
@@ -302,9 +315,9 @@ impl Hash {
             self.0 = Repr::LargeExpiring(UnalignedBox::new(tables));
             self.drop_unused_expiry();
         } else if matches!(self.0, Repr::Small(_)) {
-            let mut table = Table::new(seed.clone());
+            let mut table = Table::with_capacity(seed, self.len());
             for (name, value) in self.iter() {
-                table.insert(Field { name: name.to_small(), value: value.to_small() });
+                table.insert(HashEntry::new(&name, &value));
             }
             self.0 = Repr::Large(UnalignedBox::new(table));
         }
@@ -316,9 +329,7 @@ impl Hash {
                 let mut elements = pairs.words(Packed::FIRST);
                 Box::new(std::iter::from_fn(move || Some((elements.next()?, elements.next()?))))
             }
-            Repr::Large(table) => {
-                Box::new(table.iter().map(|f| (ElementBytes::from(&f.name), ElementBytes::from(&f.value))))
-            }
+            Repr::Large(table) => Box::new(table.iter().map(HashEntry::pair)),
             Repr::SmallExpiring(triples) => Box::new(triples.iter().map(|(name, value, _)| (name, value))),
             Repr::LargeExpiring(tables) => Box::new(tables.iter().map(|(name, value, _)| (name, value))),
         }
@@ -355,7 +366,7 @@ impl Hash {
                 self.iter().for_each(|(name, value)| visit(&name, &value));
                 0
             }
-            Repr::Large(table) => table.scan(cursor, count, |f| visit(&f.name, &f.value)),
+            Repr::Large(table) => table.scan(cursor, count, |f| visit(f.key(), f.value())),
             Repr::SmallExpiring(triples) => {
                 triples.iter().for_each(&mut visit_unexpired);
                 0
@@ -372,12 +383,8 @@ impl Hash {
                 let (name, next) = pairs.get(at)?;
                 Some((name, pairs.get(next)?.0))
             }
-            Repr::Large(table) => {
-                table.random(rng).map(|f| (ElementBytes::from(&f.name), ElementBytes::from(&f.value)))
-            }
-            Repr::SmallExpiring(triples) => {
-                triples.iter().nth(rng.usize(..triples.len().max(1))).map(|(name, value, _)| (name, value))
-            }
+            Repr::Large(table) => table.random(rng).map(HashEntry::pair),
+            Repr::SmallExpiring(triples) => triples.nth(rng.usize(..triples.len().max(1))),
             Repr::LargeExpiring(tables) => tables.random(rng).map(|(name, value, _)| (name, value)),
         }
     }
@@ -387,18 +394,13 @@ impl Hash {
         if self.is_small() { 1 } else { self.len() }
     }
 
-    /// Estimates the heap size from the first `samples` fields.
-    pub fn heap_bytes(&self, samples: usize) -> usize {
-        let fields = |field: &Field| field.name.heap_bytes() + field.value.heap_bytes();
+    /// Heap memory in bytes. It needs no samples.
+    pub fn heap_bytes(&self, _samples: usize) -> usize {
         match &self.0 {
             Repr::Small(pairs) => pairs.heap_bytes(),
-            Repr::Large(table) => {
-                size_of_val(&**table)
-                    + table.heap_bytes()
-                    + estimate(table.len(), samples, table.iter().map(fields))
-            }
+            Repr::Large(table) => size_of_val(&**table) + table.total_bytes(),
             Repr::SmallExpiring(triples) => triples.heap_bytes(),
-            Repr::LargeExpiring(tables) => tables.heap_bytes(samples),
+            Repr::LargeExpiring(tables) => tables.heap_bytes(),
         }
     }
 
@@ -419,13 +421,6 @@ impl Hash {
 impl std::fmt::Debug for Hash {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_map().entries(self.iter().map(|(name, value)| (name.to_small(), value.to_small()))).finish()
-    }
-}
-
-impl Defrag for Field {
-    fn defrag(&mut self, cycle: &mut Cycle) {
-        self.name.defrag(cycle);
-        self.value.defrag(cycle);
     }
 }
 

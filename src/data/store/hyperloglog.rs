@@ -4,6 +4,7 @@
 
 #[doc(hidden)]
 pub use crate::data::store::compat::in_hyperloglog::*;
+use multiversion::multiversion;
 use std::ops::Range;
 
 const MAGIC: &[u8; 4] = b"HYLL";
@@ -306,51 +307,98 @@ fn each_run(bytes: &[u8], mut visit: impl FnMut(usize, Run)) -> Result<(), Corru
 
 /// Estimates the number of distinct elements, with a standard error of about 0.8%.
 pub fn count(bytes: &[u8]) -> Result<u64, Corrupt> {
-    let mut histogram = [0u32; 64];
     if is_dense(bytes) {
-        // Three bytes are four registers.
-        for three in bytes[HEADER_BYTES..].as_chunks::<3>().0 {
-            let word = u32::from_le_bytes([three[0], three[1], three[2], 0]);
-            for shift in [0, 6, 12, 18] {
-                histogram[(word >> shift & 0x3f) as usize] += 1;
-            }
-        }
-    } else {
-        each_run(bytes, |_, run| histogram[usize::from(run.value())] += run.len() as u32)?;
+        let mut registers = Registers::default();
+        registers.merge(bytes)?;
+        return Ok(registers.count());
     }
+    let mut histogram = [0u32; 64];
+    each_run(bytes, |_, run| histogram[usize::from(run.value())] += run.len() as u32)?;
     Ok(estimate(&histogram))
 }
 
+/// Three bytes of the dense encoding hold four registers.
+const GROUPS: usize = REGISTERS / 4;
+/// Register `n` is at `[n % 4][n / 4]`, so that the compiler can convert 32 groups at a time.
+type Planes = [[u8; GROUPS]; 4];
+
+#[multiversion(targets("x86_64+avx2+popcnt"))]
+fn merge_dense(planes: &mut Planes, dense: &[u8]) {
+    let ([first, second, third, fourth], dense) = (planes, &dense[..3 * GROUPS]);
+    for at in 0..GROUPS {
+        let (a, b, c) = (dense[3 * at], dense[3 * at + 1], dense[3 * at + 2]);
+        first[at] = first[at].max(a & 0x3f);
+        second[at] = second[at].max((a >> 6 | b << 2) & 0x3f);
+        third[at] = third[at].max((b >> 4 | c << 4) & 0x3f);
+        fourth[at] = fourth[at].max(c >> 2);
+    }
+}
+
+#[multiversion(targets("x86_64+avx2+popcnt"))]
+fn write_dense(planes: &Planes, dense: &mut [u8]) {
+    let ([first, second, third, fourth], dense) = (planes, &mut dense[..3 * GROUPS]);
+    for at in 0..GROUPS {
+        dense[3 * at] = first[at] | second[at] << 6;
+        dense[3 * at + 1] = second[at] >> 2 | third[at] << 4;
+        dense[3 * at + 2] = third[at] >> 4 | fourth[at] << 2;
+    }
+}
+
 /// One byte per register, used for merging.
-pub struct Registers(Box<[u8; REGISTERS]>);
+pub struct Registers(Box<Planes>);
 
 impl Default for Registers {
     fn default() -> Self {
-        Registers(Box::new([0; REGISTERS]))
+        Registers(Box::new([[0; GROUPS]; 4]))
     }
 }
 
 impl Registers {
     pub fn merge(&mut self, bytes: &[u8]) -> Result<(), Corrupt> {
         if is_dense(bytes) {
-            for (index, register) in self.0.iter_mut().enumerate() {
-                *register = (*register).max(dense(&bytes[HEADER_BYTES..], index));
-            }
+            merge_dense(&mut self.0, &bytes[HEADER_BYTES..]);
             return Ok(());
         }
         each_run(bytes, |first, run| {
-            self.0[first..first + run.len()].iter_mut().for_each(|r| *r = (*r).max(run.value()));
+            if let Run::Value(value, len) = run {
+                for index in first..first + len {
+                    let register = &mut self.0[index % 4][index / 4];
+                    *register = value.max(*register);
+                }
+            }
         })
     }
 
+    /// Stores the registers in a HyperLogLog that has been merged into them.
+    pub(crate) fn store(&self, bytes: &mut Vec<u8>, sparse_max: usize) -> Result<(), Corrupt> {
+        for (index, value) in self.iter().enumerate().filter(|&(_, value)| value > 0) {
+            if is_dense(bytes) {
+                write_dense(&self.0, &mut bytes[HEADER_BYTES..]);
+                break;
+            }
+            raise(bytes, index, value, sparse_max)?;
+        }
+        Ok(())
+    }
+
     pub fn count(&self) -> u64 {
-        let mut histogram = [0u32; 64];
-        self.0.iter().for_each(|&value| histogram[usize::from(value & 0x3f)] += 1);
-        estimate(&histogram)
+        // With a single histogram, each increment would wait for the previous one of the same value.
+        let mut histograms = [[0u32; 64]; 8];
+        for values in self.0.as_flattened().as_chunks::<8>().0 {
+            let word = u64::from_le_bytes(*values);
+            if word == 0 {
+                histograms[0][0] += 8;
+                continue;
+            }
+            for (at, histogram) in histograms.iter_mut().enumerate() {
+                histogram[(word >> (8 * at)) as usize & 0x3f] += 1;
+            }
+        }
+        estimate(&std::array::from_fn(|value| histograms.iter().map(|histogram| histogram[value]).sum()))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = u8> {
-        self.0.iter().copied()
+        (0..REGISTERS).map(|index| self.0[index % 4][index / 4])
     }
 }
 

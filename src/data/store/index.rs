@@ -9,6 +9,8 @@ use crate::base::stdx::prefetch::prefetch;
 pub const PLACES_MAX: usize = 448;
 
 const PLACE_BITS: u32 = 9;
+/// The highest bits of a hash, which a slot stores.
+pub const TAG_BITS: u32 = u16::BITS - PLACE_BITS;
 const PLACE_MASK: u16 = (1 << PLACE_BITS) - 1;
 /// The position bits of `EMPTY` and `TOMBSTONE` exceed every valid position.
 const EMPTY: u16 = u16::MAX;
@@ -21,6 +23,7 @@ const GROUP: usize = 16;
 const GROUPS_MAX: usize = 48;
 /// The value 1 in each slot.
 const ONES: u64 = 0x0001_0001_0001_0001;
+const TAGS: u64 = ONES * (u16::MAX >> PLACE_BITS) as u64;
 
 /// A probe continues to the next group only if the current one was ever full. Removal from such a group
 /// therefore leaves a tombstone, while in other groups the slot becomes empty again. Inserts take the first
@@ -43,7 +46,6 @@ fn tag(hash: u64) -> u16 {
 /// Returns a bitmask of the slots with this tag. Bit `16 * slot + 4 + word` is set for each match.
 #[inline]
 fn matching(group: &Group, tag: u16) -> u64 {
-    const TAGS: u64 = ONES * (u16::MAX >> PLACE_BITS) as u64;
     let wanted = ONES * u64::from(tag);
     // A different tag leaves a nonzero XOR, so the sum carries into bit 7 of its slot.
     let other = |slots: u64| (((slots ^ wanted) >> PLACE_BITS & TAGS) + TAGS) & (ONES << 7);
@@ -163,6 +165,25 @@ impl Index {
     #[inline]
     pub fn find(&self, hash: u64, is_it: impl FnMut(usize) -> bool) -> Option<usize> {
         self.seek(hash, is_it).map(|(place, _)| place)
+    }
+
+    /// Visits the positions whose tag is in this range, and possibly those of markers, which match no entry.
+    #[inline]
+    pub fn visit_tags(&self, tags: std::ops::Range<u64>, mut visit: impl FnMut(usize)) {
+        // Adding these carries into bit 7 of each slot whose tag has reached the bound.
+        let [to_start, to_end] = [tags.start, tags.end].map(|bound| ONES * ((1 << TAG_BITS) - bound));
+        let within = |slots: u64| {
+            let tags = slots >> PLACE_BITS & TAGS;
+            (tags + to_start) & !(tags + to_end) & (ONES << TAG_BITS)
+        };
+        for group in &self.groups {
+            let [a, b, c, d] = *group;
+            let mut bits = within(a) >> 3 | within(b) >> 2 | within(c) >> 1 | within(d);
+            while bits != 0 {
+                visit(usize::from(read(group, lowest(bits)) & PLACE_MASK));
+                bits &= bits - 1;
+            }
+        }
     }
 
     /// Prefetches the first group that a probe for this hash reads.

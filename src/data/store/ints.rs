@@ -19,6 +19,7 @@ fn width_of(value: i64) -> usize {
 }
 
 /// A slice of exactly `width` bytes as a number.
+#[inline]
 fn read(bytes: &[u8]) -> i64 {
     match *bytes {
         [a, b] => i64::from(i16::from_le_bytes([a, b])),
@@ -59,16 +60,24 @@ impl Ints {
 
     /// Binary search. Returns the value's index or its insertion point.
     fn search(&self, value: i64) -> Result<usize, usize> {
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = (low + high) / 2;
-            match self.get(middle) {
-                Some(found) if found == value => return Ok(middle),
-                Some(found) if found < value => low = middle + 1,
-                _ => high = middle,
-            }
+        fn search_in<const WIDTH: usize>(body: &[u8], value: i64) -> Result<usize, usize> {
+            body.as_chunks::<WIDTH>().0.binary_search_by_key(&value, |bytes| read(bytes))
         }
-        Err(low)
+        match self.width() {
+            2 => search_in::<2>(self.body(), value),
+            4 => search_in::<4>(self.body(), value),
+            _ => search_in::<8>(self.body(), value),
+        }
+    }
+
+    /// The values must be distinct and ascending.
+    pub(super) fn from_sorted(values: &[i64]) -> Self {
+        let (Some(&first), Some(&last)) = (values.first(), values.last()) else { return Ints::default() };
+        let width = width_of(first).max(width_of(last));
+        let mut bytes = Vec::with_capacity(1 + values.len() * width);
+        bytes.push(width as u8);
+        values.iter().for_each(|value| bytes.extend_from_slice(&value.to_le_bytes()[..width]));
+        Ints(bytes.into())
     }
 
     pub fn contains(&self, value: i64) -> bool {

@@ -115,6 +115,7 @@ impl SharedLimits {
         self.list_compress_depth.load(Relaxed)
     }
 
+    #[inline]
     pub fn get(&self) -> Limits {
         Limits {
             hash_entries: self.hash_entries.load(Relaxed),

@@ -5,6 +5,7 @@
 use super::bytes::SmallBytes;
 use super::cow::Retained;
 use super::defrag::{Cycle, Defrag};
+use super::footprint::estimate;
 use super::list_node::{Item, LentNode, Node};
 use super::packed::ElementBytes;
 use super::seed::HashSeed;
@@ -53,8 +54,11 @@ impl Nodes {
         self.compress(self.nodes.len().saturating_sub(usize::from(depth) + 1), depth);
     }
 
-    /// Decompresses the nodes that a removal has moved near an end.
-    fn decompress_ends(&mut self, depth: u8) {
+    /// Releases unused capacity, and decompresses the nodes that a removal has moved near an end.
+    fn after_node_removal(&mut self, depth: u8) {
+        if self.nodes.capacity() > 4 * (self.nodes.len() + 1) {
+            self.nodes.shrink_to(2 * self.nodes.len());
+        }
         self.nodes.iter_mut().take(depth.into()).for_each(Node::decompress);
         self.nodes.iter_mut().rev().take(depth.into()).for_each(Node::decompress);
     }
@@ -141,10 +145,18 @@ impl List {
     }
 
     pub fn heap_bytes(&self) -> usize {
+        self.sampled_bytes(usize::MAX)
+    }
+
+    /// Estimates the heap size from about `samples` nodes.
+    pub(super) fn sampled_bytes(&self, samples: usize) -> usize {
         match &self.chain {
             Chain::One(node) => node.heap_bytes(),
             Chain::Many(many) => {
-                let nodes = many.nodes.iter().map(Node::heap_bytes).sum::<usize>();
+                // The nodes at the ends are not typical: they are partly filled, and never compressed.
+                let step = (many.nodes.len() / samples.max(1)).max(1);
+                let sampled = many.nodes.iter().skip(step / 2).step_by(step).map(Node::heap_bytes);
+                let nodes = estimate(many.nodes.len(), samples.saturating_mul(2), sampled);
                 size_of_val(&**many) + many.nodes.capacity() * size_of::<Node>() + nodes
             }
         }
@@ -228,17 +240,25 @@ impl List {
     }
 
     pub fn pop_front(&mut self) -> Option<SmallBytes> {
-        let node = self.node(0)?;
-        let item = ElementBytes::from(node.get(node.first())?.0).to_small();
-        self.drop_front(1);
-        Some(item)
+        self.pop_with(false, SmallBytes::new)
     }
 
     pub fn pop_back(&mut self) -> Option<SmallBytes> {
-        let node = self.node(self.parts().checked_sub(1)?)?;
-        let item = ElementBytes::from(node.get(node.before(node.end())?)?.0).to_small();
-        self.drop_back(1);
-        Some(item)
+        self.pop_with(true, SmallBytes::new)
+    }
+
+    /// Passes the item at one end to `read`, and removes it.
+    #[inline]
+    pub(crate) fn pop_with<R>(&mut self, from_back: bool, read: impl FnOnce(&[u8]) -> R) -> Option<R> {
+        let node = self.node(if from_back { self.parts().checked_sub(1)? } else { 0 })?;
+        let (item, _) = node.get(if from_back { node.before(node.end())? } else { node.first() })?;
+        let result = read(item.bytes(&mut itoa::Buffer::new()));
+        if from_back {
+            self.drop_back(1);
+        } else {
+            self.drop_front(1);
+        }
+        Some(result)
     }
 
     fn drop_front(&mut self, mut count: usize) {
@@ -256,7 +276,7 @@ impl List {
                     many.nodes.pop_front();
                 }
                 if many.nodes.len() < nodes_before {
-                    many.decompress_ends(self.compress_depth);
+                    many.after_node_removal(self.compress_depth);
                 }
             }
         }
@@ -277,7 +297,7 @@ impl List {
                     many.nodes.pop_back();
                 }
                 if many.nodes.len() < nodes_before {
-                    many.decompress_ends(self.compress_depth);
+                    many.after_node_removal(self.compress_depth);
                 }
             }
         }
@@ -366,7 +386,7 @@ impl List {
             Chain::One(node) => return node.remove_equal(&item, limit, from_back),
             Chain::Many(many) => &mut **many,
         };
-        let mut removed = 0;
+        let (mut removed, mut has_empty_node) = (0, false);
         for step in 0..many.nodes.len() {
             if removed == limit {
                 break;
@@ -375,11 +395,14 @@ impl List {
             let count = many.nodes[number].remove_equal(&item, limit - removed, from_back);
             if count > 0 {
                 removed += count;
+                has_empty_node |= many.nodes[number].is_empty();
                 many.compress(number, self.compress_depth);
             }
         }
-        many.nodes.retain(|node| !node.is_empty());
-        many.decompress_ends(self.compress_depth);
+        if has_empty_node {
+            many.nodes.retain(|node| !node.is_empty());
+            many.after_node_removal(self.compress_depth);
+        }
         many.len -= removed;
         removed
     }

@@ -4,7 +4,6 @@
 //! [`Listpack::parse`] fully validates its input, and reads never go out of bounds.
 
 use super::defrag::{Cycle, Defrag};
-use smallvec::SmallVec;
 
 const HEAD_BYTES: usize = 6;
 const END: u8 = 0xff;
@@ -17,6 +16,24 @@ pub enum Element<'a> {
 }
 
 impl<'a> Element<'a> {
+    /// The canonical form, in which equal bytes are equal elements.
+    #[inline]
+    pub(crate) fn parse(bytes: &'a [u8]) -> Self {
+        crate::base::stdx::number::parse_i64(bytes).map_or(Element::Text(bytes), Element::Integer)
+    }
+
+    /// Appends the encoded element without a back-length.
+    #[inline]
+    pub(super) fn encode(self, out: &mut Vec<u8>) {
+        match self {
+            Element::Integer(value) => integer_bytes(value).append_to(out),
+            Element::Text(text) => {
+                text_head(text.len()).append_to(out);
+                out.extend_from_slice(text);
+            }
+        }
+    }
+
     /// The element as the client sent it. `buffer` holds the digits of an integer.
     #[inline]
     pub fn bytes<'b>(&'b self, buffer: &'b mut itoa::Buffer) -> &'b [u8] {
@@ -26,6 +43,7 @@ impl<'a> Element<'a> {
         }
     }
 
+    #[inline(always)]
     pub fn integer(self) -> Option<i64> {
         match self {
             Element::Integer(value) => Some(value),
@@ -43,7 +61,7 @@ fn written_bytes(elements: &[u8], back_bytes: usize) -> usize {
 }
 
 /// Writes a listpack, adding each element's back-length.
-fn write_elements(elements: &[u8], back_bytes: usize, out: &mut Vec<u8>) {
+pub(super) fn write_elements(elements: &[u8], back_bytes: usize, out: &mut Vec<u8>) {
     let begin = out.len();
     out.reserve(written_bytes(elements, back_bytes));
     out.extend_from_slice(&[0; HEAD_BYTES]);
@@ -51,8 +69,10 @@ fn write_elements(elements: &[u8], back_bytes: usize, out: &mut Vec<u8>) {
     while let Some(length) = encoded_bytes(rest) {
         let (element, behind) = rest.split_at(length);
         out.extend_from_slice(element);
-        let mut back = [0; 5];
-        out.extend_from_slice(back_length(length, &mut back));
+        match length {
+            0..=127 => out.push(length as u8),
+            _ => out.extend_from_slice(back_length(length, &mut [0; 5])),
+        }
         rest = behind;
         count += 1;
     }
@@ -83,26 +103,32 @@ pub struct Listpack {
 /// Encoded elements ready to be appended to a listpack.
 #[derive(Default)]
 pub struct Elements {
-    bytes: SmallVec<[u8; 256]>,
+    bytes: Vec<u8>,
     back_bytes: usize,
 }
 
 impl Elements {
+    #[inline]
+    pub(crate) fn push_element(&mut self, element: Element<'_>) {
+        let start = self.bytes.len();
+        if start == 0 {
+            self.bytes.reserve(256);
+        }
+        element.encode(&mut self.bytes);
+        self.back_bytes += back_length_bytes(self.bytes.len() - start);
+    }
+
+    pub(super) fn encoded_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     pub fn push_integer(&mut self, value: i64) {
-        let bytes = integer_bytes(value);
-        self.back_bytes += back_length_bytes(bytes.len());
-        self.bytes.extend_from_slice(&bytes);
+        self.push_element(Element::Integer(value));
     }
 
     /// Appends a string. A canonical integer is stored as an integer.
     pub fn push(&mut self, data: &[u8]) {
-        if let Some(value) = crate::base::stdx::number::parse_i64(data) {
-            return self.push_integer(value);
-        }
-        let head = text_head(data.len());
-        self.back_bytes += back_length_bytes(head.len() + data.len());
-        self.bytes.extend_from_slice(&head);
-        self.bytes.extend_from_slice(data);
+        self.push_element(Element::parse(data));
     }
 
     /// Serializes the elements as a listpack in Redis' format.
@@ -160,18 +186,21 @@ impl Listpack {
     }
 
     /// Returns the element at `at` and the offset of the next one, or `None` at the end.
+    #[inline(always)]
     pub fn get(&self, at: usize) -> Option<(Element<'_>, usize)> {
         let (element, length) = decode(self.bytes.get(at..)?)?;
         Some((element, at + length))
     }
 
     /// Returns the integer at `at` and the offset of the next element.
+    #[inline(always)]
     pub fn integer(&self, at: usize) -> Option<(i64, usize)> {
         let (element, next) = self.get(at)?;
         Some((element.integer()?, next))
     }
 
     /// Offset of the element `count` positions after the one at `at`.
+    #[inline]
     pub fn skip(&self, mut at: usize, count: usize) -> Option<usize> {
         for _ in 0..count {
             at += encoded_bytes(self.bytes.get(at..)?)?;
@@ -198,7 +227,7 @@ impl Listpack {
             self.bytes[at..next].copy_from_slice(&element);
         } else {
             let mut bytes = std::mem::take(&mut self.bytes).into_vec();
-            bytes.splice(at..next, element);
+            bytes.splice(at..next, element.iter().copied());
             self.bytes = bytes.into_boxed_slice();
         }
     }
@@ -208,12 +237,13 @@ impl Listpack {
 #[inline(always)]
 pub(super) fn decode(bytes: &[u8]) -> Option<(Element<'_>, usize)> {
     let &head = bytes.first()?;
-    let number = |count: usize| -> Option<(Element<'_>, usize)> {
-        // Little endian with the sign in the last byte.
+    /// Little-endian with the sign in the last byte.
+    #[inline(always)]
+    fn number<const N: usize>(bytes: &[u8]) -> Option<(Element<'_>, usize)> {
         let mut wide = [0; 8];
-        wide[8 - count..].copy_from_slice(bytes.get(1..1 + count)?);
-        Some((Element::Integer(i64::from_le_bytes(wide) >> (64 - 8 * count)), 1 + count))
-    };
+        wide[8 - N..].copy_from_slice(bytes.get(1..1 + N)?);
+        Some((Element::Integer(i64::from_le_bytes(wide) >> (64 - 8 * N)), 1 + N))
+    }
     let text = |from: usize, length: usize| -> Option<(Element<'_>, usize)> {
         Some((Element::Text(bytes.get(from..from.checked_add(length)?)?), from + length))
     };
@@ -229,58 +259,77 @@ pub(super) fn decode(bytes: &[u8]) -> Option<(Element<'_>, usize)> {
             let length: [u8; 4] = bytes.get(1..5)?.try_into().ok()?;
             text(5, u32::from_le_bytes(length) as usize)
         }
-        0xf1 => number(2),
-        0xf2 => number(3),
-        0xf3 => number(4),
-        0xf4 => number(8),
+        0xf1 => number::<2>(bytes),
+        0xf2 => number::<3>(bytes),
+        0xf3 => number::<4>(bytes),
+        0xf4 => number::<8>(bytes),
         _ => None,
     }
 }
 
 /// An encoded integer, or the header of a string.
-pub(super) type Head = SmallVec<[u8; 12]>;
+#[derive(Clone, Copy)]
+pub(super) struct Head {
+    bytes: [u8; 16],
+    len: usize,
+}
 
-pub(super) fn integer_bytes(value: i64) -> Head {
-    let bytes = value.to_le_bytes();
-    let mut out = Head::new();
-    let mut wide = |head: u8, bytes: &[u8]| {
-        out.push(head);
-        out.extend_from_slice(bytes);
-    };
-    match value {
-        0..=127 => out.push(value as u8),
-        -4096..=4095 => {
-            let bits = (value as u16) & 0x1fff;
-            wide(0xc0 | (bits >> 8) as u8, &[bits as u8]);
-        }
-        -32_768..=32_767 => wide(0xf1, &bytes[..2]),
-        -8_388_608..=8_388_607 => wide(0xf2, &bytes[..3]),
-        -2_147_483_648..=2_147_483_647 => wide(0xf3, &bytes[..4]),
-        _ => wide(0xf4, &bytes),
+impl Head {
+    /// The first byte, and then `len - 1` bytes of `rest` in little-endian order.
+    #[inline(always)]
+    fn new(first: u8, rest: u64, len: usize) -> Self {
+        Head { bytes: (u128::from(rest) << 8 | u128::from(first)).to_le_bytes(), len }
     }
-    out
+
+    /// A copy of fixed size needs no call.
+    #[inline]
+    fn append_to(self, out: &mut Vec<u8>) {
+        let end = out.len() + self.len;
+        out.extend_from_slice(&self.bytes);
+        out.truncate(end);
+    }
+}
+
+impl std::ops::Deref for Head {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        &self.bytes[..self.len]
+    }
+}
+
+#[inline]
+pub(super) fn integer_bytes(value: i64) -> Head {
+    let (first, len) = match value {
+        0..=127 => (value as u8, 1),
+        -4096..=4095 => (0xc0 | (value >> 8) as u8 & 0x1f, 2),
+        -32_768..=32_767 => (0xf1, 3),
+        -8_388_608..=8_388_607 => (0xf2, 4),
+        -2_147_483_648..=2_147_483_647 => (0xf3, 5),
+        _ => (0xf4, 9),
+    };
+    Head::new(first, value.cast_unsigned(), len)
 }
 
 /// The header for a string of this length.
+#[inline]
 pub(super) fn text_head(length: usize) -> Head {
-    let mut out = Head::new();
-    match length {
-        0..=63 => out.push(0x80 | length as u8),
-        64..=4095 => out.extend_from_slice(&[0xe0 | (length >> 8) as u8, length as u8]),
-        _ => {
-            out.push(0xf0);
-            out.extend_from_slice(&(length as u32).to_le_bytes());
-        }
-    }
-    out
+    let (first, len) = match length {
+        0..=63 => (0x80 | length as u8, 1),
+        64..=4095 => (0xe0 | (length >> 8) as u8, 2),
+        _ => (0xf0, 5),
+    };
+    Head::new(first, length as u64, len)
 }
 
 /// Length of the first element, without decoding it.
+#[inline(always)]
 pub(super) fn encoded_bytes(bytes: &[u8]) -> Option<usize> {
     let &head = bytes.first()?;
     let length = match head {
+        0x80..=0xbf => usize::from(head) - 0x7f,
         0x00..=0x7f => 1,
-        0x80..=0xbf => 1 + usize::from(head & 0x3f),
         0xc0..=0xdf => 2,
         0xe0..=0xef => 2 + (usize::from(head & 0x0f) << 8 | usize::from(*bytes.get(1)?)),
         0xf0 => {
@@ -310,6 +359,7 @@ pub(crate) fn back_length_bytes(length: usize) -> usize {
 
 /// Encodes a back-length for reading in reverse: the high 7 bits come first, and every byte except the first
 /// has its top bit set.
+#[inline]
 pub(super) fn back_length(length: usize, buffer: &mut [u8; 5]) -> &[u8] {
     let count = back_length_bytes(length);
     for (at, byte) in buffer[..count].iter_mut().enumerate() {

@@ -28,6 +28,7 @@ pub enum ElementBytes<'a> {
 }
 
 impl ElementBytes<'_> {
+    #[inline]
     pub fn as_slice(&self) -> &[u8] {
         match self {
             ElementBytes::Text(text) => text,
@@ -44,6 +45,7 @@ impl ElementBytes<'_> {
 }
 
 impl<'a> From<Element<'a>> for ElementBytes<'a> {
+    #[inline]
     fn from(element: Element<'a>) -> Self {
         match element {
             Element::Text(text) => ElementBytes::Text(text),
@@ -55,6 +57,7 @@ impl<'a> From<Element<'a>> for ElementBytes<'a> {
 }
 
 impl<'a> From<&'a SmallBytes> for ElementBytes<'a> {
+    #[inline]
     fn from(bytes: &'a SmallBytes) -> Self {
         ElementBytes::Text(bytes)
     }
@@ -62,6 +65,7 @@ impl<'a> From<&'a SmallBytes> for ElementBytes<'a> {
 
 impl Deref for ElementBytes<'_> {
     type Target = [u8];
+    #[inline]
     fn deref(&self) -> &[u8] {
         self.as_slice()
     }
@@ -94,6 +98,7 @@ impl Packed {
     pub const FIRST: usize = HEAD_BYTES;
 
     /// How many elements.
+    #[inline]
     pub fn len(&self) -> usize {
         self.0.first_chunk().map_or(0, |head| usize::from(u16::from_le_bytes(*head)))
     }
@@ -107,12 +112,13 @@ impl Packed {
     }
 
     /// Returns the element at `at` and the offset of the next one, or `None` at the end.
-    #[inline]
+    #[inline(always)]
     pub fn element(&self, at: usize) -> Option<(Element<'_>, usize)> {
         let (element, length) = listpack::decode(self.0.get(at..)?)?;
         Some((element, at + length))
     }
 
+    #[inline]
     pub fn get(&self, at: usize) -> Option<(ElementBytes<'_>, usize)> {
         let (element, next) = self.element(at)?;
         Some((element.into(), next))
@@ -128,25 +134,53 @@ impl Packed {
 
     /// Returns the offset and index of the pair whose first element is `encoded`.
     pub fn find_pair(&self, encoded: &[u8]) -> Option<(usize, usize)> {
-        self.find_each(2, encoded)
+        self.find_each::<2>(encoded)
     }
 
     /// Returns the offset of the element `encoded`.
     pub fn find(&self, encoded: &[u8]) -> Option<usize> {
-        self.find_each(1, encoded).map(|(at, _)| at)
+        self.find_each::<1>(encoded).map(|(at, _)| at)
+    }
+
+    /// Returns the offset and index of the tuple of `WIDTH` elements that starts with `encoded`.
+    pub(super) fn find_each<const WIDTH: usize>(&self, encoded: &[u8]) -> Option<(usize, usize)> {
+        let (mut rest, mut number) = (self.0.get(Self::FIRST..)?, 0);
+        let (first, last) = (encoded.first()?, encoded.last()?);
+        loop {
+            // The header and the last byte rule out most elements without a call to `memcmp`.
+            if rest.get(encoded.len() - 1)? == last && rest[0] == *first && rest.starts_with(encoded) {
+                return Some((self.0.len() - rest.len(), number));
+            }
+            for _ in 0..WIDTH {
+                rest = &rest[listpack::encoded_bytes(rest)?..];
+            }
+            number += 1;
+        }
+    }
+
+    pub(super) fn from_tuples<'a, const WIDTH: usize>(
+        tuples: impl Iterator<Item = [Element<'a>; WIDTH]>,
+    ) -> Self {
+        let (mut bytes, mut count) = (Vec::with_capacity(1024), 0_u16);
+        bytes.extend_from_slice(&[0; HEAD_BYTES]);
+        for tuple in tuples {
+            for element in tuple {
+                element.encode(&mut bytes);
+            }
+            count += WIDTH as u16;
+        }
+        bytes[..HEAD_BYTES].copy_from_slice(&count.to_le_bytes());
+        Packed(bytes[..].into())
+    }
+
+    /// Writes the elements as a listpack in Redis' format.
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        listpack::write_elements(self.0.get(Self::FIRST..).unwrap_or_default(), self.len(), out);
     }
 
     #[inline]
-    fn find_each(&self, stride: usize, encoded: &[u8]) -> Option<(usize, usize)> {
-        let (mut at, mut number) = (Self::FIRST, 0);
-        while at < self.0.len() {
-            if self.0[at..].starts_with(encoded) {
-                return Some((at, number));
-            }
-            at = self.skip(at, stride)?;
-            number += 1;
-        }
-        None
+    pub(super) fn elements(&self) -> Iter<'_> {
+        Iter(self.0.get(Self::FIRST..).unwrap_or_default())
     }
 
     /// Iterates over the elements starting at offset `at`.
@@ -164,6 +198,13 @@ impl Packed {
 
     /// Replaces the bytes from `at` to `end` with `parts` and adjusts the element count by `elements`.
     pub fn replace(&mut self, at: usize, end: usize, parts: &[&[u8]], elements: isize) {
+        if let [part] = parts
+            && elements == 0
+            && part.len() == end - at
+            && at < end
+        {
+            return self.0[at..end].copy_from_slice(part);
+        }
         let mut bytes = std::mem::take(&mut self.0).into_vec();
         if bytes.is_empty() {
             bytes.reserve_exact(HEAD_BYTES + parts.iter().map(|part| part.len()).sum::<usize>());
@@ -185,6 +226,19 @@ impl Packed {
         let count = u16::from_le_bytes([bytes[0], bytes[1]]).wrapping_add_signed(elements as i16);
         bytes[..HEAD_BYTES].copy_from_slice(&count.to_le_bytes());
         self.0 = bytes.into();
+    }
+}
+
+pub(super) struct Iter<'a>(&'a [u8]);
+
+impl<'a> Iterator for Iter<'a> {
+    type Item = Element<'a>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Element<'a>> {
+        let (element, length) = listpack::decode(self.0)?;
+        self.0 = &self.0[length..];
+        Some(element)
     }
 }
 

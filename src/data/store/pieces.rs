@@ -5,7 +5,7 @@
 //! hundred elements each.
 
 use super::cow::{CowView, Retained};
-use super::hash::Field;
+use super::hash_entry::{Field, HashEntry};
 use super::hash_expiry::{ExpiringField, FieldWithExpiry};
 use super::list_node::LentNode;
 use super::rows::Rows;
@@ -13,23 +13,27 @@ use super::set_table::ShortMember;
 use super::stream::node;
 use super::table::Keyed;
 use super::tree::Scored;
-use super::{SmallBytes, Value};
+use super::{SmallBytes, Value, footprint};
 
 /// Minimum table elements, or list and stream nodes, for splitting into pieces. Smaller values are written in
 /// about one snapshot slice.
 const ELEMENTS_MIN: usize = 1024;
 const NODES_MIN: usize = 32;
+/// A value with fewer but long elements is split from this size on.
+const BYTES_MIN: usize = 32 * 1024;
 
 pub enum Piece {
     List(LentNode),
     Set(CowView<Rows<SmallBytes>>),
+    /// Not produced. [`Piece::hash_fields`] reads every piece of a hash.
     Hash(CowView<Rows<Field>>),
     ZSet(CowView<Rows<Scored>>),
     Stream(CowView<Vec<node::Node>>),
-    /// Fields with expiry times. The other fields of the same hash are in [`Piece::Hash`].
+    /// Fields with expiry times. The other fields of the same hash are in [`Piece::HashEntries`].
     ExpiringHash(CowView<Rows<ExpiringField>>),
     /// Short members. The other members of the same set are in [`Piece::Set`].
     ShortSet(CowView<Rows<ShortMember>>),
+    HashEntries(CowView<Rows<HashEntry>>),
 }
 
 impl Piece {
@@ -45,7 +49,7 @@ impl Piece {
     /// The name, value and expiry time of each field in a piece of a hash. Empty for other pieces.
     pub fn hash_fields(&self) -> Box<dyn Iterator<Item = FieldWithExpiry<'_>> + '_> {
         match self {
-            Piece::Hash(fields) => Box::new(fields.iter().map(Field::parts)),
+            Piece::HashEntries(fields) => Box::new(fields.iter().map(HashEntry::parts)),
             Piece::ExpiringHash(fields) => Box::new(fields.iter().map(ExpiringField::parts)),
             _ => Box::new(std::iter::empty()),
         }
@@ -59,7 +63,7 @@ impl Value {
     pub fn lend(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
         let parts_min =
             if matches!(self, Value::List(_) | Value::Stream(_)) { NODES_MIN } else { ELEMENTS_MIN };
-        if self.parts() < parts_min {
+        if self.parts() < parts_min && footprint::of_value(self, footprint::SAMPLES) < BYTES_MIN {
             return None;
         }
         self.lend_any_size(retained)

@@ -3,10 +3,10 @@
 //! assumes that a request's second argument is its key and that, for a large collection, the following
 //! arguments are members. A wrong guess costs a few nanoseconds.
 
-use super::hash::Field;
+use super::hash_entry::HashEntry;
 use super::keyspace::{Keyspace, Place};
 use super::set_table::SetTable;
-use super::table::{AHEAD_MAX, Keyed, Spot, Table};
+use super::table::{AHEAD_MAX, Spot, Table};
 use super::tree::Scored;
 use super::value::Value;
 use crate::base::stdx::prefetch::prefetch_front;
@@ -34,7 +34,7 @@ impl Value {
 
 /// The hash table of a collection that is large enough to benefit from prefetching.
 enum LargeTable<'t> {
-    Hash(&'t Table<Field>),
+    Hash(&'t Table<HashEntry>),
     Set(&'t SetTable),
     ZSet(&'t Table<Scored>),
 }
@@ -54,10 +54,7 @@ impl<'t> LargeTable<'t> {
         let second = of.iter().filter_map(|&request| Some((request, arg(request, 2)?)));
         match self {
             LargeTable::Hash(table) => {
-                table.look_ahead(second, |_, _, field| {
-                    prefetch_bytes(field.key());
-                    prefetch_bytes(&field.value);
-                });
+                table.look_ahead(second, |_, _, field| field.prefetch());
             }
             LargeTable::Set(table) => table.look_ahead(second, prefetch_bytes),
             LargeTable::ZSet(table) => {

@@ -58,6 +58,11 @@ impl<T> Rows<T> {
         self.full.iter().flat_map(|chunk| chunk.iter()).chain(&self.tail)
     }
 
+    pub(super) fn map(&self, copy: impl Fn(&T) -> T) -> Self {
+        let full = self.full.iter().map(|chunk| Box::new(chunk.each_ref().map(&copy))).collect();
+        Rows { full, tail: self.tail.iter().map(copy).collect() }
+    }
+
     /// Appends an entry and returns its index.
     pub fn push(&mut self, entry: T) -> usize {
         let (place, at) = (self.len(), self.tail.len());

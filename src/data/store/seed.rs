@@ -36,6 +36,16 @@ impl HashSeed {
         &self.0.limits
     }
 
+    /// Returns false if two elements are equal or, very rarely, have the same hash.
+    pub(super) fn are_distinct<'a>(&self, elements: impl ExactSizeIterator<Item = &'a [u8]>) -> bool {
+        let mut seen = hashbrown::HashTable::with_capacity(elements.len());
+        elements.map(|element| self.hash(element)).all(|hash| {
+            let is_new = seen.find(hash, |&other| other == hash).is_none();
+            seen.insert_unique(hash, hash, |&hash| hash);
+            is_new
+        })
+    }
+
     #[inline]
     pub fn hash(&self, bytes: &[u8]) -> u64 {
         let mut hasher = FoldHasher::with_seed(self.0.own, &self.0.shared);

@@ -3,7 +3,8 @@
 use super::bytes::SmallBytes;
 use super::defrag::{Cycle, Defrag};
 use super::ints::Ints;
-use super::packed::{Packed, encode, encode_integer};
+use super::listpack::Element;
+use super::packed::{ElementBytes, Packed, encode};
 use super::seed::HashSeed;
 use super::set_table::SetTable;
 use super::table::{CowEntry, Keyed};
@@ -12,12 +13,22 @@ use crate::base::stdx::Rng;
 use crate::base::stdx::number::parse_i64;
 
 impl Keyed for SmallBytes {
+    #[inline]
+    fn counted_bytes(&self) -> usize {
+        self.heap_bytes()
+    }
+
+    #[inline]
     fn key(&self) -> &[u8] {
         self
     }
 }
 
 impl CowEntry for SmallBytes {
+    fn share(&self) -> Self {
+        SmallBytes::share(self)
+    }
+
     fn heap_bytes(&self) -> usize {
         SmallBytes::heap_bytes(self)
     }
@@ -44,7 +55,7 @@ fn fits(seed: &HashSeed, len: usize, bytes: usize) -> bool {
 }
 
 fn table_of(seed: &HashSeed, members: impl Iterator<Item = SmallBytes>) -> UnalignedBox<SetTable> {
-    UnalignedBox::new(SetTable::new(seed, members))
+    UnalignedBox::new(SetTable::new(seed, &Vec::from_iter(members)))
 }
 
 fn int_bytes(value: i64) -> SmallBytes {
@@ -58,6 +69,93 @@ impl Default for Repr {
 }
 
 impl Set {
+    /// Builds a set in about linear time. Members may repeat.
+    pub(crate) fn from_members<'a>(
+        seed: &HashSeed,
+        members: impl ExactSizeIterator<Item = Element<'a>> + Clone,
+    ) -> Self {
+        let integer = |member| match member {
+            Element::Integer(value) => Some(value),
+            Element::Text(text) => parse_i64(text),
+        };
+        if members.len() <= seed.limits().get().set_ints as usize
+            && let Some(mut values) = members.clone().map(integer).collect::<Option<Vec<i64>>>()
+        {
+            values.sort();
+            values.dedup();
+            return Set(Repr::Ints(Ints::from_sorted(&values)));
+        }
+        let members = Vec::from_iter(members.map(ElementBytes::from));
+        let longest = members.iter().map(|member| member.len()).max().unwrap_or(0);
+        Set(
+            if fits(seed, members.len() - 1, longest)
+                && seed.are_distinct(members.iter().map(|member| &**member))
+            {
+                Repr::Few(Packed::from_tuples(members.iter().map(|member| [Element::parse(member)])))
+            } else {
+                Repr::Many(UnalignedBox::new(SetTable::new(seed, &members)))
+            },
+        )
+    }
+
+    /// Visits the members without copying them, until `visit` returns false.
+    #[inline]
+    pub(crate) fn visit_while<'a>(&'a self, visit: impl FnMut(Element<'a>) -> bool) {
+        match &self.0 {
+            Repr::Ints(ints) => ints.iter().map(Element::Integer).all(visit),
+            Repr::Few(few) => few.elements().all(visit),
+            Repr::Many(table) => table.iter().map(Element::Text).all(visit),
+        };
+    }
+
+    #[inline]
+    pub(crate) fn visit(&self, mut visit: impl FnMut(&[u8])) {
+        self.visit_while(|member| {
+            visit(member.bytes(&mut itoa::Buffer::new()));
+            true
+        });
+    }
+
+    #[inline]
+    pub(crate) fn contains_element(&self, member: Element<'_>) -> bool {
+        match (&self.0, member) {
+            (Repr::Ints(ints), Element::Integer(value)) => ints.contains(value),
+            _ => self.contains(member.bytes(&mut itoa::Buffer::new())),
+        }
+    }
+
+    /// Removes `count` uniformly chosen members, at most all, and passes them to `take`.
+    pub(crate) fn pop_random(&mut self, count: usize, rng: &mut Rng, mut take: impl FnMut(&[u8])) {
+        let (mut left, mut wanted) = (self.len(), count.min(self.len()));
+        // A compact set is rebuilt in one pass, which takes each member with the right probability.
+        let mut keeps = |member: Element<'_>| {
+            let is_taken = rng.usize(..left) < wanted;
+            (left, wanted) = (left - 1, wanted - usize::from(is_taken));
+            if is_taken {
+                take(member.bytes(&mut itoa::Buffer::new()));
+            }
+            !is_taken
+        };
+        match &mut self.0 {
+            Repr::Ints(ints) if count > 1 => {
+                *ints = Ints::from_sorted(&Vec::from_iter(
+                    ints.iter().filter(|&value| keeps(Element::Integer(value))),
+                ))
+            }
+            Repr::Few(few) if count > 1 => {
+                *few =
+                    Packed::from_tuples(few.elements().filter(|&member| keeps(member)).map(|member| [member]))
+            }
+            Repr::Many(table) => (0..wanted).for_each(|_| table.pop_random(rng, &mut take)),
+            _ => {
+                if let Some(member) = self.random(rng).filter(|_| count > 0) {
+                    self.remove(&member);
+                    take(&member);
+                }
+            }
+        }
+    }
+
     pub fn len(&self) -> usize {
         match &self.0 {
             Repr::Ints(ints) => ints.len(),
@@ -144,12 +242,7 @@ impl Set {
     fn grow(&mut self, seed: &HashSeed, bytes: usize) {
         if let Repr::Ints(ints) = &self.0 {
             self.0 = if fits(seed, ints.len(), bytes) {
-                let mut few = Packed::default();
-                for value in ints.iter() {
-                    let end = few.end();
-                    few.replace(end, end, &[&encode_integer(value)], 1);
-                }
-                Repr::Few(few)
+                Repr::Few(Packed::from_tuples(ints.iter().map(|value| [Element::Integer(value)])))
             } else {
                 Repr::Many(table_of(seed, ints.iter().map(int_bytes)))
             };
@@ -165,11 +258,11 @@ impl Set {
         }
     }
 
-    pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
+    pub fn scan(&self, cursor: u64, count: usize, visit: impl FnMut(&[u8])) -> u64 {
         match &self.0 {
             Repr::Many(table) => table.scan(cursor, count, visit),
             _ => {
-                self.iter().for_each(|member| visit(&member));
+                self.visit(visit);
                 0
             }
         }
@@ -195,12 +288,12 @@ impl Set {
         }
     }
 
-    /// Estimates the heap size from the first `samples` members.
-    pub fn heap_bytes(&self, samples: usize) -> usize {
+    /// Heap memory in bytes. It needs no samples.
+    pub fn heap_bytes(&self, _samples: usize) -> usize {
         match &self.0 {
             Repr::Ints(ints) => ints.heap_bytes(),
             Repr::Few(few) => few.heap_bytes(),
-            Repr::Many(table) => size_of::<SetTable>() + table.heap_bytes(samples),
+            Repr::Many(table) => size_of::<SetTable>() + table.heap_bytes(),
         }
     }
 

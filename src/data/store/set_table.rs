@@ -7,7 +7,6 @@
 use super::bytes::SmallBytes;
 use super::cow::Retained;
 use super::defrag::{Cycle, Defrag};
-use super::footprint::estimate;
 use super::pieces::Piece;
 use super::seed::HashSeed;
 use super::table::{CowEntry, Keyed, Table};
@@ -57,11 +56,11 @@ pub(super) struct SetTable {
 }
 
 impl SetTable {
-    pub(super) fn new(seed: &HashSeed, members: impl Iterator<Item = SmallBytes>) -> Self {
-        let members: Vec<SmallBytes> = members.collect();
-        let has_short = members.iter().filter(|member| is_short(member)).count() >= SHORT_MEMBERS_MIN;
-        let short = has_short.then(|| Box::new(Table::new(seed.clone())));
-        let mut table = SetTable { general: Table::new(seed.clone()), short };
+    pub(super) fn new(seed: &HashSeed, members: &[impl std::ops::Deref<Target = [u8]>]) -> Self {
+        let short_len = members.iter().filter(|member| is_short(member)).count();
+        let short = (short_len >= SHORT_MEMBERS_MIN).then(|| Box::new(Table::with_capacity(seed, short_len)));
+        let general = Table::with_capacity(seed, members.len() - if short.is_some() { short_len } else { 0 });
+        let mut table = SetTable { general, short };
         members.iter().for_each(|member| _ = table.insert(member));
         table
     }
@@ -88,14 +87,14 @@ impl SetTable {
         }
         match &mut self.short {
             Some(short) if is_short(member) => insert_into(short, member, ShortMember::new),
-            _ => insert_into(&mut self.general, member, SmallBytes::new),
+            _ => insert_into(&mut self.general, member, SmallBytes::element),
         }
     }
 
     pub(super) fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.short {
-            Some(short) if is_short(member) => short.remove(member).is_some(),
-            _ => self.general.remove(member).is_some(),
+            Some(short) if is_short(member) => short.remove_and_shrink(member).is_some(),
+            _ => self.general.remove_and_shrink(member).is_some(),
         }
     }
 
@@ -125,6 +124,16 @@ impl SetTable {
         }
     }
 
+    pub(super) fn pop_random(&mut self, rng: &mut Rng, mut take: impl FnMut(&[u8])) {
+        let len = self.len();
+        match &mut self.short {
+            Some(short) if self.general.is_empty() || rng.usize(..len) < short.len() => {
+                short.pop_random(rng).iter().for_each(|member| take(member.key()))
+            }
+            _ => self.general.pop_random(rng).iter().for_each(|member| take(member)),
+        }
+    }
+
     /// Whether the set is large enough to benefit from prefetching.
     pub(super) fn is_large(&self) -> bool {
         self.general.is_far() || self.short.as_ref().is_some_and(|short| short.is_far())
@@ -149,11 +158,10 @@ impl SetTable {
         short.chain(self.general.lend(retained).map(Piece::Set)).collect()
     }
 
-    /// Estimates the heap size from the first `samples` members.
-    pub(super) fn heap_bytes(&self, samples: usize) -> usize {
-        let short = self.short.as_deref().map_or(0, |short| size_of_val(short) + short.heap_bytes());
-        let members = self.general.iter().map(SmallBytes::heap_bytes);
-        short + self.general.heap_bytes() + estimate(self.general.len(), samples, members)
+    /// Heap memory, including that of the members.
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.short.as_deref().map_or(0, |short| size_of_val(short) + short.total_bytes())
+            + self.general.total_bytes()
     }
 }
 
@@ -175,7 +183,7 @@ mod tests {
     fn numbers(count: u32) -> SetTable {
         SetTable::new(
             &HashSeed::new(1),
-            (0..count).map(|n| SmallBytes::new((u32::MAX - n).to_string().as_bytes())),
+            &Vec::from_iter((0..count).map(|n| (u32::MAX - n).to_string().into_bytes())),
         )
     }
 
@@ -183,7 +191,7 @@ mod tests {
     fn numbers_stay_compact_beside_a_long_member() {
         let mut table = numbers(20_000);
         table.insert(b"a member that is not short");
-        assert!(table.heap_bytes(5) < 18 * table.len(), "{}", table.heap_bytes(5));
+        assert!(table.heap_bytes() < 18 * table.len(), "{}", table.heap_bytes());
     }
 
     #[test]

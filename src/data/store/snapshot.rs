@@ -7,10 +7,12 @@
 
 use super::access::{AccessClock, KeyUsage};
 use super::entry::Entry;
+use super::footprint;
 use super::keyspace::{DbTable, Mark};
-use super::table::{SEGMENT_ENTRIES_MAX, Segment, SegmentMark};
+use super::saved_expiry::SavedExpiry;
+use super::table::{Segment, SegmentMark};
 use super::value::Value;
-use smallvec::SmallVec;
+
 use std::any::Any;
 
 /// Receives the entries of a running snapshot. If several replicas share a snapshot, the sink distributes the
@@ -117,51 +119,15 @@ pub(super) struct Snapshot {
     /// Tables that were flushed or replaced during the snapshot and still need writing, with their original
     /// database index.
     pub(super) detached: Vec<(usize, DbTable)>,
-}
-
-/// Positions in a segment that the scan must skip, because their entries are already written or newer than
-/// the snapshot.
-#[derive(Clone)]
-pub(super) struct SkipFlags {
-    /// The snapshot that these flags belong to. Flags of an earlier snapshot are ignored.
-    generation: u32,
-    places: SmallVec<[u64; SEGMENT_ENTRIES_MAX.div_ceil(64)]>,
-}
-
-impl SegmentMark for Mark {
-    #[inline]
-    fn is_flagged(&self, place: usize) -> bool {
-        let bits = self.skip_flags.as_ref().and_then(|settled| settled.places.get(place / 64));
-        bits.is_some_and(|bits| bits >> (place % 64) & 1 == 1)
-    }
-
-    #[inline]
-    fn set_flag(&mut self, place: usize, is_set: bool) {
-        let Some(settled) = &mut self.skip_flags else { return };
-        if settled.places.len() <= place / 64 {
-            settled.places.resize(place / 64 + 1, 0);
-        }
-        let bits = &mut settled.places[place / 64];
-        *bits = *bits & !(1 << (place % 64)) | u64::from(is_set) << (place % 64);
-    }
+    /// An estimate of their size.
+    pub(super) detached_bytes: usize,
+    pub(super) saved_expiry: SavedExpiry,
 }
 
 impl Snapshot {
-    /// Returns whether the segment still needs writing, and if so initializes its flags for this snapshot.
-    fn open(&self, mark: &mut Mark) -> bool {
-        let generation = self.generation;
-        if mark.generation == generation {
-            return false;
-        }
-        if mark.skip_flags.as_ref().is_none_or(|settled| settled.generation != generation) {
-            mark.skip_flags = Some(Box::new(SkipFlags { generation, places: SmallVec::new() }));
-        }
-        true
-    }
-
     /// Writes a segment's remaining entries until the slice ends. Returns whether the segment is complete.
     pub(super) fn write(&mut self, db: usize, segment: &mut Segment<Entry, Mark>, slice: &mut Slice) -> bool {
-        if !self.open(&mut segment.mark) {
+        if !segment.mark.open(self.generation) {
             return true;
         }
         for place in 0..segment.len() {
@@ -185,41 +151,65 @@ impl Snapshot {
     }
 
     /// Writes one entry unless it has already been written.
+    #[inline(never)]
     pub(super) fn write_early(&mut self, db: usize, segment: &mut Segment<Entry, Mark>, place: usize) {
-        if self.open(&mut segment.mark) && !segment.mark.is_flagged(place) {
+        if segment.mark.open(self.generation) && !segment.mark.is_flagged(place) {
+            self.write_entry(db, segment, place);
+        }
+    }
+
+    /// Like `write_early`, for a change of only the expiry time.
+    pub(super) fn before_expiry_change(
+        &mut self,
+        db: usize,
+        segment: &mut Segment<Entry, Mark>,
+        place: usize,
+    ) {
+        if segment.mark.open(self.generation)
+            && !segment.mark.is_flagged(place)
+            && !segment.get(place).is_some_and(|entry| self.saved_expiry.save(db, entry))
+        {
             self.write_entry(db, segment, place);
         }
     }
 
     /// Excludes a newly inserted entry from the snapshot.
     pub(super) fn skip_new_entry(&self, segment: &mut Segment<Entry, Mark>, place: usize) {
-        if self.open(&mut segment.mark) {
+        if segment.mark.open(self.generation) {
             segment.mark.set_flag(place, true);
         }
     }
 
     fn write_entry(&mut self, db: usize, segment: &mut Segment<Entry, Mark>, place: usize) {
         let Some(entry) = segment.get_mut(place) else { return };
-        let (expire_at_ms, used) = (entry.expire_at_ms(), self.ages.map(|ages| ages.tell(entry.access())));
+        let (expire_at_ms, used) =
+            (self.saved_expiry.take(db, entry), self.ages.map(|ages| ages.tell(entry.access())));
         let (key, value) = entry.key_and_value_mut();
         self.sink.entry(db, key, value, expire_at_ms, used);
         self.written += 1;
         segment.mark.set_flag(place, true);
     }
 
-    /// Writes the detached tables and frees them segment by segment. Returns whether all are written.
-    pub(super) fn write_detached(&mut self, slice: &mut Slice) -> bool {
+    /// Writes the detached tables and passes their values to `free`. Returns whether all are written.
+    pub(super) fn write_detached(&mut self, slice: &mut Slice, mut free: impl FnMut(Value)) -> bool {
         while let Some((db, mut table)) = self.detached.pop() {
             while let Some(last) = table.segment_count().checked_sub(1) {
                 if slice.is_over(&*self.sink) || !self.write(db, table.segment_mut(last), slice) {
                     self.detached.push((db, table));
                     return false;
                 }
+                let Some(mut segment) = table.pop_segment() else { break };
                 // Freeing also counts against the slice.
-                let freed = table.pop_segment().map_or(0, |segment| segment.len());
-                slice.entries = slice.entries.saturating_sub(freed.max(1));
+                slice.entries = slice.entries.saturating_sub(segment.len().max(1));
+                for place in 0..segment.len() {
+                    let Some(entry) = segment.get_mut(place) else { break };
+                    self.detached_bytes =
+                        self.detached_bytes.saturating_sub(footprint::of_entry(entry, footprint::SAMPLES));
+                    free(std::mem::replace(&mut entry.value, Value::Str(super::Str::int(0))));
+                }
             }
         }
+        self.detached_bytes = 0;
         true
     }
 }

@@ -5,6 +5,7 @@ use super::defrag::{Cycle, Defrag};
 use super::shared_string::{SharedString, StringView};
 use super::unaligned::UnalignedBytes;
 use crate::base::stdx::number::parse_i64;
+use crate::base::stdx::size_class::block_bytes;
 use std::ops::Range;
 
 const INLINE_BYTES_MAX: usize = 15;
@@ -147,7 +148,7 @@ impl Str {
     }
 
     /// The contents, if they are on the heap.
-    #[inline]
+    #[inline(always)]
     pub(super) fn heap_slice(&self) -> Option<&[u8]> {
         match &self.0 {
             Repr::Plain(plain) => Some(plain.as_slice()),
@@ -240,7 +241,13 @@ impl Str {
     }
 
     pub fn append(&mut self, bytes: &[u8]) {
-        self.edit(0..0, |old| old.extend_from_slice(bytes));
+        self.edit(0..0, |old| {
+            // The size classes grow geometrically, and the rest of the current block is free.
+            if old.capacity() - old.len() < bytes.len() {
+                old.reserve_exact(block_bytes(old.len() + bytes.len()) - old.len());
+            }
+            old.extend_from_slice(bytes);
+        });
     }
 
     /// Redis' encoding name.

@@ -38,8 +38,15 @@ impl Value {
         }
     }
 
-    /// Approximate cost of freeing the value: the number of list or stream nodes, the number of table
-    /// elements, or 1.
+    /// Approximate cost of freeing the value.
+    pub(super) fn free_effort(&self) -> usize {
+        match self {
+            Value::Stream(stream) => stream.free_effort(),
+            _ => self.parts(),
+        }
+    }
+
+    /// The number of list or stream nodes, the number of table elements, or 1.
     pub fn parts(&self) -> usize {
         match self {
             Value::Str(_) => 1,

@@ -3,7 +3,7 @@
 
 use super::bytes::SmallBytes;
 use super::defrag::{Cycle, Defrag};
-use super::footprint::estimate;
+use super::footprint::SAMPLES;
 use super::listpack::Element;
 use super::packed::{self, ElementBytes, Encoded, PAIRS_MAX, Packed};
 use super::seed::HashSeed;
@@ -11,16 +11,27 @@ use super::table::{CowEntry, Keyed, Table};
 use super::tree::{Scored, Tree};
 use super::unaligned::UnalignedBox;
 use crate::base::stdx::Rng;
+use crate::base::stdx::number::exact_integer;
 use std::cmp::Ordering;
 use std::ops::Range;
 
 impl Keyed for Scored {
+    #[inline]
+    fn counted_bytes(&self) -> usize {
+        self.heap_bytes()
+    }
+
+    #[inline]
     fn key(&self) -> &[u8] {
         &self.member
     }
 }
 
 impl CowEntry for Scored {
+    fn share(&self) -> Self {
+        Scored::share(self)
+    }
+
     fn heap_bytes(&self) -> usize {
         self.member.heap_bytes()
     }
@@ -37,21 +48,68 @@ enum Repr {
     Large(UnalignedBox<Large>),
 }
 
-#[derive(Clone)]
+/// The table and the tree point to the same copy of each long member.
 struct Large {
     scores: Table<Scored>,
     tree: Tree,
 }
 
-/// Encodes a score as an integer if it is integral, and otherwise as its 8 bytes.
-fn encode_score(score: f64) -> Encoded {
-    const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
-    if score.fract() == 0.0 && score.abs() <= WHOLE_MAX {
-        return packed::encode_integer(score as i64);
+impl Large {
+    fn with_capacity(seed: &HashSeed, len: usize) -> Self {
+        Large { scores: Table::with_capacity(seed, len), tree: Tree::default() }
     }
-    packed::encode_bytes(&score.to_le_bytes())
+
+    /// Returns the previous score.
+    fn insert(&mut self, score: f64, member: &[u8]) -> Option<f64> {
+        let spot = self.scores.locate(member);
+        if let Some(entry) = self.scores.at_mut(spot) {
+            let old = entry.score;
+            // 0 and -0 compare equal, so neither replaces the other.
+            if old != score {
+                entry.score = score;
+                self.tree.remove(old, member);
+                self.tree.insert(entry.share());
+            }
+            return Some(old);
+        }
+        let entry = Scored { score, member: SmallBytes::shareable(member) };
+        self.scores.insert_at(spot, entry.share());
+        self.tree.insert(entry);
+        None
+    }
+
+    /// Neither the table nor the tree can move a member by itself.
+    fn defrag_members(&mut self, cycle: &mut Cycle) {
+        cycle.each(self.scores.segment_count(), |cycle, segment| {
+            let Some(entries) = self.scores.unshared_entries(segment) else { return };
+            cycle.each(entries.len(), |cycle, at| {
+                let Some(entry) = entries.get_mut(at) else { return };
+                let reallocate = |entry: &mut Scored| {
+                    *entry = entry.clone();
+                    self.tree.share_member(entry);
+                };
+                cycle.block(entry, |entry| entry.member.block(), reallocate);
+            });
+        });
+    }
 }
 
+impl Clone for Large {
+    fn clone(&self) -> Self {
+        let (mut scores, tree) =
+            (Table::with_capacity(self.scores.seed(), self.tree.len()), self.tree.clone());
+        tree.visit(0..tree.len(), &mut |entry| _ = scores.insert(entry.share()));
+        Large { scores, tree }
+    }
+}
+
+/// Encodes a score as an integer if it is integral, and otherwise as its 8 bytes.
+fn encode_score(score: f64) -> Encoded {
+    exact_integer(score + 0.0)
+        .map_or_else(|| packed::encode_bytes(&score.to_le_bytes()), packed::encode_integer)
+}
+
+#[inline]
 fn decode_score(element: Element<'_>) -> f64 {
     match element {
         Element::Integer(value) => value as f64,
@@ -68,6 +126,7 @@ struct Pair<'a> {
 }
 
 impl Pair<'_> {
+    #[inline]
     fn order(&self, score: f64, member: &[u8]) -> Ordering {
         let by_score = self.score.partial_cmp(&score).unwrap_or(Ordering::Equal);
         by_score.then_with(|| self.member.bytes(&mut itoa::Buffer::new()).cmp(member))
@@ -78,18 +137,43 @@ impl Pair<'_> {
     }
 }
 
+#[inline]
 fn pairs(small: &Packed, mut at: usize) -> impl Iterator<Item = Pair<'_>> {
-    std::iter::from_fn(move || {
-        let (member, next) = small.element(at)?;
-        let (score, end) = small.element(next)?;
-        let pair = Pair { at, end, member, score: decode_score(score) };
-        at = end;
-        Some(pair)
-    })
+    std::iter::from_fn(
+        #[inline(always)]
+        move || {
+            let (member, next) = small.element(at)?;
+            let (score, end) = small.element(next)?;
+            let pair = Pair { at, end, member, score: decode_score(score) };
+            at = end;
+            Some(pair)
+        },
+    )
 }
 
 fn nth(small: &Packed, rank: usize) -> Option<Pair<'_>> {
     pairs(small, small.skip(Packed::FIRST, 2 * rank)?).next()
+}
+
+/// The packed encoding of sorted members, if they are distinct and fit it.
+fn pack(seed: &HashSeed, members: &[(Element<'_>, f64)], allows_long: bool) -> Option<Packed> {
+    let limits = seed.limits().get();
+    if members.len() > (limits.zset_entries as usize).min(PAIRS_MAX) {
+        return None;
+    }
+    let members = Vec::from_iter(
+        members.iter().map(|&(member, score)| (ElementBytes::from(member), score.to_le_bytes())),
+    );
+    let fits = allows_long || members.iter().all(|(member, _)| member.len() <= limits.zset_bytes as usize);
+    (fits && seed.are_distinct(members.iter().map(|(member, _)| &**member))).then(|| {
+        Packed::from_tuples(members.iter().map(|(member, score)| {
+            [
+                Element::parse(member),
+                exact_integer(f64::from_le_bytes(*score) + 0.0)
+                    .map_or(Element::Text(score), Element::Integer),
+            ]
+        }))
+    })
 }
 
 impl Default for Repr {
@@ -98,7 +182,114 @@ impl Default for Repr {
     }
 }
 
+/// Sorts members by score and then by their bytes.
+pub(crate) fn sort_members(members: &mut [(Element<'_>, f64)]) {
+    members.sort_by(|(one, one_score), (other, other_score)| {
+        (one_score + 0.0)
+            .total_cmp(&(other_score + 0.0))
+            .then_with(|| one.bytes(&mut itoa::Buffer::new()).cmp(other.bytes(&mut itoa::Buffer::new())))
+    });
+}
+
 impl ZSet {
+    /// Builds a sorted set in about linear time. With `was_packed`, long members do not make it a table.
+    pub(crate) fn from_members(
+        seed: &HashSeed,
+        mut members: Vec<(Element<'_>, f64)>,
+        was_packed: bool,
+    ) -> Self {
+        sort_members(&mut members);
+        if let Some(small) = pack(seed, &members, was_packed) {
+            return ZSet(Repr::Small(small));
+        }
+        let mut large = Large::with_capacity(seed, members.len());
+        let (mut sorted, mut digits) = (Vec::with_capacity(members.len()), itoa::Buffer::new());
+        for (member, score) in members {
+            let member = member.bytes(&mut digits);
+            let spot = large.scores.locate(member);
+            if spot.bucket.is_none() {
+                let entry = Scored { score, member: SmallBytes::shareable(member) };
+                sorted.push(entry.share());
+                large.scores.insert_at(spot, entry);
+            }
+        }
+        large.tree = Tree::from_sorted(sorted);
+        ZSet(Repr::Large(UnalignedBox::new(large)))
+    }
+
+    /// Like [`ZSet::visit`] or [`ZSet::visit_back`], but copies no member.
+    #[inline]
+    pub(crate) fn visit_members<'a>(
+        &'a self,
+        range: Range<usize>,
+        is_reversed: bool,
+        mut visit: impl FnMut(Element<'a>, f64),
+    ) {
+        match &self.0 {
+            Repr::Small(_) if range.is_empty() => {}
+            Repr::Small(small) => {
+                let Some(from) = small.skip(Packed::FIRST, 2 * range.start) else { return };
+                let members = pairs(small, from).take(range.len()).map(|pair| (pair.member, pair.score));
+                if is_reversed {
+                    let mut all = Vec::with_capacity(range.len().min(self.len()));
+                    all.extend(members);
+                    all.into_iter().rev().for_each(|(member, score)| visit(member, score));
+                } else {
+                    members.for_each(|(member, score)| visit(member, score));
+                }
+            }
+            Repr::Large(large) => {
+                let mut visit = |entry: &'a Scored| visit(Element::Text(&entry.member), entry.score);
+                if is_reversed {
+                    large.tree.visit_back(range, &mut visit)
+                } else {
+                    large.tree.visit(range, &mut visit)
+                }
+            }
+        }
+    }
+
+    /// The ranks after the members that satisfy `before`, up to the last that satisfies `within`. Each must hold for a
+    /// prefix of the order.
+    #[inline]
+    pub(crate) fn ranks(
+        &self,
+        before: impl Fn(Element<'_>, f64) -> bool,
+        within: impl Fn(Element<'_>, f64) -> bool,
+    ) -> Range<usize> {
+        let (mut start, mut end) = (0, 0);
+        match &self.0 {
+            Repr::Small(small) => {
+                for pair in pairs(small, Packed::FIRST).take_while(|pair| within(pair.member, pair.score)) {
+                    start += usize::from(start == end && before(pair.member, pair.score));
+                    end += 1;
+                }
+            }
+            Repr::Large(large) => {
+                start = large.tree.count_while(|entry| before(Element::Text(&entry.member), entry.score));
+                end = large.tree.count_while(|entry| within(Element::Text(&entry.member), entry.score));
+            }
+        }
+        start..end.max(start)
+    }
+
+    /// The ranks must exist.
+    pub(crate) fn remove_ranks(&mut self, range: Range<usize>) {
+        match &mut self.0 {
+            Repr::Small(small) => {
+                if let Some(from) = small.skip(Packed::FIRST, 2 * range.start)
+                    && let Some(to) = small.skip(from, 2 * range.len())
+                {
+                    small.replace(from, to, &[], -2 * range.len() as isize);
+                }
+            }
+            Repr::Large(large) => {
+                let Large { scores, tree } = &mut **large;
+                tree.drain(range, &mut |entry| _ = scores.remove_and_shrink(&entry.member));
+            }
+        }
+    }
+
     pub fn len(&self) -> usize {
         match &self.0 {
             Repr::Small(small) => small.len() / 2,
@@ -175,24 +366,7 @@ impl ZSet {
                 }
                 old
             }
-            Repr::Large(large) => {
-                let Large { scores, tree } = &mut **large;
-                let spot = scores.locate(member);
-                if let Some(entry) = scores.at_mut(spot) {
-                    let old = entry.score;
-                    // 0 and -0 compare equal, so neither replaces the other.
-                    if old != score {
-                        entry.score = score;
-                        tree.remove(old, member);
-                        tree.insert(Scored { score, member: SmallBytes::new(member) });
-                    }
-                    return Some(old);
-                }
-                let entry = Scored { score, member: SmallBytes::new(member) };
-                scores.insert_at(spot, entry.clone());
-                tree.insert(entry);
-                None
-            }
+            Repr::Large(large) => large.insert(score, member),
         }
     }
 
@@ -205,7 +379,7 @@ impl ZSet {
                 Some(score)
             }
             Repr::Large(large) => {
-                let entry = large.scores.remove(member)?;
+                let entry = large.scores.remove_and_shrink(member)?;
                 large.tree.remove(entry.score, member);
                 Some(entry.score)
             }
@@ -215,36 +389,27 @@ impl ZSet {
     /// Converts to the large encoding.
     pub(crate) fn grow(&mut self, seed: &HashSeed) {
         if let Repr::Small(small) = &self.0 {
-            let mut scores = Table::new(seed.clone());
-            let mut tree = Tree::default();
-            for pair in pairs(small, Packed::FIRST) {
-                let entry = pair.to_scored();
-                scores.insert(entry.clone());
-                tree.insert(entry);
-            }
-            self.0 = Repr::Large(UnalignedBox::new(Large { scores, tree }));
+            let mut large = Large::with_capacity(seed, small.len() / 2);
+            pairs(small, Packed::FIRST)
+                .for_each(|pair| _ = large.insert(pair.score, &ElementBytes::from(pair.member)));
+            self.0 = Repr::Large(UnalignedBox::new(large));
         }
     }
 
     /// Converts back to the packed encoding if the set fits, as Redis does for stored results.
     pub fn shrink(&mut self, seed: &HashSeed) {
-        let limits = seed.limits().get();
-        let Repr::Large(large) = &self.0 else { return };
-        if large.tree.len() > (limits.zset_entries as usize).min(PAIRS_MAX) {
-            return;
-        }
-        let (mut bytes, mut longest) = (Vec::new(), 0);
-        large.tree.visit(0..large.tree.len(), &mut |entry: &Scored| {
-            longest = longest.max(entry.member.len());
-            bytes.extend_from_slice(&packed::encode(&entry.member));
-            bytes.extend_from_slice(&encode_score(entry.score + 0.0));
-        });
-        if longest <= limits.zset_bytes as usize {
-            let mut small = Packed::default();
-            let end = small.end();
-            small.replace(end, end, &[&bytes], 2 * large.tree.len() as isize);
+        if !self.is_small()
+            && self.len() <= PAIRS_MAX
+            && let Some(small) = pack(seed, &self.members(0..self.len()), false)
+        {
             self.0 = Repr::Small(small);
         }
+    }
+
+    pub(crate) fn members(&self, range: Range<usize>) -> Vec<(Element<'_>, f64)> {
+        let mut members = Vec::with_capacity(range.len());
+        self.visit_members(range, false, |member, score| members.push((member, score)));
+        members
     }
 
     pub fn rank(&self, member: &[u8]) -> Option<usize> {
@@ -267,7 +432,7 @@ impl ZSet {
     pub fn get(&self, rank: usize) -> Option<Scored> {
         match &self.0 {
             Repr::Small(small) => nth(small, rank).map(|pair| pair.to_scored()),
-            Repr::Large(large) => large.tree.get(rank).cloned(),
+            Repr::Large(large) => large.tree.get(rank).map(Scored::share),
         }
     }
 
@@ -319,18 +484,12 @@ impl ZSet {
         }
     }
 
-    /// Estimates the heap size from the first `samples` members.
-    pub fn heap_bytes(&self, samples: usize) -> usize {
+    /// Heap memory in bytes. It needs no samples.
+    pub fn heap_bytes(&self, _samples: usize) -> usize {
         match &self.0 {
             Repr::Small(small) => small.heap_bytes(),
             Repr::Large(large) => {
-                let Large { scores, tree } = &**large;
-                // Long members are stored in both the table and the tree.
-                let members = scores.iter().map(|entry| 2 * entry.member.heap_bytes());
-                size_of_val(&**large)
-                    + scores.heap_bytes()
-                    + tree.heap_bytes()
-                    + estimate(scores.len(), samples, members)
+                size_of_val(&**large) + large.scores.total_bytes() + large.tree.sampled_bytes(SAMPLES)
             }
         }
     }
@@ -369,7 +528,11 @@ impl Defrag for ZSet {
 
 impl Defrag for Large {
     fn defrag(&mut self, cycle: &mut Cycle) {
-        cycle.all(&mut [&mut self.scores, &mut self.tree]);
+        cycle.each(3, |cycle, part| match part {
+            0 => self.defrag_members(cycle),
+            1 => self.scores.defrag(cycle),
+            _ => self.tree.defrag(cycle),
+        });
     }
 }
 

@@ -6,6 +6,7 @@ use std::cell::Cell;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Microseconds since boot, counting suspension.
+#[inline]
 pub fn mono() -> Instant {
     let time = clock_gettime(ClockId::Boottime);
     Instant::from_micros(time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000)

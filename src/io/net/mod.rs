@@ -25,7 +25,7 @@ pub mod server_clients;
 pub mod service;
 pub(crate) mod socket;
 pub mod stream;
-mod temp_file;
+pub(crate) mod temp_file;
 pub mod tls;
 pub mod unix;
 

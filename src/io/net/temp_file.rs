@@ -10,14 +10,14 @@ use std::path::Path;
 const RESERVED_BYTES: u64 = 64 << 20;
 
 /// Written at its end and read from its start.
-pub(super) struct TempFile {
+pub(crate) struct TempFile {
     file: File,
     written: u64,
     read: u64,
 }
 
 impl TempFile {
-    pub(super) fn create(dir: &Path) -> io::Result<Self> {
+    pub(crate) fn create(dir: &Path) -> io::Result<Self> {
         // `O_TMPFILE` is missing on network file systems.
         let path = dir.join(format!("temp-sync-{:016x}", RandomState::new().hash_one(())));
         let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
@@ -25,12 +25,17 @@ impl TempFile {
         Ok(TempFile { file, written: 0, read: 0 })
     }
 
-    pub(super) fn written(&self) -> u64 {
+    pub(crate) fn written(&self) -> u64 {
         self.written
     }
 
+    pub(crate) fn read_at(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; len];
+        self.file.read_exact_at(&mut bytes, offset).map(|()| bytes)
+    }
+
     /// Fails unless `spare_bytes` of the disk stay free. After a failure, the content is unchanged.
-    pub(super) fn append(&mut self, bytes: &[u8], spare_bytes: u64) -> io::Result<()> {
+    pub(crate) fn append(&mut self, bytes: &[u8], spare_bytes: u64) -> io::Result<()> {
         let disk = rustix::fs::fstatvfs(&self.file)?;
         if disk.f_bavail.saturating_mul(disk.f_frsize) < spare_bytes.max(RESERVED_BYTES) {
             return Err(io::ErrorKind::StorageFull.into());

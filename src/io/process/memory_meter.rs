@@ -37,7 +37,8 @@ const fn size_class_bytes(bytes: usize) -> usize {
 
 #[inline]
 fn record(bytes: i64) {
-    UNFLUSHED.with(|unflushed| {
+    // Unlike `with`, `try_with` is inlined. It cannot fail, because the cell has no destructor.
+    let _ = UNFLUSHED.try_with(|unflushed| {
         let sum = unflushed.get() + bytes;
         if sum.abs() < FLUSH_BYTES {
             unflushed.set(sum);

@@ -49,7 +49,10 @@ pub(crate) fn get(config: &ServerConfig, patterns: &[&[u8]], out: &mut Writer<'_
         matches!(name, "primaryauth" | "primaryuser") && !config.compatibility.has_latest_forms()
     };
     let mut found = Vec::new();
-    for row in DIRECTIVES.iter().filter(|row| !NOT_SHOWN.contains(&row.name)) {
+    let has_wildcard = patterns.iter().flatten().any(|byte| b"*?[\\".contains(byte));
+    let candidates =
+        DIRECTIVES.iter().filter(|row| has_wildcard || is_named(row.name) || row.alias.is_some_and(is_named));
+    for row in candidates.filter(|row| !NOT_SHOWN.contains(&row.name)) {
         let names = [Some(row.name), row.alias];
         let is_shown =
             |name: &str| is_named(name) || (matches(name) && !row.is_hidden() && !is_unlisted(name));

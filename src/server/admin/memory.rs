@@ -58,21 +58,19 @@ struct MemoryUsage {
 impl MemoryUsage {
     fn of(cx: &Context, memory: &Memory, overhead: &Overhead) -> Self {
         let used = memory.used_bytes(cx);
-        let waiting = |class: fn(Class) -> bool| {
-            cx.hub
-                .others()
-                .filter(|s| class(s.class))
-                .map(|s| (s.memory_bytes() - size_of::<Session>()) as u64)
-                .sum::<u64>()
-        };
+        let (mut replicas, mut clients) = (0, 0);
+        for session in cx.hub.others() {
+            let total = if session.class == Class::Replica { &mut replicas } else { &mut clients };
+            *total += (session.memory_bytes() - size_of::<Session>()) as u64;
+        }
         MemoryUsage {
             used,
             peak: memory.eviction().peak_bytes.max(used),
             startup: memory.eviction().startup_bytes,
             resident: cx.metrics.stats.resident_bytes,
             backlog: overhead.backlog,
-            replicas: waiting(|class| class == Class::Replica),
-            clients: waiting(|class| class != Class::Replica),
+            replicas,
+            clients,
             log: overhead.aof_buffer,
             tables: cx.keyspace.occupied().map(|db| (db, cx.keyspace.table_bytes(db) as u64)).collect(),
             keys: cx.keyspace.total_len() as u64,

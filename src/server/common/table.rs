@@ -63,14 +63,28 @@ pub type CommandId = usize;
 pub struct Table {
     entries: Vec<Entry>,
     by_name: HashMap<&'static [u8], CommandId, FixedState>,
+    /// The frequent commands have short names, which are hashed and compared as one number.
+    by_short_name: HashMap<u64, CommandId, FixedState>,
+}
+
+/// The length and the lowercase bytes of a name, if they fit a number.
+#[inline]
+fn short_name(name: &[u8]) -> Option<u64> {
+    (name.len() < size_of::<u64>()).then(|| {
+        name.iter().fold(name.len() as u64, |key, byte| key << 8 | u64::from(byte.to_ascii_lowercase()))
+    })
 }
 
 impl Table {
     pub(crate) fn from_rows(rows: impl Iterator<Item = (&'static Command, Run, Notify)>) -> Self {
-        let mut table = Table { entries: Vec::new(), by_name: HashMap::with_hasher(FixedState::default()) };
+        let mut table =
+            Table { entries: Vec::new(), by_name: HashMap::default(), by_short_name: HashMap::default() };
         for (command, run, notify) in rows {
             let spec = command.spec;
             debug_assert!(spec.name.len() <= NAME_BYTES_MAX);
+            table
+                .by_short_name
+                .extend(short_name(spec.name.as_bytes()).map(|key| (key, table.entries.len())));
             let earlier = table.by_name.insert(spec.name.as_bytes(), table.entries.len());
             debug_assert!(earlier.is_none(), "two commands are called {}", spec.name);
             // An extension checks its own subcommands, and its statistics stay under one name.
@@ -96,6 +110,9 @@ impl Table {
 
     /// Case-insensitive lookup.
     pub fn find(&self, name: &[u8]) -> Option<CommandId> {
+        if let Some(key) = short_name(name) {
+            return self.by_short_name.get(&key).copied();
+        }
         let mut lower = [0; NAME_BYTES_MAX];
         let lower = lower.get_mut(..name.len())?;
         for (to, from) in lower.iter_mut().zip(name) {
@@ -104,6 +121,7 @@ impl Table {
         self.by_name.get(&*lower).copied()
     }
 
+    #[inline]
     pub fn entry(&self, id: CommandId) -> &Entry {
         &self.entries[id]
     }
@@ -136,6 +154,7 @@ impl Table {
     }
 
     /// The name of a slot in statistics.
+    #[inline]
     pub fn name_of(&self, slot: CommandId) -> &'static str {
         match self.entries.get(slot) {
             Some(entry) => entry.spec.name,

@@ -302,7 +302,7 @@ impl Server {
 }
 
 fn clients(server: &Server, _: Now, out: &mut InfoWriter) {
-    let count = |class| server.cx.hub.others().filter(|session| session.class == class).count();
+    let count = |class| server.cx.hub.count_of(class);
     // Clients blocked on keys, in WAIT, or in WAITAOF.
     let blocked =
         server.blocking.len() + server.replication.waits().len() + server.persistence.aof().waits.count();

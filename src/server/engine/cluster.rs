@@ -80,6 +80,7 @@ impl Server {
             return;
         }
         let dropped = self.cx.keyspace.drop_slots(slots);
+        self.measure_flushed_keys();
         self.cx.metrics.stats.dirty += dropped as u64;
         self.propagation.writes += 1;
         self.transactions.touch_matching(|db, key| db == 0 && slots.contains(key_slot(key)));

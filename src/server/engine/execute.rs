@@ -10,6 +10,7 @@ use crate::base::session::pause::PauseReason;
 use crate::base::session::{Class, Close, ReplyMode, Session, SessionId, Stop, Turn};
 use crate::base::stdx::time::{Instant, Now};
 use crate::data::commands::{CommandContext, CommandError};
+use crate::server::common::pacer::BURST_BYTES_MAX;
 use crate::server::common::table::{CommandId, Run};
 use crate::server::metrics::calls::Call;
 use crate::server::pipeline::admit::{Rejection, unknown};
@@ -24,6 +25,8 @@ use smallvec::SmallVec;
 /// Replies beyond this size are flushed before more requests run, so that a pipeline of large reads slows its
 /// own connection instead of growing process memory.
 const REPLY_BYTES_MAX: usize = 1 << 20;
+/// A batch also ends after this much output, so that the kernel copies it while it is in the CPU cache.
+const BATCH_REPLY_BYTES_MAX: usize = 256 * 1024;
 
 /// Requests with up to this many arguments need no allocation.
 const INLINE_ARGS: usize = 32;
@@ -93,11 +96,12 @@ impl Server {
             drained.close.is_some_and(|how| how == Close::Now || session.outbox.closes_gracefully());
         let mut stop =
             if is_closed || (IS_ATTACHED && session.outbox.is_closed_now()) { Stop::Close } else { Stop::No };
+        let snapshot_bytes_max = self.cx.keyspace.snapshot_data_bytes() + BURST_BYTES_MAX;
         let (mut executed, mut argv) = (next, SmallVec::<[_; INLINE_ARGS]>::new());
         while executed < batch.len() && stop == Stop::No {
             self.prefetch_batch(session.db, batch, executed, buffer);
             argv.clear();
-            argv.extend(batch.words(executed, buffer));
+            batch.words(executed, buffer).for_each(|word| argv.push(word));
             executed += 1;
             if argv.is_empty() {
                 continue;
@@ -238,6 +242,16 @@ impl Server {
                 session.close |= drained.close.is_some();
             }
             stop = stop_after_request(session, out, executed < batch.len());
+            let is_burst = self.cx.keyspace.snapshot_data_bytes() > snapshot_bytes_max;
+            if is_burst {
+                self.flush_early_output();
+            }
+            if (is_burst || out.len() - out_before > BATCH_REPLY_BYTES_MAX)
+                && stop == Stop::No
+                && executed < batch.len()
+            {
+                stop = Stop::Yield;
+            }
         }
         if IS_ATTACHED {
             self.end_recording(id, session.db);
@@ -429,6 +443,7 @@ impl Server {
         };
         self.effects.noting = self.tracks_key_changes();
         out.set_latest_forms(self.cx.config.compatibility.has_latest_forms());
+        out.set_current_stream_rules(self.cx.config.compatibility != Compatibility::Redis7_0);
         let mut context = CommandContext {
             now,
             keyspace: &mut self.cx.keyspace,

@@ -4,8 +4,9 @@ use super::Server;
 use crate::base::config::server::notify;
 use crate::base::session::Session;
 use crate::base::stdx::time::Now;
+use crate::data::store::eviction::Policy;
 use crate::server::memory::clients;
-use crate::server::memory::evict::{Meter, SliceEnd, slice_keys};
+use crate::server::memory::evict::{Meter, SliceEnd, policy_of, slice_keys};
 use crate::server::memory::expiry::ROUND_ENTRIES;
 use crate::server::pipeline::notify::publish_event;
 
@@ -15,8 +16,8 @@ impl Server {
         self.memory.set_meter(meter, machine_bytes);
     }
 
-    /// Bytes buffered for replicas, proxies, the disk and the next tracking broadcast. They are excluded from the
-    /// limit, because evicting would not shrink them.
+    /// Bytes that await a lazy free, or are buffered for replicas, proxies, the disk and the next tracking broadcast.
+    /// They are excluded from the limit, because evicting would not shrink them.
     pub(crate) fn not_counted_bytes(&self) -> u64 {
         let replication = &self.replication;
         let waiting = replication.replicas().readers().map(|replica| replica.waiting_bytes()).max();
@@ -31,10 +32,26 @@ impl Server {
             + self.restore.staging_bytes()
             + (stream
                 + snapshots
+                + self.cx.keyspace.garbage_counters().pending_bytes()
                 + self.cx.completions.memory_bytes()
                 + self.messages.memory_bytes()
                 + self.cluster.moves().buffer_bytes()
                 + self.cx.hub.tracking.pending_bytes()) as u64
+    }
+
+    /// Call it after flushing a database or dropping slots. The size of the removed keys is estimated from a sample, which
+    /// can miss a few huge values. Until the keys are freed, memory that nothing else explains is therefore taken to be theirs.
+    pub(super) fn measure_flushed_keys(&mut self) {
+        let keyspace = &self.cx.keyspace;
+        if self.cx.config.memory.max_bytes > 0
+            && (keyspace.has_garbage() || keyspace.snapshot_holds_removed_keys())
+        {
+            let known = self.not_counted_bytes()
+                + self.memory.eviction().startup_bytes
+                + keyspace.estimated_bytes() as u64;
+            let missed = self.memory.used_bytes(&self.cx).saturating_sub(known);
+            self.cx.keyspace.add_flushed_bytes(missed as usize);
+        }
     }
 
     /// Whether usage exceeds `maxmemory`.
@@ -43,9 +60,12 @@ impl Server {
         if max == 0 {
             return false;
         }
-        let used = self.memory.used_bytes(&self.cx);
-        used > max
-            && used.saturating_sub(self.not_counted_bytes() + self.cx.hub.evicted_client_bytes() as u64) > max
+        if self.memory.used_bytes(&self.cx) <= max {
+            return false;
+        }
+        // In this order, memory that another thread frees meanwhile causes no eviction.
+        let excluded = self.not_counted_bytes() + self.cx.hub.evicted_client_bytes() as u64;
+        self.memory.used_bytes(&self.cx).saturating_sub(excluded) > max
     }
 
     fn may_evict(&self, now: Now) -> bool {
@@ -78,17 +98,17 @@ impl Server {
     fn evict_slice(&mut self, now: Now) -> SliceEnd {
         for _ in 0..slice_keys(self.cx.config.memory.eviction_tenacity) {
             let Some((db, key)) = self.memory.choose_victim(&mut self.cx, now) else {
-                return SliceEnd::NoVictim;
+                // The keys of frozen slots are about to leave or to become evictable again.
+                let will_pass = self.cx.keyspace.has_frozen_slots()
+                    && policy_of(&self.cx.config.memory) != Policy::NoEviction;
+                return if will_pass { SliceEnd::Done } else { SliceEnd::NoVictim };
             };
             if let Some(command) = self.memory.evict(&mut self.cx, db, &key) {
                 self.feed(db, &[command, &key]);
                 self.touch(db, &key);
                 publish_event(&self.cx, notify::EVICTED, "evicted", db, &key);
             }
-            if self.cx.keyspace.is_freeing() {
-                // The amount reclaimed is known only after the lazy free completes.
-                break;
-            }
+
             if !self.exceeds_maxmemory() {
                 return SliceEnd::Done;
             }
@@ -135,9 +155,10 @@ impl Server {
         let may_change =
             !self.restore.holds_clients() && !self.replication.is_replica() && !self.scripting.is_busy();
         if may_change
+            && !self.cx.keyspace.is_frozen(key)
             && self.cx.keyspace.entry(db, key).is_some_and(|entry| entry.is_expired(now.wall.as_millis()))
         {
-            self.cx.keyspace.remove(db, key);
+            self.cx.keyspace.remove_expired(db, key);
             self.report_expired_key(db, key);
         }
     }

@@ -107,6 +107,7 @@ impl Server {
             }
             Input::MapStored { cluster_id, layout } => self.cluster.on_map_stored(cluster_id, layout),
             Input::SharedStateStored { result } => self.group_state.on_stored(result),
+            Input::Spill(id, event) => self.replication.on_spill_event(&mut self.cx, id, event),
             Input::Restore(event) => self.on_restore_event(now, event),
             Input::Link(event) => self.cluster.on_link_event(&mut self.cx, now, &event),
         }

@@ -146,6 +146,15 @@ impl Server {
             || self.verification.take_idle_slice(now).map(|size| self.verify_slice(now, size)).is_some()
     }
 
+    /// Passes on the old values that a burst of writes has left with the running snapshot.
+    #[cold]
+    pub(super) fn flush_early_output(&mut self) {
+        if self.is_walking() {
+            self.persistence.flush_early_output(&mut self.cx, &self.replication);
+            self.replication.flush_early_output(&mut self.cx);
+        }
+    }
+
     /// The queue shared with the AOF writer.
     pub fn log_queue(&self) -> Arc<Queue> {
         self.persistence.aof().queue.clone()

@@ -16,20 +16,20 @@ use crate::server::pipeline::notify::publish_event;
 impl Server {
     /// Applies the effects of the command `argv` that just ran in `db`.
     pub(crate) fn apply_effects(&mut self, db: usize, argv: &[&[u8]]) {
-        self.cx.metrics.stats.keyspace_hits += self.effects.keyspace_hits;
-        self.cx.metrics.stats.keyspace_misses += self.effects.keyspace_misses;
-        let has_expired = !self.effects.expired.is_empty() || !self.effects.expired_fields.is_empty();
-        if self.effects.dirty == 0 && !has_expired && self.effects.notes.is_empty() {
-            self.effects.clear();
-            return;
+        self.cx.metrics.stats.keyspace_hits += std::mem::take(&mut self.effects.keyspace_hits);
+        self.cx.metrics.stats.keyspace_misses += std::mem::take(&mut self.effects.keyspace_misses);
+        // Most commands have only these two effects, and moving the others costs as much as a short command.
+        if self.effects.is_plain() {
+            let (dirty, propagate) =
+                (std::mem::take(&mut self.effects.dirty), std::mem::take(&mut self.effects.propagate));
+            return self.propagate_write(db, argv, dirty, &propagate);
         }
         let mut effects = std::mem::take(&mut self.effects);
         effects.expired.iter().for_each(|(db, key)| self.report_expired_key(*db, key));
         effects.expired_fields.iter().for_each(|expired| self.report_expired_fields(expired));
-        if effects.dirty > 0 {
-            self.propagation.writes += 1;
-            self.cx.metrics.stats.dirty += effects.dirty;
-            self.feed_effects(db, argv, &effects);
+        self.propagate_write(db, argv, effects.dirty, &effects.propagate);
+        if !effects.replaced.is_empty() {
+            self.measure_flushed_keys();
         }
         if effects.flushed {
             self.persistence.on_flushall(&self.cx.config);
@@ -62,8 +62,14 @@ impl Server {
         }
     }
 
-    fn feed_effects(&mut self, db: usize, argv: &[&[u8]], effects: &Effects) {
-        match &effects.propagate {
+    #[inline(always)]
+    fn propagate_write(&mut self, db: usize, argv: &[&[u8]], dirty: u64, propagate: &Propagate) {
+        if dirty == 0 {
+            return;
+        }
+        self.propagation.writes += 1;
+        self.cx.metrics.stats.dirty += dirty;
+        match propagate {
             Propagate::Nothing => {}
             Propagate::AsGiven => self.feed(db, argv),
             Propagate::Rewritten(commands) => {

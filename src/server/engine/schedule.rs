@@ -23,7 +23,7 @@ impl Server {
             self.persistence.snapshot().next_wakeup(now.mono),
             self.verification.next_wakeup(now.mono),
             self.persistence.aof().waits.next_deadline(),
-            self.memory.eviction_wakeup(&self.cx, now.mono),
+            self.memory.is_evicting().then_some(now.mono),
             self.cluster.moves().next_wakeup(now.mono),
         ]
         .into_iter()
@@ -105,6 +105,7 @@ impl Server {
         }
         self.expire_actively(now);
         self.cx.keyspace.expire_some_records(now.wall.as_millis());
+        self.cx.keyspace.shrink_tables();
         self.signal_claimable_entries(now);
         self.replication.disconnect_replica_readers(&mut self.cx, now);
         let timeout = Duration::from_secs(self.cx.config.timeout_s);

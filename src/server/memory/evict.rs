@@ -23,8 +23,6 @@ const KEYS_PER_STEP: usize = 20;
 /// Tenacity 0 means the shortest slice, not that eviction is off.
 const SLICE_KEYS_MIN: usize = 16;
 
-const FREEING_PERIOD: Duration = Duration::from_millis(1);
-
 /// Reads the number of bytes the process has allocated.
 #[derive(Clone, Copy, Debug)]
 pub struct Meter {
@@ -161,16 +159,15 @@ impl Memory {
         if !cx.config.memory.lazy.eviction {
             return Some(b"DEL");
         }
-        cx.keyspace.discard_value(value);
+        cx.keyspace.discard_for_new_data(value);
         Some(b"UNLINK")
     }
 
     #[inline]
     pub(crate) fn end_slice(&mut self, cx: &mut Context, now: Instant, end: SliceEnd) {
-        // Memory awaiting a lazy free still counts as used, so wait for the free before refusing commands.
-        let is_stuck = end == SliceEnd::NoVictim && !cx.keyspace.is_freeing();
+        let is_stuck = end == SliceEnd::NoVictim;
         self.eviction.is_out_of_memory = is_stuck;
-        self.eviction.is_running = end != SliceEnd::Done && !is_stuck;
+        self.eviction.is_running = end == SliceEnd::Unfinished;
         if is_stuck {
             self.log_out_of_memory(cx);
         }
@@ -204,12 +201,6 @@ impl Memory {
     /// Whether another eviction slice is due.
     pub(crate) fn is_evicting(&self) -> bool {
         self.eviction.is_running
-    }
-
-    pub(crate) fn eviction_wakeup(&self, cx: &Context, now: Instant) -> Option<Instant> {
-        // While a lazy free is in progress, only poll for its completion.
-        let pause = if cx.keyspace.is_freeing() { FREEING_PERIOD } else { Duration::ZERO };
-        self.is_evicting().then(|| now + pause)
     }
 
     /// Updates the keyspace's copies of the memory settings.

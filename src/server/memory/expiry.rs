@@ -7,7 +7,7 @@ use super::Memory;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::server::context::Context;
 
-/// Maximum entries examined per cycle, for keys and again for fields: each about 1 ms of work.
+/// Maximum removals per cycle, for keys and again for fields: each about 1 ms of work.
 pub(crate) const ROUND_ENTRIES: usize = 2000;
 
 /// Pause between cycles while expired keys remain, by `active-expire-effort`. Expiry takes about 20% of the

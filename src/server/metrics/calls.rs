@@ -68,7 +68,7 @@ impl Recorder<'_> {
     }
 
     /// Records a client's command that has written its reply.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn record_client_call(&mut self, now: Now, session: &Session, mut call: Call, argv: &[&[u8]]) {
         call.took = self.count_call(now, call.command, call.took, argv);
         if let Some(slot) = self.counted_slot(call.command, argv) {
@@ -123,7 +123,7 @@ impl Recorder<'_> {
     }
 
     /// Updates the command statistics and the latency monitor. Returns the duration, including any stall.
-    #[inline]
+    #[inline(always)]
     fn count_call(&mut self, now: Now, command: CommandId, mut took: Duration, argv: &[&[u8]]) -> Duration {
         if !self.metrics.pending_calls.stall.is_zero() {
             took += std::mem::take(&mut self.metrics.pending_calls.stall);

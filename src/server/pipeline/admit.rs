@@ -109,7 +109,7 @@ pub(crate) fn is_allowed_while_busy(command: &Command, flags: Flags, argv: &[&[u
     command.subcommand(argv).map_or(flags, |subcommand| subcommand.spec.flags) & ALLOW_BUSY != 0
 }
 
-#[inline]
+#[inline(always)]
 pub(crate) fn check_subscribe_mode(session: &Session, candidate: &Candidate<'_>) -> Verdict {
     if !session.is_in_subscribe_mode() || subscribe::is_allowed_while_subscribed(candidate.name.as_bytes()) {
         return Ok(());
@@ -174,7 +174,7 @@ fn permission_error(
     }
 }
 
-#[inline]
+#[inline(always)]
 pub(crate) fn check_permissions(
     cx: &mut Context,
     now: Now,

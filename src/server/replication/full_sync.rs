@@ -9,6 +9,7 @@
 
 use super::rdb_transfer::{CHUNK_BYTES_MAX, MARK_BYTES, SyncSnapshot};
 use super::replica::{Phase, Replica, WithoutKeys};
+use super::spill::{Event, Job, SnapshotId};
 use super::{Replicator, Role};
 use crate::base::model::Address;
 use crate::base::model::carrier::StateRecord;
@@ -17,9 +18,9 @@ use crate::base::stdx::time::Now;
 use crate::data::commands::CommandError;
 use crate::data::rdb::{RdbWriteOptions, RdbWriter};
 use crate::data::store::{SliceSize, SnapshotSink};
-use crate::server::Level;
-use crate::server::common::pacer::{Pacer, SyncProgress};
+use crate::server::common::pacer::{CATCH_UP_SLICE, Pacer, SyncProgress};
 use crate::server::context::Context;
+use crate::server::{Action, Level};
 use bytes::Bytes;
 use std::any::Any;
 
@@ -30,7 +31,7 @@ impl Replicator {
         let Some(mut image) = self.state.image.take() else { return false };
         let slice =
             if self.is_urgent(cx, &image) { None } else { self.state.pacer.take_idle_slice(now.mono) };
-        let slice = slice.filter(|_| self.needs_more_data(&image));
+        let slice = slice.filter(|_| self.needs_more_data(cx, &image));
         if let Some(slice) = slice {
             produce_snapshot_slice(cx, &mut image, slice);
         }
@@ -39,17 +40,49 @@ impl Replicator {
     }
 
     fn is_urgent(&self, cx: &Context, image: &SyncSnapshot) -> bool {
-        Pacer::is_sync_urgent(&SyncProgress {
-            snapshot_bytes: image.produced_bytes(),
-            keys_written: cx.keyspace.snapshot_written() as u64,
-            keys_total: cx.keyspace.total_len() as u64,
-            buffered_bytes: self.state.stream.offset().saturating_sub(image.offset),
-            buffer_limit: self.state.settings.limit.bytes_max() as u64,
-        })
+        must_run_ahead(cx, image)
+            || Pacer::is_sync_urgent(&SyncProgress {
+                snapshot_bytes: image.produced_bytes(),
+                keys_written: cx.keyspace.snapshot_written() as u64,
+                keys_total: cx.keyspace.total_len() as u64,
+                buffered_bytes: self.state.stream.offset().saturating_sub(image.offset),
+                buffer_limit: self.state.settings.limit.bytes_max() as u64,
+            })
     }
 
-    fn needs_more_data(&self, image: &SyncSnapshot) -> bool {
-        image.is_hungry(self.state.replicas.is_whole_image_needed())
+    fn needs_more_data(&self, cx: &Context, image: &SyncSnapshot) -> bool {
+        image.is_hungry(self.state.replicas.is_whole_image_needed()) || must_run_ahead(cx, image)
+    }
+
+    /// Passes on the old values that a burst of writes has left with the snapshot, without waiting for a tick.
+    pub(crate) fn flush_early_output(&mut self, cx: &mut Context) {
+        let Some(mut image) = self.state.image.take_if(|image| !image.is_complete()) else { return };
+        if must_run_ahead(cx, &image) {
+            produce_snapshot_slice(cx, &mut image, CATCH_UP_SLICE);
+        }
+        self.send_snapshot_chunks(cx, image);
+    }
+
+    pub(crate) fn on_spill_event(&mut self, cx: &mut Context, id: SnapshotId, event: Event) {
+        let Some(image) = self.state.image.as_mut().filter(|image| image.id() == id) else { return };
+        match event {
+            Event::Written { offset, len } => image.spill_mut().on_written(offset, len),
+            Event::Read { offset, bytes } => {
+                image.spill_mut().on_read(offset, self.state.image_transit.carry(bytes))
+            }
+            Event::WriteFailed(reason) => {
+                if image.spill_mut().on_write_failed() {
+                    cx.log(
+                        Level::Warning,
+                        format!("full sync: unsent data stays in memory, because {reason}"),
+                    );
+                }
+            }
+            Event::ReadFailed(reason) => {
+                cx.log(Level::Error, format!("full sync aborted: {reason}"));
+                self.abort_full_sync(cx);
+            }
+        }
     }
 
     pub(crate) fn take_sync_tick(&mut self, now: Now) -> bool {
@@ -59,7 +92,7 @@ impl Replicator {
 
     pub(crate) fn continue_full_sync(&mut self, cx: &mut Context, now: Now) {
         let Some(mut image) = self.state.image.take() else { return };
-        if self.needs_more_data(&image) {
+        if self.needs_more_data(cx, &image) {
             let slice = self.state.pacer.take_sync_slice(now.mono);
             produce_snapshot_slice(cx, &mut image, slice);
         }
@@ -74,12 +107,15 @@ impl Replicator {
             // while it is encoded, and stay allocated until its last byte is sent.
             drain_writer(cx, &mut image, CHUNK_BYTES_MAX);
         }
-        if image.is_beyond_whole() {
+        image.request_file_jobs(|job| cx.actions.push(Action::Spill(job)));
+        if image.spill().has_failed() && image.is_beyond_whole() {
             self.state
                 .replicas
                 .iter_mut()
                 .filter(|replica| replica.phase == Phase::Image { next_chunk: 0 } && !replica.takes_eof_mark)
-                .for_each(|replica| replica.close_because("needs `capa eof` for a snapshot of this size"));
+                .for_each(|replica| {
+                    replica.close_because("lacks `capa eof`, so its snapshot needs free space in `dir`")
+                });
         }
         self.state.replicas.serve_image(&mut image, &limit);
         let wanted = self.state.replicas.is_any_reading_image();
@@ -90,6 +126,7 @@ impl Replicator {
             self.abort_full_sync(cx);
             cx.log(Level::Warning, "full sync aborted: no replica is receiving it");
         } else {
+            release(cx, &image);
             cx.log(Level::Info, "full sync: snapshot sent");
         }
     }
@@ -181,15 +218,11 @@ impl Replicator {
     ) {
         let position = self.position();
         let writer = RdbWriter::new(sync_rdb_options(cx), position.as_ref(), now.wall.as_millis() / 1000);
-        let mut writer = match holds {
+        let writer = match holds {
             WithoutKeys::Functions => writer.with_functions(functions),
             WithoutKeys::Nothing => writer,
         };
-        let transit = self.state.image_transit.clone();
-        let mut image = SyncSnapshot::new(self.state.stream.offset(), new_eof_mark(cx), transit);
-        image.push(writer.drain());
-        image.push(writer.finish());
-        image.finish();
+        let (body, mark) = (writer.finish(), new_eof_mark(cx));
         let limit = self.state.settings.limit;
         if let Some(replica) = self.state.replicas.get_mut(session) {
             if !replica.is_of_old {
@@ -197,8 +230,13 @@ impl Replicator {
                 let announce = format!("+FULLRESYNC {} {}\r\n", stream.replid(), stream.offset());
                 replica.send(announce.into(), &limit);
             }
+            let framed = match replica.takes_eof_mark {
+                true => [&b"$EOF:"[..], &mark, b"\r\n", &body, &mark].concat(),
+                false => [format!("${}\r\n", body.len()).as_bytes(), &body].concat(),
+            };
             replica.phase = Phase::Image { next_chunk: 0 };
-            image.serve(replica, &limit);
+            replica.send_image(framed.into(), &limit);
+            replica.has_image(&limit);
         }
     }
 
@@ -211,12 +249,27 @@ impl Replicator {
 
     /// Aborts the running full sync, because its data set was replaced or its replicas are gone.
     pub(crate) fn abort_full_sync(&mut self, cx: &mut Context) {
-        if let Some(image) = self.state.image.take()
-            && !image.is_complete()
-        {
-            cx.keyspace.take_snapshot_sink();
+        if let Some(image) = self.state.image.take() {
+            release(cx, &image);
         }
         self.state.replicas.close_where(|replica: &Replica| matches!(replica.phase, Phase::Image { .. }));
+    }
+}
+
+/// Whether to write to the temporary file instead of waiting for the replicas, because that frees old data.
+fn must_run_ahead(cx: &Context, image: &SyncSnapshot) -> bool {
+    !image.is_complete()
+        && image.spill().has_room()
+        && (cx.keyspace.snapshot_holds_removed_keys()
+            || Pacer::holds_too_much(cx.keyspace.snapshot_data_bytes()))
+}
+
+fn release(cx: &mut Context, image: &SyncSnapshot) {
+    if !image.is_complete() {
+        cx.keyspace.take_snapshot_sink();
+    }
+    if image.spill().has_file() {
+        cx.actions.push(Action::Spill(Job::Remove));
     }
 }
 

@@ -39,6 +39,8 @@ pub(crate) mod restore_marker;
 pub mod roles;
 mod snapshot_channel;
 pub mod snapshot_receiver;
+#[doc(hidden)]
+pub mod spill;
 mod state;
 pub mod stream;
 mod switchover;

@@ -1,9 +1,10 @@
 //! The RDB snapshot of a running full sync, as chunks shared by all replicas that asked before it started.
 //!
-//! Memory is bounded by the slowest replica's window plus the keys that concurrent writes force out early. A
-//! replica that stops reading is disconnected after `repl-timeout`, so it cannot stall the snapshot.
+//! The snapshot is normally produced as fast as the slowest replica reads it. Output beyond a small window goes to a
+//! temporary file. A replica that stops reading is disconnected after `repl-timeout`.
 
 use super::replica::{OutputLimit, Phase, Replica};
+use super::spill::{Job, SnapshotId, Spill};
 use crate::base::model::Offset;
 use crate::server::memory::in_flight::Transit;
 use bytes::Bytes;
@@ -15,7 +16,10 @@ pub(super) const CHUNK_BYTES_MAX: usize = 128 * 1024;
 /// How far the snapshot may run ahead of the slowest replica. A larger lead needs fresh memory, which delays
 /// clients and speeds up no replica.
 const AHEAD_BYTES: usize = 1024 * 1024;
-/// Maximum snapshot size for a replica that needs the length up front (no `capa eof`).
+/// Leaves room for one slice beyond `AHEAD_BYTES`, so that an ordinary sync needs no file.
+const WINDOW_BYTES: usize = 5 * AHEAD_BYTES / 2;
+/// If no temporary file can be written, this much is kept in memory for a replica that needs the length up front (no
+/// `capa eof`).
 const WHOLE_BYTES: usize = 256 * 1024 * 1024;
 /// Length of the EOF mark that ends a snapshot of unannounced size.
 pub const MARK_BYTES: usize = 40;
@@ -27,6 +31,8 @@ pub struct SyncSnapshot {
     mark: [u8; MARK_BYTES],
     transit: Transit,
     chunks: VecDeque<Bytes>,
+    /// The output that follows `chunks`.
+    spill: Spill,
     /// Number of the first chunk kept.
     first: u64,
     bytes: usize,
@@ -42,6 +48,7 @@ impl SyncSnapshot {
             mark,
             transit,
             chunks: VecDeque::new(),
+            spill: Spill::default(),
             first: 0,
             bytes: 0,
             produced_bytes: 0,
@@ -52,13 +59,33 @@ impl SyncSnapshot {
     /// Appends `bytes` in chunks, because concurrent writes can force out more at once than a connection may
     /// buffer.
     pub fn push(&mut self, bytes: Vec<u8>) {
-        self.bytes += bytes.len();
         self.produced_bytes += bytes.len() as u64;
         let mut rest = self.transit.carry(bytes);
         while !rest.is_empty() {
             let chunk = rest.split_to(rest.len().min(CHUNK_BYTES_MAX));
-            self.chunks.push_back(chunk);
+            if self.spill.is_empty() && self.bytes < WINDOW_BYTES {
+                self.bytes += chunk.len();
+                self.chunks.push_back(chunk);
+            } else {
+                self.spill.push(chunk);
+            }
         }
+    }
+
+    pub(super) fn id(&self) -> SnapshotId {
+        self.mark
+    }
+
+    pub(super) fn spill(&self) -> &Spill {
+        &self.spill
+    }
+
+    pub(super) fn spill_mut(&mut self) -> &mut Spill {
+        &mut self.spill
+    }
+
+    pub(super) fn request_file_jobs(&mut self, run: impl FnMut(Job)) {
+        self.spill.request_jobs(self.mark, run);
     }
 
     pub fn finish(&mut self) {
@@ -75,12 +102,16 @@ impl SyncSnapshot {
 
     /// Whether to produce more data: replicas are about to run out, or need the complete snapshot (`whole`).
     pub fn is_hungry(&self, whole: bool) -> bool {
-        !self.complete && self.bytes < if whole { WHOLE_BYTES } else { AHEAD_BYTES }
+        !self.complete
+            && match whole {
+                true => (self.spill.has_room() || self.spill.has_failed()) && !self.is_beyond_whole(),
+                false => self.spill.is_empty() && self.bytes < AHEAD_BYTES,
+            }
     }
 
-    /// Whether the snapshot is too large for a replica that needs the length up front.
+    /// Whether the snapshot takes too much memory for a replica that needs the length up front.
     pub fn is_beyond_whole(&self) -> bool {
-        self.bytes >= WHOLE_BYTES
+        self.bytes + self.spill.memory_bytes() >= WHOLE_BYTES
     }
 
     /// The header line that precedes the snapshot.
@@ -91,7 +122,7 @@ impl SyncSnapshot {
             head.extend_from_slice(b"\r\n");
             Some(head.into())
         } else {
-            // Older replicas need the length first, so the whole snapshot is buffered for them.
+            // Older replicas and many tools need the length first.
             self.complete.then(|| format!("${}\r\n", self.produced_bytes).into())
         }
     }
@@ -115,7 +146,7 @@ impl SyncSnapshot {
             next_chunk += 1;
         }
         replica.phase = Phase::Image { next_chunk };
-        if self.complete && next_chunk > self.first + self.chunks.len() as u64 {
+        if self.complete && self.spill.is_empty() && next_chunk > self.first + self.chunks.len() as u64 {
             if replica.takes_eof_mark {
                 replica.send_image(Bytes::copy_from_slice(&self.mark), limit);
             }
@@ -123,14 +154,20 @@ impl SyncSnapshot {
         }
     }
 
-    /// Drops chunks that every reader has.
+    /// Drops chunks that every reader has, and refills the window.
     /// `slowest`: the lowest `next_chunk` of all readers.
     pub fn trim(&mut self, slowest: Option<u64>) {
         let upto = slowest.unwrap_or(0).saturating_sub(1);
         while self.first < upto {
-            let Some(chunk) = self.chunks.pop_front() else { return };
+            let Some(chunk) = self.chunks.pop_front() else { break };
             self.bytes -= chunk.len();
             self.first += 1;
+        }
+        while self.bytes < AHEAD_BYTES
+            && let Some(chunk) = self.spill.pop()
+        {
+            self.bytes += chunk.len();
+            self.chunks.push_back(chunk);
         }
     }
 }

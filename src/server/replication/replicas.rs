@@ -327,11 +327,24 @@ impl Replicas {
     ) {
         // The slowest reader sets the pace, so an export shares no snapshot with a replica.
         let is_export = !self.is_replica_waiting();
-        for replica in self.by_session.values_mut().filter(|replica| replica.is_export() == is_export) {
+        let can_join = |replica: &Replica| {
+            replica.is_export() == is_export
+                && replica.awaits_snapshot()
+                && Reads::of(replica).dialect(needs) == Ok(dialect)
+        };
+        // A reader that needs the length reads nothing until the end, which would stall one that takes an EOF mark.
+        let first = self
+            .by_session
+            .values()
+            .filter(|replica| can_join(replica))
+            .min_by_key(|replica| replica.asked_at);
+        let takes_eof_mark = first.is_some_and(|first| first.takes_eof_mark);
+        for replica in self
+            .by_session
+            .values_mut()
+            .filter(|replica| can_join(replica) && replica.takes_eof_mark == takes_eof_mark)
+        {
             let reads = Reads::of(replica);
-            if !replica.awaits_snapshot() || reads.dialect(needs) != Ok(dialect) {
-                continue;
-            }
             if !replica.is_of_old {
                 replica.send_image(announce(replica), limit);
             }
@@ -346,7 +359,7 @@ impl Replicas {
     /// Sends a newline, which Redis ignores, as a keepalive to replicas waiting for a snapshot.
     pub fn keep_waiting_alive(&mut self, limit: &OutputLimit) {
         for replica in self.by_session.values_mut().filter(|replica| !replica.is_closed) {
-            if replica.awaits_snapshot() {
+            if replica.awaits_snapshot() || replica.phase == (Phase::Image { next_chunk: 0 }) {
                 replica.send_image(Bytes::from_static(b"\n"), limit);
             }
         }

@@ -589,3 +589,45 @@ fn target_accepts_only_a_listed_attempt_and_only_once() {
     assert!(reply.error().is_some_and(|error| error.contains("not in the moving slots")), "{reply:?}");
     assert_eq!(stored_keys(cluster.master(1)), 0);
 }
+
+#[test]
+fn frozen_slots_are_neither_expired_nor_evicted() {
+    let mut cluster = start(0, &["--maxmemory-policy", "allkeys-random"]);
+    let (tag, other) = (&tags()[0], key_in_slot(MOVING_SLOTS));
+    run_all(
+        cluster.master(0),
+        &[
+            "DEBUG SET-ACTIVE-EXPIRE 0".to_owned(),
+            format!("HSETEX {tag}hash PX 1 FIELDS 1 f v"),
+            format!("SET {tag}due v PX 1"),
+            format!("SET {tag}kept v"),
+            format!("SET {other} v PX 1"),
+        ],
+    );
+    hold(&cluster, "frozen");
+    begin(&mut cluster);
+    await_phase(&cluster, ExportPhase::Frozen);
+    run(cluster.master(0), "DEBUG SET-ACTIVE-EXPIRE 1");
+    eventually("other slots expire", || info_field(cluster.master(0), "expired_keys") > 0);
+    for line in ["KEYS *", "CONFIG SET maxmemory 1", "CONFIG SET maxmemory 0"] {
+        run(cluster.master(0), line);
+    }
+    assert_eq!(stored_keys(cluster.master(0)), 3);
+    abort(&mut cluster);
+    await_stored_keys(&cluster.shards[0], 1);
+}
+
+#[test]
+fn a_hash_tag_in_the_pattern_limits_a_scan_to_its_slot() {
+    let cluster = start(0, &[]);
+    fill(&cluster, 20_000, 1);
+    let (mut cursor, mut calls, mut keys) = ("0".to_owned(), 0, 0);
+    while calls == 0 || cursor != "0" {
+        let reply = run(cluster.master(0), &format!("SCAN {cursor} MATCH {}* COUNT 100", tags()[7]));
+        let [next, page] = reply.as_array().unwrap() else { panic!("{reply:?}") };
+        (cursor, calls, keys) =
+            (next.as_str().unwrap().to_owned(), calls + 1, keys + page.as_array().unwrap().len());
+    }
+    assert!(keys == 1000 && calls <= 11, "{keys} keys in {calls} calls");
+    assert_eq!(run(cluster.master(0), &format!("KEYS {}*", tags()[7])).as_array().unwrap().len(), 1000);
+}

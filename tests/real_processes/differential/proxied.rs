@@ -50,9 +50,12 @@ fn data_replies_of_a_cluster_match_one_stock_redis() {
     }
 }
 
-/// A page of SCAN ends with its shard.
+/// A page of SCAN ends with its shard. By default, consumers and lag follow newer rules than those of Redis 7.0.
 fn is_comparable(argv: &[Vec<u8>]) -> bool {
-    compare::mode_of(argv) != Mode::RandomWrite && !argv[0].eq_ignore_ascii_case(b"scan")
+    let is = |at: usize, word: &[u8]| argv.get(at).is_some_and(|arg| arg.eq_ignore_ascii_case(word));
+    let shows_consumers = is(1, b"groups") || is(1, b"consumers") || (is(0, b"xinfo") && is(3, b"full"));
+    compare::mode_of(argv) != Mode::RandomWrite
+        && !(is(0, b"scan") || is(1, b"createconsumer") || shows_consumers)
 }
 
 /// Sends the batch to the cluster as one pipeline, and to stock Redis without what no cluster can run. Returns the

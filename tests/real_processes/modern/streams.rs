@@ -220,3 +220,22 @@ fn blocked_reads_are_served_by_a_release_by_time_and_by_the_newest_entry() {
         Some("NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option")
     );
 }
+
+#[test]
+fn the_default_mode_has_the_current_rules_for_consumers_and_lag() {
+    for (mode, consumers, lag) in [("default", 1, 0), ("7.0", 0, 1)] {
+        let server = Process::vedette(&["--redis-compatibility", mode]);
+        let mut wire = server.connect();
+        for line in [
+            "XGROUP CREATE s g 0 MKSTREAM ENTRIESREAD 0",
+            "XADD s 1 f v",
+            "XDEL s 1",
+            "XREADGROUP GROUP g c STREAMS s >",
+        ] {
+            assert_eq!(wire.line(line).error(), None, "{line}");
+        }
+        let reply = wire.line("XINFO GROUPS s");
+        let group = reply.as_array().unwrap()[0].as_array().unwrap();
+        assert_eq!([&group[3], &group[11]], [&Reply::Integer(consumers), &Reply::Integer(lag)], "{mode}");
+    }
+}

@@ -222,7 +222,10 @@ fn read_notifications(wire: &mut Wire, mark: &str) -> Vec<String> {
 
 #[test]
 fn notifications_match_redis() {
-    let (ours, theirs) = (Process::vedette(&[]), Process::redis(&["--enable-debug-command", "local"]));
+    let (ours, theirs) = (
+        Process::vedette(&["--redis-compatibility", "7.0"]),
+        Process::redis(&["--enable-debug-command", "local"]),
+    );
     let mut sides = [&ours, &theirs].map(|server| {
         let (mut client, mut listener) = (server.connect(), server.connect());
         assert!(client.line("CONFIG SET notify-keyspace-events KEAmn").is_ok());

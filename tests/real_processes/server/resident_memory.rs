@@ -3,9 +3,19 @@
 use crate::support::{Process, Wire, eventually};
 use vedette::base::resp::Reply;
 
-const MIB: u64 = 1 << 20;
+pub(super) const MIB: u64 = 1 << 20;
 
-fn info(wire: &mut Wire, name: &str) -> u64 {
+/// Runs the Lua statements for each `i` from 1 to `count`, in one script for each 100.
+#[track_caller]
+pub(super) fn repeat(wire: &mut Wire, count: usize, statements: &str) {
+    let script = format!("for i = ARGV[1], ARGV[2] do {statements} end");
+    for first in (1..=count).step_by(100) {
+        let reply = wire.ask(&["EVAL", &script, "0", &first.to_string(), &count.min(first + 99).to_string()]);
+        assert_eq!(reply.error(), None, "{statements}");
+    }
+}
+
+pub(super) fn info(wire: &mut Wire, name: &str) -> u64 {
     let reply = wire.line("INFO");
     let value = reply.as_str().unwrap().lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     value.unwrap().parse().unwrap()

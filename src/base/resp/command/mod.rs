@@ -194,7 +194,8 @@ impl Command {
     /// The name without the container: `get` for `config|get`.
     #[inline]
     pub fn short_name(&self) -> &'static str {
-        self.spec.name.split_once('|').map_or(self.spec.name, |(_, name)| name)
+        let name = self.spec.name;
+        &name[name.bytes().position(|byte| byte == b'|').map_or(0, |at| at + 1)..]
     }
 
     /// Whether the row has `docs`.

@@ -22,12 +22,22 @@ pub(in crate::data::commands) fn one_more_delivery(deliveries: u64) -> u64 {
 /// makes the replica drop it from the pending list.
 pub fn xclaim_args(key: &[u8], name: &[u8], group: &Group, id: StreamId) -> Vec<Vec<u8>> {
     let pending = group.pending().get(&id).copied().unwrap_or(Pending::released(0));
-    let [id, last] = [id, group.last_id].map(|id| id.to_string());
-    let [time, count] = [pending.delivered_at_ms, pending.deliveries].map(|number| number.to_string());
-    let consumer = group.name_of(pending.consumer);
-    let head: &[&[u8]] = &[b"XCLAIM", key, name, consumer, b"0", id.as_bytes(), b"TIME", time.as_bytes()];
-    let tail: &[&[u8]] = &[b"RETRYCOUNT", count.as_bytes(), b"FORCE", b"JUSTID", b"LASTID", last.as_bytes()];
-    owned(&[head, tail].concat())
+    owned(&[
+        b"XCLAIM",
+        key,
+        name,
+        group.name_of(pending.consumer),
+        b"0",
+        id.format(&mut [0; 41]),
+        b"TIME",
+        itoa::Buffer::new().format(pending.delivered_at_ms).as_bytes(),
+        b"RETRYCOUNT",
+        itoa::Buffer::new().format(pending.deliveries).as_bytes(),
+        b"FORCE",
+        b"JUSTID",
+        b"LASTID",
+        group.last_id.format(&mut [0; 41]),
+    ])
 }
 
 fn xack(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
@@ -177,7 +187,7 @@ fn xclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
     let Some(stream) = ctx.change_stream(place)? else { return Ok(()) };
     let mut commands = Vec::new();
     let mut consumer_created =
-        reply.has_latest_forms() && note_attempt(stream, [key, name, argv[3]], now_ms, &mut commands);
+        reply.has_current_stream_rules() && note_attempt(stream, [key, name, argv[3]], now_ms, &mut commands);
     let mut last_id_moved = false;
     if let Some(group) = stream.group_mut(name)
         && claim.last_id > group.last_id
@@ -254,7 +264,7 @@ fn xautoclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
     let Some(stream) = ctx.change_stream(place)? else { return Ok(()) };
     let mut commands = Vec::new();
     let mut consumer_created =
-        reply.has_latest_forms() && note_attempt(stream, [key, name, argv[3]], now_ms, &mut commands);
+        reply.has_current_stream_rules() && note_attempt(stream, [key, name, argv[3]], now_ms, &mut commands);
     let Some(group) = stream.group(name) else { return Ok(()) };
     // Fetch one extra ID as the cursor for the next call.
     let attempts = count.saturating_mul(ATTEMPTS_PER_CLAIM);

@@ -5,7 +5,6 @@ use crate::base::stdx::number::parse_i64;
 use crate::data::commands::CommandError;
 use crate::data::store::StreamId;
 use crate::data::store::stream::node::EntryView;
-use std::io::Write;
 
 const INVALID: &str = "ERR Invalid stream ID specified as stream command argument";
 /// Maximum length of a stream ID argument.
@@ -99,12 +98,7 @@ pub fn end(arg: &[u8]) -> Result<StreamId, CommandError> {
 }
 
 pub fn reply_id(reply: &mut Writer<'_>, id: StreamId) {
-    let mut text = [0; 41];
-    let mut rest = &mut text[..];
-    // The buffer always fits two 20-digit numbers and a dash.
-    let _ = write!(rest, "{id}");
-    let left = rest.len();
-    reply.bulk(&text[..41 - left]);
+    reply.bulk(id.format(&mut [0; 41]));
 }
 
 pub fn reply_entry(reply: &mut Writer<'_>, entry: &EntryView<'_>) {

@@ -43,7 +43,7 @@ fn radix_nodes(keys: &[[u8; 16]], depth: usize) -> i64 {
 
 /// Maximum number of keys examined for `radix-tree-nodes`. The figure is only informational, so it is
 /// extrapolated for the rest.
-const COUNTED_KEYS_MAX: usize = 1024;
+const COUNTED_KEYS_MAX: usize = 64;
 
 /// Starts the reply of XINFO STREAM, in which `more` fields follow these. `server` holds the default settings.
 fn reply_common_fields(stream: &Stream, server: IdempotenceSettings, more: usize, reply: &mut Writer<'_>) {
@@ -71,7 +71,7 @@ fn reply_common_fields(stream: &Stream, server: IdempotenceSettings, more: usize
 }
 
 fn reply_progress(stream: &Stream, group: &Group, reply: &mut Writer<'_>) {
-    let progress = Progress { stream, is_latest: reply.has_latest_forms() };
+    let progress = Progress { stream, is_latest: reply.has_current_stream_rules() };
     id(reply, "last-delivered-id", group.last_id);
     optional(reply, "entries-read", group.entries_read.map(|read| read as i64));
     optional(reply, "lag", progress.lag(group));

@@ -242,9 +242,10 @@ fn read(
     }
     // The number of streams in the reply is only known afterwards: if a key is repeated, the first read
     // consumes its new entries.
-    let (mut body, mut commands, mut served) = (Vec::new(), Vec::new(), 0);
+    let (mut body, mut commands, mut served) = (Vec::with_capacity(1024), Vec::new(), 0);
     let mut part = Writer::new(&mut body, reply.protocol());
     part.set_latest_forms(is_latest);
+    part.set_current_stream_rules(reply.has_current_stream_rules());
     for (key, from) in targets {
         let Some(place) = (if is_group { Some(ctx.place(key)) } else { ctx.peek(key) }) else { continue };
         let claimed = match (from, request.claim()) {
@@ -257,7 +258,7 @@ fn read(
         };
         let Some(stream) = ctx.stream_at(place)? else { continue };
         if claimed.is_empty() && !can_serve(stream, from, request.group) {
-            if let Some((name, consumer)) = request.group.filter(|_| is_latest)
+            if let Some((name, consumer)) = request.group.filter(|_| reply.has_current_stream_rules())
                 && let Some(stream) = ctx.change_stream(place)?
             {
                 let is_new = note_attempt(stream, [key, name, consumer], now_ms, &mut commands);
@@ -333,7 +334,7 @@ fn deliver(
             );
         }
     }
-    let progress = Progress { stream, is_latest: reply.has_latest_forms() };
+    let progress = Progress { stream, is_latest: reply.has_current_stream_rules() };
     let (mut read, mut last_id) = (group.entries_read, group.last_id);
     for entry in &entries {
         match request.min_idle_ms {

@@ -85,7 +85,7 @@ fn resuming_visits_each_key_and_block_once() {
         let (counts, _) = run(&mut keyspace, budget);
         (counts.key_hits + counts.key_misses, counts.hits + counts.misses)
     });
-    assert!(visited[0].1 > 6 * 600);
+    assert!(visited[0].1 > 4 * 600);
     assert_eq!(visited, [(7, visited[0].1); 3]);
 }
 

@@ -50,6 +50,11 @@ impl ExpiringField {
 
 impl Keyed for ExpiringField {
     #[inline]
+    fn counted_bytes(&self) -> usize {
+        self.heap_bytes()
+    }
+
+    #[inline]
     fn key(&self) -> &[u8] {
         self.name_and_value().0
     }

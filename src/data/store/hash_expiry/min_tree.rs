@@ -29,7 +29,7 @@ impl MinTree {
 
     pub(super) fn set(&mut self, leaf: usize, at_ms: u64) {
         if leaf >= self.leaves() {
-            self.grow((leaf + 1).next_power_of_two());
+            self.resize((leaf + 1).next_power_of_two());
         }
         let mut node = self.leaves() + leaf;
         self.0[node] = at_ms;
@@ -39,9 +39,16 @@ impl MinTree {
         }
     }
 
-    fn grow(&mut self, leaves: usize) {
-        let mut nodes = vec![NEVER; 2 * leaves];
-        nodes[leaves..][..self.leaves()].copy_from_slice(&self.0[self.leaves()..]);
+    /// The leaves from `leaves` on must be `NEVER`.
+    pub(super) fn shrink_to(&mut self, leaves: usize) {
+        if leaves * 4 <= self.leaves() {
+            self.resize(leaves.next_power_of_two());
+        }
+    }
+
+    fn resize(&mut self, leaves: usize) {
+        let (mut nodes, kept) = (vec![NEVER; 2 * leaves], leaves.min(self.leaves()));
+        nodes[leaves..][..kept].copy_from_slice(&self.0[self.leaves()..][..kept]);
         for node in (1..leaves).rev() {
             nodes[node] = nodes[2 * node].min(nodes[2 * node + 1]);
         }

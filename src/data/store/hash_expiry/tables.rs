@@ -9,24 +9,23 @@ use crate::base::stdx::Rng;
 use crate::data::store::cow::Retained;
 use crate::data::store::defrag::{Cycle, Defrag};
 use crate::data::store::entry::NEVER;
-use crate::data::store::footprint::estimate;
-use crate::data::store::hash::Field;
+use crate::data::store::hash_entry::HashEntry;
 use crate::data::store::packed::ElementBytes;
 use crate::data::store::pieces::Piece;
 use crate::data::store::seed::HashSeed;
-use crate::data::store::table::{CowEntry, Keyed, Spot, Table};
+use crate::data::store::table::{Keyed, Spot, Table};
 
 #[derive(Clone)]
 pub(in crate::data::store) struct Tables {
     /// Allocated on first use, because often every field expires.
-    persistent: Option<Box<Table<Field>>>,
+    persistent: Option<Box<Table<HashEntry>>>,
     expiring: Table<ExpiringField>,
     /// The exact earliest time of each segment of `expiring`.
     earliest: MinTree,
 }
 
 impl Tables {
-    pub(in crate::data::store) fn new(seed: &HashSeed, persistent: Option<Table<Field>>) -> Self {
+    pub(in crate::data::store) fn new(seed: &HashSeed, persistent: Option<Table<HashEntry>>) -> Self {
         // A scan needs both tables in the same order, and a value may come from a keyspace with another seed.
         let seed = persistent.as_ref().map_or(seed, Table::seed).clone();
         let persistent = persistent.map(Box::new);
@@ -34,7 +33,7 @@ impl Tables {
     }
 
     /// Takes the fields as a plain table if none of them expires.
-    pub(in crate::data::store) fn take_if_persistent(&mut self) -> Option<Table<Field>> {
+    pub(in crate::data::store) fn take_if_persistent(&mut self) -> Option<Table<HashEntry>> {
         let seed = self.expiring.is_empty().then(|| self.expiring.seed())?;
         Some(self.persistent.take().map_or_else(|| Table::new(seed.clone()), |table| *table))
     }
@@ -50,7 +49,7 @@ impl Tables {
     pub(in crate::data::store) fn get(&self, name: &[u8]) -> Option<(ElementBytes<'_>, u64)> {
         match self.expiring.get(name) {
             Some(field) => Some((ElementBytes::Text(field.value()), field.at_ms)),
-            None => Some((ElementBytes::from(&self.persistent.as_ref()?.get(name)?.value), NEVER)),
+            None => Some((ElementBytes::Text(self.persistent.as_ref()?.get(name)?.value()), NEVER)),
         }
     }
 
@@ -61,16 +60,14 @@ impl Tables {
             let was_expiring = self.remove_expiring(spot);
             let seed = self.expiring.seed();
             let table = self.persistent.get_or_insert_with(|| Box::new(Table::new(seed.clone())));
-            return table.insert(Field::new(name, value)).is_none() && !was_expiring;
+            return table.insert(HashEntry::new(name, value)).is_none() && !was_expiring;
         }
         let field = ExpiringField::new(name, value, at_ms);
-        if let Some(old) = self.expiring.at_mut(spot) {
-            let old_ms = std::mem::replace(old, field).at_ms;
-            self.time_changed(spot.segment, old_ms, at_ms);
+        let segments = self.expiring.segment_count();
+        if let Some(old) = self.expiring.put_at(spot, field) {
+            self.time_changed(spot.segment, old.at_ms, at_ms);
             return false;
         }
-        let segments = self.expiring.segment_count();
-        self.expiring.insert_at(spot, field);
         if self.expiring.segment_count() == segments {
             self.time_changed(spot.segment, NEVER, at_ms);
         } else {
@@ -96,7 +93,7 @@ impl Tables {
 
     fn remove_persistent(&mut self, name: &[u8]) -> bool {
         let Some(table) = &mut self.persistent else { return false };
-        let is_removed = table.remove(name).is_some();
+        let is_removed = table.remove_and_shrink(name).is_some();
         if table.is_empty() {
             self.persistent = None;
         }
@@ -106,6 +103,16 @@ impl Tables {
     fn remove_expiring(&mut self, spot: Spot) -> bool {
         let Some(field) = self.expiring.remove_at(spot) else { return false };
         self.time_changed(spot.segment, field.at_ms, NEVER);
+        let mut changed = Vec::new();
+        self.expiring.merge_if_sparse(spot.segment, |segment| changed.push(segment));
+        for &segment in &changed {
+            if segment < self.expiring.segment_count() {
+                self.find_earliest(segment, 0);
+            } else {
+                self.earliest.set(segment, NEVER);
+            }
+        }
+        self.earliest.shrink_to(self.expiring.segment_count());
         true
     }
 
@@ -138,7 +145,7 @@ impl Tables {
 
     pub(in crate::data::store) fn iter(&self) -> impl Iterator<Item = FieldWithExpiry<'_>> {
         let persistent = self.persistent.iter().flat_map(|table| table.iter());
-        self.expiring.iter().map(ExpiringField::parts).chain(persistent.map(Field::parts))
+        self.expiring.iter().map(ExpiringField::parts).chain(persistent.map(HashEntry::parts))
     }
 
     pub(in crate::data::store) fn scan(
@@ -159,7 +166,7 @@ impl Tables {
     pub(in crate::data::store) fn random(&self, rng: &mut Rng) -> Option<FieldWithExpiry<'_>> {
         match &self.persistent {
             Some(table) if rng.usize(..self.len().max(1)) < table.len() => {
-                table.random(rng).map(Field::parts)
+                table.random(rng).map(HashEntry::parts)
             }
             _ => self.expiring.random(rng).map(ExpiringField::parts),
         }
@@ -168,21 +175,16 @@ impl Tables {
     pub(in crate::data::store) fn lend(&mut self, retained: &Retained) -> Vec<Piece> {
         let mut pieces: Vec<Piece> = self.expiring.lend(retained).map(Piece::ExpiringHash).collect();
         if let Some(table) = &mut self.persistent {
-            pieces.extend(table.lend(retained).map(Piece::Hash));
+            pieces.extend(table.lend(retained).map(Piece::HashEntries));
         }
         pieces
     }
 
-    /// Estimates the heap size from the first `samples` fields of each table.
-    pub(in crate::data::store) fn heap_bytes(&self, samples: usize) -> usize {
-        fn of_table<T: Keyed + CowEntry>(table: &Table<T>, samples: usize) -> usize {
-            table.heap_bytes() + estimate(table.len(), samples, table.iter().map(T::heap_bytes))
-        }
-        let persistent = self.persistent.as_deref().map(|it| size_of_val(it) + of_table(it, samples));
-        size_of_val(self)
-            + self.earliest.heap_bytes()
-            + of_table(&self.expiring, samples)
-            + persistent.unwrap_or(0)
+    /// Heap memory, including that of the fields.
+    pub(in crate::data::store) fn heap_bytes(&self) -> usize {
+        let persistent =
+            self.persistent.as_deref().map_or(0, |table| size_of_val(table) + table.total_bytes());
+        size_of_val(self) + self.earliest.heap_bytes() + self.expiring.total_bytes() + persistent
     }
 }
 

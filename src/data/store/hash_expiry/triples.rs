@@ -4,7 +4,6 @@
 //! therefore a prefix.
 
 use super::{FieldWithExpiry, optional};
-use crate::base::stdx::number::parse_i64;
 use crate::data::store::defrag::{Cycle, Defrag};
 use crate::data::store::entry::NEVER;
 use crate::data::store::listpack::Element;
@@ -26,36 +25,39 @@ struct Triple<'a> {
 }
 
 impl Triples {
-    /// Converts fields without expiry times.
+    /// The fields must be distinct and ordered by time.
     pub(in crate::data::store) fn of<'a>(
-        pairs: impl Iterator<Item = (ElementBytes<'a>, ElementBytes<'a>)>,
+        fields: impl Iterator<Item = (Element<'a>, Element<'a>, u64)>,
     ) -> Self {
-        let (mut bytes, mut elements, never) = (Vec::new(), 0, encode_integer(NEVER.cast_signed()));
-        for (name, value) in pairs {
-            bytes.extend_from_slice(&encode(&name));
-            bytes.extend_from_slice(&encode(&value));
-            bytes.extend_from_slice(&never);
-            elements += 3;
-        }
-        let mut packed = Packed::default();
-        packed.replace(Packed::FIRST, Packed::FIRST, &[&bytes], elements);
-        Triples(packed)
+        Triples(Packed::from_tuples(
+            fields.map(|(name, value, at_ms)| [name, value, Element::Integer(at_ms.cast_signed())]),
+        ))
     }
 
+    #[inline(always)]
+    fn triple_at(&self, start: usize) -> Option<Triple<'_>> {
+        let (name, next) = self.0.element(start)?;
+        let (value, next) = self.0.element(next)?;
+        let (Element::Integer(time), end) = self.0.element(next)? else { return None };
+        Some(Triple { name, value, at_ms: time.cast_unsigned(), start, end })
+    }
+
+    #[inline]
     fn triples(&self) -> impl Iterator<Item = Triple<'_>> {
         let mut at = Packed::FIRST;
-        std::iter::from_fn(move || {
-            let (name, next) = self.0.element(at)?;
-            let (value, next) = self.0.element(next)?;
-            let (Element::Integer(time), end) = self.0.element(next)? else { return None };
-            let start = std::mem::replace(&mut at, end);
-            Some(Triple { name, value, at_ms: time.cast_unsigned(), start, end })
-        })
+        std::iter::from_fn(
+            #[inline(always)]
+            move || self.triple_at(at).inspect(|triple| at = triple.end),
+        )
+    }
+
+    pub(in crate::data::store) fn nth(&self, index: usize) -> Option<(ElementBytes<'_>, ElementBytes<'_>)> {
+        self.triple_at(self.0.skip(Packed::FIRST, 3 * index)?)
+            .map(|triple| (triple.name.into(), triple.value.into()))
     }
 
     fn find(&self, name: &[u8]) -> Option<Triple<'_>> {
-        let name = parse_i64(name).map_or(Element::Text(name), Element::Integer);
-        self.triples().find(|triple| triple.name == name)
+        self.triple_at(self.0.find_each::<3>(&encode(name))?.0)
     }
 
     pub(in crate::data::store) fn len(&self) -> usize {

@@ -13,7 +13,7 @@ use crate::data::store::value::Value;
 impl Keyspace {
     /// Lets a running snapshot or slot copy write an entry before it is changed or removed, and records the time of
     /// the change for LRM eviction.
-    #[inline]
+    #[inline(always)]
     fn before_change(&mut self, place: Place) {
         if let (Some(snapshot), Some(bucket)) = (&mut self.snapshot, place.spot.bucket) {
             let db = &mut self.dbs[place.db];
@@ -22,6 +22,22 @@ impl Keyspace {
         if let Some(copy) = &mut self.slot_copy {
             copy.write_early(&mut self.dbs[place.db].table, place);
         }
+        self.record_change_time(place);
+    }
+
+    fn before_expiry_change(&mut self, place: Place) {
+        let db = &mut self.dbs[place.db];
+        if let (Some(snapshot), Some(bucket)) = (&mut self.snapshot, place.spot.bucket) {
+            snapshot.before_expiry_change(db.snapshot_db, db.table.segment_mut(place.spot.segment), bucket);
+        }
+        if let Some(copy) = &mut self.slot_copy {
+            copy.before_expiry_change(&mut db.table, place);
+        }
+        self.record_change_time(place);
+    }
+
+    #[inline]
+    fn record_change_time(&mut self, place: Place) {
         if self.tracks_changes_only
             && let Some(entry) = self.dbs[place.db].table.at_mut(place.spot)
         {
@@ -87,6 +103,7 @@ impl Keyspace {
             db.expires += 1;
             let mark = &mut db.table.segment_mut(spot.segment).mark;
             mark.earliest_expire_ms = mark.earliest_expire_ms.min(expire_at_ms);
+            mark.note_volatile(spot.bucket.unwrap_or(0));
         }
         if db.table.segment_count() != segments {
             db.after_split(place.spot.segment, segments);
@@ -148,7 +165,7 @@ impl Keyspace {
         if self.at(place).is_none_or(|entry| entry.expire_or_never_ms() == at_ms) {
             return false;
         }
-        self.before_change(place);
+        self.before_expiry_change(place);
         let db = &mut self.dbs[place.db];
         let Some(entry) = db.table.at_mut(place.spot) else { return false };
         let had = entry.has_expire();
@@ -163,6 +180,7 @@ impl Keyspace {
         }
         let mark = &mut db.table.segment_mut(place.spot.segment).mark;
         mark.earliest_expire_ms = mark.earliest_expire_ms.min(at_ms);
+        mark.note_volatile(place.spot.bucket.unwrap_or(0));
         true
     }
 

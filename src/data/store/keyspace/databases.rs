@@ -4,11 +4,15 @@
 //! for lazy freeing.
 
 use super::{DbTable, ExpiringHashes, Keyspace, SlotCounts};
+use crate::data::store::footprint;
 use crate::data::store::garbage::{Content, Garbage};
 use std::fmt;
 
 /// Stands for cluster mode where a number of databases is expected. It means one database, ordered by slot.
 pub const CLUSTER_LAYOUT: usize = 0;
+
+/// Segments that one call of [`Keyspace::shrink_tables`] tries to merge: less than 1 ms of work.
+const MERGE_ATTEMPTS: usize = 128;
 
 /// A database index is out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -120,8 +124,38 @@ impl Keyspace {
     pub(super) fn discard(&mut self, snapshot_db: usize, table: DbTable) {
         match &mut self.snapshot {
             _ if table.is_empty() => {}
-            Some(snapshot) => snapshot.detached.push((snapshot_db, table)),
+            Some(snapshot) => {
+                snapshot.detached_bytes += footprint::of_table(&table);
+                snapshot.detached.push((snapshot_db, table));
+            }
             None => self.garbage.push(Garbage::new(Content::Table(table), &self.counters)),
+        }
+    }
+
+    /// A sampled estimate of the size of all keys.
+    pub(crate) fn estimated_bytes(&self) -> usize {
+        self.occupied().map(|db| footprint::of_table(&self.dbs[db].table)).sum()
+    }
+
+    /// Raises the estimated size of the keys that were just flushed.
+    pub(crate) fn add_flushed_bytes(&mut self, bytes: usize) {
+        if let Some(snapshot) = self.snapshot.as_mut().filter(|snapshot| !snapshot.detached.is_empty()) {
+            snapshot.detached_bytes += bytes;
+        } else if let Some(garbage) = self.garbage.last_mut() {
+            garbage.add_bytes(bytes);
+        }
+    }
+
+    /// Merges some segments of a database that has lost most of its keys. Not during a snapshot, which records its
+    /// progress by segment.
+    pub(crate) fn shrink_tables(&mut self) {
+        let sparse = self.opened.iter().find(|&&db| self.dbs[db].table.is_sparse());
+        let Some(&db) = sparse.filter(|_| self.snapshot.is_none()) else { return };
+        let db = &mut self.dbs[db];
+        db.expiring_hashes.settle(&db.table);
+        for _ in 0..MERGE_ATTEMPTS {
+            db.merge_walk = (db.merge_walk + 1) % db.table.segment_count();
+            db.table.merge_if_sparse(db.merge_walk, |_| ());
         }
     }
 

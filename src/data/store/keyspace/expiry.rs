@@ -1,10 +1,15 @@
 //! Active expiry: an incremental scan that removes expired keys.
 //!
-//! It skips unused databases, hidden keys and segments in which nothing can have expired. The server
+//! It skips unused databases, hidden or frozen keys, and segments in which nothing can have expired. The server
 //! schedules the scan and propagates the deletions.
 
 use super::Keyspace;
-use crate::data::store::entry::{Entry, NEVER};
+use super::mark::visit_volatile;
+use super::slots::has_key;
+use crate::data::store::entry::NEVER;
+
+/// A budget counts removals. Reading this many entries takes about as long as one.
+pub(super) const READS_PER_REMOVAL: usize = 16;
 
 /// The database and name of an expired key.
 pub type Expired = (usize, Box<[u8]>);
@@ -24,7 +29,7 @@ impl Keyspace {
             })
     }
 
-    /// Removes expired keys, examining about `budget` entries at most and resuming where the last call
+    /// Removes expired keys, doing about the work of `budget` removals at most and resuming where the last call
     /// stopped. Also returns whether the budget ran out.
     pub fn expire_some(&mut self, now_ms: u64, budget: usize) -> (Vec<Expired>, bool) {
         let mut gone = Vec::new();
@@ -44,18 +49,22 @@ impl Keyspace {
             }
             let slice = table.segment(segment);
             if slice.mark.earliest_expire_ms < now_ms && !self.hidden.has_segment(table, segment) {
-                left = left.saturating_sub(slice.len());
-                let visible = || slice.iter().filter(|entry| !self.hidden.has_key(entry.key()));
-                let expired = visible().filter(|entry| entry.is_expired(now_ms));
-                let expired: Vec<Box<[u8]>> = expired.map(|entry| entry.key().into()).collect();
-                let staying = visible().filter(|entry| !entry.is_expired(now_ms));
-                let earliest = staying.map(Entry::expire_or_never_ms).min().unwrap_or(NEVER);
-                self.dbs[db].table.segment_mut(segment).mark.earliest_expire_ms = earliest;
-                for key in expired {
-                    let value = self.remove(db, &key);
-                    if let Some(value) = value.filter(|_| self.lazy.expired) {
-                        self.discard_value(value);
+                let (mut earliest, mut expired) = (NEVER, Vec::<Box<[u8]>>::new());
+                let segment = self.dbs[db].table.segment_mut(segment);
+                let read = visit_volatile(segment, |entry| {
+                    if self.hidden.has_key(entry.key()) {
+                        return;
                     }
+                    if entry.is_expired(now_ms) && !has_key(&self.frozen, entry.key()) {
+                        expired.push(entry.key().into());
+                    } else {
+                        earliest = earliest.min(entry.expire_or_never_ms());
+                    }
+                });
+                segment.mark.earliest_expire_ms = earliest;
+                left = left.saturating_sub(1 + read / READS_PER_REMOVAL + expired.len());
+                for key in expired {
+                    self.remove_expired(db, &key);
                     gone.push((db, key));
                 }
             }
@@ -63,5 +72,38 @@ impl Keyspace {
         }
         self.expire_walk = (db, segment);
         (gone, left == 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use crate::data::store::{Str, Value};
+
+    fn insert(keyspace: &mut Keyspace, keys: std::ops::Range<u32>, at_ms: Option<u64>) {
+        keys.for_each(|n| _ = keyspace.insert(0, &n.to_le_bytes(), Value::Str(Str::int(0)), at_ms));
+    }
+
+    #[test]
+    fn permanent_keys_do_not_use_up_the_budget() {
+        let mut keyspace = Keyspace::new(1);
+        insert(&mut keyspace, 0..100_000, None);
+        insert(&mut keyspace, 100_000..100_300, Some(5));
+        assert_eq!(keyspace.expire_some(6, 1000).0.len(), 300);
+    }
+
+    #[test]
+    fn keys_expire_after_their_segments_were_split_and_merged() {
+        for mut keyspace in [Keyspace::new(1), Keyspace::with_slots(1)] {
+            insert(&mut keyspace, 0..50, Some(5));
+            insert(&mut keyspace, 50..100, Some(9));
+            insert(&mut keyspace, 100..30_000, None);
+            assert_eq!(keyspace.expire_some(6, usize::MAX).0.len(), 50);
+            (100..30_000_u32).for_each(|n| assert!(keyspace.remove(0, &n.to_le_bytes()).is_some()));
+            (0..10).for_each(|_| keyspace.shrink_tables());
+            assert_eq!(keyspace.dbs[0].table.segment_count(), 1);
+            assert_eq!((keyspace.expire_some(10, usize::MAX).0.len(), keyspace.len(0)), (50, 0));
+        }
     }
 }

@@ -3,6 +3,9 @@
 //! The scan skips databases and segments in which no field can have expired, and hidden keys. The server
 //! schedules it and propagates the deletions.
 
+use super::expiry::READS_PER_REMOVAL;
+use super::mark::visit_volatile;
+use super::slots::has_key;
 use super::{Keyspace, Place};
 use crate::data::store::entry::NEVER;
 use crate::data::store::{SmallBytes, Value};
@@ -71,9 +74,8 @@ impl Keyspace {
             if table.segment(segment).mark.earliest_field_expire_ms < now_ms
                 && !self.hidden.has_segment(table, segment)
             {
-                let examined = table.segment(segment).len();
-                let fields = self.expire_segment_fields(db, segment, now_ms, left, &mut removed);
-                left = left.saturating_sub(examined + fields);
+                let cost = self.expire_segment_fields(db, segment, now_ms, left, &mut removed);
+                left = left.saturating_sub(cost);
             }
             // Advance even if expired fields remain, so that one large hash does not delay all others.
             segment += 1;
@@ -82,7 +84,7 @@ impl Keyspace {
         (removed, left == 0)
     }
 
-    /// Returns the number of fields to charge to the budget, which is all of it if expired fields remain.
+    /// Returns the work to charge to the budget, which is all of it if expired fields remain.
     fn expire_segment_fields(
         &mut self,
         db: usize,
@@ -92,15 +94,19 @@ impl Keyspace {
         removed: &mut Vec<ExpiredFields>,
     ) -> usize {
         let (mut earliest, mut due) = (NEVER, Vec::new());
-        for entry in self.dbs[db].table.segment(segment).iter() {
+        let read = visit_volatile(self.dbs[db].table.segment_mut(segment), |entry| {
             match entry.value().earliest_field_expiry() {
                 None => {}
                 Some(_) if self.hidden.has_key(entry.key()) => {}
                 // A key that has expired is removed as a whole.
-                Some(at_ms) if at_ms >= now_ms || entry.is_expired(now_ms) => earliest = earliest.min(at_ms),
+                Some(at_ms)
+                    if at_ms >= now_ms || entry.is_expired(now_ms) || has_key(&self.frozen, entry.key()) =>
+                {
+                    earliest = earliest.min(at_ms)
+                }
                 Some(_) => due.push(SmallBytes::new(entry.key())),
             }
-        }
+        });
         // Every hash gets a share, so that the first does not use up the budget in each round.
         let (mut fields, share) = (0, budget.div_ceil(due.len().max(1)));
         let mut is_unfinished = false;
@@ -115,6 +121,6 @@ impl Keyspace {
             earliest = earliest.min(next_ms);
         }
         self.dbs[db].table.segment_mut(segment).mark.earliest_field_expire_ms = earliest;
-        if is_unfinished { fields.max(budget) } else { fields }
+        if is_unfinished { fields.max(budget) } else { 1 + read / READS_PER_REMOVAL + fields }
     }
 }

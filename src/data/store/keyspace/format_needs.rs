@@ -35,6 +35,9 @@ impl Db {
         let record_ms = super::record_expiry::next_expiry_ms(value);
         let mark = &mut self.table.segment_mut(place.spot.segment).mark;
         mark.needs = mark.needs | needs;
+        if at_ms != NEVER {
+            mark.note_volatile(place.spot.bucket.unwrap_or(0));
+        }
         mark.earliest_field_expire_ms = mark.earliest_field_expire_ms.min(at_ms);
         mark.earliest_record_expire_ms = mark.earliest_record_expire_ms.min(record_ms);
     }

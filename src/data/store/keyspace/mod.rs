@@ -12,6 +12,7 @@ mod expiring_hashes;
 mod expiry;
 mod field_expiry;
 mod format_needs;
+mod mark;
 mod record_expiry;
 mod scan_order;
 mod slot_copy;
@@ -22,18 +23,19 @@ mod tests;
 
 use super::access::{self, Tracking};
 use super::defrag::{Cycle, Defrag};
-use super::entry::{Entry, NEVER};
-use super::format_needs::FormatNeeds;
+use super::entry::Entry;
 use super::garbage::{Counters, Garbage, Lazy};
 use super::limits::Limits;
 use super::seed::HashSeed;
-use super::snapshot::{SkipFlags, Snapshot};
+use super::snapshot::Snapshot;
 use super::table::{KeyDirectory, Spot, Table};
 use super::value::Value;
+use crate::base::model::cluster::SlotSet;
 use crate::base::stdx::Rng;
 pub use databases::{CLUSTER_LAYOUT, NoDatabase};
 use expiring_hashes::ExpiringHashes;
 pub use field_expiry::ExpiredFields;
+pub(super) use mark::Mark;
 use slot_copy::SlotCopy;
 use slots::{Hidden, SlotCounts};
 use std::collections::BTreeSet;
@@ -41,36 +43,6 @@ use std::sync::Arc;
 
 /// Default number of databases.
 pub const DATABASES: usize = 16;
-
-/// Per-segment metadata.
-#[derive(Clone)]
-pub(super) struct Mark {
-    /// Generation of the last snapshot that has written this segment.
-    pub(super) generation: u32,
-    /// A lower bound on the expiry times in this segment, except those of hidden keys.
-    pub(super) earliest_expire_ms: u64,
-    /// The same for the fields of the hashes in this segment.
-    earliest_field_expire_ms: u64,
-    /// The same for the idempotence records of the streams in this segment, including hidden keys.
-    earliest_record_expire_ms: u64,
-    /// An upper bound on the format needs of the values in this segment.
-    needs: FormatNeeds,
-    /// Progress of the running snapshot, if it has not finished this segment.
-    pub(super) skip_flags: Option<Box<SkipFlags>>,
-}
-
-impl Default for Mark {
-    fn default() -> Self {
-        Mark {
-            generation: 0,
-            earliest_expire_ms: NEVER,
-            earliest_field_expire_ms: NEVER,
-            earliest_record_expire_ms: NEVER,
-            needs: FormatNeeds::default(),
-            skip_flags: None,
-        }
-    }
-}
 
 pub(super) type DbTable = Table<Entry, Mark, KeyDirectory>;
 
@@ -83,6 +55,8 @@ pub(super) struct Db {
     snapshot_db: usize,
     /// Cursor of the scan for keys with an expiry.
     pub(super) volatile_walk: usize,
+    /// Cursor of the search for segments to merge.
+    merge_walk: usize,
 }
 
 /// The position of a key, or where it would be inserted. Valid until the keyspace changes. A stale place may
@@ -116,6 +90,8 @@ pub struct Keyspace {
     /// Set in cluster mode.
     slot_counts: Option<SlotCounts>,
     pub(super) hidden: Hidden,
+    /// See [`Keyspace::set_frozen_slots`].
+    frozen: SlotSet,
     slot_copy: Option<Box<SlotCopy>>,
     snapshot: Option<Snapshot>,
     generation: u32,
@@ -161,6 +137,7 @@ impl Keyspace {
                 expiring_hashes: ExpiringHashes::default(),
                 snapshot_db: db,
                 volatile_walk: 0,
+                merge_walk: 0,
             })
             .collect();
         Keyspace {
@@ -171,6 +148,7 @@ impl Keyspace {
             loaded_records: Vec::new(),
             slot_counts: None,
             hidden: Hidden::default(),
+            frozen: SlotSet::default(),
             slot_copy: None,
             snapshot: None,
             generation: 0,
@@ -194,6 +172,7 @@ impl Keyspace {
         (self.tracking, self.tells_uses) = (old.tracking, old.tells_uses);
         self.tracks_changes_only = old.tracks_changes_only;
         self.lazy = old.lazy;
+        self.frozen.clone_from(&old.frozen);
         if self.seed.secret() == old.seed.secret() {
             self.scan_tag = old.scan_tag;
         }

@@ -8,6 +8,7 @@ use super::{DbTable, Keyspace, Place};
 use crate::base::model::cluster::{Slot, key_slot};
 use crate::data::store::bytes::SmallBytes;
 use crate::data::store::entry::Entry;
+use crate::data::store::saved_expiry::SavedExpiry;
 use crate::data::store::snapshot::{Slice, SliceSize, SnapshotSink};
 use crate::data::store::table::positions_of;
 use std::collections::BTreeSet;
@@ -21,6 +22,7 @@ pub(super) struct SlotCopy {
     remaining: usize,
     /// Positions and keys at or after the cursor that are already written or newer than the copy.
     skipped: BTreeSet<(u64, SmallBytes)>,
+    saved_expiry: SavedExpiry,
     is_interrupted: bool,
 }
 
@@ -34,7 +36,7 @@ impl SlotCopy {
     }
 
     fn write(&mut self, entry: &mut Entry) {
-        let expire_at_ms = entry.expire_at_ms();
+        let expire_at_ms = self.saved_expiry.take(0, entry);
         let (key, value) = entry.key_and_value_mut();
         self.sink.entry(0, key, value, expire_at_ms, None);
         self.remaining -= 1;
@@ -47,6 +49,17 @@ impl SlotCopy {
             && let Some(entry) = table.at_mut(place.spot)
         {
             self.write(entry);
+        }
+    }
+
+    /// Like `write_early`, for a change of only the expiry time.
+    #[inline(never)]
+    pub(super) fn before_expiry_change(&mut self, table: &mut DbTable, place: Place) {
+        let ahead = self.cursor..positions_of(self.slot, self.slot).end;
+        if table.at(place.spot).is_some_and(|entry| {
+            ahead.contains(&table.position_of(entry.key())) && !self.saved_expiry.save(0, entry)
+        }) {
+            self.write_early(table, place);
         }
     }
 
@@ -99,6 +112,7 @@ impl Keyspace {
             cursor: positions_of(slot, slot).start,
             remaining: self.slot_len(slot),
             skipped: BTreeSet::new(),
+            saved_expiry: SavedExpiry::new(&self.seed),
             is_interrupted: false,
         }));
     }

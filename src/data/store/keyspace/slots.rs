@@ -69,6 +69,11 @@ impl Hidden {
     }
 }
 
+#[inline]
+pub(super) fn has_key(slots: &SlotSet, key: &[u8]) -> bool {
+    !slots.is_empty() && slots.contains(key_slot(key))
+}
+
 impl SlotCounts {
     /// Adds to the counts of the key's slot.
     #[inline(never)]
@@ -122,11 +127,19 @@ impl Keyspace {
 
     /// Up to `count` keys of a slot, including expired ones.
     pub fn slot_keys(&self, slot: Slot, count: usize) -> Vec<&[u8]> {
-        let table = &self.dbs[0].table;
-        let entries =
-            table.segments_in(positions_of(slot, slot)).flat_map(|index| table.segment(index).iter());
-        let keys = entries.map(Entry::key).filter(|key| key_slot(key) == slot);
-        keys.take(count.min(self.slot_len(slot))).collect()
+        let count = count.min(self.slot_len(slot));
+        let mut keys = Vec::with_capacity(count);
+        if count > 0 {
+            self.dbs[0].table.scan_range(
+                positions_of(slot, slot),
+                0,
+                count,
+                |position| position,
+                |entry| keys.push(entry.key()),
+            );
+        }
+        keys.truncate(count);
+        keys
     }
 
     /// Replaces the set of hidden slots. Has no effect on a keyspace without slots.
@@ -148,6 +161,20 @@ impl Keyspace {
         }
         self.hidden.ranges = slots.ranges().map(|range| range.into_inner()).collect();
         self.count_hidden();
+    }
+
+    /// Sets the slots that a move is handing over. The target may already have their final state, so their keys and
+    /// hash fields are neither evicted nor removed when they expire.
+    pub(crate) fn set_frozen_slots(&mut self, slots: SlotSet) {
+        self.frozen = slots;
+    }
+
+    pub(crate) fn has_frozen_slots(&self) -> bool {
+        !self.frozen.is_empty()
+    }
+
+    pub(crate) fn is_frozen(&self, key: &[u8]) -> bool {
+        has_key(&self.frozen, key)
     }
 
     pub(super) fn count_hidden(&mut self) {
@@ -184,6 +211,23 @@ impl Keyspace {
             0 => table.scan(cursor, count, visit),
             _ => table.scan_skipping(cursor, count, |position| self.hidden.skip(position), visit),
         }
+    }
+
+    /// Like [`Keyspace::scan`], but the scan covers only one slot.
+    pub(crate) fn scan_one_slot<'k>(
+        &'k self,
+        slot: Slot,
+        cursor: u64,
+        count: usize,
+        visit: impl FnMut(&'k Entry),
+    ) -> u64 {
+        self.dbs[0].table.scan_range(
+            positions_of(slot, slot),
+            cursor,
+            count,
+            |position| self.hidden.skip(position),
+            visit,
+        )
     }
 
     /// The end of the range of visible slots that begins at `slot`, or `slot` itself if it is hidden.

@@ -3,6 +3,7 @@
 
 use super::Keyspace;
 use crate::data::store::garbage::{Content, Garbage};
+use crate::data::store::saved_expiry::SavedExpiry;
 use crate::data::store::snapshot::{Slice, SliceSize, Snapshot, SnapshotSink};
 
 impl Keyspace {
@@ -17,8 +18,17 @@ impl Keyspace {
         }
         let generation = self.generation;
         let ages = self.tells_uses.then(|| self.ages(self.clock_s));
-        self.snapshot =
-            Some(Snapshot { sink, generation, db: 0, segment: 0, ages, written: 0, detached: Vec::new() });
+        self.snapshot = Some(Snapshot {
+            sink,
+            generation,
+            db: 0,
+            segment: 0,
+            ages,
+            written: 0,
+            detached: Vec::new(),
+            detached_bytes: 0,
+            saved_expiry: SavedExpiry::new(&self.seed),
+        });
         true
     }
 
@@ -35,6 +45,12 @@ impl Keyspace {
     pub fn step_snapshot(&mut self, size: SliceSize) -> bool {
         let Some(snapshot) = &mut self.snapshot else { return true };
         let mut slice = Slice::begin(&mut *snapshot.sink, size);
+        // These come first, because writing them frees memory.
+        if !snapshot
+            .write_detached(&mut slice, |value| self.garbage.extend(Garbage::if_large(value, &self.counters)))
+        {
+            return false;
+        }
         while let Some(&number) = self.opened.range(snapshot.db..).next() {
             if number != snapshot.db {
                 (snapshot.db, snapshot.segment) = (number, 0);
@@ -49,12 +65,19 @@ impl Keyspace {
                 return false;
             }
         }
-        snapshot.write_detached(&mut slice) && !snapshot.sink.is_behind()
+        !snapshot.sink.is_behind()
     }
 
-    /// Memory that the sink of the running snapshot takes.
+    /// Memory that only the running snapshot keeps allocated.
     pub fn snapshot_bytes(&self) -> usize {
-        self.snapshot.as_ref().map_or(0, |snapshot| snapshot.sink.allocated_bytes())
+        self.snapshot_data_bytes()
+            + self.snapshot.as_ref().map_or(0, |snapshot| snapshot.saved_expiry.bytes())
+    }
+
+    /// The part of [`Keyspace::snapshot_bytes`] that is output, old values and removed keys.
+    #[inline]
+    pub(crate) fn snapshot_data_bytes(&self) -> usize {
+        self.snapshot.as_ref().map_or(0, |snapshot| snapshot.sink.allocated_bytes() + snapshot.detached_bytes)
     }
 
     /// Whether the running snapshot keeps flushed or dropped keys in memory.

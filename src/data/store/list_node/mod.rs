@@ -12,6 +12,7 @@ use super::defrag::{Cycle, Defrag};
 use super::listpack::{self, Element, Head};
 use super::unaligned::{UnalignedBox, UnalignedBytes};
 use crate::base::stdx::number::parse_i64;
+use crate::base::stdx::size_class::block_bytes;
 use compressed::CompressedBuffer;
 use std::ops::Range;
 
@@ -42,12 +43,12 @@ struct LongBuffer {
 }
 
 impl LongBuffer {
-    /// Extra capacity to allocate when `needed` bytes do not fit.
+    /// Extra capacity to allocate when `needed` bytes do not fit: the rest of the allocator's size class.
     fn growth(used: usize, needed: usize) -> usize {
-        needed + used / 4
+        block_bytes(used + needed) - used
     }
 
-    #[inline]
+    #[inline(always)]
     fn grow_back(&mut self, needed: usize) -> &mut [u8] {
         let bytes = &mut *self.bytes;
         let at = bytes.len();
@@ -125,7 +126,7 @@ pub struct Item<'a> {
 }
 
 impl<'a> Item<'a> {
-    #[inline]
+    #[inline(always)]
     pub fn new(data: &'a [u8]) -> Self {
         let (head, body) = match parse_i64(data) {
             Some(value) => (listpack::integer_bytes(value), &[][..]),
@@ -144,13 +145,22 @@ impl<'a> Item<'a> {
     fn write(&self, to: &mut [u8]) {
         let (head, rest) = to.split_at_mut(self.head.len());
         let (body, back) = rest.split_at_mut(self.body.len());
-        head.copy_from_slice(&self.head);
+        // The header and the back-length are usually too short for a call to `memcpy` to pay.
+        let copy = |to: &mut [u8], from: &[u8]| match (to, from) {
+            ([to], [from]) => *to = *from,
+            ([to, second], [from, next]) => (*to, *second) = (*from, *next),
+            (to, from) => to.copy_from_slice(from),
+        };
+        copy(head, &self.head);
         body.copy_from_slice(self.body);
-        back.copy_from_slice(&self.back[..self.back_bytes]);
+        copy(back, &self.back[..self.back_bytes]);
     }
 
+    #[inline]
     fn is_at(&self, bytes: &[u8]) -> bool {
-        bytes.starts_with(&self.head) && bytes[self.head.len()..].starts_with(self.body)
+        bytes.first() == self.head.first()
+            && bytes.starts_with(&self.head)
+            && bytes[self.head.len()..].starts_with(self.body)
     }
 }
 
@@ -192,7 +202,7 @@ impl Node {
     }
 
     /// Whether the node is short and remains so if it grows by `bytes`.
-    #[inline]
+    #[inline(always)]
     fn stays_short(&self, bytes: usize) -> bool {
         matches!(self.0, Repr::Short { used, .. } if usize::from(used) + bytes <= SHORT_BYTES_MAX)
     }
@@ -314,7 +324,7 @@ impl Node {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn push_back(&mut self, item: &Item<'_>) {
         if self.stays_short(item.bytes()) {
             return self.insert(self.end(), item);
@@ -346,6 +356,7 @@ impl Node {
     }
 
     /// Offset of the item that ends at `end`, or `None` at the front.
+    #[inline]
     pub fn before(&self, end: usize) -> Option<usize> {
         if end <= self.first() {
             return None;

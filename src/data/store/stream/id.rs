@@ -37,6 +37,16 @@ impl StreamId {
         self.number().to_be_bytes()
     }
 
+    /// Like `to_string`, without an allocation. The buffer fits two numbers of 20 digits and a dash.
+    pub(crate) fn format(self, buffer: &mut [u8; 41]) -> &[u8] {
+        let mut len = 0;
+        for part in [itoa::Buffer::new().format(self.ms), "-", itoa::Buffer::new().format(self.seq)] {
+            buffer[len..][..part.len()].copy_from_slice(part.as_bytes());
+            len += part.len();
+        }
+        &buffer[..len]
+    }
+
     pub fn from_bytes(bytes: [u8; 16]) -> Self {
         Self::of(u128::from_be_bytes(bytes))
     }

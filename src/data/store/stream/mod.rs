@@ -126,8 +126,19 @@ impl Stream {
 
     /// Heap memory in bytes.
     pub fn heap_bytes(&self) -> usize {
+        self.sampled_bytes(usize::MAX)
+    }
+
+    /// The number of nodes, consumers, pending entries and idempotence records.
+    pub(super) fn free_effort(&self) -> usize {
+        let groups = self.groups().values().map(|group| 1 + group.consumer_count() + group.pending().len());
+        self.nodes.len() + groups.sum::<usize>() + self.idempotence.record_count()
+    }
+
+    /// Estimates the heap size from the first `samples` nodes.
+    pub(super) fn sampled_bytes(&self, samples: usize) -> usize {
         let groups = self.groups().iter().map(|(name, group)| name.len() + group.heap_bytes());
-        self.nodes.heap_bytes() + groups.sum::<usize>() + self.idempotence.heap_bytes()
+        self.nodes.sampled_bytes(samples) + groups.sum::<usize>() + self.idempotence.heap_bytes()
     }
 
     /// What the stream holds that RDB version 10 cannot.
@@ -198,7 +209,8 @@ impl Stream {
 
     /// The newest entry that is still there.
     pub fn newest(&self) -> Option<EntryView<'_>> {
-        self.range_back(StreamId::ZERO, StreamId::MAX).next()
+        let last = self.nodes.last()?.last_entry().filter(|entry| !entry.deleted);
+        last.or_else(|| self.range_back(StreamId::ZERO, StreamId::MAX).next())
     }
 
     /// The oldest entry, deleted or not, of the oldest node.

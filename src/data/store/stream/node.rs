@@ -26,6 +26,8 @@ impl Default for NodeLimits {
 pub struct Node {
     id: StreamId,
     pack: Listpack,
+    /// Without back-lengths, the last entry could otherwise be found only by reading all others.
+    last_entry_bytes: usize,
 }
 
 /// A view of an entry in its node.
@@ -87,14 +89,15 @@ impl Node {
         elements.push_integer(items.len() as i64 / 2);
         items.iter().step_by(2).for_each(|field| elements.push(field));
         elements.push_integer(0);
-        let mut node = Node { id, pack: Listpack::default() };
+        let mut node = Node { id, pack: Listpack::default(), last_entry_bytes: 0 };
         node.write_entry(id, items, true, elements);
         node
     }
 
     /// Parses and fully validates a node from an RDB. Also returns its number of live entries.
     pub fn parse(id: StreamId, bytes: &[u8]) -> Result<(Self, usize), &'static str> {
-        let node = Node { id, pack: Listpack::parse(bytes)? };
+        let node = Node { id, pack: Listpack::parse(bytes)?, last_entry_bytes: 0 };
+        let mut last_entry_bytes = 0;
         let master = node.master().ok_or("stream node without its master entry")?;
         let (mut live, mut deleted, mut end, mut last) = (0i64, 0i64, master.entries_at, None);
         for (entry, next) in node.walk(&master) {
@@ -104,14 +107,14 @@ impl Node {
             if !has_pairs || count != Some(items as i64) || last.is_some_and(|last| entry.id <= last) {
                 return Err("invalid stream entry");
             }
-            last = Some(entry.id);
+            (last, last_entry_bytes) = (Some(entry.id), node.pack.heap_bytes() - entry.at);
             *(if entry.deleted { &mut deleted } else { &mut live }) += 1;
             end = node.pack.skip(next, 1).ok_or("invalid stream entry")?;
         }
         if node.pack.get(end).is_some() || (live, deleted) != (master.live, master.deleted) {
             return Err("stream node does not match its master entry");
         }
-        Ok((node, live as usize))
+        Ok((Node { last_entry_bytes, ..node }, live as usize))
     }
 
     /// The base ID from which entry IDs are stored as deltas.
@@ -169,7 +172,7 @@ impl Node {
 
     /// Appends an entry, preceded by `elements`.
     fn write_entry(&mut self, id: StreamId, items: &[&[u8]], same: bool, mut elements: Elements) {
-        let fields = items.len() / 2;
+        let (fields, start) = (items.len() / 2, elements.encoded_bytes());
         elements.push_integer(if same { SAME_FIELDS } else { 0 });
         // Wrapping subtraction as in Redis, because the sequence delta can be negative.
         elements.push_integer(id.ms.wrapping_sub(self.id.ms) as i64);
@@ -182,9 +185,11 @@ impl Node {
             items.iter().for_each(|word| elements.push(word));
             elements.push_integer(2 * fields as i64 + 4);
         }
+        self.last_entry_bytes = elements.encoded_bytes() - start;
         self.pack.append(&elements);
     }
 
+    #[inline(always)]
     fn entry_at<'a>(&'a self, master: &Master, at: usize) -> Option<(EntryView<'a>, usize)> {
         let (flags, next) = self.pack.integer(at)?;
         let (ms, next) = self.pack.integer(next)?;
@@ -217,7 +222,11 @@ impl Node {
 
     /// The id of the last entry, deleted or not.
     pub fn last_id(&self) -> StreamId {
-        self.entries().last().map_or(self.id, |entry| entry.id)
+        self.last_entry().map_or(self.id, |entry| entry.id)
+    }
+
+    pub(super) fn last_entry(&self) -> Option<EntryView<'_>> {
+        Some(self.entry_at(&self.master()?, self.pack.heap_bytes().checked_sub(self.last_entry_bytes)?)?.0)
     }
 
     /// Marks leading entries as deleted while `should_delete` holds, and returns how many were marked.

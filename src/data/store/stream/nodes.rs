@@ -5,6 +5,7 @@ use super::id::StreamId;
 use super::node::Node;
 use crate::data::store::cow::{CowCell, CowView, Retained};
 use crate::data::store::defrag::{Cycle, Defrag};
+use crate::data::store::footprint::estimate;
 use std::collections::VecDeque;
 
 const RUN_NODES: usize = 64;
@@ -34,8 +35,13 @@ impl Nodes {
     }
 
     pub fn heap_bytes(&self) -> usize {
+        self.sampled_bytes(usize::MAX)
+    }
+
+    pub(super) fn sampled_bytes(&self, samples: usize) -> usize {
         let run = |run: &CowCell<Vec<Node>>| run.capacity() * size_of::<Node>() + size_of::<Vec<Node>>();
-        self.runs.iter().map(run).sum::<usize>() + self.iter().map(Node::heap_bytes).sum::<usize>()
+        estimate(self.runs.len(), samples, self.runs.iter().map(run))
+            + estimate(self.len, samples, self.iter().map(Node::heap_bytes))
     }
 
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Node> {

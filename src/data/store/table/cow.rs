@@ -8,6 +8,12 @@ use crate::data::store::rows::Rows;
 pub trait CowEntry: Clone {
     /// Heap memory that the entry points to.
     fn heap_bytes(&self) -> usize;
+
+    /// Like `clone`, but the copy may point to the same memory.
+    #[must_use]
+    fn share(&self) -> Self {
+        self.clone()
+    }
 }
 
 impl<T: CowEntry> Table<T> {
@@ -15,6 +21,11 @@ impl<T: CowEntry> Table<T> {
     pub fn lend(&mut self, retained: &Retained) -> impl Iterator<Item = CowView<Rows<T>>> {
         let heap_bytes = |rows: &Rows<T>| rows.heap_bytes() + rows.iter().map(T::heap_bytes).sum::<usize>();
         let filled = self.segments.iter_mut().filter(|segment| !segment.is_empty());
-        filled.map(move |segment| segment.entries.lend(retained, heap_bytes))
+        filled.map(move |segment| segment.entries.lend_with(retained, heap_bytes, |rows| rows.map(T::share)))
+    }
+
+    /// The entries of a segment, unless changing them would copy them.
+    pub(in crate::data::store) fn unshared_entries(&mut self, segment: usize) -> Option<&mut Rows<T>> {
+        self.segments[segment].entries.unshared_mut()
     }
 }

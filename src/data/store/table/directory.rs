@@ -3,18 +3,14 @@
 
 use super::{DEPTH_MAX, PREFIX_BITS, PREFIX_MASK};
 use crate::data::store::defrag::{Cycle, Defrag};
+use crate::data::store::seed::HashSeed;
 
 /// A segment of depth `d` holds the entries whose positions share their first `d` bits.
 pub trait Directory {
-    /// The position of a key with this seeded hash. It has `PREFIX_BITS` bits and never changes.
-    fn position(&self, hash: u64, key: &[u8]) -> u64;
+    /// The position of a key. It has `PREFIX_BITS` bits and never changes.
+    fn position(&self, seed: &HashSeed, key: &[u8]) -> u64;
 
     fn segment_at(&self, position: u64) -> usize;
-
-    #[inline(always)]
-    fn segment_of(&self, hash: u64, key: &[u8]) -> usize {
-        self.segment_at(self.position(hash, key))
-    }
 
     /// Makes room to split the segment of this depth at `position`, in a table of `segments` segments. Returns
     /// false if it must not be split.
@@ -22,6 +18,9 @@ pub trait Directory {
 
     /// Assigns to `segment` the positions that share their first `depth` bits with `start`, the lowest of them.
     fn assign(&mut self, start: u64, depth: u32, segment: usize);
+
+    /// Releases the levels that no segment needs any more.
+    fn shrink(&mut self);
 
     fn heap_bytes(&self) -> usize;
 }
@@ -48,8 +47,8 @@ impl HashDirectory {
 
 impl Directory for HashDirectory {
     #[inline(always)]
-    fn position(&self, hash: u64, _key: &[u8]) -> u64 {
-        hash & PREFIX_MASK
+    fn position(&self, seed: &HashSeed, key: &[u8]) -> u64 {
+        seed.hash(key) & PREFIX_MASK
     }
 
     #[inline(always)]
@@ -72,6 +71,13 @@ impl Directory for HashDirectory {
     fn assign(&mut self, start: u64, depth: u32, segment: usize) {
         let (first, count) = (self.index_of(start), 1 << (self.depth - depth));
         self.segments[first..first + count].fill(segment as u32);
+    }
+
+    fn shrink(&mut self) {
+        while self.depth > 0 && self.segments.chunks_exact(2).all(|pair| pair[0] == pair[1]) {
+            self.segments = self.segments.iter().copied().step_by(2).collect();
+            self.depth -= 1;
+        }
     }
 
     fn heap_bytes(&self) -> usize {

@@ -1,5 +1,5 @@
 //! The hash table used throughout the store. It uses extendible hashing: small segments are selected by hash
-//! prefix and split one at a time.
+//! prefix, and split or merged one at a time.
 //!
 //! No insert moves more than one segment of [`SEGMENT_ENTRIES_MAX`] entries. A scan returns every entry that
 //! exists for its whole duration at least once, regardless of concurrent inserts and removals. The table does
@@ -7,13 +7,15 @@
 
 mod cow;
 mod directory;
+mod merge;
 mod prefetch;
 mod scan;
 mod slots;
 
 use super::cow::CowCell;
 use super::defrag::{Cycle, Defrag};
-use super::index::{Index, PLACES_MAX};
+use super::footprint::{SAMPLES, estimate};
+use super::index::{Index, PLACES_MAX, TAG_BITS};
 use super::rows::Rows;
 use super::seed::HashSeed;
 use crate::base::stdx::Rng;
@@ -30,8 +32,7 @@ pub(super) use slots::{KeyDirectory, positions_of, slot_at};
 /// Maximum entries per segment, set by the capacity of its index.
 pub const SEGMENT_ENTRIES_MAX: usize = PLACES_MAX;
 
-/// Hash bits that order segments and scans. The top 7 bits are reserved for index tags, which would be
-/// useless if they also selected the segment.
+/// The bits of a position, which orders segments and scans.
 const PREFIX_BITS: u32 = 57;
 const PREFIX_MASK: u64 = (1 << PREFIX_BITS) - 1;
 const DEPTH_MAX: u32 = 40;
@@ -41,6 +42,11 @@ type Hashes = SmallVec<[u64; 512]>;
 
 pub trait Keyed {
     fn key(&self) -> &[u8];
+
+    /// The memory that the entry adds to its table's total. It must not change while the entry is in the table.
+    fn counted_bytes(&self) -> usize {
+        0
+    }
 }
 
 /// Caller-defined state for a segment. It may hold a flag per position, which the table moves along with the
@@ -51,6 +57,12 @@ pub trait SegmentMark: Clone + Default {
     }
 
     fn set_flag(&mut self, _place: usize, _is_set: bool) {}
+
+    /// Called when the table has moved an entry to this position.
+    fn entry_moved_to(&mut self, _place: usize) {}
+
+    /// Called with the mark of a segment whose entries join this one. Flags are not carried over.
+    fn merge(&mut self, _other: Self) {}
 }
 
 impl SegmentMark for () {}
@@ -58,6 +70,7 @@ impl SegmentMark for () {}
 /// The position of an entry, or where it would be inserted. Valid until the next insert or removal.
 #[derive(Clone, Copy, Debug)]
 pub struct Spot {
+    /// The position of the key in scan order.
     pub hash: u64,
     pub segment: usize,
     /// `None` if the entry does not exist.
@@ -88,13 +101,23 @@ pub struct Segment<T, M> {
     entries: CowCell<Rows<T>>,
     /// Unallocated up to [`UNINDEXED_MAX`] entries. Covers the first [`SEGMENT_ENTRIES_MAX`] entries.
     index: Index,
+    /// The lowest position that the segment covers.
+    start: u64,
     depth: u32,
     pub mark: M,
 }
 
 impl<T, M> Segment<T, M> {
-    fn new(depth: u32, mark: M) -> Self {
-        Segment { entries: CowCell::default(), index: Index::default(), depth, mark }
+    fn new(start: u64, depth: u32, mark: M) -> Self {
+        Segment { entries: CowCell::default(), index: Index::default(), start, depth, mark }
+    }
+
+    /// The hash under which the index stores a position. Its tag is the first bits in which this segment's positions
+    /// differ, so a scan finds the next entries without reading the others.
+    #[inline(always)]
+    fn index_hash(&self, position: u64) -> u64 {
+        let tag = position << (u64::BITS - PREFIX_BITS + self.depth) & !(u64::MAX >> TAG_BITS);
+        tag | (position & 0xffff) << 16
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &T> {
@@ -127,19 +150,19 @@ impl<T, M> Segment<T, M> {
 
 impl<T: Keyed, M: SegmentMark> Segment<T, M> {
     /// Rebuilds the index with room for 50% more entries.
-    fn build_index(&mut self, seed: &HashSeed) {
+    fn build_index(&mut self, position_of: impl Fn(&[u8]) -> u64) {
         let mut hashes = Hashes::new();
-        self.entries.iter().for_each(|entry| hashes.push(seed.hash(entry.key())));
+        self.entries.iter().for_each(|entry| hashes.push(self.index_hash(position_of(entry.key()))));
         self.index = Index::of(&hashes);
     }
 
     #[inline(always)]
-    fn find(&self, hash: u64, key: &[u8]) -> Option<usize> {
+    fn find(&self, position: u64, key: &[u8]) -> Option<usize> {
         if self.index.is_absent() {
-            return self.entries.iter().position(|entry| entry.key() == key);
+            return self.entries.iter().position(|entry| is_same(entry.key(), key));
         }
         let found = self.index.find(
-            hash,
+            self.index_hash(position),
             #[inline(always)]
             |at| self.holds(at, key),
         );
@@ -156,30 +179,30 @@ impl<T: Keyed, M: SegmentMark> Segment<T, M> {
         matches!(self.entries.get(at), Some(entry) if is_same(entry.key(), key))
     }
 
-    fn push(&mut self, hash: u64, entry: T, seed: &HashSeed) -> usize {
+    fn push(&mut self, position: u64, entry: T, position_of: impl Fn(&[u8]) -> u64) -> usize {
         let at = self.entries.push(entry);
         if self.index.is_absent() {
             if at >= UNINDEXED_MAX {
-                self.build_index(seed);
+                self.build_index(position_of);
             }
         } else if !self.index.has_room() {
-            self.build_index(seed);
+            self.build_index(position_of);
         } else if at < SEGMENT_ENTRIES_MAX {
-            self.index.insert(hash, at);
+            self.index.insert(self.index_hash(position), at);
         }
         at
     }
 
-    fn remove(&mut self, hash: u64, at: usize, seed: &HashSeed) -> Option<T> {
+    fn remove(&mut self, position: u64, at: usize, position_of: impl Fn(&[u8]) -> u64) -> Option<T> {
         let last = self.entries.len().checked_sub(1)?;
         if !self.index.is_absent() {
             let is_indexed = at < SEGMENT_ENTRIES_MAX;
-            if is_indexed && !self.index.remove(hash, at) {
+            if is_indexed && !self.index.remove(self.index_hash(position), at) {
                 // The spot is stale, so rehash the entry's key to find its index slot.
-                self.index.remove(seed.hash(self.entries.get(at)?.key()), at);
+                self.index.remove(self.index_hash(position_of(self.entries.get(at)?.key())), at);
             }
             if at < last {
-                let moved = seed.hash(self.entries.get(last)?.key());
+                let moved = self.index_hash(position_of(self.entries.get(last)?.key()));
                 if last < SEGMENT_ENTRIES_MAX {
                     self.index.change_place(moved, last, at);
                 } else if is_indexed {
@@ -188,24 +211,26 @@ impl<T: Keyed, M: SegmentMark> Segment<T, M> {
             }
         }
         self.mark.set_flag(at, self.mark.is_flagged(last));
+        self.mark.entry_moved_to(at);
         self.entries.swap_remove(at)
     }
 
-    /// Moves the entries that `is_moved` selects by hash and key to a new segment of the same depth.
-    fn split_off(&mut self, seed: &HashSeed, is_moved: impl Fn(u64, &[u8]) -> bool) -> Self {
-        let mut moved = Segment::new(self.depth, self.mark.clone());
-        let kept = Segment::new(self.depth, self.mark.clone());
+    /// Moves the entries that `is_moved` selects by position to a new segment of the same depth.
+    fn split_off(&mut self, position_of: impl Fn(&[u8]) -> u64, is_moved: impl Fn(u64) -> bool) -> Self {
+        let mut moved = Segment::new(self.start, self.depth, self.mark.clone());
+        let kept = Segment::new(self.start, self.depth, self.mark.clone());
         let mut old = std::mem::replace(self, kept);
         let (mut from, mut kept_hashes, mut moved_hashes) = (0, Hashes::new(), Hashes::new());
         std::mem::take(&mut *old.entries).take_apart(|entry| {
-            let hash = seed.hash(entry.key());
-            let (side, hashes) = match is_moved(hash, entry.key()) {
+            let position = position_of(entry.key());
+            let (side, hashes) = match is_moved(position) {
                 false => (&mut *self, &mut kept_hashes),
                 true => (&mut moved, &mut moved_hashes),
             };
-            hashes.push(hash);
+            hashes.push(side.index_hash(position));
             let to = side.entries.push(entry);
             side.mark.set_flag(to, old.mark.is_flagged(from));
+            side.mark.entry_moved_to(to);
             from += 1;
         });
         (self.index, moved.index) = (Index::of(&kept_hashes), Index::of(&moved_hashes));
@@ -219,17 +244,32 @@ pub struct Table<T, M = (), D = HashDirectory> {
     directory: D,
     segments: Vec<Segment<T, M>>,
     len: usize,
+    /// The sum of [`Keyed::counted_bytes`].
+    entry_bytes: usize,
 }
 
 impl<T: Keyed, M: SegmentMark> Table<T, M> {
     pub fn new(seed: HashSeed) -> Self {
         Table::with_directory(seed, HashDirectory::new(0))
     }
+
+    /// Creates a table that takes `len` entries with few splits, so that their keys are hashed only once.
+    pub(super) fn with_capacity(seed: &HashSeed, len: usize) -> Self {
+        let mut table = Table::new(seed.clone());
+        while table.segments.len() * SEGMENT_ENTRIES_MAX < len {
+            (0..table.segments.len()).for_each(|index| _ = table.split(table.segments[index].start, index));
+        }
+        if len > UNINDEXED_MAX {
+            let entries = len / table.segments.len();
+            table.segments.iter_mut().for_each(|segment| segment.index = Index::with_room(entries));
+        }
+        table
+    }
 }
 
 impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
     fn with_directory(seed: HashSeed, directory: D) -> Self {
-        Table { seed, directory, segments: vec![Segment::new(0, M::default())], len: 0 }
+        Table { seed, directory, segments: vec![Segment::new(0, 0, M::default())], len: 0, entry_bytes: 0 }
     }
 
     pub fn seed(&self) -> &HashSeed {
@@ -244,6 +284,11 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         self.len == 0
     }
 
+    #[inline(always)]
+    pub(super) fn position_of(&self, key: &[u8]) -> u64 {
+        self.directory.position(&self.seed, key)
+    }
+
     /// The segment that covers a position, and the first position after that segment.
     pub(super) fn segment_and_end(&self, position: u64) -> (usize, u64) {
         let segment = self.directory.segment_at(position);
@@ -252,8 +297,8 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
 
     #[inline(always)]
     pub fn locate(&self, key: &[u8]) -> Spot {
-        let hash = self.seed.hash(key);
-        let segment = self.directory.segment_of(hash, key);
+        let hash = self.position_of(key);
+        let segment = self.directory.segment_at(hash);
         let bucket = self.segments[segment].find(hash, key);
         Spot { hash, segment, bucket }
     }
@@ -282,21 +327,28 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
     #[inline]
     pub fn insert_at(&mut self, spot: Spot, entry: T) -> Spot {
         debug_assert!(spot.bucket.is_none());
+        self.entry_bytes += entry.counted_bytes();
         let mut segment = spot.segment;
-        while self.segments[segment].len() >= SEGMENT_ENTRIES_MAX
-            && self.split(spot.hash, entry.key(), segment)
-        {
-            segment = self.directory.segment_of(spot.hash, entry.key());
+        while self.segments[segment].len() >= SEGMENT_ENTRIES_MAX && self.split(spot.hash, segment) {
+            segment = self.directory.segment_at(spot.hash);
         }
-        let bucket = Some(self.segments[segment].push(spot.hash, entry, &self.seed));
+        let bucket = Some(
+            self.segments[segment].push(spot.hash, entry, |key| self.directory.position(&self.seed, key)),
+        );
         self.len += 1;
         Spot { hash: spot.hash, segment, bucket }
     }
 
     /// Inserts or replaces an entry and returns the previous one.
     pub fn insert(&mut self, entry: T) -> Option<T> {
-        let spot = self.locate(entry.key());
-        if let Some(old) = self.at_mut(spot) {
+        self.put_at(self.locate(entry.key()), entry)
+    }
+
+    /// Like [`Table::insert`], for an entry that has been located.
+    #[inline]
+    pub(super) fn put_at(&mut self, spot: Spot, entry: T) -> Option<T> {
+        if let Some(old) = spot.bucket.and_then(|bucket| self.segments[spot.segment].get_mut(bucket)) {
+            self.entry_bytes = (self.entry_bytes + entry.counted_bytes()).saturating_sub(old.counted_bytes());
             return Some(std::mem::replace(old, entry));
         }
         self.insert_at(spot, entry);
@@ -305,8 +357,10 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
 
     pub fn remove_at(&mut self, spot: Spot) -> Option<T> {
         let bucket = spot.bucket?;
-        let entry = self.segments[spot.segment].remove(spot.hash, bucket, &self.seed)?;
+        let entry = self.segments[spot.segment]
+            .remove(spot.hash, bucket, |key| self.directory.position(&self.seed, key))?;
         self.len -= 1;
+        self.entry_bytes = self.entry_bytes.saturating_sub(entry.counted_bytes());
         Some(entry)
     }
 
@@ -314,18 +368,19 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         self.remove_at(self.locate(key))
     }
 
-    /// Splits the segment of this key by its next position bit. Returns false if it must not be split further.
-    fn split(&mut self, hash: u64, key: &[u8], segment: usize) -> bool {
-        let (position, depth) = (self.directory.position(hash, key), self.segments[segment].depth);
+    /// Splits the segment at `position` by its next position bit. Returns false if it must not be split further.
+    fn split(&mut self, position: u64, segment: usize) -> bool {
+        let depth = self.segments[segment].depth;
         if !self.directory.prepare_split(position, depth, self.segments.len()) {
             return false;
         }
         let bit = PREFIX_BITS - depth - 1;
         let lower = &mut self.segments[segment];
         lower.depth += 1;
-        let upper =
-            lower.split_off(&self.seed, |hash, key| self.directory.position(hash, key) >> bit & 1 == 1);
-        self.directory.assign((position >> bit | 1) << bit, depth + 1, self.segments.len());
+        let mut upper = lower
+            .split_off(|key| self.directory.position(&self.seed, key), |position| position >> bit & 1 == 1);
+        upper.start |= 1 << bit;
+        self.directory.assign(upper.start, depth + 1, self.segments.len());
         if self.segments.len() == self.segments.capacity() {
             self.segments.reserve_exact(self.segments.len() / 8 + 1);
         }
@@ -343,9 +398,21 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
 
     /// Allocated heap memory in bytes, excluding memory that entries point to.
     pub fn heap_bytes(&self) -> usize {
+        self.sampled_bytes(usize::MAX)
+    }
+
+    /// Heap memory including that of the entries. Only the overhead of the segments is estimated.
+    pub(super) fn total_bytes(&self) -> usize {
+        self.sampled_bytes(SAMPLES) + self.entry_bytes
+    }
+
+    fn sampled_bytes(&self, samples: usize) -> usize {
+        let overhead =
+            self.segments.iter().map(|segment| segment.heap_bytes() - segment.len() * size_of::<T>());
         self.directory.heap_bytes()
             + self.segments.capacity() * size_of::<Segment<T, M>>()
-            + self.segments.iter().map(Segment::heap_bytes).sum::<usize>()
+            + self.len * size_of::<T>()
+            + estimate(self.segments.len(), samples, overhead)
     }
 
     pub fn segment_count(&self) -> usize {

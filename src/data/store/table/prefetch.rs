@@ -34,8 +34,8 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         let Some(any) = self.segments.first() else { return };
         let (mut lookups, mut count) = ([(0, 0, 0, any); AHEAD_MAX], 0);
         for (lookup, (number, key)) in lookups.iter_mut().zip(keys) {
-            let hash = self.seed.hash(key);
-            let which = self.directory.segment_of(hash, key);
+            let hash = self.position_of(key);
+            let which = self.directory.segment_at(hash);
             let segment = &self.segments[which];
             prefetch(segment);
             *lookup = (number, hash, which, segment);
@@ -43,14 +43,14 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         }
         let lookups = &lookups[..count];
         for &(_, hash, _, segment) in lookups {
-            segment.index.prefetch(hash);
+            segment.index.prefetch(segment.index_hash(hash));
             segment.entries.prefetch();
         }
         // Collect all candidates. For 1 key in 20 the first is wrong, and that key would otherwise take two
         // serial cache misses.
         let (mut found, mut count) = ([None; CANDIDATES_MAX], 0);
         for (lookup, &(_, hash, _, segment)) in lookups.iter().enumerate() {
-            segment.index.find(hash, |at| {
+            segment.index.find(segment.index_hash(hash), |at| {
                 // For 1 hash in 128, empty slots match the tag.
                 if let (Some(entry), Some(free)) = (segment.get(at), found.get_mut(count)) {
                     *free = Some((lookup as u16, at as u16, entry));

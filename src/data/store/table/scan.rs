@@ -4,7 +4,11 @@
 //! as few leading bits as possible, and the cursor is those bits reversed, as in Redis. Cursors therefore
 //! stay about as large as the table's length, which leaves room for the tag of the scan order.
 
-use super::{Directory, Keyed, PREFIX_BITS, PREFIX_MASK, SegmentMark, Table};
+use super::{
+    Directory, Keyed, PREFIX_BITS, PREFIX_MASK, SEGMENT_ENTRIES_MAX, Segment, SegmentMark, TAG_BITS, Table,
+};
+use crate::base::stdx::prefetch::prefetch;
+use std::ops::Range;
 
 /// Maximum cursor width. Entries whose positions differ only in later bits are returned in one page.
 pub(crate) const CURSOR_BITS: u32 = 29;
@@ -32,6 +36,33 @@ fn boundary(last: u64, next: u64, cursor_bits: u32) -> u64 {
     if coarsest >= finest { next >> coarsest << coarsest } else { ((last >> finest) + 1) << finest }
 }
 
+impl<T, M> Segment<T, M> {
+    fn cursor_bits(&self) -> u32 {
+        if self.depth <= SHORT_DEPTH_MAX { SHORT_CURSOR_BITS } else { CURSOR_BITS }
+    }
+
+    /// Visits all entries from `positions.start` up to the returned position, and possibly earlier ones. It aims for
+    /// `count` entries, and stops soon after `positions.end`.
+    fn visit_from<'t>(&'t self, positions: Range<u64>, count: usize, mut visit: impl FnMut(&'t T)) -> u64 {
+        let end = self.start + (1 << (PREFIX_BITS - self.depth));
+        let is_whole = count >= self.len().saturating_sub(PAGE_EXCESS_MAX)
+            && positions.start == self.start
+            && positions.end >= end;
+        if is_whole || self.index.is_absent() || self.len() > SEGMENT_ENTRIES_MAX || self.depth > CURSOR_BITS
+        {
+            self.iter().for_each(visit);
+            return end;
+        }
+        let shift = PREFIX_BITS - self.depth - TAG_BITS;
+        let tags = ((count.min(self.len()) + 1) << TAG_BITS).div_ceil(self.len() + 1) as u64;
+        let step = 1 << shift.max(PREFIX_BITS - self.cursor_bits());
+        let until = (positions.start + (tags << shift)).min(positions.end).next_multiple_of(step).min(end);
+        let tags = (positions.start - self.start) >> shift..(until - self.start) >> shift;
+        self.index.visit_tags(tags, |at| self.get(at).into_iter().for_each(&mut visit));
+        until
+    }
+}
+
 impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
     /// Visits `count` entries or a few more in hash order and returns the next cursor. A scan starts and ends
     /// with cursor 0.
@@ -55,7 +86,7 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         let Some(until) = cursors.into_iter().filter(|&next| next != 0).map(reversed).min() else {
             return (ours, theirs, 0);
         };
-        let is_on_page = |key: &[u8]| self.directory.position(self.seed.hash(key), key) < until;
+        let is_on_page = |key: &[u8]| self.position_of(key) < until;
         ours.retain(|entry| is_on_page(entry.key()));
         theirs.retain(|entry| is_on_page(entry.key()));
         (ours, theirs, reversed(until))
@@ -69,10 +100,9 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         count: usize,
         visit: impl FnMut(&'t T),
     ) -> u64 {
-        let skip = |position| if position < end { position } else { PREFIX_MASK + 1 };
-        match self.scan_skipping(cursor, count, skip, visit) {
-            next if next != 0 && reversed(next) < end => next,
-            _ => reversed(end),
+        match self.scan_range(0..end, cursor, count, |position| position, visit) {
+            0 => reversed(end),
+            next => next,
         }
     }
 
@@ -83,38 +113,55 @@ impl<T: Keyed, M: SegmentMark, D: Directory> Table<T, M, D> {
         cursor: u64,
         count: usize,
         skip: impl Fn(u64) -> u64,
+        visit: impl FnMut(&'t T),
+    ) -> u64 {
+        self.scan_range(0..PREFIX_MASK + 1, cursor, count, skip, visit)
+    }
+
+    /// Like [`Table::scan_skipping`], but the scan covers only these positions.
+    pub(in crate::data::store) fn scan_range<'t>(
+        &'t self,
+        positions: Range<u64>,
+        cursor: u64,
+        count: usize,
+        skip: impl Fn(u64) -> u64,
         mut visit: impl FnMut(&'t T),
     ) -> u64 {
-        let mut from = reversed(cursor);
+        let mut from = reversed(cursor).max(positions.start);
+        let cursor_at = |position| if position < positions.end { reversed(position) } else { 0 };
         let (mut left, mut skipped) = (count.max(1), 0);
-        let mut found: Vec<(u64, &T)> = Vec::new();
+        let mut found: Vec<(u64, &T)> = Vec::with_capacity(2 * left.clamp(16, SEGMENT_ENTRIES_MAX / 2));
         loop {
             from = skip(from);
-            if from > PREFIX_MASK {
+            if from >= positions.end {
                 return 0;
             }
-            let (segment, end) = self.segment_and_end(from);
-            let segment = &self.segments[segment];
+            let segment = &self.segments[self.directory.segment_at(from)];
             found.clear();
-            let place_of = |key: &[u8]| self.directory.position(self.seed.hash(key), key);
-            let places = segment.iter().map(|entry| (place_of(entry.key()), entry));
-            found.extend(places.filter(|&(place, _)| place >= from && skip(place) == place));
-            if found.len() > left && segment.depth <= CURSOR_BITS {
+            let end = segment.visit_from(from..positions.end, left, |entry| {
+                prefetch(entry);
+                found.push((0, entry));
+            });
+            let examined = found.len();
+            found.retain_mut(|(place, entry)| {
+                *place = self.position_of(entry.key());
+                (from..positions.end).contains(place) && skip(*place) == *place
+            });
+            if found.len() > left.saturating_add(PAGE_EXCESS_MAX) && segment.depth <= CURSOR_BITS {
                 found.sort_unstable_by_key(|&(place, _)| place);
-                let next = found.get(left + PAGE_EXCESS_MAX).map_or(end, |&(place, _)| place);
-                let bits = if segment.depth <= SHORT_DEPTH_MAX { SHORT_CURSOR_BITS } else { CURSOR_BITS };
-                let until = boundary(found[left - 1].0, next, bits);
+                let until =
+                    boundary(found[left - 1].0, found[left + PAGE_EXCESS_MAX].0, segment.cursor_bits());
                 found.iter().take_while(|&&(place, _)| place < until).for_each(|&(_, entry)| visit(entry));
-                return reversed(until);
+                return cursor_at(until);
             }
             found.iter().for_each(|&(_, entry)| visit(entry));
             left = left.saturating_sub(found.len());
-            skipped += segment.len() - found.len();
+            skipped += examined - found.len();
             from = end;
             let is_full = left == 0 || skipped > count.saturating_add(PAGE_SKIPPED_MAX);
             // A segment that is deeper than a cursor is wide may end between two cursors.
-            if from > PREFIX_MASK || (is_full && reversed(from) < 1 << CURSOR_BITS) {
-                return reversed(from);
+            if is_full && reversed(from) < 1 << CURSOR_BITS {
+                return cursor_at(from);
             }
         }
     }

@@ -35,12 +35,11 @@ struct SlotDirectory {
     /// The segment of each slot, or `LARGE` plus an index into `large_slots`.
     by_slot: Box<[u32]>,
     large_slots: Vec<(Slot, HashDirectory)>,
-    /// The lowest position of each segment.
-    starts: Vec<u64>,
 }
 
 impl SlotDirectory {
-    #[inline]
+    /// Not inlined, to keep the CRC out of the code of standalone lookups.
+    #[inline(never)]
     fn position(hash: u64, key: &[u8]) -> u64 {
         u64::from(key_slot(key)) << HASH_BITS | (hash & PREFIX_MASK) >> SLOT_BITS
     }
@@ -51,12 +50,6 @@ impl SlotDirectory {
             segment if segment < LARGE => segment as usize,
             large => self.large_slots[(large - LARGE) as usize].1.segment_at(within_slot(position)),
         }
-    }
-
-    /// Not inlined, to keep the CRC out of the code of standalone lookups.
-    #[inline(never)]
-    fn segment_of(&self, hash: u64, key: &[u8]) -> usize {
-        self.segment_at(SlotDirectory::position(hash, key))
     }
 
     /// Returns the slot's own directory, which is created on first use.
@@ -71,8 +64,6 @@ impl SlotDirectory {
     }
 
     fn assign(&mut self, start: u64, depth: u32, segment: usize) {
-        self.starts.resize(self.starts.len().max(segment + 1), 0);
-        self.starts[segment] = start;
         let first = slot_at(start);
         if depth > SLOT_BITS {
             return self.large_slot(first).assign(within_slot(start), depth - SLOT_BITS, segment);
@@ -97,27 +88,20 @@ pub struct KeyDirectory {
 }
 
 impl Directory for KeyDirectory {
-    #[inline]
-    fn position(&self, hash: u64, key: &[u8]) -> u64 {
+    #[inline(always)]
+    fn position(&self, seed: &HashSeed, key: &[u8]) -> u64 {
+        let hash = seed.hash(key);
         match self.slots {
-            None => self.plain.position(hash, key),
+            None => hash & PREFIX_MASK,
             Some(_) => SlotDirectory::position(hash, key),
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn segment_at(&self, position: u64) -> usize {
         match &self.slots {
             None => self.plain.segment_at(position),
             Some(slots) => slots.segment_at(position),
-        }
-    }
-
-    #[inline(always)]
-    fn segment_of(&self, hash: u64, key: &[u8]) -> usize {
-        match &self.slots {
-            None => self.plain.segment_of(hash, key),
-            Some(slots) => slots.segment_of(hash, key),
         }
     }
 
@@ -139,10 +123,13 @@ impl Directory for KeyDirectory {
         }
     }
 
+    fn shrink(&mut self) {
+        self.plain.shrink();
+    }
+
     fn heap_bytes(&self) -> usize {
         let of_slots = |slots: &SlotDirectory| {
             size_of_val(&*slots.by_slot)
-                + slots.starts.capacity() * size_of::<u64>()
                 + slots.large_slots.capacity() * size_of::<(Slot, HashDirectory)>()
                 + slots.large_slots.iter().map(|(_, directory)| directory.heap_bytes()).sum::<usize>()
         };
@@ -154,19 +141,17 @@ impl<T: Keyed, M: SegmentMark> Table<T, M, KeyDirectory> {
     pub(in crate::data::store) fn for_keys(seed: HashSeed, has_slots: bool) -> Self {
         let slots = has_slots.then(|| {
             let by_slot = vec![0; SLOT_COUNT].into();
-            Box::new(SlotDirectory { by_slot, large_slots: Vec::new(), starts: vec![0] })
+            Box::new(SlotDirectory { by_slot, large_slots: Vec::new() })
         });
         Table::with_directory(seed, KeyDirectory { plain: HashDirectory::new(0), slots })
     }
 
-    pub(in crate::data::store) fn position_of(&self, key: &[u8]) -> u64 {
-        self.directory.position(self.seed.hash(key), key)
-    }
-
     /// The first and last slot that a segment covers.
     pub(in crate::data::store) fn slots_of_segment(&self, segment: usize) -> (Slot, Slot) {
-        let Some(slots) = &self.directory.slots else { return (0, slot_at(PREFIX_MASK)) };
-        let start = slots.starts[segment];
+        if self.directory.slots.is_none() {
+            return (0, slot_at(PREFIX_MASK));
+        }
+        let start = self.segments[segment].start;
         (slot_at(start), slot_at(start | PREFIX_MASK >> self.segments[segment].depth))
     }
 
@@ -200,8 +185,11 @@ impl<T: Keyed, M: SegmentMark> Table<T, M, KeyDirectory> {
                     self.detach_block(start, PREFIX_BITS - bits, &mut detached);
                     start += 1 << bits;
                 } else {
-                    let is_dropped = |_, key: &[u8]| slots.contains(key_slot(key));
-                    detached.push(self.segments[segment].split_off(&self.seed, is_dropped));
+                    let is_dropped = |position| slots.contains(slot_at(position));
+                    detached.push(
+                        self.segments[segment]
+                            .split_off(|key| self.directory.position(&self.seed, key), is_dropped),
+                    );
                     (start, filtered_until) = (segment_end, segment_end);
                 }
             }
@@ -216,17 +204,11 @@ impl<T: Keyed, M: SegmentMark> Table<T, M, KeyDirectory> {
         let mut indexes: Vec<usize> = self.segments_in(start..start + (1 << (PREFIX_BITS - depth))).collect();
         indexes.sort_unstable();
         let Some((&kept, removed)) = indexes.split_first() else { return };
-        let Some(directory) = &mut self.directory.slots else { return };
-        detached.push(std::mem::replace(&mut self.segments[kept], Segment::new(depth, M::default())));
-        directory.assign(start, depth, kept);
+
+        detached.push(std::mem::replace(&mut self.segments[kept], Segment::new(start, depth, M::default())));
+        self.directory.assign(start, depth, kept);
         // In descending order, the segment that fills a gap is never one that is still to be removed.
-        for &index in removed.iter().rev() {
-            detached.push(self.segments.swap_remove(index));
-            directory.starts.swap_remove(index);
-            if let Some(moved) = self.segments.get(index) {
-                directory.assign(directory.starts[index], moved.depth, index);
-            }
-        }
+        detached.extend(removed.iter().rev().map(|&index| self.remove_segment(index)));
     }
 }
 

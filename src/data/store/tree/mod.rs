@@ -20,7 +20,14 @@ pub struct Scored {
 }
 
 impl Scored {
+    /// A copy that points to the same member, if that is shareable.
+    #[inline]
+    pub(crate) fn share(&self) -> Self {
+        Scored { score: self.score, member: self.member.share() }
+    }
+
     /// The order of a sorted set.
+    #[inline]
     pub fn order(&self, score: f64, member: &[u8]) -> Ordering {
         // -0 and 0 are the same score.
         self.score
@@ -67,7 +74,35 @@ impl Tree {
 
     /// Heap memory in bytes, excluding heap-allocated members.
     pub fn heap_bytes(&self) -> usize {
-        self.root.heap_bytes()
+        self.sampled_bytes(usize::MAX)
+    }
+
+    /// Estimates [`Tree::heap_bytes`] from about `samples` leaves.
+    pub(super) fn sampled_bytes(&self, mut samples: usize) -> usize {
+        self.root.sampled_bytes(self.len, &mut samples)
+    }
+
+    /// Makes the equal entry of the tree point to the memory of this one.
+    pub(super) fn share_member(&mut self, entry: &Scored) {
+        let replace = |own: &mut Scored| {
+            if own == entry {
+                *own = entry.share();
+            }
+        };
+        let mut node = &mut self.root;
+        loop {
+            match node {
+                Node::Leaf(entries) => {
+                    let place = place_in_leaf(entries, entry.score, &entry.member);
+                    return entries.get_mut(place).into_iter().for_each(replace);
+                }
+                Node::Inner(inner) => {
+                    let next = inner.branch_of(entry.score, &entry.member);
+                    replace(&mut inner.branches[next].least);
+                    node = &mut inner.branches[next].node;
+                }
+            }
+        }
     }
 
     /// Inserts an entry, which must not already be in the tree.
@@ -81,15 +116,40 @@ impl Tree {
 
     pub fn remove(&mut self, score: f64, member: &[u8]) -> bool {
         let removed = self.root.remove(score, member);
-        if removed {
-            self.len -= 1;
-            while let Node::Inner(Inner { branches, .. }) = &mut self.root
-                && branches.len() <= 1
-            {
-                self.root = branches.pop().map_or(Node::Leaf(Vec::new()), |branch| branch.node);
-            }
-        }
+        self.after_removal(removed.into());
         removed
+    }
+
+    /// Removes a range of ranks, which must exist, leaf by leaf.
+    pub(super) fn drain(&mut self, mut range: Range<usize>, take: &mut dyn FnMut(Scored)) {
+        while !range.is_empty() {
+            let removed = self.root.drain_leaf(range.start, range.len(), take);
+            self.after_removal(removed);
+            range.end -= removed;
+        }
+    }
+
+    fn after_removal(&mut self, count: usize) {
+        self.len -= count;
+        while let Node::Inner(Inner { branches, .. }) = &mut self.root
+            && branches.len() <= 1
+        {
+            self.root = branches.pop().map_or(Node::Leaf(Vec::new()), |branch| branch.node);
+        }
+    }
+
+    /// Builds a tree of full leaves from distinct entries in ascending order.
+    pub(super) fn from_sorted(entries: Vec<Scored>) -> Self {
+        fn group<T>(items: Vec<T>, width: usize, node: fn(Vec<T>) -> Node) -> Vec<Branch> {
+            let (count, mut items) = (items.len().div_ceil(width), items.into_iter());
+            (0..count).filter_map(|_| Branch::over(node(items.by_ref().take(width).collect()))).collect()
+        }
+        let len = entries.len();
+        let mut level = group(entries, LEAF_MAX, Node::Leaf);
+        while level.len() > 1 {
+            level = group(level, FANOUT_MAX, |branches| Node::Inner(Inner::of(branches)));
+        }
+        level.pop().map_or_else(Tree::default, |branch| Tree { root: branch.node, len })
     }
 
     /// How many entries from the front satisfy `before`, which must hold for a prefix of the order.
@@ -160,8 +220,8 @@ impl Branch {
     /// Returns `None` for an empty node, which must not be in the tree.
     fn over(node: Node) -> Option<Branch> {
         let least = match &node {
-            Node::Leaf(entries) => entries.first()?.clone(),
-            Node::Inner(Inner { branches, .. }) => branches.first()?.least.clone(),
+            Node::Leaf(entries) => entries.first()?.share(),
+            Node::Inner(Inner { branches, .. }) => branches.first()?.least.share(),
         };
         Some(Branch { least, count: node.count(), node })
     }
@@ -175,12 +235,26 @@ impl Node {
         }
     }
 
-    fn heap_bytes(&self) -> usize {
+    /// `count` is the number of entries below this node.
+    fn sampled_bytes(&self, count: usize, samples: &mut usize) -> usize {
         match self {
-            Node::Leaf(entries) => entries.capacity() * size_of::<Scored>(),
+            Node::Leaf(entries) => {
+                *samples = samples.saturating_sub(1);
+                entries.capacity() * size_of::<Scored>()
+            }
             Node::Inner(Inner { branches, .. }) => {
-                let below = branches.iter().map(|branch| branch.node.heap_bytes());
-                branches.capacity() * size_of::<Branch>() + size_of::<search::Fences>() + below.sum::<usize>()
+                let (mut bytes, mut seen) = (0, 0);
+                for branch in branches {
+                    bytes += branch.node.sampled_bytes(branch.count, samples);
+                    seen += branch.count;
+                    if *samples == 0 {
+                        break;
+                    }
+                }
+                branches.capacity() * size_of::<Branch>()
+                    + size_of::<search::Fences>()
+                    + bytes
+                    + bytes / seen.max(1) * (count - seen)
             }
         }
     }
@@ -216,7 +290,7 @@ impl Node {
                 let next = inner.branch_of(entry.score, &entry.member);
                 let branch = &mut inner.branches[next];
                 if next == 0 && branch.least.order(entry.score, &entry.member) == Ordering::Greater {
-                    branch.least = entry.clone();
+                    branch.least = entry.share();
                 }
                 let right = branch.node.insert(entry);
                 branch.count += 1;
@@ -245,22 +319,47 @@ impl Node {
                 found
             }
             Node::Inner(inner) => {
-                let (next, width) = (inner.branch_of(score, member), inner.branches.len());
-                let branch = &mut inner.branches[next];
-                if !branch.node.remove(score, member) {
-                    return false;
+                let next = inner.branch_of(score, member);
+                let is_removed = inner.branches[next].node.remove(score, member);
+                if is_removed {
+                    Node::after_removal(inner, next, 1);
                 }
-                branch.count -= 1;
-                if branch.count == 0 {
-                    inner.branches.remove(next);
-                } else {
-                    Node::merge(&mut inner.branches, next);
-                }
-                if inner.branches.len() != width {
-                    inner.set_fences();
-                }
-                true
+                is_removed
             }
+        }
+    }
+
+    /// Removes up to `count` entries from the leaf that has `rank`, and returns their number.
+    fn drain_leaf(&mut self, mut rank: usize, count: usize, take: &mut dyn FnMut(Scored)) -> usize {
+        match self {
+            Node::Leaf(entries) => {
+                let count = count.min(entries.len() - rank);
+                entries.drain(rank..rank + count).for_each(take);
+                count
+            }
+            Node::Inner(inner) => {
+                let mut next = 0;
+                while rank >= inner.branches[next].count {
+                    rank -= inner.branches[next].count;
+                    next += 1;
+                }
+                let removed = inner.branches[next].node.drain_leaf(rank, count, take);
+                Node::after_removal(inner, next, removed);
+                removed
+            }
+        }
+    }
+
+    fn after_removal(inner: &mut Inner, index: usize, count: usize) {
+        let width = inner.branches.len();
+        inner.branches[index].count -= count;
+        if inner.branches[index].count == 0 {
+            inner.branches.remove(index);
+        } else {
+            Node::merge(&mut inner.branches, index);
+        }
+        if inner.branches.len() != width {
+            inner.set_fences();
         }
     }
 

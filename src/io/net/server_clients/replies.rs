@@ -83,8 +83,10 @@ impl Connection {
         self.gated = None;
         self.prefixes.clear();
         self.prefixes.shrink_to(PREFIXES_KEPT);
-        if self.outbox.has_pending() && self.out.capacity() <= REUSED_BYTES_MAX {
-            // Reuse the buffer for the next chunk of a replication stream.
+        if (self.outbox.has_pending() && self.out.capacity() <= REUSED_BYTES_MAX)
+            || (self.has_runnable_input && self.out.capacity() <= 4 * REUSED_BYTES_MAX)
+        {
+            // Reuse the buffer for the next chunk of a replication stream, or the rest of a pipeline.
             self.out.clear();
         } else if self.out.capacity() > 0 {
             buffers.recycle_output(&mut self.out);

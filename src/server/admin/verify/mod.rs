@@ -11,7 +11,7 @@ use crate::base::model::verify::Marker;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::data::store::checksum::hash;
 use crate::data::store::{Keyspace, SliceSize};
-use crate::server::common::pacer::ScanPacer;
+use crate::server::common::pacer::{Pacer, ScanPacer};
 pub(crate) use command::{Request, full_sync_source};
 use sink::ChecksumSink;
 use std::any::Any;
@@ -115,7 +115,7 @@ impl Verification {
             return false;
         }
         // A slot move waits until the keys of dropped slots are freed.
-        if keyspace.snapshot_holds_removed_keys() {
+        if keyspace.snapshot_holds_removed_keys() || Pacer::holds_too_much(keyspace.snapshot_data_bytes()) {
             self.expedite();
         }
         if keyspace.step_snapshot(size)

@@ -105,7 +105,7 @@ impl SlotCopy {
         self.next_slice_at = self.next_slice_at.max(now.earlier_by(RATE_BURST)) + cost;
     }
 
-    fn drain_sink(&mut self, keyspace: &mut Keyspace, queue: &mut SendQueue) -> usize {
+    pub(super) fn drain_sink(&mut self, keyspace: &mut Keyspace, queue: &mut SendQueue) -> usize {
         let sink =
             keyspace.slot_copy_sink().and_then(|sink| (sink as &mut dyn Any).downcast_mut::<CommandSink>());
         let Some(sink) = sink else { return 0 };

@@ -185,6 +185,19 @@ impl Export {
         }
     }
 
+    pub(super) fn is_frozen(&self) -> bool {
+        self.is_frozen
+    }
+
+    /// Queues the keys that writes have forced out ahead of the copy. They count like the writes themselves, so the
+    /// throttle bounds them.
+    pub(super) fn queue_early_keys(&mut self, cx: &mut Context) {
+        if matches!(self.state, State::Copying) {
+            let bytes = self.copy.drain_sink(&mut cx.keyspace, &mut self.queue);
+            self.queue.charge_to_writers(bytes);
+        }
+    }
+
     /// Whether commands for the slots must wait.
     pub(super) fn holds_commands(&self) -> bool {
         self.is_frozen || self.is_throttled
@@ -215,11 +228,7 @@ impl Export {
             return;
         }
         if self.barrier.is_some() && self.is_frozen {
-            // The stream has ended. Expiry and eviction need not reach the target, which does its own.
-            if !matches!(argv[0], b"DEL" | b"UNLINK") {
-                self.fail(Failure::transient("a frozen slot was written on the source"));
-            }
-            return;
+            return self.fail(Failure::transient("a frozen slot was written on the source"));
         }
         self.queue.push_write(argv, state == SlotState::Copying);
         if self.queue.buffered_bytes() > BUFFERED_BYTES_MAX {

@@ -91,6 +91,14 @@ impl Moves {
         self.export.is_some() || self.import.is_some()
     }
 
+    fn frozen_slots(&self) -> SlotSet {
+        self.export
+            .as_ref()
+            .filter(|export| export.is_frozen())
+            .map(|export| export.attempt.slots.clone())
+            .unwrap_or_default()
+    }
+
     /// Whether the last batch left work for the next tick.
     #[inline]
     pub(crate) fn needs_tick(&self) -> bool {
@@ -204,6 +212,7 @@ impl Cluster {
             export.close(cx);
         }
         self.moves.is_step_due |= self.moves.is_active();
+        cx.keyspace.set_frozen_slots(self.moves.frozen_slots());
         self.update_waiting_slots(replication, has_ended)
     }
 
@@ -309,6 +318,7 @@ impl Cluster {
         self.tick_retention(cx, replication, now);
         let Some(export) = &mut self.moves.export else { return false };
         export.step(cx, &mut self.link_ids, &mut input, now, self.moves.hold_point);
+        cx.keyspace.set_frozen_slots(self.moves.frozen_slots());
         self.update_waiting_slots(replication, false)
     }
 
@@ -374,6 +384,7 @@ impl Cluster {
             (_, Some(export)) => {
                 let keys = command.key_positions(argv).filter_map(|at| argv.get(at));
                 export.forward(argv, keys.map(|key| key_slot(key)));
+                export.queue_early_keys(cx);
             }
         }
     }

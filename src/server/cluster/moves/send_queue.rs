@@ -111,6 +111,10 @@ impl SendQueue {
         self.excess_bytes += blocks.append_with(|tail| encode::command(tail, argv)) as i64;
     }
 
+    pub(super) fn charge_to_writers(&mut self, bytes: usize) {
+        self.excess_bytes += bytes as i64;
+    }
+
     pub(super) fn release_deferred(&mut self) {
         self.ready.append(std::mem::take(&mut self.deferred));
     }

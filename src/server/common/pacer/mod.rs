@@ -53,6 +53,13 @@ const LIMIT_PER_STREAM_MIN: u64 = 2;
 /// This many buffered bytes are too few to estimate the growth rate.
 const STREAM_BYTES_IGNORED: u64 = 256 * 1024;
 
+/// A snapshot that keeps more memory allocated is no longer paced.
+const HELD_BYTES_MAX: usize = 2 << 20;
+/// A pipeline is interrupted when its writes have added this much to that memory.
+pub(crate) const BURST_BYTES_MAX: usize = 512 * 1024;
+/// The slice that follows such a burst. It is larger, so that the memory falls, and does not advance the scan much.
+pub(crate) const CATCH_UP_SLICE: SliceSize = SliceSize { entries: 1, bytes: 2 * BURST_BYTES_MAX };
+
 /// File write rate limit, a little above that of a forked Redis child. A VM host charges disk I/O to the CPU quota,
 /// and AOF fsyncs need the same disk.
 const WRITE_BYTES_PER_SECOND_MAX: u64 = 300_000_000;
@@ -136,6 +143,10 @@ impl Pacer {
             self.next_tick = now;
         }
         SYNC_TICK_SLICE
+    }
+
+    pub(crate) fn holds_too_much(snapshot_bytes: usize) -> bool {
+        snapshot_bytes > HELD_BYTES_MAX
     }
 
     /// Whether a full sync must run at the rate of ticks, instead of the lower rate of idle periods.

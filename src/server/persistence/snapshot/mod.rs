@@ -25,6 +25,7 @@ use crate::server::replication::Replicator;
 use crate::server::{Action, Level};
 use bytes::Bytes;
 use std::any::Any;
+use std::collections::VecDeque;
 
 type Done = Result<(), CommandError>;
 
@@ -97,7 +98,8 @@ struct Running {
     waiting: Vec<SessionId>,
     /// Sessions whose FLUSHALL this snapshot persists.
     flushers: Vec<SessionId>,
-    /// Size of the part being written; 0 if there is none.
+    /// The sizes of the parts being written, and their sum. Only a burst of writes causes more than one part.
+    parts_ahead: VecDeque<usize>,
     ahead_bytes: usize,
     pacer: Pacer,
     is_serialized: bool,
@@ -159,9 +161,11 @@ impl Snapshot {
         })
     }
 
-    /// Memory held by the part being written: the raw bytes plus the compressed copy.
+    /// Memory held by the parts being written: the raw bytes plus one compressed copy.
     pub fn ahead_bytes(&self) -> usize {
-        self.running.as_ref().map_or(0, |running| 2 * running.ahead_bytes)
+        self.running
+            .as_ref()
+            .map_or(0, |running| running.ahead_bytes + running.parts_ahead.front().unwrap_or(&0))
     }
 
     /// When the next slice is due.
@@ -241,7 +245,7 @@ impl Persistence {
     /// Serializes a slice during an idle period and returns whether it did. Ticks are postponed even while
     /// the disk is behind, because they would be no faster.
     pub(crate) fn save_when_idle(&mut self, cx: &mut Context, replication: &Replicator, now: Now) -> bool {
-        if self.is_save_awaited(replication) {
+        if self.is_save_urgent(cx, replication) {
             return false;
         }
         let running = self.snapshot.running.as_mut().filter(|running| !running.is_serialized);
@@ -254,9 +258,18 @@ impl Persistence {
         slice.is_some()
     }
 
-    fn is_save_awaited(&self, replication: &Replicator) -> bool {
+    /// Hands the old values that a burst of writes has forced out to the file writer, even if that is busy.
+    pub(crate) fn flush_early_output(&mut self, cx: &mut Context, replication: &Replicator) {
+        if self.snapshot.running.as_ref().is_some_and(|running| !running.is_serialized) {
+            self.save_slice(cx, replication, SliceSize { entries: 0, bytes: 0 }, PART_BYTES);
+        }
+    }
+
+    fn is_save_urgent(&self, cx: &Context, replication: &Replicator) -> bool {
         self.snapshot.running.as_ref().is_some_and(|running| {
             running.is_last
+                || cx.keyspace.snapshot_holds_removed_keys()
+                || Pacer::holds_too_much(cx.keyspace.snapshot_data_bytes() + running.ahead_bytes)
                 || !running.waiting.is_empty()
                 || self.snapshot.clients_wait
                 || !running.flushers.is_empty()
@@ -267,7 +280,7 @@ impl Persistence {
 
     /// Serializes one slice, and emits a part once at least `part_bytes` are buffered.
     fn save_slice(&mut self, cx: &mut Context, replication: &Replicator, size: SliceSize, part_bytes: usize) {
-        let in_haste = self.is_save_awaited(replication);
+        let in_haste = self.is_save_urgent(cx, replication);
         let Some(running) = &mut self.snapshot.running else { return };
         let done = cx.keyspace.step_snapshot(size);
         let mut part = None;
@@ -283,7 +296,8 @@ impl Persistence {
             part = writer.filter(|writer| writer.held_bytes() >= part_bytes).map(FileWriter::take_part);
         }
         if let Some(part) = part {
-            running.ahead_bytes = part.bytes().max(1);
+            running.ahead_bytes += part.bytes().max(1);
+            running.parts_ahead.push_back(part.bytes().max(1));
             cx.actions.push(Action::SnapshotPart { part, in_haste });
         }
         if done {
@@ -295,7 +309,7 @@ impl Persistence {
     pub(crate) fn snapshot_part_written(&mut self) {
         self.snapshot.parts_written += 1;
         if let Some(running) = &mut self.snapshot.running {
-            running.ahead_bytes = 0;
+            running.ahead_bytes -= running.parts_ahead.pop_front().unwrap_or(0);
         }
     }
 

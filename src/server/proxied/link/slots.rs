@@ -1,9 +1,9 @@
 //! Commands for all keys on an attached link in a cluster. They are routed by the slots that they must cover, so
 //! that the proxy neither misses a moved slot nor counts it twice.
 
-use crate::base::model::cluster::{Slot, SlotSet, key_slot};
+use crate::base::model::cluster::{Slot, SlotSet};
 use crate::base::session::Session;
-use crate::data::commands::scan::start_slot;
+use crate::data::commands::scan::{pattern_slot, start_slot};
 use crate::data::commands::{CommandError, CommandResult};
 use crate::server::cluster::Cluster;
 use crate::server::context::Context;
@@ -58,11 +58,4 @@ pub(crate) fn check_script_call(cluster: &Cluster, name: &str, argv: &[&[u8]]) -
          with the hash tag of the script's keys",
         name.to_uppercase()
     )))
-}
-
-/// The slot of all keys that match the pattern, if a hash tag precedes its first wildcard.
-fn pattern_slot(pattern: &[u8]) -> Option<Slot> {
-    let literal = pattern.split(|byte| b"*?[\\".contains(byte)).next()?;
-    let after_brace = &literal[memchr::memchr(b'{', literal)? + 1..];
-    (memchr::memchr(b'}', after_brace)? > 0).then(|| key_slot(literal))
 }

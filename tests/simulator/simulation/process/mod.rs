@@ -30,6 +30,7 @@ use vedette::base::stdx::time::{Duration, Instant, Now};
 use vedette::data::rdb::{self, PartEncoder, Position};
 use vedette::server::cluster::link::{LinkAction, LinkEvent, LinkId};
 use vedette::server::persistence::integrity::ShutdownPosition;
+use vedette::server::replication::spill;
 use vedette::server::supervision::state::Record;
 use vedette::server::{Action, Input, Level, Server};
 
@@ -157,6 +158,7 @@ pub struct Process {
     replica_links: Vec<ReplicaLink>,
     cluster_links: BTreeMap<ConnectionId, LinkId>,
     snapshot_in_progress: Option<(PartEncoder, Vec<u8>)>,
+    spill_file: Vec<u8>,
     /// That snapshot is a base file of the AOF.
     is_writing_base: bool,
     restore: restore::RestoreWorker,
@@ -234,6 +236,7 @@ impl Process {
             replica_links: Vec::new(),
             cluster_links: BTreeMap::new(),
             snapshot_in_progress: None,
+            spill_file: Vec::new(),
             out: Outgoing {
                 load: None,
                 streaming_since: None,
@@ -517,6 +520,17 @@ impl Process {
                     ReplicaLink::for_order(now, generation, self.has_large_syncs, &self.server);
             }
             Action::Restore(job) => return self.run_restore_job(now, job).map(Input::Restore),
+            Action::Spill(spill::Job::Write { id, offset, bytes }) => {
+                self.spill_file.resize(offset as usize, 0);
+                self.spill_file.extend_from_slice(&bytes);
+                let written = spill::Event::Written { offset, len: bytes.len() };
+                return Some(Input::Spill(id, disk.map_or_else(spill::Event::WriteFailed, |()| written)));
+            }
+            Action::Spill(spill::Job::Read { id, offset, len }) => {
+                let bytes = self.spill_file[offset as usize..][..len].to_vec();
+                return Some(Input::Spill(id, spill::Event::Read { offset, bytes }));
+            }
+            Action::Spill(spill::Job::Remove) => self.spill_file.clear(),
             Action::Unfollow => self.close_replica_links(),
             Action::Link(action) => return self.execute_link_action(action),
             other => self.out.effects.push(Effect::Unexpected(format!("{other:?}"))),
