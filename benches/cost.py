@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from programs import ROOT, select_peer
 from resp import ReplyError
 
-PAGE = os.path.join(ROOT, "docs", "internals", "performance.md")
+PAGE = os.path.join(ROOT, "docs/internals/performance.md")
 SERVERS = ("vedette", "redis-server", "valkey-server")
 HIGH_RATIO = 1.5
 PUBLISHED_ROWS = 10
@@ -62,9 +62,9 @@ def ratio(figures: dict[str, float]) -> float:
     return figures["vedette"] / min(value for name, value in figures.items() if name != "vedette")
 
 
-def summary(ratios: Sequence[float]) -> str:
-    high = sum(value > HIGH_RATIO for value in ratios)
-    return f"{len(ratios):,} rows: the median ratio is {statistics.median(ratios):.2f}, with {high} above {HIGH_RATIO}.\n"
+def summary(ratios: Sequence[float], limit: float = HIGH_RATIO) -> str:
+    high = sum(value > limit for value in ratios)
+    return f"{len(ratios):,} rows: the median ratio is {statistics.median(ratios):.2f}, with {high} above {limit}.\n"
 
 
 def ratio_table(rows: Iterable[Sequence[str]]) -> str:
