@@ -120,8 +120,10 @@ impl Fleet {
     /// Waits until exactly the servers at these ports are in the sync set.
     pub(crate) fn await_sync_set(&self, ports: &[u16]) {
         self.wait(&format!("the sync set is {ports:?}"), DEADLINE, || {
-            let set = self.group_status().sync_set;
-            set.len() == ports.len() && set.iter().all(|member| ports.contains(&member.port))
+            let status = self.group_status();
+            // The first members can be promoted only after their set has settled.
+            let (is_settled, set) = (ports.is_empty() || status.situation != "none-in-sync", status.sync_set);
+            is_settled && set.len() == ports.len() && set.iter().all(|member| ports.contains(&member.port))
         });
     }
 
