@@ -15,7 +15,7 @@ use crate::io::process::clock;
 use crate::io::process::machine;
 use crate::io::process::memory_meter;
 use crate::io::secrets::acl_file;
-use crate::server::migrate::{MigrateRequest, MigrateTransport};
+use crate::server::migrate::{MigrateRequest, MigrateTransport, Outcome};
 use crate::server::replication::divergent::Content;
 use crate::server::{Action, Input, Level};
 use slog::{debug, error, info, warn};
@@ -138,13 +138,17 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
     None
 }
 
-/// Runs MIGRATE on its own thread, so that the loop does not block on the network.
+/// Starts its own thread, because tokio's blocking pool panics if the system refuses one.
 fn migrate(engine: &Arc<Engine>, transport: MigrateTransport, session: SessionId, request: MigrateRequest) {
-    let engine = engine.clone();
-    // Starting a thread costs several times as much as migrating a small key, so it comes from the pool.
-    tokio::task::spawn_blocking(move || {
-        engine.send_input(Input::Migrated { session, outcome: transport(&request) })
-    });
+    let thread_engine = engine.clone();
+    let run = move || {
+        let outcome = transport(&request);
+        thread_engine.send_input(Input::Migrated { session, outcome });
+    };
+    if let Err(error) = std::thread::Builder::new().name("migrate".into()).spawn(run) {
+        let failed = Some(format!("IOERR cannot start the MIGRATE thread: {error}"));
+        engine.send_input(Input::Migrated { session, outcome: Outcome { failed, ..Outcome::default() } });
+    }
 }
 
 /// No request waits for this, because a missing file only makes the sentinels more careful.
