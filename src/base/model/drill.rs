@@ -19,6 +19,7 @@ pub enum Scenario {
     KillShard,
     InterruptMove,
     Slow,
+    KillZone,
 }
 
 /// An entry in the scenario table.
@@ -90,6 +91,14 @@ pub const SCENARIOS: &[ScenarioRow] = &[
         false,
         true,
         "the master runs only 4% of the time, but is never silent for long",
+    ),
+    // Sentinels never run or store it. With `--live`, the CLI checks the forecast and requests `kill`.
+    row(
+        Scenario::KillZone,
+        "kill-zone",
+        false,
+        true,
+        "every server and sentinel in the master's zone is killed (kill -9): the forecast must hold",
     ),
 ];
 

@@ -5,6 +5,7 @@ use super::fleet::Processes;
 use super::proxy::Proxy;
 use crate::base::model::Address;
 use crate::base::model::drill::Scenario;
+use crate::deploy::local_fleet::plan::Plan;
 use crate::ops::drill::run::FaultInjector;
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::PathBuf;
@@ -33,6 +34,7 @@ pub(super) struct LocalFaultInjector {
     /// Pauses and resumes a slow master.
     throttle: JoinSet<()>,
     group: String,
+    plan: Plan,
 }
 
 impl LocalFaultInjector {
@@ -43,6 +45,7 @@ impl LocalFaultInjector {
         proxies: Vec<(u16, u16, Proxy)>,
         sentinels: Vec<Address>,
         group: &str,
+        plan: Plan,
     ) -> Self {
         let group = group.to_owned();
         LocalFaultInjector {
@@ -54,6 +57,7 @@ impl LocalFaultInjector {
             stopped: None,
             throttle: JoinSet::new(),
             group,
+            plan,
         }
     }
 
@@ -111,6 +115,16 @@ impl LocalFaultInjector {
         empty(dir).await.map_err(|error| format!("cannot empty the directory of {name}: {error}"))?;
         self.processes.restart_now(&name);
         Ok(format!("{name} was killed and restarted immediately with an empty directory"))
+    }
+
+    /// Kills every process in the zone of this server. None restarts before `heal`.
+    fn kill_zone(&self, port: u16) -> Result<String, String> {
+        let zone = self.plan.zone_of(port).ok_or("the master has no zone")?;
+        let ports = self.plan.ports().filter(|port| self.plan.zone_of(*port).as_ref() == Some(&zone));
+        let (names, pids): (Vec<_>, Vec<_>) = ports.map(|port| self.pid(port)).collect::<Result<_, _>>()?;
+        self.processes.suspend_restarts(true);
+        pids.into_iter().try_for_each(|pid| Self::signal(pid, Signal::KILL))?;
+        Ok(format!("{zone} is down: {} were killed", names.join(", ")))
     }
 
     /// Imitates a CPU quota with signals, which needs no privileges.
@@ -178,11 +192,13 @@ impl FaultInjector for LocalFaultInjector {
             Scenario::RestartEmpty => self.restart_empty(port).await,
             Scenario::Flap => self.flap(port).await,
             Scenario::Slow => self.slow_down(port),
+            Scenario::KillZone => self.kill_zone(port),
         }
     }
 
     async fn heal(&mut self) -> Result<(), String> {
         self.proxies.iter().for_each(|(.., proxy)| proxy.set_cut(false));
+        self.processes.suspend_restarts(false);
         self.throttle.shutdown().await;
         self.resume()
     }

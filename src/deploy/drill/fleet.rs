@@ -28,9 +28,11 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 pub(super) const TRIES: usize = 3;
 const PACE: Duration = Duration::from_millis(2);
 
-/// Runs the scenarios in order. A signal aborts the current one and skips the rest.
+/// Runs the scenarios in order. A signal aborts the current one and skips the rest. With `prefers_cluster`, a
+/// scenario that supports both a group and a cluster gets a cluster.
 pub(super) async fn drill(
     options: &FleetOptions,
+    prefers_cluster: bool,
     slo_gap_ms: Option<u64>,
     scenarios: &[Scenario],
 ) -> Result<Vec<DrillOutcome>, Failure> {
@@ -51,7 +53,7 @@ pub(super) async fn drill(
             pace: PACE,
             go_back: false,
         };
-        let card = run_with_retries(options, &drill, &abort_reason).await;
+        let card = run_with_retries(options, prefers_cluster, &drill, &abort_reason).await;
         let interrupted = abort_reason.borrow().is_some();
         cards.push(card);
         if interrupted {
@@ -63,12 +65,13 @@ pub(super) async fn drill(
 
 async fn run_with_retries(
     options: &FleetOptions,
+    prefers_cluster: bool,
     drill: &DrillPlan,
     abort_reason: &watch::Receiver<Option<String>>,
 ) -> DrillOutcome {
     let mut why = String::new();
     for attempt in 1..=TRIES {
-        match run_once(options, drill, abort_reason).await {
+        match run_once(options, prefers_cluster, drill, abort_reason).await {
             Ok(card) => return card,
             Err(failure) => why = failure.message,
         }
@@ -83,23 +86,24 @@ async fn run_with_retries(
 
 async fn run_once(
     options: &FleetOptions,
+    prefers_cluster: bool,
     drill: &DrillPlan,
     abort_reason: &watch::Receiver<Option<String>>,
 ) -> Result<DrillOutcome, Failure> {
     let fleet_dir = FleetDir::make(options.dir.as_deref(), drill.scenario.name())?;
     let base = options.port_base.unwrap_or_else(|| fastrand::u16(10_000..30_000));
+    let has_zones = drill.scenario == Scenario::KillZone;
     let wanted = FleetSpec {
         port_base: base,
         replicas: options.replicas.into(),
         sentinels: options.sentinels.into(),
         down_after_ms: options.down_after,
         durability: options.durability,
-        cluster: drill
-            .scenario
-            .needs_cluster()
+        cluster: (drill.scenario.needs_cluster() || (has_zones && prefers_cluster))
             .then_some(ClusterSpec { shards: options.shards, spare_shards: 0 }),
     };
     let (mut plan, _) = Plan::choose(wanted, plan::is_free)?;
+    plan.has_zones = has_zones;
     if options.proxy {
         transparent::add(&mut plan, base)?;
     }
@@ -126,6 +130,7 @@ async fn run_once(
                 proxies,
                 target.sentinels.clone(),
                 &group,
+                plan.clone(),
             );
             let (progress_sender, lines) = mpsc::unbounded_channel();
             let printer = tokio::spawn(progress::print_progress(drill.scenario.name().to_owned(), lines));
@@ -271,6 +276,7 @@ pub(super) struct Processes {
     known: Arc<Mutex<BTreeMap<u16, Process>>>,
     dir: PathBuf,
     restart_now: BTreeMap<String, Arc<Notify>>,
+    restarts_suspended: watch::Sender<bool>,
 }
 
 struct Process {
@@ -299,6 +305,10 @@ impl Processes {
         if let Some(restart) = self.restart_now.get(name) {
             restart.notify_one();
         }
+    }
+
+    pub(super) fn suspend_restarts(&self, suspended: bool) {
+        self.restarts_suspended.send_replace(suspended);
     }
 
     fn ended(&self) -> Option<String> {
@@ -346,7 +356,7 @@ impl Fleet {
                 stop: stop_receiver.clone(),
                 restart_now: restart,
             };
-            supervisors.spawn(supervisor.run());
+            supervisors.spawn(supervisor.run_suspendable(processes.restarts_suspended.subscribe()));
         }
         let shared = processes.clone();
         let listener = tokio::spawn(async move {

@@ -15,6 +15,7 @@ use crate::client::output::events::{self, EventCursor};
 use crate::client::progress;
 use crate::client::sentinel::client::Client;
 use crate::client::{Failure, SentinelOptions, print, print_json};
+use crate::ops::drill::run::require_survival;
 use crate::ops::drill::scoring::figure;
 use std::io::{BufRead, IsTerminal};
 use std::time::{Duration, Instant};
@@ -35,17 +36,43 @@ pub(super) fn run(
     let status = sentinels.status()?;
     let group = group(&status, name)?;
     let mut cards = Vec::new();
-    for scenario in scenarios {
+    for requested in scenarios {
+        // Only a master accepts a fault command, so the rest of its zone is covered by the forecast alone.
+        let scenario = match requested {
+            Scenario::KillZone => {
+                check_zone_forecast(&mut sentinels, &group)?;
+                Scenario::Kill
+            }
+            other => *other,
+        };
         // Do a dry run first, so that the user is not asked to confirm a drill that would be refused.
-        start(&mut sentinels, options, &group, *scenario, true)?;
+        start(&mut sentinels, options, &group, scenario, true)?;
         if !options.live_only.yes {
-            confirm(options, &status, &group, *scenario)?;
+            confirm(options, &status, &group, scenario)?;
         }
         let before = sentinels.status()?;
-        start(&mut sentinels, options, &group, *scenario, false)?;
-        cards.push(follow(&mut sentinels, options, &group, *scenario, &before)?);
+        start(&mut sentinels, options, &group, scenario, false)?;
+        cards.push(follow(&mut sentinels, options, &group, scenario, &before)?);
     }
     Ok(cards)
+}
+
+/// Fails unless the fleet is forecast to survive the loss of the zone of this group's master.
+fn check_zone_forecast(sentinels: &mut FleetClient, group: &str) -> Result<(), Failure> {
+    let known = sentinels.status()?.groups.into_iter().find(|known| known.name == group);
+    let zone = known.and_then(|known| known.master.zone).ok_or_else(|| {
+        Failure::usage(format!("the master of {group} has no zone; set availability-zone on every server"))
+    })?;
+    let reply = sentinels.call(&["SENTINEL", "FORECAST", &zone])?;
+    require_survival(&zone, &reply).map_err(|why| {
+        let explain = sentinels.command(&["explain", "--lose", &zone]);
+        Failure::usage(format!("{why}; nothing was done. For details, run: {explain}"))
+    })?;
+    progress::note(&format!(
+        "The forecast says that the fleet survives the loss of {zone}.\nA live drill cannot stop replicas or \
+         sentinels, so it kills only the master of {group} and is recorded as 'kill'."
+    ));
+    Ok(())
 }
 
 /// The named group or shard, or the only one.

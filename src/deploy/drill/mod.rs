@@ -42,7 +42,7 @@ pub(crate) struct DrillOptions {
     /// Run every scenario, each on its own fleet
     #[arg(long, conflicts_with_all = ["words", "live"])]
     all: bool,
-    /// Run on the live fleet of --sentinel instead of a temporary one (planned, hang, kill)
+    /// Run on the live fleet of --sentinel instead of a temporary one (planned, hang, kill, kill-zone)
     #[arg(long)]
     live: bool,
     /// The action `list`. List past and scheduled drills of the fleet of --sentinel
@@ -131,7 +131,7 @@ pub(crate) struct FleetOptions {
     /// Number of replicas of each master in the temporary fleet
     #[arg(long, default_value_t = 2, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=16))]
     pub(crate) replicas: u8,
-    /// For kill-shard and interrupt-move: number of shards in the temporary fleet
+    /// For kill-shard and interrupt-move: number of shards in the temporary fleet. If given, kill-zone also runs on a cluster
     #[arg(long, default_value_t = SHARDS, value_name = "N", value_parser = clap::value_parser!(u8).range(2..=32))]
     pub(crate) shards: u8,
     /// For interrupt-move: the side of the move whose master is killed
@@ -181,7 +181,11 @@ pub(crate) fn scenario(text: &str) -> Result<Scenario, String> {
 fn scenario_help() -> String {
     let mut text = String::from("Scenarios:\n");
     for row in SCENARIOS {
-        let live = if row.live { " (also --live)" } else { "" };
+        let live = match row.scenario {
+            Scenario::KillZone => " (with --live, only the master)",
+            _ if row.live => " (also --live)",
+            _ => "",
+        };
         text.push_str(&format!("  {:<18} {}{live}\n", row.name, row.summary));
     }
     text.push_str(
@@ -202,7 +206,8 @@ pub(crate) fn run(options: &DrillOptions) -> Result<(), Failure> {
         }
         Task::Temporary(scenarios) => {
             note("This drill runs on a temporary fleet. To test a running fleet, add --live.");
-            run_on_temporary_fleet(&options.fleet, &options.report, &scenarios)?
+            let has_shards = options.given.of::<FleetOptions>().iter().any(|flag| flag.name == "--shards");
+            run_on_temporary_fleet(&options.fleet, has_shards, &options.report, &scenarios)?
         }
     };
     conclude(&options.report, &outcomes)
@@ -215,17 +220,18 @@ pub(crate) fn on_fleet(
     scenario: Scenario,
 ) -> Result<(), Failure> {
     report.check()?;
-    let cards = run_on_temporary_fleet(fleet, report, &[scenario])?;
+    let cards = run_on_temporary_fleet(fleet, false, report, &[scenario])?;
     conclude(report, &cards)
 }
 
 fn run_on_temporary_fleet(
     options: &FleetOptions,
+    prefers_cluster: bool,
     report: &ReportOptions,
     scenarios: &[Scenario],
 ) -> Result<Vec<DrillOutcome>, Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let cards = runtime.block_on(fleet::drill(options, report.slo_gap_ms, scenarios));
+    let cards = runtime.block_on(fleet::drill(options, prefers_cluster, report.slo_gap_ms, scenarios));
     cards.map_err(could_not_run)
 }
 

@@ -20,6 +20,7 @@ const SENTINEL_OFFSET: u16 = 20_000;
 const SENTINEL_STEP: u16 = 100;
 /// An archiver that restarts reads the missed writes from the backlog. This holds 30 s of writes at 1 MB/s.
 const ARCHIVE_BACKLOG_SIZE: &str = "32mb";
+const ZONES: usize = 3;
 const FILE: &str = "fleet.json";
 /// Format version of `fleet.json` for a single group. A file without `version` has this version.
 const GROUP_VERSION: u64 = 1;
@@ -94,6 +95,9 @@ pub(crate) struct Plan {
     /// The transparent proxy's port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) proxy: Option<u16>,
+    /// Whether the processes are spread over zones. Only a drill does that, and it never restarts a fleet.
+    #[serde(skip)]
+    pub(crate) has_zones: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -140,6 +144,7 @@ impl ClusterPlan {
             durability,
             archive,
             proxy,
+            has_zones: false,
         })
     }
 }
@@ -211,6 +216,7 @@ impl Plan {
                 durability,
                 archive: None,
                 proxy: None,
+                has_zones: false,
             },
             moved,
         ))
@@ -309,6 +315,9 @@ impl Plan {
             if self.archive.is_some() {
                 argv.extend(to_args(&["--repl-backlog-size", ARCHIVE_BACKLOG_SIZE]));
             }
+            if let Some(zone) = self.zone_of(port) {
+                argv.extend(to_args(&["--availability-zone", &zone]));
+            }
             let master = index - index % self.group_size();
             if index != master {
                 argv.extend(to_args(&["--replicaof", &format!("{HOST} {}", self.data[master])]));
@@ -321,6 +330,15 @@ impl Plan {
             argv: to_args(&["sentinel", "--config", &self.config_path(dir, index).to_string_lossy()]),
         });
         servers.chain(sentinels).collect()
+    }
+
+    /// The zone of the server or sentinel on this port. Each shard starts one zone further, to spread the masters.
+    pub(crate) fn zone_of(&self, port: u16) -> Option<String> {
+        let position = match self.data.iter().position(|server| *server == port) {
+            Some(index) => index / self.group_size() + index % self.group_size(),
+            None => self.sentinels.iter().position(|sentinel| sentinel.port == port)?,
+        };
+        self.has_zones.then(|| format!("zone-{}", position % ZONES + 1))
     }
 
     pub(crate) fn quorum(&self) -> usize {
@@ -349,6 +367,9 @@ impl Plan {
         );
         for (other, ports) in self.sentinels.iter().enumerate() {
             yaml.push_str(&format!("  - {{ id: {}, address: \"{HOST}:{}\" }}\n", other + 1, ports.port));
+        }
+        if let Some(zone) = self.zone_of(own.port) {
+            yaml.push_str(&format!("availability-zone: {zone}\n"));
         }
         yaml.push_str("masters:\n");
         for (name, ports) in self.groups() {
@@ -421,6 +442,7 @@ mod tests {
                 durability: DurabilitySpec::default(),
                 archive: None,
                 proxy: None,
+                has_zones: false,
             }
         );
         plan.lay_out(dir.path()).unwrap();

@@ -50,16 +50,21 @@ pub(crate) struct Supervisor {
 impl Supervisor {
     /// Returns only when asked to stop.
     pub(crate) async fn run(self) {
-        self.supervise(false).await;
+        self.supervise(false, None).await;
+    }
+
+    /// Like `run`, but does not restart the process while `suspended` is true.
+    pub(crate) async fn run_suspendable(self, suspended: watch::Receiver<bool>) {
+        self.supervise(false, Some(suspended)).await;
     }
 
     /// Like `run`, but a process that was killed with SIGKILL restarts after the shortest pause. A cluster has
     /// several masters to kill in quick succession, and that is not a crash loop.
     pub(crate) async fn run_without_backoff_after_kill(self) {
-        self.supervise(true).await;
+        self.supervise(true, None).await;
     }
 
-    async fn supervise(mut self, kill_resets_backoff: bool) {
+    async fn supervise(mut self, kill_resets_backoff: bool, mut suspended: Option<watch::Receiver<bool>>) {
         let mut pause = RESTART_MIN;
         loop {
             let started = Instant::now();
@@ -85,6 +90,12 @@ impl Supervisor {
                 () = tokio::time::sleep(pause) => {}
                 () = self.restart_now.notified() => {}
                 () = stop_requested(&mut self.stop) => return,
+            }
+            if let Some(suspended) = &mut suspended {
+                tokio::select! {
+                    _ = suspended.wait_for(|suspended| !*suspended) => {}
+                    () = stop_requested(&mut self.stop) => return,
+                }
             }
             pause = (pause * 2).min(RESTART_MAX);
         }

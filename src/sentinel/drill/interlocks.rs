@@ -79,7 +79,10 @@ impl DrillCoordinator {
                 .is_some_and(|i| i.up() && i.current().is_some() && !sdown::suspect(i, group, now.mono));
             if !is_healthy {
                 refuse(format!("{address} does not answer"));
-            } else if *address != group.master && !group.sync_set().members.contains_key(address) {
+            } else if *address != group.master
+                && !group.is_standby(address)
+                && !group.sync_set().members.contains_key(address)
+            {
                 refuse(format!("{address} is not in sync yet"));
             }
         }

@@ -57,7 +57,10 @@ fn every_scenario_passes_and_leaves_nothing_behind() {
     let cards = scorecards(&output);
     let names: Vec<&str> = cards.iter().map(|card| card["scenario"].as_str().unwrap()).collect();
     let on_a_group = ["kill", "hang", "isolate", "planned", "leader-and-master", "restart-empty", "flap"];
-    assert_eq!(names, [on_a_group.as_slice(), &["kill-shard", "interrupt-move", "slow"]].concat());
+    assert_eq!(
+        names,
+        [on_a_group.as_slice(), &["kill-shard", "interrupt-move", "slow", "kill-zone"]].concat()
+    );
     for card in &cards {
         assert_eq!(card["verdict"], "passed", "{}: {}", card["scenario"], card["summary"]);
         assert_eq!(card["writes"]["lost"], 0);
@@ -72,11 +75,12 @@ fn every_scenario_passes_and_leaves_nothing_behind() {
     for name in ["move-finished", "moved-keys", "moved-writes", "no-ask-or-tryagain"] {
         assert!(has_check(&cards[8], name), "{name}");
     }
+    assert!(has_check(&cards[10], "as-forecast"));
     assert_eq!(output.status.code(), Some(0));
     let page = std::fs::read_to_string(&html).unwrap();
-    assert!(page.contains("All 10 drills passed") && page.matches("<svg").count() == 10);
+    assert!(page.contains("All 11 drills passed") && page.matches("<svg").count() == 11);
     let xml = std::fs::read_to_string(&junit).unwrap();
-    assert_eq!((xml.matches("<testsuite ").count(), xml.matches("<failure").count()), (10, 0));
+    assert_eq!((xml.matches("<testsuite ").count(), xml.matches("<failure").count()), (11, 0));
     let left: Vec<_> = std::fs::read_dir(&scratch).unwrap().flatten().map(|entry| entry.path()).collect();
     assert!(left.is_empty(), "{left:?}");
     eventually("no process of a fleet is left", || !any_process_mentions(&scratch));
@@ -109,6 +113,29 @@ fn synchronous_drills_check_every_acknowledged_write() {
         card["checks"].to_string().contains("acknowledged writes to the moved slots are stored once"),
         "{card}"
     );
+}
+
+/// With four shards, the zone has two masters.
+#[test]
+fn a_cluster_survives_the_loss_of_a_zone() {
+    let base = fleet_port_base().to_string();
+    let scenario = ["kill-zone", "--shards", "4", "--durability", "sync", "--json"];
+    let output = drill(&scenario).args(["--down-after", "3000", "--port-base", &base]).output().unwrap();
+    let card = &scorecards(&output)[0];
+    assert_eq!(card["verdict"], "passed", "{}", card["summary"]);
+    let progress = String::from_utf8_lossy(&output.stderr);
+    assert!(progress.contains("server-1, server-6, server-8, server-10, sentinel-1 were"), "{progress}");
+    assert!(card["checks"].to_string().contains("other-shards-data"), "{card}");
+}
+
+#[test]
+fn a_live_zone_drill_is_refused_if_the_fleet_would_not_survive() {
+    let fleet = Fleet::builder().directive("availability-zone", "a").start();
+    let sentinel = format!("127.0.0.1:{}", fleet.sentinels[0].port);
+    eventually("the master has a zone", || status(&fleet)["groups"][0]["master"]["zone"] == "a");
+    let output = drill(&["kill-zone", "--live", "--yes", "-s", &sentinel]).output().unwrap();
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("not survive the loss of a"), "{output:?}");
 }
 
 /// No failover takes under 1 ms, so the guarantees hold but the SLO is missed.

@@ -95,12 +95,25 @@ impl ClusterDrill {
                 key: writer.key.clone(),
                 confirmed: writer.confirmed.clone(),
                 is_in_moving_slots,
-                record: WriterRecord { shard: shard.name.clone(), rule, attempts: Vec::new(), stored: None },
+                record: WriterRecord {
+                    shard: shard.name.clone(),
+                    rule,
+                    may_fail: false,
+                    attempts: Vec::new(),
+                    stored: None,
+                },
             });
             let writing = writer.run(shard.master.clone(), stopped.clone());
             tasks.spawn(async move { (index, writing.await) });
         }
         Ok(ClusterDrill { target: target.clone(), writers, tasks, stop, slot_move, problem: None })
+    }
+
+    /// Names the other shards that the fault interrupts too.
+    pub(super) fn allow_errors(&mut self, shards: &[&str]) {
+        for writer in &mut self.writers {
+            writer.record.may_fail = shards.contains(&writer.record.shard.as_str());
+        }
     }
 
     /// One key on each other shard, and one in the moving slots.

@@ -17,6 +17,7 @@ mod preflight;
 mod proxy_clients;
 mod runner;
 mod slot_move;
+mod zone;
 
 pub use live::run as run_live;
 pub(crate) use observer::is_durability_in_force;
@@ -25,6 +26,7 @@ pub use preflight::preflight_check;
 pub(crate) use runner::{DrillOutcome, DrillVariant, run_drill_with};
 pub use runner::{DrillPlan, FaultInjector, Progress, run_drill};
 pub(crate) use slot_move::MoveSide;
+pub(crate) use zone::require_survival;
 
 use crate::base::model::Address;
 use crate::io::net::client::{Client, ClientError};

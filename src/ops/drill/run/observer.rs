@@ -88,7 +88,8 @@ fn group_problem(group: &GroupStatus, servers: &[Address]) -> Option<String> {
     let missing = servers.iter().find(|server| {
         let replica = group.replicas.iter().find(|replica| replica.address == **server);
         let healthy = replica.is_some_and(|replica| {
-            replica.reachable && !replica.sdown && replica.in_sync_set && replica.link_up == Some(true)
+            let has_joined = replica.in_sync_set || replica.standby;
+            replica.reachable && !replica.sdown && has_joined && replica.link_up == Some(true)
         });
         group.master.address != **server && !healthy
     });
@@ -143,7 +144,7 @@ async fn read_keys_once(target: &DrillTarget, keys: &Keys, server: &Address, ind
     holding
 }
 
-/// Writes the keys that every server must still have after the drill, and waits for all replicas. The keys
+/// Writes the keys that every server must still have after the drill, and waits for `replicas`. The keys
 /// expire after 1 hour in case the drill cannot delete them.
 pub(super) async fn write_baseline(
     target: &DrillTarget,

@@ -11,9 +11,10 @@ use super::initial_state::{not_started_scorecard, wait_for_healthy_group};
 use super::keys::Keys;
 use super::proxy_clients::ProxyClients;
 use super::slot_move::MoveSide;
+use super::zone::ZoneDrill;
 use super::{DrillTarget, POLL, observer};
 use crate::base::model::Address;
-use crate::base::model::drill::{Scenario, Scorecard};
+use crate::base::model::drill::{Check, Scenario, Scorecard};
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::status::{GroupStatus, Status};
 use crate::base::stdx::time::{Instant, Now};
@@ -168,9 +169,12 @@ struct Drill<'a> {
     tasks: JoinSet<()>,
     stop: watch::Sender<bool>,
     servers: Vec<Address>,
+    /// The replicas that count for WAIT, which those in a standby zone do not.
+    sync_replicas: usize,
     bundled: bool,
     baseline_written: bool,
     cluster: Option<ClusterDrill>,
+    forecast_check: Option<Check>,
     proxy_score: Option<ProxyScore>,
 }
 
@@ -227,9 +231,11 @@ impl<'a> Drill<'a> {
             tasks: JoinSet::new(),
             stop: watch::channel(false).0,
             servers,
+            sync_replicas: group.replicas.iter().filter(|replica| !replica.standby).count(),
             bundled: group.master.bundled,
             baseline_written: false,
             cluster: None,
+            forecast_check: None,
             proxy_score: None,
         }
     }
@@ -249,10 +255,11 @@ impl<'a> Drill<'a> {
 
     async fn run(&mut self, injector: &mut impl FaultInjector, variant: &DrillVariant) -> Result<(), String> {
         let master = self.record.old_master.clone();
-        observer::write_baseline(self.target, &self.keys, &master, BASELINE_MEMBERS, self.record.replicas)
+        observer::write_baseline(self.target, &self.keys, &master, BASELINE_MEMBERS, self.sync_replicas)
             .await?;
         self.baseline_written = true;
-        if self.plan.scenario.needs_cluster() {
+        let loses_zone = self.plan.scenario == Scenario::KillZone;
+        if self.plan.scenario.needs_cluster() || (loses_zone && self.keys.slot.is_some()) {
             let started =
                 ClusterDrill::start(self.target, self.plan, variant.side, &self.keys, self.start_time);
             self.cluster = Some(started.await?);
@@ -283,6 +290,7 @@ impl<'a> Drill<'a> {
             let state = cluster.prepare_fault().await?;
             self.report(state);
         }
+        let zone = if loses_zone { Some(self.read_forecast().await?) } else { None };
         self.report(format!("{}: {}", self.plan.scenario.name(), self.plan.scenario.row().summary));
         self.record.fault_us = Some(self.now_us());
         let done = injector.fault(&master).await?;
@@ -290,6 +298,12 @@ impl<'a> Drill<'a> {
         if self.plan.scenario.row().switches {
             self.await_new_master(&discovery).await;
             tokio::time::sleep(UNDO_AFTER).await;
+        }
+        if let Some(zone) = zone {
+            let within = SWITCH_WITHIN + Duration::from_millis(self.record.down_after_ms);
+            let check = zone.check(self.target, self.plan.id, within).await;
+            self.report(&check.detail);
+            self.forecast_check = Some(check);
         }
         self.stale_writes.lock().unwrap_or_else(PoisonError::into_inner).reverted_at = Some(clock::mono());
         injector.heal().await?;
@@ -312,6 +326,15 @@ impl<'a> Drill<'a> {
             self.switch_back().await;
         }
         outcome
+    }
+
+    async fn read_forecast(&mut self) -> Result<ZoneDrill, String> {
+        let zone = ZoneDrill::start(self.target).await?;
+        self.report(zone.summary());
+        if let Some(cluster) = &mut self.cluster {
+            cluster.allow_errors(&zone.interrupted_groups());
+        }
+        Ok(zone)
     }
 
     async fn start_proxy_clients(&self, variant: &DrillVariant) -> Result<Option<ProxyClients>, String> {
@@ -517,6 +540,7 @@ impl<'a> Drill<'a> {
         self.record.events = self.events.into_values().collect();
         let fault_us = self.record.fault_us.unwrap_or(0);
         let mut checks = self.cluster.map_or_else(Vec::new, |cluster| cluster.checks(fault_us));
+        checks.extend(self.forecast_check);
         if let Some(score) = &self.proxy_score {
             checks.extend(score.checks(self.plan.scenario, self.record.durability));
         }

@@ -25,6 +25,8 @@ pub(crate) struct WriterRecord {
     /// The shard that owned the list at the start.
     pub(crate) shard: String,
     pub(crate) rule: LossRule,
+    /// The fault interrupts this shard too, so its writes only have to resume.
+    pub(crate) may_fail: bool,
     pub(crate) attempts: Vec<Attempt>,
     /// The list at the end. `None` if it could not be read.
     pub(crate) stored: Option<Vec<u64>>,
@@ -55,11 +57,13 @@ pub(crate) fn checks(record: &ClusterRecord) -> Vec<Check> {
     let gap = others.iter().filter_map(|writer| writer.gap_us(record.fault_us)).max().unwrap_or(0);
     let confirmed: usize = others.iter().map(|writer| writer.confirmed().count()).sum();
     let adjective = others.first().map_or("confirmed", |writer| writer.rule.adjective());
+    let may_fail = others.iter().any(|writer| writer.may_fail);
+    let service = if may_fail { "take writes again" } else { "returned no error" };
     let mut checks = vec![
         check(
             "other-shards-serve",
             others.iter().filter_map(|writer| writer.service_problem(record.fault_us)).collect(),
-            format!("the other shards returned no error; their longest gap was {}", figure(gap)),
+            format!("the other shards {service}; their longest gap was {}", figure(gap)),
         ),
         check(
             "other-shards-data",
@@ -107,7 +111,10 @@ impl WriterRecord {
     }
 
     fn service_problem(&self, fault_us: u64) -> Option<String> {
-        if let Some(first) = self.errors().next() {
+        let has_resumed = self.attempts.last().is_some_and(|last| last.error.is_none());
+        if let Some(first) = self.errors().next()
+            && !(self.may_fail && has_resumed)
+        {
             return Some(format!(
                 "{} writes to shard {} failed (first: {first})",
                 self.errors().count(),
@@ -231,6 +238,7 @@ mod tests {
         WriterRecord {
             shard: "s".to_owned(),
             rule: LossRule::Wait(1),
+            may_fail: false,
             attempts,
             stored: Some((1..=10).collect()),
         }
@@ -280,6 +288,18 @@ mod tests {
 
     fn failed_move(change: impl FnOnce(&mut MoveRecord)) -> Vec<String> {
         failed(|record| change(record.slot_move.as_mut().unwrap()))
+    }
+
+    #[test]
+    fn a_shard_in_the_lost_zone_may_fail_but_must_resume() {
+        let with_error_at = |index: usize| {
+            failed(|record| {
+                record.other_shards[0].may_fail = true;
+                record.other_shards[0].attempts[index].error = Some("closed".into());
+            })
+        };
+        assert!(with_error_at(7).is_empty());
+        assert_eq!(with_error_at(9), ["other-shards-serve"]);
     }
 
     #[test]
