@@ -289,6 +289,8 @@ fn host_commands_refuse_invalid_input_before_they_connect() {
         ("add localhost", "loopback"),
         ("replace a ca", "reserved"),
         ("add ../a", "expected a host name"),
+        ("add a --zone a/b", "such as eu-west-1a"),
+        ("add a --witness --groups g", "cannot be used with"),
         ("add a", "name that folder with --dir"),
         ("remove a", "name that folder with --dir"),
     ] {
@@ -405,5 +407,84 @@ fn every_host_gets_a_proxy_whose_password_is_only_in_its_own_file() {
     let password = workspace.read("10.0.0.1/proxy.pass");
     for (path, text) in workspace.files() {
         assert_eq!(text.contains(password.trim()), path.ends_with("proxy.pass"), "{path:?}");
+    }
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+#[test]
+fn a_witness_votes_and_runs_nothing_else() {
+    let workspace = Workspace::new();
+    let line = "init --hosts a,b --witness w --durability sync --tls --proxy --archive s3://b/p";
+    let output = workspace.succeed(&words(line));
+    assert!(
+        output.contains("w: 26379, 26380 (witness)\n") && output.contains(" a:6378, b:6378\n"),
+        "{output}"
+    );
+    assert!(output.contains("when-degraded"), "{output}");
+    assert!(workspace.read("w/sentinel-3.yaml").contains("when-degraded: refuse\n"));
+    assert_eq!(workspace.sentinel("w", 3).peers.len(), 3);
+    assert!(workspace.read("w/install").contains("units <<< 'vedette-sentinel@3'\n"));
+    assert!(workspace.path("w/tls/host.key").exists());
+    for name in ["server-6379.conf", "proxy.pass", "proxy-mymaster.env", "secrets/archive.credentials"] {
+        assert!(
+            workspace.path("a").join(name).exists() && !workspace.path("w").join(name).exists(),
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn every_shard_spans_two_sites_and_the_standby_zone() {
+    let workspace = Workspace::new();
+    let summary = workspace.json(&words(
+        "init --shards 4 --durability sync --hosts s1,s2,s3,a1,a2,b1,b2 --witness w --standby-zone 1 \
+         --zone a1=a,a2=a,b1=b,b2=b,w=no --zone s1=1,s2=1,s3=1",
+    ));
+    assert!(summary["forecast"].as_str().unwrap().contains("any one host or zone"), "{summary}");
+    for (id, host) in (1..).zip(summary["hosts"].as_array().unwrap()) {
+        let name = host["host"].as_str().unwrap();
+        assert_eq!(host["voter"], !name.starts_with('s'));
+        assert_eq!(workspace.read(&format!("{name}/cli.yaml")).matches(":26379").count(), 8);
+        let config = workspace.sentinel(name, id);
+        assert_eq!(config.availability_zone.as_deref(), host["zone"].as_str());
+        assert_eq!(config.peers.len(), 8);
+        for (group, master) in config.masters.iter().zip(["a1", "b1", "a2", "b2"]) {
+            assert_eq!((group.address.host.as_str(), group.replicas.len()), (master, 6));
+            assert_eq!((group.quorum, group.standby_zone.as_deref()), (3, Some("1")));
+        }
+    }
+    assert_eq!(summary["groups"][0]["wait"], 2);
+    assert!(workspace.read("b2/server-6382.conf").contains("\navailability-zone b\n"));
+}
+
+#[test]
+fn a_zone_that_a_failover_would_make_critical_is_named() {
+    let line = "init --hosts a,b,c,d,e --witness w --zone a=x,b=x,c=y,d=y,e=y,w=z";
+    assert!(Workspace::new().succeed(&words(line)).contains("The zone y has most servers"));
+    assert!(!Workspace::new().succeed(&words(&format!("{line} --shards 3"))).contains("most servers"));
+}
+
+#[test]
+fn an_impossible_layout_is_refused_with_a_working_one() {
+    let workspace = Workspace::new();
+    for (line, advice) in [
+        ("a,b", "--witness HOST"),
+        ("a --witness v,w", "--hosts a,HOST --witness v"),
+        ("a,b,c --witness c", "remove it from --hosts"),
+        ("a,b --witness w,w", "--witness lists w twice"),
+        ("a,b,c --zone x", "HOST=ZONE"),
+        ("a,b,c --zone a=", "such as eu-west-1a"),
+        ("a,b,c --zone d=x", "hosts: a, b, c"),
+        ("a,b,c --zone a=x,a=y", "one zone"),
+        ("a,b --witness w --zone a=x,b=y", "add --zone w=ZONE"),
+        ("a,b,c --standby-zone x", "add --zone a=ZONE,b=ZONE,c=ZONE"),
+        ("a,b,c --zone a=x,b=x,c=y --standby-zone z", "zones: x, y"),
+        ("a,b,c --zone a=x,b=x,c=y --standby-zone y", "3 hosts, or 2 and a --witness"),
+        ("a,b,c --witness w --zone a=x,b=x,c=x,w=y --standby-zone y", "move w from --witness"),
+    ] {
+        workspace.assert_refused(&words(&format!("init --hosts {line}")), advice);
     }
 }

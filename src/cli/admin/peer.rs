@@ -96,7 +96,7 @@ pub(in crate::cli) fn run(action: &PeerAction) -> Result<(), Failure> {
     }
 }
 
-/// Polls until each added sentinel is a voter and each removed one is gone.
+/// Polls until each added sentinel is a voter or, in the standby site, a standby, and each removed one is gone.
 fn follow(
     session: &mut FleetClient,
     options: &ChangeOptions,
@@ -111,7 +111,7 @@ fn follow(
         if let Ok(peers) = session.with_client(peers) {
             let state = |id: NodeId| peers.iter().find(|peer| peer.id == id).map(|peer| peer.state.as_str());
             let done = |(id, stays): &(NodeId, bool)| match stays {
-                true => state(*id) == Some("voter"),
+                true => matches!(state(*id), Some("voter" | "standby")),
                 false => state(*id).is_none(),
             };
             if wanted.iter().all(done) {

@@ -81,6 +81,9 @@ pub(super) fn check(input: &Input<'_>, report: &mut Report, logins: &mut Logins)
             many => format!("monitoring {} groups", many.len()),
         }
     );
+    if let Some(zone) = config.availability_zone.as_deref().filter(|zone| !zone.is_empty()) {
+        report.summary.push_str(&format!(", in the zone {zone}"));
+    }
     files::check_dir(report, input.unit, "dir", &config.dir, true);
     for warning in
         secret_warnings::of_sentinel(&config).into_iter().chain(validate::ineffective_keys(&config))

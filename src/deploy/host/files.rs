@@ -4,8 +4,9 @@
 
 use super::fleet::State;
 use super::placement::Server;
-use super::server_settings::{self, ANNOUNCE_IP, Choice, OldServer, Template};
+use super::server_settings::{self, ANNOUNCE_IP, Choice, OldServer, Template, ZONE};
 use super::source::{self, INSTALLED, Source};
+use super::zones::Role;
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::tally::majority;
 use crate::client::Failure;
@@ -38,6 +39,7 @@ pub(super) struct NewHost<'a> {
     pub(super) id: NodeId,
     /// The host that it replaces, which is `host` itself for a rebuild.
     pub(super) old: Option<&'a Host>,
+    pub(super) role: &'a Role,
     pub(super) servers: Vec<Server<'a>>,
     /// The servers that are replaced, by port.
     pub(super) old_servers: BTreeMap<u16, OldServer>,
@@ -63,7 +65,7 @@ impl NewHost<'_> {
             let header = self.header(&format!("The archiver of {name}"), &format!("archive@{name}"));
             files.push((file.clone(), header + without_header(&self.source.read(&file)?)));
         }
-        for name in self.source.proxies() {
+        for name in self.proxy_names() {
             files.push((proxy::options_file(name), self.proxy_file(name)?));
         }
         if files.iter().any(|(_, text)| references(text).any(|name| name == "tls/host.crt")) {
@@ -76,7 +78,7 @@ impl NewHost<'_> {
         for Archiver { name, credentials, .. } in &archives {
             files.extend(self.source.archive_credentials(name)?.map(|text| (credentials.clone(), text)));
         }
-        files.extend(templates::units(&archives, self.source.proxies().next().is_some())?);
+        files.extend(templates::units(&archives, self.proxy_names().next().is_some())?);
         for (name, text) in files {
             folder.add(self.path(&name), text);
         }
@@ -100,14 +102,14 @@ impl NewHost<'_> {
 
     pub(super) fn units(&self) -> Vec<String> {
         let servers = self.servers.iter().map(|server| format!("vedette-server@{}", server.port));
-        let archivers = self.source.archives().map(|name| format!("vedette-archive@{name}"));
-        let proxies = self.source.proxies().map(proxy::unit);
+        let archivers = self.archive_names().map(|name| format!("vedette-archive@{name}"));
+        let proxies = self.proxy_names().map(proxy::unit);
         servers.chain([format!("vedette-sentinel@{}", self.id)]).chain(archivers).chain(proxies).collect()
     }
 
     pub(super) fn proxy_ports(&self) -> Result<Vec<u16>, Failure> {
         let mut ports = Vec::new();
-        for name in self.source.proxies() {
+        for name in self.proxy_names() {
             ports.extend(
                 proxy_listeners(&self.read_proxy_options(name)?).into_iter().map(|(_, address)| address.port),
             );
@@ -123,7 +125,15 @@ impl NewHost<'_> {
             let credentials = format!("secrets/archive-{name}.credentials");
             Ok(Archiver { name: name.to_owned(), directory: directory.map(str::to_owned), credentials })
         };
-        self.source.archives().map(archiver).collect()
+        self.archive_names().map(archiver).collect()
+    }
+
+    fn proxy_names(&self) -> impl Iterator<Item = &str> {
+        self.source.proxies().filter(|_| !self.role.witness)
+    }
+
+    fn archive_names(&self) -> impl Iterator<Item = &str> {
+        self.source.archives().filter(|_| !self.role.witness)
     }
 
     fn path(&self, name: &str) -> String {
@@ -201,8 +211,12 @@ impl NewHost<'_> {
     fn cli_file(&self) -> Result<String, Failure> {
         let mut config = self.read_yaml("cli.yaml")?;
         let own = self.host.with_port(SENTINEL_PORT);
-        let others =
-            self.state.sentinels.iter().map(|peer| &peer.address).filter(|address| self.remains(address));
+        let mut peers = Vec::from_iter(&self.state.sentinels);
+        // They are tried in this order, and the other site may be slow or cut off.
+        peers.sort_by_key(|peer| {
+            !self.state.is_same_site(self.state.zone_of(peer), self.role.zone.as_deref())
+        });
+        let others = peers.into_iter().map(|peer| &peer.address).filter(|address| self.remains(address));
         config.insert("sentinels".into(), address_list(std::iter::once(&own).chain(others)));
         Ok(format!(
             "# Defaults of the operator commands on {}. Flags override them.\n{}",
@@ -238,7 +252,11 @@ impl NewHost<'_> {
                 _ => {}
             }
         }
-        let peers = self.state.voters().map(|peer| {
+        match &self.role.zone {
+            Some(zone) => config.insert(ZONE.into(), zone.as_str().into()),
+            None => config.shift_remove(ZONE),
+        };
+        let peers = self.state.voters().chain(self.state.standby_sentinels()).map(|peer| {
             Mapping::from_iter([
                 ("id".into(), peer.id.into()),
                 ("address".into(), peer.address.to_string().into()),
@@ -266,9 +284,10 @@ impl NewHost<'_> {
         let Some(group) = config.get("name").and_then(|name| self.state.group(name.as_str()?)) else {
             return;
         };
-        let mut addresses = Vec::from_iter(
-            group.servers().map(|server| server.address.clone()).filter(|address| self.remains(address)),
-        );
+        let mut remaining = Vec::from_iter(group.servers().filter(|server| self.remains(&server.address)));
+        // The first one is written as the master.
+        remaining.sort_by_key(|server| server.standby);
+        let mut addresses = Vec::from_iter(remaining.iter().map(|server| server.address.clone()));
         for server in self.servers.iter().filter(|server| server.group.name == group.name) {
             let address = self.host.with_port(server.port);
             // `join` makes the same change to the replicated setting.
@@ -321,7 +340,12 @@ impl NewHost<'_> {
         let (text, address) = self.server_template(server)?;
         let template = Template { address, config: server_settings::parse(self.source, text.text()) };
         let old = self.old_servers.get(&server.port);
-        Ok(server_settings::choose(&self.host.with_port(server.port), old, &template))
+        let mut choices = server_settings::choose(&self.host.with_port(server.port), old, &template);
+        if let Some(zone) = &self.role.zone {
+            choices.retain(|choice| choice.name != ZONE);
+            choices.push(Choice { name: ZONE, value: Some(zone.clone()), note: None });
+        }
+        Ok(choices)
     }
 
     /// The source's file for the same group or, failing that, for another shard of its cluster. Also returns
@@ -367,6 +391,8 @@ impl NewHost<'_> {
     ) -> Result<Vec<String>, Failure> {
         let mut pending =
             Vec::from_iter(files.iter().flat_map(|(_, text)| references(text)).map(str::to_owned));
+        // Only a server's file names this one, but `vedette rotate` needs it on every host.
+        pending.push("secrets/data.extra".to_owned());
         let mut included =
             BTreeSet::from_iter(files.iter().flat_map(|(_, text)| includes(text)).map(str::to_owned));
         let mut copied = BTreeSet::new();

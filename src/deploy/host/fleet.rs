@@ -2,7 +2,7 @@
 
 use super::HostOptions;
 use super::source::Source;
-use crate::base::config::policy::zones_from_text;
+use crate::base::config::policy::{is_zone, zones_from_text};
 use crate::base::model::Address;
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
 use crate::client::data::access::ServerAccessOptions;
@@ -26,11 +26,13 @@ pub(super) struct Fleet {
     pub(super) session: FleetClient,
     servers: Arc<Access>,
     timeout: Duration,
+    standby_zone: Option<String>,
 }
 
 pub(super) struct State {
     pub(super) status: Status,
     pub(super) sentinels: Vec<Peer>,
+    standby_zone: Option<String>,
 }
 
 /// The result of one attempt at a step. The texts give the reason for the wait.
@@ -47,7 +49,13 @@ impl Fleet {
         let session =
             FleetClient::open(&to, None, Interrupt::default()).map_err(|failure| source.explain(failure))?;
         let servers = ServerAccessOptions::default().load(&to)?;
-        Ok(Fleet { session, servers, timeout: Duration::from_secs(options.timeout) })
+        let timeout = Duration::from_secs(options.timeout);
+        let mut fleet = Fleet { session, servers, timeout, standby_zone: None };
+        if !fleet.state()?.zones().is_empty() {
+            let zones = fleet.setting("standby-zone", |text| is_zone(text).then(|| text.to_owned()))?;
+            fleet.standby_zone = zones.into_values().next();
+        }
+        Ok(fleet)
     }
 
     pub(super) fn server(&self, address: &Address) -> Connection {
@@ -60,7 +68,10 @@ impl Fleet {
             let status = self.session.status()?;
             fleet::refuse_observers(&status)?;
             match self.session.send(&["SENTINEL", "PEERS"].map(str::to_owned)) {
-                Sent::Accepted(reply) => return Ok(State { status, sentinels: peers::parse(&reply) }),
+                Sent::Accepted(reply) => {
+                    let standby_zone = self.standby_zone.clone();
+                    return Ok(State { status, sentinels: peers::parse(&reply), standby_zone });
+                }
                 Sent::Retry(_) | Sent::Unknown(_) if started.elapsed() < self.timeout => {
                     self.session.pause(started)?
                 }
@@ -159,6 +170,43 @@ impl State {
         self.sentinels
             .iter()
             .filter(move |peer| peer.state == "voter" || (peer.state == "leaving" && !is_learner(peer)))
+    }
+
+    /// The sentinels that vote after a switch of sites.
+    pub(super) fn standby_sentinels(&self) -> impl Iterator<Item = &Peer> {
+        self.sentinels.iter().filter(|peer| peer.state == "standby")
+    }
+
+    pub(super) fn zone_of(&self, peer: &Peer) -> Option<&str> {
+        self.status.tolerance.as_ref()?.sentinels.iter().find(|known| known.id == peer.id)?.zone.as_deref()
+    }
+
+    /// The zones of the sentinels.
+    pub(super) fn zones(&self) -> BTreeSet<&str> {
+        self.sentinels.iter().filter_map(|peer| self.zone_of(peer)).collect()
+    }
+
+    /// The standby zone is one site, and all other zones are the other.
+    pub(super) fn is_same_site(&self, one: Option<&str>, other: Option<&str>) -> bool {
+        self.standby_zone.as_deref().is_none_or(|zone| (one == Some(zone)) == (other == Some(zone)))
+    }
+
+    pub(super) fn is_in_voting_site(&self, peer: &Peer) -> bool {
+        self.voters().any(|voter| self.is_same_site(self.zone_of(voter), self.zone_of(peer)))
+    }
+
+    /// Whether a server of `group` in `zone` is a standby replica. That changes with each switch of sites.
+    pub(super) fn is_standby(&self, group: &GroupStatus, zone: Option<&str>) -> bool {
+        !self.is_same_site(group.master.zone.as_deref(), zone)
+    }
+
+    /// The servers of `group` in the site that `zone` belongs to.
+    pub(super) fn servers_in_site<'a>(
+        &self,
+        group: &'a GroupStatus,
+        zone: Option<&str>,
+    ) -> Vec<&'a InstanceStatus> {
+        group.servers().filter(|server| self.is_same_site(server.zone.as_deref(), zone)).collect()
     }
 
     pub(super) fn sentinel_on(&self, host: &Host) -> Option<&Peer> {

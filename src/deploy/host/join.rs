@@ -53,8 +53,14 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
         }
         return Ok(());
     }
+    let has_zone = source.zone().is_some();
     fleet.step(|_, state| {
         Ok(match state.sentinel_on(host) {
+            // Its zone decides whether it gets a vote.
+            Some(peer) if peer.connected && has_zone && state.zone_of(peer).is_none() => Progress::Waiting(
+                "the fleet does not know the sentinel's zone; all sentinels need a release with zones"
+                    .to_owned(),
+            ),
             Some(peer) if peer.id == id && peer.connected => Progress::Done,
             _ => Progress::Waiting(format!(
                 "the sentinel has not joined; see `journalctl -u vedette-sentinel@{id}`"
@@ -73,9 +79,16 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
         fleet.session.request(&["SENTINEL", "SET", group, "sync-quorum", "auto"])?;
     }
     voters::promote(&mut fleet)?;
+    let state = fleet.state()?;
+    if source.has_only_sentinel() && state.sentinel_on(host).is_some_and(|peer| peer.state == "non-voter") {
+        note(&format!(
+            "sentinel {id} has no vote yet: the number of voters stays odd and at most 7, and no zone is given a \
+             majority. It can get one when a host is added or removed"
+        ));
+    }
 
     let instructions = retired.as_ref().map(retire::Retired::instructions).unwrap_or_default();
-    let text = format!("{host} has joined the fleet.\n{instructions}{}", fleet.state()?.client_advice());
+    let text = format!("{host} has joined the fleet.\n{instructions}{}", state.client_advice());
     print_result(options.json, &json!({ "host": host.as_str(), "retired": retired }), text)
 }
 
@@ -106,6 +119,13 @@ fn attach(fleet: &Fleet, state: &State, name: &str, address: &Address) -> Progre
         (&group.master.address, group.replicas.iter().find(|replica| replica.address == *address));
     if known.is_some_and(is_in_sync) || (master == address && group.why_not_served().is_none()) {
         note(&format!("{name}: {address} is in sync"));
+        return Progress::Done;
+    }
+    // A standby replica never enters the sync set.
+    if known.is_some_and(|it| {
+        it.standby && it.reachable && it.link_up == Some(true) && it.follows.as_ref() == Some(master)
+    }) {
+        note(&format!("{name}: {address} replicates as a standby"));
         return Progress::Done;
     }
     let mut connection = fleet.server(address);

@@ -12,6 +12,7 @@ mod retire;
 mod server_settings;
 mod source;
 mod voters;
+mod zones;
 
 use super::init::DEFAULT_DIR;
 use super::init::host::Host;
@@ -44,8 +45,10 @@ enum Action {
         /// Name or IP address of the new host
         host: Host,
         /// Groups or shards that get a replica [default: the smallest, as many as the busiest host has]
-        #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
+        #[arg(long, value_delimiter = ',', value_name = "NAME,...", conflicts_with = "witness")]
         groups: Vec<String>,
+        #[command(flatten)]
+        role: zones::Role,
         #[command(flatten)]
         tls: files::TlsOptions,
     },
@@ -56,13 +59,15 @@ enum Action {
         /// The new host; without it, OLD is rebuilt at the same address
         new: Option<Host>,
         #[command(flatten)]
+        role: zones::Role,
+        #[command(flatten)]
         tls: files::TlsOptions,
     },
     /// Move a host's masters and vote elsewhere, stop its data servers, and remove it from the fleet
     Remove {
         /// The host to retire, which may be running or lost
         host: Host,
-        /// Allow that only two sentinels, or two servers of a group, are left
+        /// Allow that only two sentinels, or two servers of a group, are left, or fewer in a standby site
         #[arg(long)]
         force: bool,
         /// Do not ask for confirmation
@@ -91,8 +96,10 @@ impl HostOptions {
 
 pub(crate) fn run(options: &HostOptions) -> Result<(), Failure> {
     match &options.action {
-        Action::Add { host, groups, tls } => prepare::add(options, host, groups, tls),
-        Action::Replace { old, new, tls } => prepare::replace(options, old, new.as_ref().unwrap_or(old), tls),
+        Action::Add { host, groups, role, tls } => prepare::add(options, host, groups, role, tls),
+        Action::Replace { old, new, role, tls } => {
+            prepare::replace(options, old, new.as_ref().unwrap_or(old), role, tls)
+        }
         Action::Remove { host, force, yes } => retire::run(options, host, *force, *yes),
         Action::Join(join) => join::run(options, join),
     }

@@ -13,32 +13,40 @@ pub(super) struct Server<'a> {
 }
 
 /// A replica of each named group or, without names, of the smallest groups.
-pub(super) fn for_addition<'a>(state: &'a State, names: &[String]) -> Result<Vec<Server<'a>>, Failure> {
+pub(super) fn for_addition<'a>(
+    state: &'a State,
+    names: &[String],
+    zone: Option<&str>,
+) -> Result<Vec<Server<'a>>, Failure> {
     if names.is_empty() {
-        return Ok(smallest_groups(state));
+        return Ok(smallest_groups(state, zone));
     }
     let groups: Result<Vec<_>, _> = names.iter().map(|name| find_group(&state.status, name)).collect();
     Ok(assign_ports(groups?))
 }
 
 /// The servers of `old`. If the sentinels have forgotten them, a replica of each group that lacks one.
-pub(super) fn for_replacement<'a>(state: &'a State, old: &Host) -> Vec<Server<'a>> {
+pub(super) fn for_replacement<'a>(state: &'a State, old: &Host, zone: Option<&str>) -> Vec<Server<'a>> {
     let known = state.servers_on(old.as_str());
     if known.is_empty() {
-        let is_short = |server: &Server| server.group.servers().count() < SERVERS_PER_SHARD;
-        return smallest_groups(state).into_iter().filter(is_short).collect();
+        let is_short = |server: &Server| state.servers_in_site(server.group, zone).len() < SERVERS_PER_SHARD;
+        return smallest_groups(state, zone).into_iter().filter(is_short).collect();
     }
     known.into_iter().map(|(group, server)| Server { group, port: server.address.port }).collect()
 }
 
 /// As many as the busiest host has. Groups that run on other machines or on stock servers are left alone.
-fn smallest_groups(state: &State) -> Vec<Server<'_>> {
+/// Only the site of `zone` counts, and among equals the groups with the fewest servers in `zone` come first.
+fn smallest_groups<'a>(state: &'a State, zone: Option<&str>) -> Vec<Server<'a>> {
     let hosts = || state.sentinels.iter().map(|peer| peer.address.host.as_str());
     let is_hosted = |group: &&GroupStatus| {
         group.servers().any(|server| server.bundled && hosts().any(|host| host == server.address.host))
     };
     let mut groups = Vec::from_iter(state.groups().filter(is_hosted));
-    groups.sort_by_key(|group| group.replicas.len());
+    groups.sort_by_key(|group| {
+        let site = state.servers_in_site(group, zone);
+        (site.len(), site.iter().filter(|server| zone.is_some() && server.zone.as_deref() == zone).count())
+    });
     groups.truncate(hosts().map(|host| state.servers_on(host).len()).max().unwrap_or(0));
     assign_ports(groups)
 }

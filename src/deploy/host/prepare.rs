@@ -6,6 +6,7 @@ use super::fleet::{Fleet, State};
 use super::placement::{self, Server};
 use super::server_settings::{Choice, OldServer};
 use super::source::Source;
+use super::zones::{self, Role};
 use crate::base::config::Secret;
 use crate::base::model::{Address, NodeId};
 use crate::client::{Failure, print_result};
@@ -27,6 +28,7 @@ pub(super) fn add(
     options: &HostOptions,
     host: &Host,
     groups: &[String],
+    role: &Role,
     tls: &TlsOptions,
 ) -> Result<(), Failure> {
     let preparation = Preparation::begin(options, host)?;
@@ -34,13 +36,17 @@ pub(super) fn add(
     if preparation.state.sentinels.len() >= HOSTS_MAX {
         return Err(Failure::usage(format!("a fleet has at most {HOSTS_MAX} hosts; remove one first")));
     }
-    preparation.write(host, None, placement::for_addition(&preparation.state, groups)?, tls)
+    let (state, zone) = (&preparation.state, role.zone.as_deref());
+    role.require_zone(state, host)?;
+    let servers = if role.witness { Vec::new() } else { placement::for_addition(state, groups, zone)? };
+    preparation.write(host, None, role, servers, tls)
 }
 
 pub(super) fn replace(
     options: &HostOptions,
     old: &Host,
     new: &Host,
+    role: &Role,
     tls: &TlsOptions,
 ) -> Result<(), Failure> {
     let preparation = Preparation::begin(options, new)?;
@@ -48,7 +54,12 @@ pub(super) fn replace(
     if new != old {
         preparation.refuse_member(new)?;
     }
-    preparation.write(new, Some(old), placement::for_replacement(&preparation.state, old), tls)
+    let state = &preparation.state;
+    let role = role.inheriting(state, old, preparation.files_of(old)?.as_ref())?;
+    role.require_zone(state, new)?;
+    let zone = role.zone.as_deref();
+    let servers = if role.witness { Vec::new() } else { placement::for_replacement(state, old, zone) };
+    preparation.write(new, Some(old), &role, servers, tls)
 }
 
 impl<'a> Preparation<'a> {
@@ -87,19 +98,23 @@ impl<'a> Preparation<'a> {
         &self,
         host: &Host,
         old: Option<&Host>,
+        role: &Role,
         servers: Vec<Server>,
         tls: &TlsOptions,
     ) -> Result<(), Failure> {
         let (dir, state) = (&self.options.dir, &self.state);
         let id = self.choose_id(host)?;
-        let mut raised = self.raised_sync_quorums(&servers)?;
+        let mut raised = self.raised_sync_quorums(&servers, role.zone.as_deref())?;
         // The size of a group is the same after a replacement, so its applications must not need a higher WAIT meanwhile.
         let temporary = if old.is_some() { std::mem::take(&mut raised) } else { BTreeMap::new() };
         let kept_sync_quorums = temporary.into_iter().map(|(group, quorum)| (group, quorum - 1)).collect();
         let old_servers = old.map(|old| self.old_servers(old, &servers)).transpose()?.unwrap_or_default();
-        let without_zone = self.servers_without_zone(host, old, &servers)?;
+        let without_zone = match role.zone {
+            Some(_) => BTreeMap::new(),
+            None => self.servers_without_zone(host, old, &servers)?,
+        };
         let source = &self.source;
-        let new = NewHost { host, id, old, servers, old_servers, kept_sync_quorums, source, state };
+        let new = NewHost { host, id, old, role, servers, old_servers, kept_sync_quorums, source, state };
         // This reads the source, which may be the folder that is replaced next.
         let notes = setting_notes(&new)?;
         new.folder(dir, tls)?.replace_subfolder(dir, host.as_str())?;
@@ -109,7 +124,7 @@ impl<'a> Preparation<'a> {
             .servers
             .iter()
             .map(|server| json!({ "group": server.group.name, "address": host.with_port(server.port) }));
-        let result = json!({
+        let mut result = json!({
             "host": host.as_str(),
             "dir": dir.join(host.as_str()).display().to_string(),
             "copied_from": self.source.path("").components().as_path().display().to_string(),
@@ -123,19 +138,34 @@ impl<'a> Preparation<'a> {
             "server_settings": notes,
             "servers_without_zone": without_zone,
         });
+        if let Some(zone) = &role.zone {
+            result["zone"] = json!(zone);
+            result["standby"] = json!(state.groups().any(|group| state.is_standby(group, Some(zone))));
+            result["zone_warnings"] = json!(zones::warnings(state, zone, old, &new.servers));
+        }
+        if role.witness {
+            result["witness"] = json!(true);
+        }
         print_result(self.options.json, &result, templates::host_instructions(&result, dir)?)
+    }
+
+    /// The installed files if the command runs on `host`, and otherwise its folder.
+    fn files_of(&self, host: &Host) -> Result<Option<Source>, Failure> {
+        let runs_there = self.source.is_installed
+            && self.state.sentinel_on(host).is_some_and(|peer| peer.id == self.source.id);
+        match runs_there {
+            true => Source::open(&self.options.config_dir, true),
+            false => Source::open(&self.options.dir.join(host.as_str()), false),
+        }
     }
 
     /// The servers of `old` that `added` replace, by port.
     fn old_servers(&self, old: &Host, added: &[Server]) -> Result<BTreeMap<u16, OldServer>, Failure> {
-        let folder = Source::open(&self.options.dir.join(old.as_str()), false)?;
-        let runs_there = self.source.is_installed
-            && self.state.sentinel_on(old).is_some_and(|peer| peer.id == self.source.id);
-        let files = if runs_there { Some(&self.source) } else { folder.as_ref() };
+        let files = self.files_of(old)?;
         let found = added.iter().map(|Server { group, port }| {
             let address = old.with_port(*port);
             let status = group.servers().find(|server| server.address == address);
-            (*port, OldServer::find(address, status, files, &self.fleet))
+            (*port, OldServer::find(address, status, files.as_ref(), &self.fleet))
         });
         Ok(found.collect())
     }
@@ -173,10 +203,16 @@ impl<'a> Preparation<'a> {
     }
 
     /// The asynchronous groups whose automatic sync quorum rises with the new server, each with its new value.
-    fn raised_sync_quorums(&self, added: &[Server]) -> Result<BTreeMap<String, usize>, Failure> {
+    fn raised_sync_quorums(
+        &self,
+        added: &[Server],
+        zone: Option<&str>,
+    ) -> Result<BTreeMap<String, usize>, Failure> {
         let fixed = self.fleet.numbers("sync-quorum")?;
-        let raised = added.iter().filter_map(|Server { group, .. }| {
-            let wait = group.servers().filter(|server| server.reachable).count().div_ceil(2);
+        let counted = added.iter().filter(|server| !self.state.is_standby(server.group, zone));
+        let raised = counted.filter_map(|Server { group, .. }| {
+            let wait =
+                group.servers().filter(|server| server.reachable && !server.standby).count().div_ceil(2);
             let is_raised =
                 group.durability.is_async() && !fixed.contains_key(&group.name) && wait > group.sync_quorum;
             is_raised.then(|| (group.name.clone(), wait))

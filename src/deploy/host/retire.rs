@@ -5,6 +5,8 @@ use super::source::Source;
 use super::{HostOptions, voters};
 use crate::base::model::Address;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
+use crate::base::stdx::tally::majority;
+use crate::client::sentinel::peers::Peer;
 use crate::client::{Failure, confirm, print_result};
 use crate::deploy::init::host::Host;
 use crate::deploy::init::layout::{HOSTS_MIN, SERVERS_PER_SHARD};
@@ -29,8 +31,10 @@ pub(super) struct Retired {
 
 impl Retired {
     pub(super) fn instructions(&self) -> String {
+        let effect =
+            if self.servers.is_empty() { "sentinel would start again" } else { "servers would rejoin" };
         format!(
-            "{} has left the fleet, and keeps its files. Its servers would rejoin at the next boot,\n\
+            "{} has left the fleet, and keeps its files. Its {effect} at the next boot,\n\
              so unless it is gone for good, run there:\n  sudo systemctl disable --now {}\n",
             self.host,
             self.units.join(" ")
@@ -48,7 +52,10 @@ pub(super) fn run(options: &HostOptions, host: &Host, force: bool, yes: bool) ->
     if !yes {
         confirm::ask(&format!("stop the servers of {host} and remove it"), "remove the host")?;
     }
-    let retired = retire(&mut fleet, &source, host)?;
+    // A witness has no proxy or archiver, so its files do not show the units of a data host, nor the reverse.
+    let may_differ = source.has_only_sentinel() || state.servers_on(host.as_str()).is_empty();
+    let folder = if may_differ { Source::open(&options.dir.join(host.as_str()), false)? } else { None };
+    let retired = retire(&mut fleet, folder.as_ref().unwrap_or(&source), host)?;
     print_result(options.json, &retired, retired.instructions() + &fleet.state()?.client_advice())
 }
 
@@ -63,13 +70,34 @@ fn check_remainder(fleet: &Fleet, state: &State, host: &Host, force: bool) -> Re
              host replace {host} NEW`{or_force}. Nothing was changed"
         )))
     };
-    if state.sentinel_on(host).is_some() {
-        require(state.sentinels.len() - 1, HOSTS_MIN, "sentinels")?;
+    // The running site does not depend on the standby, so --force may remove all of it.
+    let require_standby = |left: usize, usual: usize, what: &str| {
+        if force || left >= usual {
+            return Ok(());
+        }
+        Err(Failure::usage(format!(
+            "without {host}, the number of {what} in the standby site would be {left}, and it needs {usual} to run \
+             on its own; use `vedette host replace {host} NEW`, or accept that with --force. Nothing was changed"
+        )))
+    };
+    if let Some(own) = state.sentinel_on(host) {
+        let is_left =
+            |peer: &&Peer| peer.id != own.id && state.is_same_site(state.zone_of(peer), state.zone_of(own));
+        let left = state.sentinels.iter().filter(is_left).count();
+        match state.is_in_voting_site(own) {
+            true => require(left, HOSTS_MIN, "sentinels")?,
+            false => require_standby(left, majority(state.voters().count()), "sentinels")?,
+        }
     }
     let sync_quorums = fleet.numbers("sync-quorum")?;
-    for (group, _) in state.servers_on(host.as_str()) {
+    for (group, own) in state.servers_on(host.as_str()) {
         let name = &group.name;
-        let left = group.servers().filter(|server| server.address.host != host.as_str()).count();
+        let site = group.servers().filter(|server| server.standby == own.standby);
+        let left = site.filter(|server| server.address.host != host.as_str()).count();
+        if own.standby {
+            require_standby(left, LEFT_MIN, &format!("servers of {name}"))?;
+            continue;
+        }
         require(left, SERVERS_PER_SHARD, &format!("servers of {name}"))?;
         if sync_quorums.get(name).is_some_and(|quorum| *quorum >= left) {
             return Err(Failure::usage(format!(
@@ -113,7 +141,7 @@ fn obstacle(group: &GroupStatus, host: &str, replicas_needed: usize) -> Option<S
     if !group.master.reachable || group.master.sdown || group.why_not_served().is_some() {
         return Some(format!("{name} has no working master; see `vedette status`"));
     }
-    let others = || group.replicas.iter().filter(|replica| replica.address.host != host);
+    let others = || group.replicas.iter().filter(|replica| replica.address.host != host && !replica.standby);
     let needed = (replicas_needed + usize::from(group.master.address.host == host)).min(others().count());
     (others().filter(|replica| is_in_sync(replica)).count() < needed)
         .then(|| format!("{name} has too few replicas in sync on other hosts; see `vedette status`"))

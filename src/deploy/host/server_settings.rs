@@ -15,7 +15,7 @@ use std::path::Path;
 
 const PRIORITY: &str = "replica-priority";
 const NO_FAILOVER: &str = "cluster-replica-no-failover";
-const ZONE: &str = "availability-zone";
+pub(super) const ZONE: &str = "availability-zone";
 const ANNOUNCED: &str = "replica-announced";
 pub(super) const ANNOUNCE_IP: &str = "replica-announce-ip";
 

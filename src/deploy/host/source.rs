@@ -1,8 +1,10 @@
 //! The existing host whose settings and secrets a command uses: this machine, or else one in the fleet's folder.
 //! Rotations and edits change only the installed files, so those are preferred.
 
+use super::server_settings::ZONE;
 use crate::base::config::cli::CliConfig;
 use crate::base::config::limits::FILE_BYTES_MAX;
+use crate::base::config::policy::is_zone;
 use crate::base::model::NodeId;
 use crate::base::stdx::text::shell_word;
 use crate::client::Failure;
@@ -75,6 +77,17 @@ impl Source {
     /// The groups and clusters that have a `proxy-NAME.env`.
     pub(super) fn proxies(&self) -> impl Iterator<Item = &str> {
         between(&self.names, "proxy-", ".env")
+    }
+
+    pub(super) fn has_only_sentinel(&self) -> bool {
+        self.servers().next().is_none() && self.archives().chain(self.proxies()).next().is_none()
+    }
+
+    /// The zone in the sentinel's file.
+    pub(super) fn zone(&self) -> Option<String> {
+        let text = self.read(&format!("sentinel-{}.yaml", self.id)).ok()?;
+        let config: serde_yaml::Value = serde_yaml::from_str(&text).ok()?;
+        config.get(ZONE)?.as_str().filter(|zone| is_zone(zone)).map(str::to_owned)
     }
 
     pub(super) fn cluster_secret(&self) -> Result<String, Failure> {

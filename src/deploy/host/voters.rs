@@ -5,7 +5,8 @@ use crate::base::stdx::tally::majority;
 use crate::client::Failure;
 use crate::client::sentinel::peers::Peer;
 use crate::deploy::init::host::Host;
-use crate::deploy::init::layout::voter_count;
+use crate::deploy::init::spread::further_voters;
+use std::cmp::Reverse;
 
 /// Gives non-voters a vote until the fleet has as many voters as `vedette init` would choose.
 pub(super) fn promote(fleet: &mut Fleet) -> Result<(), Failure> {
@@ -16,19 +17,46 @@ pub(super) fn promote(fleet: &mut Fleet) -> Result<(), Failure> {
             return Ok(Progress::Waiting(format!("sentinel {} has no vote yet", peer.id)));
         }
         after = state.voters().count();
-        let wanted = voter_count(after + candidates(state).count());
-        let Some(next) = candidates(state).next().filter(|_| after < wanted) else {
-            return Ok(Progress::Done);
-        };
-        let (id, address) = (next.id.to_string(), next.address.to_string());
-        Ok(fleet
-            .submit(&["SENTINEL", "PEER", "ADD", &id, &address], &format!("sentinel {id} has no vote yet")))
+        Ok(add_next(fleet, state, state.voters(), &candidates(state, true), 0))
     })?;
-    adjust_quorums(fleet, before, after)
+    adjust_quorums(fleet, before, after)?;
+    complete_standby(fleet)
 }
 
-/// Removes the host's sentinel. Its vote passes to the newest non-voter, if there is one.
+/// Only a standby sentinel gets a vote at a switch of sites, and only if its site can reach the quorum.
+fn complete_standby(fleet: &mut Fleet) -> Result<(), Failure> {
+    fleet.step(|fleet, state| {
+        let is_changing = |peer: &&Peer| peer.state == "learner" && !state.is_in_voting_site(peer);
+        if let Some(peer) = state.sentinels.iter().find(is_changing) {
+            return Ok(Progress::Waiting(format!("sentinel {} is not a standby yet", peer.id)));
+        }
+        let quorum = majority(state.voters().count());
+        Ok(add_next(fleet, state, state.standby_sentinels(), &candidates(state, false), quorum))
+    })
+}
+
+/// Adds the next of the `candidates` that a site with these `members` should have.
+fn add_next<'a>(
+    fleet: &mut Fleet,
+    state: &State,
+    members: impl Iterator<Item = &'a Peer>,
+    candidates: &[&Peer],
+    minimum: usize,
+) -> Progress {
+    let members = Vec::from_iter(members.map(|peer| state.zone_of(peer)));
+    let zones = Vec::from_iter(candidates.iter().map(|peer| state.zone_of(peer)));
+    let Some(&next) = further_voters(&members, &zones, minimum).first() else { return Progress::Done };
+    let (id, address) = (candidates[next].id.to_string(), candidates[next].address.to_string());
+    fleet.submit(&["SENTINEL", "PEER", "ADD", &id, &address], &format!("sentinel {id} has no vote yet"))
+}
+
+/// Removes the host's sentinel. Its vote passes to a non-voter of the same site, if there is one.
 pub(super) fn remove(fleet: &mut Fleet, host: &Host) -> Result<(), Failure> {
+    // The fleet refuses to replace one of two voters, which a small standby site has after a switch.
+    let state = fleet.state()?;
+    if state.voters().count() == 2 && state.sentinel_on(host).is_some_and(|old| old.state == "voter") {
+        promote(fleet)?;
+    }
     fleet.step(|fleet, state| {
         let Some(old) = state.sentinel_on(host) else { return Ok(Progress::Done) };
         let id = old.id.to_string();
@@ -37,7 +65,7 @@ pub(super) fn remove(fleet: &mut Fleet, host: &Host) -> Result<(), Failure> {
             return Ok(Progress::Waiting(pending));
         }
         if old.state == "voter" {
-            if let Some(new) = candidates(state).last() {
+            if let Some(new) = successor(state, old) {
                 let (new, address) = (new.id.to_string(), new.address.to_string());
                 return Ok(fleet.submit(&["SENTINEL", "PEER", "REPLACE", &id, &new, &address], &pending));
             }
@@ -52,11 +80,20 @@ pub(super) fn remove(fleet: &mut Fleet, host: &Host) -> Result<(), Failure> {
             adjust_quorums(fleet, voters, voters - 1)?;
         }
         Ok(fleet.submit(&["SENTINEL", "PEER", "REMOVE", &id], &pending))
-    })
+    })?;
+    complete_standby(fleet)
 }
 
-fn candidates(state: &State) -> impl Iterator<Item = &Peer> {
-    state.sentinels.iter().filter(|peer| peer.state == "non-voter" && peer.connected)
+/// The newest non-voter of the zone that is left with the fewest votes.
+fn successor<'a>(state: &'a State, old: &Peer) -> Option<&'a Peer> {
+    let votes_in =
+        |zone| state.voters().filter(|peer| peer.id != old.id && state.zone_of(peer) == zone).count();
+    candidates(state, true).into_iter().min_by_key(|peer| (votes_in(state.zone_of(peer)), Reverse(peer.id)))
+}
+
+fn candidates(state: &State, in_voting_site: bool) -> Vec<&Peer> {
+    let all = state.sentinels.iter().filter(|peer| peer.state == "non-voter" && peer.connected);
+    all.filter(|peer| state.is_in_voting_site(peer) == in_voting_site).collect()
 }
 
 fn adjust_quorums(fleet: &mut Fleet, voters_before: usize, voters_after: usize) -> Result<(), Failure> {

@@ -12,7 +12,7 @@ const HIDDEN_DIRECTORIES: [&str; 6] = ["/dev", "/home", "/root", "/run/user", "/
 
 #[derive(clap::Args, Debug)]
 pub(in crate::deploy) struct ArchiveOptions {
-    /// Run an archiver on every host, which stores all writes at s3://BUCKET/PREFIX, file:///PATH or /PATH
+    /// Run an archiver on every data host, which stores all writes at s3://BUCKET/PREFIX, file:///PATH or /PATH
     #[arg(long, value_name = "URL")]
     archive: Option<String>,
     /// File with the object store's variables, such as AWS_ACCESS_KEY_ID=..., one per line

@@ -1,17 +1,20 @@
 //! Decides which sentinels vote, and on which hosts and ports the data servers run.
 
 use super::archive::ArchiveLayout;
-use super::host::{self, Host};
+use super::host::Host;
 use super::proxy::{self, ProxyLayout};
+use super::spread;
+use super::topology::PlannedHost;
 use crate::base::model::Address;
 use crate::base::model::durability::{Durability, WhenDegraded};
+use crate::base::stdx::tally::majority;
 use crate::deploy::durability::DurabilityOptions;
+use crate::sentinel::forecast::{PlannedGroup, describe_layout};
+use crate::sentinel::ledger::settings::group::Settings;
 use serde::Serialize;
 
 pub(in crate::deploy) const HOSTS_MIN: usize = 3;
-/// Further voters would slow every commit, and seven already tolerate three failures.
-const VOTERS_MAX: usize = 7;
-/// `VOTERS_MAX` plus the 16 non-voters that a fleet accepts.
+/// Seven voters plus the 16 non-voters that a fleet accepts.
 pub(in crate::deploy) const HOSTS_MAX: usize = 23;
 pub(in crate::deploy) const SHARDS_MAX: i64 = 64;
 /// With three servers, a shard can still replicate each write after it loses one.
@@ -32,6 +35,7 @@ pub(in crate::deploy) struct Layout {
     pub(in crate::deploy) durability: Durability,
     pub(in crate::deploy) when_degraded: WhenDegraded,
     quorum: usize,
+    standby_zone: Option<String>,
     pub(in crate::deploy) hosts: Vec<HostLayout>,
     pub(in crate::deploy) groups: Vec<GroupLayout>,
     pub(in crate::deploy) archive: Option<ArchiveLayout>,
@@ -42,7 +46,11 @@ pub(in crate::deploy) struct Layout {
 pub(in crate::deploy) struct HostLayout {
     pub(in crate::deploy) host: String,
     pub(in crate::deploy) id: usize,
-    pub(in crate::deploy) voter: bool,
+    pub(in crate::deploy) zone: Option<String>,
+    pub(in crate::deploy) witness: bool,
+    pub(in crate::deploy) standby: bool,
+    /// Listed in `peers`. In the standby zone, it votes only after a switch of sites.
+    pub(in crate::deploy) peer: bool,
     pub(in crate::deploy) sentinel: Address,
     sentinel_port: u16,
     pub(in crate::deploy) http: Address,
@@ -72,40 +80,76 @@ pub(in crate::deploy) struct GroupLayout {
 }
 
 impl Layout {
-    pub(in crate::deploy) fn new(
-        hosts: &[Host],
+    pub(super) fn new(
+        hosts: &[PlannedHost],
         name: &str,
         shards: Option<u16>,
         tls: bool,
         durability: DurabilityOptions,
-    ) -> Result<Self, String> {
-        check_hosts(hosts)?;
-        let installation = format!("{name}@{}", hosts[0]);
-        let groups = match shards {
-            None => vec![GroupLayout::new(name.to_owned(), FIRST_DATA_PORT, hosts.iter().collect(), 0)],
-            Some(shards) => place_shards(hosts, shards),
-        };
-        let voters = voter_count(hosts.len());
-        let hosts = (1..).zip(hosts).map(|(id, host)| HostLayout::new(host, id, id <= voters, &groups));
-        Ok(Layout {
+    ) -> Self {
+        let installation = format!("{name}@{}", hosts[0].host);
+        let (standby, main): (Vec<_>, Vec<_>) = hosts.iter().partition(|host| host.is_standby);
+        let groups = place_groups(&main, &standby, name, shards);
+        let mut peers = choose_voters(&main, 0);
+        let quorum = majority(peers.len());
+        peers.extend(choose_voters(&standby, quorum));
+        let hosts = (1..)
+            .zip(hosts)
+            .map(|(id, host)| HostLayout::new(host, id, peers.contains(&&host.host), &groups));
+        Layout {
             name: name.to_owned(),
             installation,
             is_cluster: shards.is_some(),
             tls,
             durability: durability.durability.unwrap_or_default(),
             when_degraded: durability.when_degraded.unwrap_or_default(),
-            quorum: voters / 2 + 1,
+            quorum,
+            standby_zone: standby.first().and_then(|host| host.zone.clone()),
             hosts: hosts.collect(),
             groups,
             archive: None,
             proxy: None,
+        }
+    }
+
+    /// Which failures the fleet will survive, as lines of text.
+    pub(super) fn forecast(&self) -> String {
+        let with_zone = |address: &Address| {
+            let host = self.hosts.iter().find(|host| host.host == address.host);
+            (address.clone(), host.and_then(|host| host.zone.clone()))
+        };
+        let sentinels = self.hosts.iter().filter(|host| host.peer).map(|host| with_zone(&host.sentinel));
+        let groups = self.groups.iter().map(|group| PlannedGroup {
+            name: group.name.clone(),
+            settings: Settings {
+                durability: self.durability,
+                when_degraded: self.when_degraded,
+                standby_zone: self.standby_zone.clone(),
+                ..Settings::with_quorum(self.quorum)
+            },
+            servers: std::iter::once(&group.master).chain(&group.replicas).map(with_zone).collect(),
+        });
+        describe_layout(&Vec::from_iter(sentinels), &Vec::from_iter(groups))
+    }
+
+    /// A zone that has most servers of a group but not its master. The forecast holds only for the initial masters,
+    /// so it does not show this risk.
+    pub(super) fn zone_with_most_replicas(&self) -> Option<&str> {
+        let zone_of = |address: &Address| {
+            self.hosts.iter().find(|host| host.host == address.host && !host.standby)?.zone.as_deref()
+        };
+        self.groups.iter().find_map(|group| {
+            let zones = Vec::from_iter(group.replicas.iter().chain([&group.master]).filter_map(zone_of));
+            let has_most =
+                |zone: &&str| zones.iter().filter(|other| *other == zone).count() >= majority(zones.len());
+            zones.iter().copied().find(has_most).filter(|zone| Some(*zone) != zone_of(&group.master))
         })
     }
 
-    /// Every host runs an archiver, so that the archive continues when a host is lost.
+    /// Every data host runs an archiver, so that the archive continues when a host is lost.
     pub(in crate::deploy) fn with_archive(mut self, archive: Option<ArchiveLayout>) -> Self {
         if archive.is_some() {
-            for host in &mut self.hosts {
+            for host in self.hosts.iter_mut().filter(|host| !host.witness) {
                 host.units.push(format!("vedette-archive@{}", self.name));
             }
         }
@@ -114,7 +158,7 @@ impl Layout {
 
     pub(in crate::deploy) fn with_proxy(mut self, proxy: Option<ProxyLayout>) -> Self {
         if proxy.is_some() {
-            for host in &mut self.hosts {
+            for host in self.hosts.iter_mut().filter(|host| !host.witness) {
                 host.proxy = Some(Address::new(host.host.as_str(), proxy::PORT));
                 host.ports.extend([proxy::PORT, proxy::HTTP_PORT]);
                 host.units.push(proxy::unit(&self.name));
@@ -124,62 +168,56 @@ impl Layout {
     }
 }
 
-/// An even number of voters tolerates no more failures than the odd number below it.
-pub(in crate::deploy) fn voter_count(hosts: usize) -> usize {
-    hosts.saturating_sub(usize::from(hosts.is_multiple_of(2))).min(VOTERS_MAX)
+fn zones_of<'a>(hosts: &[&'a PlannedHost]) -> Vec<Option<&'a str>> {
+    hosts.iter().map(|host| host.zone.as_deref()).collect()
 }
 
-fn check_hosts(hosts: &[Host]) -> Result<(), String> {
-    host::check_folders(hosts)?;
-    if let Some(host) = hosts.iter().find(|host| host.is_loopback()) {
-        return Err(format!(
-            "{host} is a loopback address, which other hosts cannot reach; for a fleet on one machine, use \
-             `vedette up`"
-        ));
-    }
-    match hosts.len() {
-        count if count < HOSTS_MIN => Err(format!(
-            "--hosts needs at least {HOSTS_MIN} hosts, so that a majority is left when one fails, but lists \
-             {count}; for a fleet on one machine, use `vedette up`"
-        )),
-        count if count > HOSTS_MAX => Err(format!(
-            "--hosts lists {count} hosts, and the limit is {HOSTS_MAX}; add data servers on the others later"
-        )),
-        _ => Ok(()),
-    }
+/// Witnesses are preferred, because they have no other purpose.
+fn choose_voters<'a>(site: &[&'a PlannedHost], minimum: usize) -> Vec<&'a Host> {
+    let mut candidates = site.to_vec();
+    candidates.sort_by_key(|host| !host.is_witness);
+    let chosen = spread::further_voters(&[], &zones_of(&candidates), minimum);
+    chosen.into_iter().map(|index| &candidates[index].host).collect()
 }
 
-/// Assigns servers to hosts round-robin. Each shard's master goes to the one of its hosts that has the fewest.
-fn place_shards(hosts: &[Host], shards: u16) -> Vec<GroupLayout> {
-    let mut next_hosts = hosts.iter().cycle();
-    let mut groups: Vec<GroupLayout> = Vec::new();
-    for shard in 0..shards {
-        let members: Vec<&Host> = next_hosts.by_ref().take(SERVERS_PER_SHARD).collect();
-        let masters_on =
-            |host: &Host| groups.iter().filter(|group| group.master.host == host.as_str()).count();
-        let master = (0..members.len()).min_by_key(|&index| masters_on(members[index])).unwrap_or(0);
-        groups.push(GroupLayout::new(
-            format!("shard-{}", shard + 1),
-            FIRST_DATA_PORT + shard,
-            members,
-            master,
-        ));
+/// The hosts of each group in one site. A single group uses every data host.
+fn choose_servers<'a>(site: &[&'a PlannedHost], shards: Option<u16>) -> Vec<Vec<&'a PlannedHost>> {
+    let hosts = Vec::from_iter(site.iter().copied().filter(|host| !host.is_witness));
+    let Some(shards) = shards else { return vec![hosts] };
+    let chosen = spread::shard_hosts(&zones_of(&hosts), shards);
+    chosen.iter().map(|shard| shard.iter().map(|&index| hosts[index]).collect()).collect()
+}
+
+/// Each master goes to the host with the fewest masters and, among those, to the zone with the fewest.
+fn place_groups(
+    main: &[&PlannedHost],
+    standby: &[&PlannedHost],
+    name: &str,
+    shards: Option<u16>,
+) -> Vec<GroupLayout> {
+    let servers = choose_servers(main, shards).into_iter().zip(choose_servers(standby, shards));
+    let mut masters: Vec<&PlannedHost> = Vec::new();
+    let mut groups = Vec::new();
+    for (port, (mut members, standby)) in (FIRST_DATA_PORT..).zip(servers) {
+        let load = |host: &PlannedHost| {
+            let in_zone = masters.iter().filter(|master| master.zone == host.zone);
+            (in_zone.clone().filter(|master| master.host == host.host).count(), in_zone.count())
+        };
+        let wait = members.len() / 2;
+        let index = (0..members.len()).min_by_key(|&index| load(members[index])).unwrap_or(0);
+        let master = members.remove(index);
+        masters.push(master);
+        groups.push(GroupLayout {
+            name: if shards.is_some() { format!("shard-{}", masters.len()) } else { name.to_owned() },
+            master: master.host.with_port(port),
+            replicas: members.iter().chain(&standby).map(|replica| replica.host.with_port(port)).collect(),
+            wait,
+        });
     }
     groups
 }
 
 impl GroupLayout {
-    fn new(name: String, port: u16, mut members: Vec<&Host>, master: usize) -> Self {
-        let wait = members.len() / 2;
-        let master = members.remove(master).with_port(port);
-        GroupLayout {
-            name,
-            master,
-            replicas: members.iter().map(|host| host.with_port(port)).collect(),
-            wait,
-        }
-    }
-
     fn server_on(&self, host: &Host) -> Option<ServerLayout> {
         let address = host.with_port(self.master.port);
         let is_master = self.master == address;
@@ -192,13 +230,17 @@ impl GroupLayout {
 }
 
 impl HostLayout {
-    fn new(host: &Host, id: usize, voter: bool, groups: &[GroupLayout]) -> Self {
+    fn new(planned: &PlannedHost, id: usize, peer: bool, groups: &[GroupLayout]) -> Self {
+        let host = &planned.host;
         let servers: Vec<ServerLayout> = groups.iter().filter_map(|group| group.server_on(host)).collect();
         let server_units = servers.iter().map(|server| format!("vedette-server@{}", server.port));
         HostLayout {
             host: host.to_string(),
             id,
-            voter,
+            zone: planned.zone.clone(),
+            witness: planned.is_witness,
+            standby: planned.is_standby,
+            peer,
             sentinel: host.with_port(SENTINEL_PORT),
             sentinel_port: SENTINEL_PORT,
             http: host.with_port(HTTP_PORT),

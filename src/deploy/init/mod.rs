@@ -9,15 +9,17 @@ pub(super) mod folder;
 pub(super) mod host;
 pub(super) mod layout;
 pub(super) mod proxy;
+pub(super) mod spread;
 pub(super) mod templates;
+pub(super) mod topology;
 
 use self::archive::ArchiveOptions;
 use self::authority::Authority;
 use self::certs::CertificateOptions;
 use self::folder::Folder;
-use self::host::Host;
 use self::layout::{HostLayout, Layout};
 use self::proxy::ProxyLayout;
+use self::topology::TopologyOptions;
 use super::durability::DurabilityOptions;
 use super::local_fleet::plan::{CLUSTER, GROUP};
 use crate::base::config::limits::NAME_BYTES_MAX;
@@ -35,9 +37,8 @@ const EXTRA_PASSWORDS: [&str; 2] = ["data.extra", "sentinel.extra"];
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct InitOptions {
-    /// Names or IP addresses of at least 3 hosts, as the other hosts and the applications reach them
-    #[arg(long, required = true, value_delimiter = ',', value_name = "HOST,...")]
-    hosts: Vec<Host>,
+    #[command(flatten)]
+    topology: TopologyOptions,
     /// Create a cluster with this many shards instead of a single group
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=layout::SHARDS_MAX))]
     shards: Option<u16>,
@@ -46,7 +47,7 @@ pub(crate) struct InitOptions {
     /// Create a CA and certificates, and accept only TLS connections
     #[arg(long)]
     tls: bool,
-    /// Run a proxy in transparent mode on port 6378 of every host, which hides failovers and shards from its clients
+    /// Run a proxy in transparent mode on port 6378 of every data host, which hides failovers and shards from its clients
     #[arg(long)]
     proxy: bool,
     /// Name of the group or cluster [default: mymaster, or mycluster with --shards]
@@ -67,8 +68,9 @@ pub(crate) struct InitOptions {
 pub(crate) fn run(options: &InitOptions) -> Result<(), Failure> {
     let default_name = if options.shards.is_some() { CLUSTER } else { GROUP };
     let name = options.name.as_deref().unwrap_or(default_name);
-    let layout = Layout::new(&options.hosts, name, options.shards, options.tls, options.durability)
-        .map_err(Failure::usage)?
+    let planned = options.topology.plan().map_err(Failure::usage)?;
+    let hosts = options.topology.all_hosts();
+    let layout = Layout::new(&planned, name, options.shards, options.tls, options.durability)
         .with_archive(options.archiving.layout()?)
         .with_proxy(options.proxy.then(random_secret).transpose()?.map(ProxyLayout::new));
     if !options.tls && options.certificates.is_given() {
@@ -80,11 +82,11 @@ pub(crate) fn run(options: &InitOptions) -> Result<(), Failure> {
     folder.add(".gitignore", "# This folder contains secrets.\n*\n");
     if options.tls {
         let authority = Authority::generate(&mut folder)?;
-        options.certificates.issue(&authority, &options.hosts, |_| Ok(Vec::new()), &mut folder)?;
+        options.certificates.issue(&authority, &hosts, |_| Ok(Vec::new()), &mut folder)?;
     }
     for name in SECRETS {
         let secret = random_secret()?;
-        for host in &options.hosts {
+        for host in &hosts {
             folder.add(format!("{host}/secrets/{name}"), format!("{secret}\n"));
         }
     }
@@ -105,7 +107,9 @@ fn add_host_files(layout: &Layout, host: &HostLayout, folder: &mut Folder) -> Re
     for name in EXTRA_PASSWORDS {
         folder.add(path(&format!("secrets/{name}")), "");
     }
-    if let Some(ProxyLayout { password, .. }) = &layout.proxy {
+    if let Some(ProxyLayout { password, .. }) = &layout.proxy
+        && !host.witness
+    {
         folder.add(path(proxy::PASSWORD_FILE), format!("{password}\n"));
     }
     for (name, text) in templates::configuration(layout, host)? {
@@ -155,17 +159,25 @@ fn summary_json(layout: &Layout, dir: &Path) -> serde_json::Value {
     let secret =
         |name: &str| layout.hosts.first().map(|first| path(&format!("{}/secrets/{name}", first.host)));
     let hosts = layout.hosts.iter().map(|host| {
-        json!({
+        let mut summary = json!({
             "host": host.host,
             "dir": path(&host.host),
             "sentinel_id": host.id,
             "sentinel": host.sentinel,
-            "voter": host.voter,
+            "voter": host.peer && !host.standby,
             "http": host.http,
             "proxy": host.proxy,
             "ports": host.ports,
             "units": host.units,
-        })
+        });
+        if let Some(zone) = &host.zone {
+            summary["zone"] = json!(zone);
+            summary["standby"] = json!(host.standby);
+        }
+        if layout.hosts.iter().any(|host| host.witness) {
+            summary["witness"] = json!(host.witness);
+        }
+        summary
     });
     json!({
         "dir": dir.display().to_string(),
@@ -176,6 +188,7 @@ fn summary_json(layout: &Layout, dir: &Path) -> serde_json::Value {
         "archive": layout.archive.as_ref().map(|archive| &archive.url),
         "hosts": hosts.collect::<Vec<_>>(),
         "groups": layout.groups,
+        "forecast": layout.forecast().trim_end(),
         "data_password_file": secret("data.pass"),
         "sentinel_password_file": secret("sentinel.pass"),
         "ca_file": layout.tls.then(|| path(authority::CERTIFICATE_FILE)),

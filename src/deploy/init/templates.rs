@@ -66,7 +66,7 @@ pub(in crate::deploy) fn configuration(
         let text = render(include_str!("templates/server.conf.j2"), &context)?;
         files.push((format!("server-{}.conf", server.port), text));
     }
-    let archiver = archiver(layout);
+    let archiver = archiver(layout, host);
     if let Some(Archiver { name, directory, credentials }) = &archiver {
         files.push((
             format!("archive-{name}.env"),
@@ -79,18 +79,18 @@ pub(in crate::deploy) fn configuration(
             ));
         }
     }
-    if layout.proxy.is_some() {
+    if host.proxy.is_some() {
         files.push((
             proxy::options_file(&layout.name),
             render(include_str!("templates/proxy.env.j2"), &context)?,
         ));
     }
-    files.extend(units(archiver.as_slice(), layout.proxy.is_some())?);
+    files.extend(units(archiver.as_slice(), host.proxy.is_some())?);
     Ok(files)
 }
 
-fn archiver(layout: &Layout) -> Option<Archiver> {
-    layout.archive.as_ref().map(|archive| Archiver {
+fn archiver(layout: &Layout, host: &HostLayout) -> Option<Archiver> {
+    layout.archive.as_ref().filter(|_| !host.witness).map(|archive| Archiver {
         name: layout.name.clone(),
         directory: archive.directory.clone(),
         credentials: "secrets/archive.credentials".to_owned(),
@@ -128,8 +128,8 @@ pub(in crate::deploy) fn install_script(layout: &Layout, host: &HostLayout) -> R
         id: host.id as NodeId,
         all_hosts: layout.hosts.iter().map(|host| host.host.clone()).collect(),
         units: host.units.clone(),
-        archives: Vec::from_iter(archiver(layout)),
-        further_files: layout.proxy.iter().map(|_| proxy::PASSWORD_FILE.to_owned()).collect(),
+        archives: Vec::from_iter(archiver(layout, host)),
+        further_files: host.proxy.iter().map(|_| proxy::PASSWORD_FILE.to_owned()).collect(),
         join: Vec::new(),
     };
     script.render()
@@ -142,7 +142,13 @@ pub(in crate::deploy) fn host_instructions(new: &serde_json::Value, dir: &Path) 
 
 /// What `vedette init` prints.
 pub(in crate::deploy) fn instructions(layout: &Layout, dir: &Path) -> Result<String, Failure> {
-    render(include_str!("templates/instructions.txt.j2"), &json!({ "fleet": layout, "dir": shell_path(dir) }))
+    let context = json!({
+        "fleet": layout,
+        "dir": shell_path(dir),
+        "forecast": layout.forecast(),
+        "largest_zone": layout.zone_with_most_replicas(),
+    });
+    render(include_str!("templates/instructions.txt.j2"), &context)
 }
 
 /// `dir` as a shell word that commands read as a local path: not as an option, or as scp's `HOST:PATH`.
