@@ -8,8 +8,9 @@ use crate::client::sentinel::read_password;
 use crate::client::{Failure, SentinelOptions, duration};
 use crate::deploy::config_files::flags::ProcessOptions;
 use crate::io::process::logging::{self, LogLevel};
+use crate::proxy::io::relay::{self, Destination};
 use crate::proxy::io::transparent::{self, SecretFiles, Secrets};
-use crate::proxy::io::{Credentials, Settings, relay};
+use crate::proxy::io::{Credentials, Settings};
 use clap::builder::{BoolishValueParser, Resettable};
 use clap::{Arg, ArgGroup, Id, value_parser};
 use slog::{Level, crit, info};
@@ -33,6 +34,12 @@ pub(in crate::cli) struct ProxyOptions {
     /// What clients notice of a failover; `vedette up --proxy` and `vedette init --proxy` use transparent
     #[arg(long, env = "VEDETTE_PROXY_MODE", value_enum, default_value_t = Mode::Relay)]
     mode: Mode,
+    /// Relay to the replicas that are in sync, for reads; to the master only if there is none
+    #[arg(long, env = "VEDETTE_PROXY_REPLICAS", value_parser = BoolishValueParser::new())]
+    replicas: bool,
+    /// With --replicas, prefer the replicas in this zone; empty means none
+    #[arg(long, env = "VEDETTE_PROXY_ZONE", value_name = "ZONE")]
+    zone: Option<String>,
     /// Refuse clients beyond this number
     #[arg(long, env = "VEDETTE_PROXY_MAX_CONNECTIONS", value_name = "N", default_value_t = 10_000)]
     #[arg(value_parser = value_parser!(u32).range(1..=1_000_000))]
@@ -111,6 +118,21 @@ fn requires_any_tls(arg: Arg) -> Arg {
     arg.requires(Resettable::<Id>::Reset).requires("any_tls")
 }
 
+impl ProxyOptions {
+    fn destination(&self) -> Result<Destination, Failure> {
+        // Kubernetes passes a missing label as an empty variable.
+        let zone = self.zone.clone().filter(|zone| !zone.is_empty());
+        match (self.replicas, self.mode) {
+            (true, Mode::Relay) => Ok(Destination::Replicas { zone }),
+            (true, Mode::Transparent) => {
+                Err(Failure::usage("--replicas needs --mode relay; run a second proxy for replica reads"))
+            }
+            (false, _) if zone.is_some() => Err(Failure::usage("--zone needs --replicas")),
+            (false, _) => Ok(Destination::Master),
+        }
+    }
+}
+
 impl TransparentOptions {
     /// Leaves out the flags that require one of these.
     fn first_given(&self) -> Option<&'static str> {
@@ -157,6 +179,7 @@ pub(in crate::cli) fn run(process: &ProcessOptions, options: &ProxyOptions) -> R
     if let (Mode::Relay, Some(flag)) = (options.mode, options.transparent.first_given()) {
         return Err(Failure::usage(format!("{flag} needs --mode transparent")));
     }
+    let destination = options.destination()?;
     let target = options.to.resolve()?;
     let sentinels = target.sentinels.clone();
     let read_credentials = move || -> Result<Credentials, Failure> {
@@ -180,12 +203,13 @@ pub(in crate::cli) fn run(process: &ProcessOptions, options: &ProxyOptions) -> R
     let level = process.log_level.unwrap_or(LogLevel(Level::Info));
     let (logger, _guard) = logging::start(process.log_format, level);
     let ended = match options.mode {
+        Mode::Relay if options.replicas => relay::run(settings, destination, &logger),
         Mode::Relay => {
             info!(
                 logger,
                 "relay mode: a failover closes client connections; --mode transparent keeps them open"
             );
-            relay::run(settings, &logger)
+            relay::run(settings, destination, &logger)
         }
         Mode::Transparent => {
             let files = options.transparent.secret_files(&options.to)?;

@@ -5,6 +5,7 @@ mod dns;
 mod health;
 mod pre_stop;
 mod proxy;
+mod replica_reads;
 mod scale_up;
 mod settings;
 

@@ -4,19 +4,19 @@ use super::{Daemon, Setup};
 use crate::security::flat;
 use crate::support::{Wire, external, free_port, require};
 
-fn start_proxy(sentinel: u16, more: &str) -> Daemon {
+pub(super) fn start_proxy(sentinel: u16, more: &str) -> Daemon {
     let setup = Setup::new();
     let sentinels = format!("127.0.0.1:{},localhost:{sentinel}", free_port());
     let args = format!("proxy m --listen 127.0.0.1:{} -s {sentinels} {more}", setup.port);
     setup.start(&args)
 }
 
-fn start_master() -> Daemon {
+pub(super) fn start_master() -> Daemon {
     let port = free_port();
     Setup::new().server_at(port, port).start("server")
 }
 
-fn server_port(wire: &mut Wire) -> Option<u16> {
+pub(super) fn server_port(wire: &mut Wire) -> Option<u16> {
     flat(&wire.try_ask(&["CONFIG", "GET", "port"])?).split(' ').nth(1)?.parse().ok()
 }
 

@@ -4,6 +4,7 @@
 mod choice;
 mod probe;
 mod query;
+mod replicas;
 mod view;
 mod watcher;
 
@@ -27,6 +28,8 @@ use watcher::Watcher;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
     Group,
+    /// A group whose replicas are followed too.
+    GroupWithReplicas,
     GroupOrCluster,
 }
 
@@ -54,7 +57,7 @@ impl Discovery {
                 name: settings.name.clone(),
                 host: machine::host_name(),
                 listen: settings.listen.to_string(),
-                mode: if scope == Scope::Group { "relay" } else { "transparent" }.to_owned(),
+                mode: if scope == Scope::GroupOrCluster { "transparent" } else { "relay" }.to_owned(),
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 ..ProxyStatus::default()
             }),

@@ -2,6 +2,7 @@
 
 use super::Scope;
 use super::choice::Answer;
+use super::replicas::Replica;
 use crate::base::model::cluster::SlotSet;
 use crate::base::model::cluster::status::ClusterStatus;
 use crate::base::model::{Address, Epoch};
@@ -37,6 +38,8 @@ pub(super) struct Report {
     pub(super) masters: BTreeMap<String, Answer>,
     /// The groups whose master is objectively down.
     pub(super) down: BTreeSet<String>,
+    /// Only for [`Scope::GroupWithReplicas`], and only if the sentinel is up to date.
+    pub(super) replicas: Option<Vec<Replica>>,
     pub(super) problem: Option<String>,
 }
 
@@ -74,8 +77,11 @@ impl<'a> Query<'a> {
                 if flags.split(',').any(|flag| flag == "o_down") {
                     report.down.insert(group.clone());
                 }
-                report.masters.insert(group, answer);
                 report.problem = report.problem.or(problem);
+                if self.scope == Scope::GroupWithReplicas && matches!(answer, Answer::Master(..)) {
+                    add_replicas(&mut report, client, &group, flags == "master").await?;
+                }
+                report.masters.insert(group, answer);
             }
             let names_master = report.masters.values().any(|answer| matches!(answer, Answer::Master(..)));
             return Ok(Report { layout: names_master.then_some(layout), ..report });
@@ -165,6 +171,40 @@ pub(super) async fn server_hosts(client: &mut Client, report: &Report) -> Result
     let replicas = replies.iter().filter_map(Reply::as_array).flatten();
     hosts.extend(replicas.filter_map(|replica| Some(field(replica, "ip")?.as_str()?.to_owned())));
     Ok(hosts)
+}
+
+async fn add_replicas(
+    report: &mut Report,
+    client: &mut Client,
+    group: &str,
+    is_master_up: bool,
+) -> Result<(), ClientError> {
+    // A sentinel that has just lost its quorum flags every replica as down. It then names no master either.
+    let requests = ["REPLICAS", "GET-MASTER-ADDR-BY-NAME"].map(|verb| ["SENTINEL", verb, group]);
+    let replies = client.pipeline(&requests, DEADLINE).await?;
+    if let Some(error) = replies[0].error() {
+        report.problem = Some(format!("it refuses SENTINEL REPLICAS: {error}"));
+    } else if address_of(&replies[1]).is_some() {
+        let listed = replies[0].as_array().into_iter().flatten();
+        report.replicas = Some(listed.filter_map(|details| in_sync_replica(details, is_master_up)).collect());
+    }
+    Ok(())
+}
+
+fn in_sync_replica(details: &Reply, is_master_up: bool) -> Option<Replica> {
+    let text = |name| field(details, name).and_then(Reply::as_str);
+    let is_down = text("flags")?.split(',').any(|flag| matches!(flag, "s_down" | "disconnected"));
+    let is_linked = text("master-link-status") == Some("ok");
+    // Redis Sentinel has no sync set, so only the link counts there.
+    if is_down || text("vedette-in-sync") == Some("no") || (is_master_up && !is_linked) {
+        return None;
+    }
+    Some(Replica {
+        address: Address::new(text("ip")?, text("port")?.parse().ok()?),
+        zone: text("zone").map(str::to_owned),
+        run_id: text("runid")?.to_owned(),
+        is_linked,
+    })
 }
 
 fn address_of(reply: &Reply) -> Option<Address> {

@@ -2,6 +2,7 @@
 
 use super::choice::{Answer, Choice, OLDER_EPOCH_DELAY, Route};
 use super::query::{Layout, Report};
+use super::replicas::InSyncReplicas;
 use crate::base::model::Address;
 use crate::proxy::{Shard, Topology};
 use slog::{Logger, info, warn};
@@ -21,6 +22,7 @@ pub(in crate::proxy::io) struct View {
     only_older_since: Option<Instant>,
     /// One for each group of the layout.
     choices: BTreeMap<String, Choice>,
+    replicas: InSyncReplicas,
     /// The groups whose master is down, and since when.
     down_since: BTreeMap<String, Instant>,
     /// The groups whose master has been down for `wait`.
@@ -42,6 +44,7 @@ impl View {
             layout: None,
             only_older_since: None,
             choices: BTreeMap::from([(name.to_owned(), Choice::new(sentinels))]),
+            replicas: InSyncReplicas::default(),
             down_since: BTreeMap::new(),
             overdue: BTreeSet::new(),
             wait,
@@ -53,6 +56,11 @@ impl View {
 
     pub(in crate::proxy::io) fn group_route(&self) -> Route {
         self.choices.get(&self.name).map(|choice| choice.route().clone()).unwrap_or_default()
+    }
+
+    /// Each with its zone.
+    pub(in crate::proxy::io) fn in_sync_replicas(&self) -> impl Iterator<Item = (&Address, Option<&str>)> {
+        self.replicas.with_zones()
     }
 
     pub(in crate::proxy::io) fn topology(&self) -> Topology {
@@ -118,6 +126,16 @@ impl View {
         }
         self.update_down_masters(now);
         self.update_home(now);
+        self.update_replicas(now);
+    }
+
+    fn update_replicas(&mut self, now: Instant) {
+        let Some(choice) = self.choices.get(&self.name) else { return };
+        let current = self.reports.iter().filter(|report| match report.masters.get(&self.name) {
+            Some(Answer::Master(_, epoch)) => *epoch == choice.epoch(),
+            _ => false,
+        });
+        self.replicas.update(&Vec::from_iter(current.filter_map(|report| report.replicas.as_deref())), now);
     }
 
     /// A sentinel that lags or lacks a quorum does not count.

@@ -16,31 +16,52 @@ use tokio::time::{sleep, timeout};
 
 /// Clients speak first, so this delays only those that have nothing to send yet.
 const FIRST_BYTES_WAIT: Duration = Duration::from_secs(1);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) async fn serve(mut client: TcpStream, peer: SocketAddr, shared: Arc<Shared>) {
+pub(super) async fn serve(client: TcpStream, peer: SocketAddr, shared: Arc<Shared>) {
     let mut first = [0; HEALTH_REQUEST.len()];
     match timeout(FIRST_BYTES_WAIT, client.peek(&mut first)).await {
         // A TCP health check, or a client that gave up.
         Ok(Ok(0) | Err(_)) => return,
         Ok(Ok(_)) if first == HEALTH_REQUEST => {
-            let is_known = shared.route.borrow().for_new_connections().is_some();
+            let is_known = match &shared.reads {
+                Some(reads) => !reads.balancer.ranks().borrow().is_empty(),
+                None => shared.route.borrow().for_new_connections().is_some(),
+            };
             return listener::answer_health_request(client, is_known).await;
         }
         Ok(Ok(_)) | Err(_) => {}
     }
+    if let Some(reads) = &shared.reads {
+        // Boxed, so that connections to the master do not pay for its larger state.
+        return Box::pin(reads.serve(client, peer, &shared)).await;
+    }
     let mut problem = "no sentinel has named one".to_owned();
     let connected = timeout(shared.settings.wait, connect(&shared, &mut problem)).await;
-    let Ok(Connected { mut server, name_moved, master, was_held }) = connected else {
+    let Ok(connected) = connected else {
         shared.warnings.log_refusal(&format!("no master is reachable: {problem}"));
         return reply_and_close(client, "-MASTERDOWN the proxy cannot reach a master").await;
     };
+    let master = connected.address.clone();
+    relay(client, peer, connected, &shared, replaced(&shared, &master), std::future::pending()).await;
+}
+
+/// `unusable` ends the connection without waiting long for a reply. `better_server` ends it between two requests.
+pub(super) async fn relay(
+    mut client: TcpStream,
+    peer: SocketAddr,
+    connected: Connected,
+    shared: &Shared,
+    unusable: impl Future<Output = ()>,
+    better_server: impl Future<Output = ()>,
+) {
+    let Connected { mut server, name_moved, address, was_held } = connected;
     // A client that gave up may have retried on another connection, and its old request could overwrite the new.
     if was_held && has_closed(&client).await {
         return;
     }
-    if !shared.protection.allows(peer, &server, &master, &shared.settings).await {
+    if !shared.protection.allows(peer, &server, &address, &shared.settings).await {
         shared.warnings.log_refusal(protection::REASON);
         return reply_and_close(client, &format!("-DENIED {}", protection::REASON)).await;
     }
@@ -52,12 +73,12 @@ pub(super) async fn serve(mut client: TcpStream, peer: SocketAddr, shared: Arc<S
     let ending = async {
         let mut shutdown = shared.shutdown.clone();
         tokio::select! {
-            () = replaced(&shared, &master) => Ending::Replaced,
+            () = unusable => Ending::Replaced,
             Some(()) = async { name_moved?.await.ok() } => Ending::Replaced,
             _ = shutdown.requested() => Ending::Shutdown,
         }
     };
-    copy::run(&mut client, &mut server, ending).await;
+    copy::run(&mut client, &mut server, ending, better_server).await;
     drop(server);
     listener::close(client).await;
 }
@@ -67,12 +88,12 @@ async fn has_closed(client: &TcpStream) -> bool {
     matches!(ready, Ok(Ok(ready)) if ready.is_read_closed())
 }
 
-struct Connected {
-    server: TcpStream,
-    name_moved: Option<oneshot::Receiver<()>>,
-    master: Address,
+pub(super) struct Connected {
+    pub(super) server: TcpStream,
+    pub(super) name_moved: Option<oneshot::Receiver<()>>,
+    pub(super) address: Address,
     /// The first attempt did not succeed.
-    was_held: bool,
+    pub(super) was_held: bool,
 }
 
 /// Retries until a master accepts. `problem` keeps the last reason for a failure.
@@ -98,7 +119,7 @@ async fn connect(shared: &Shared, problem: &mut String) -> Connected {
             Ok(()) = route.changed() => {}
             connected = attempt => {
                 if let Some(((server, name_moved), master)) = connected {
-                    return Connected { server, name_moved, master, was_held };
+                    return Connected { server, name_moved, address: master, was_held };
                 }
             }
         }

@@ -72,15 +72,24 @@ impl Activity {
     }
 }
 
-/// Returns when the server has closed the connection, or its replies are delivered after `ending`.
+/// Returns when the server has closed the connection, or its replies are delivered after `ending` or
+/// `better_server`. The latter is not urgent, so the request in progress may take any time.
 pub(super) async fn run(
     client: &mut TcpStream,
     server: &mut TcpStream,
     ending: impl Future<Output = Ending>,
+    better_server: impl Future<Output = ()>,
 ) {
     let (from_client, mut to_client) = client.split();
     let (from_server, mut to_server) = server.split();
     let activity = Activity::default();
+    let ready_to_move = async {
+        better_server.await;
+        activity.is_draining.store(true, Relaxed);
+        while activity.is_unanswered.load(Relaxed) {
+            sleep(QUIET).await;
+        }
+    };
     let requests = async {
         // The future is dropped to stop forwarding. The server's side stays open, because Redis discards pending
         // replies when it sees the end of the input.
@@ -94,6 +103,7 @@ pub(super) async fn run(
             let ending = tokio::select! {
                 () = &mut forward => return,
                 ending = ending => ending,
+                () = ready_to_move => Ending::Replaced,
             };
             if let Ending::Shutdown = ending {
                 activity.is_draining.store(true, Relaxed);
