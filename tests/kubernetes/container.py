@@ -29,13 +29,19 @@ def expand(text, environment):
     return re.sub(r"\$\$|\$\((\w+)\)", lambda match: environment.get(match[1], match[0]) if match[1] else "$", text)
 
 
+def field_of(pod: dict, path: str) -> str:
+    if label := re.fullmatch(r"metadata\.labels\['(.+)'\]", path):
+        return pod["metadata"]["labels"].get(label[1], "")
+    section, field = path.split(".")
+    return pod[section][field]
+
+
 def environment_of(pod, spec, image_config):
     assert pod["spec"]["enableServiceLinks"] is False, "service links are not supported"
     environment = dict(entry.split("=", 1) for entry in image_config["Env"])
     for variable in spec.get("env", []):
         if "valueFrom" in variable:
-            section, field = variable["valueFrom"]["fieldRef"]["fieldPath"].split(".")
-            environment[variable["name"]] = pod[section][field]
+            environment[variable["name"]] = field_of(pod, variable["valueFrom"]["fieldRef"]["fieldPath"])
         else:
             environment[variable["name"]] = expand(variable.get("value", ""), environment)
     return environment

@@ -9,7 +9,7 @@ from api import PORT, Api
 from support import WORK, run, start, step, wait_for
 
 NAMESPACE = "test"
-NODES = ("node-1", "node-2", "node-3")
+ZONE_LABEL = "topology.kubernetes.io/zone"
 # The node lifecycle controller is left out, because the nodes send no heartbeats.
 CONTROLLERS = (
     "deployment,disruption,endpointslice,garbagecollector,job,persistentvolume-binder,pv-protection,"
@@ -53,6 +53,8 @@ def start_api_server():
         f"--service-account-key-file={key}",
         f"--service-account-signing-key-file={key}",
         "--disable-admission-plugins=TaintNodesByCondition",
+        # The default since Kubernetes 1.35.
+        "--feature-gates=PodTopologyLabelsAdmission=true",
     )
     api = Api(certificate, token)
 
@@ -70,8 +72,10 @@ def start_api_server():
     return api
 
 
-def start_controllers(api):
-    for name in NODES:
+def start_controllers(api: Api, zones: tuple[str, ...]) -> None:
+    """Creates one node for each item of `zones`. An empty one gives a node without a zone."""
+    for number, zone in enumerate(zones, 1):
+        name = f"node-{number}"
         capacity = {"cpu": "16", "memory": "64Gi", "pods": "110"}
         status = {
             "capacity": capacity,
@@ -79,7 +83,7 @@ def start_controllers(api):
             "conditions": [{"type": "Ready", "status": "True"}],
             "addresses": [{"type": "InternalIP", "address": network.NODE_IP}],
         }
-        metadata = {"name": name, "labels": {"kubernetes.io/hostname": name}}
+        metadata = {"name": name, "labels": {"kubernetes.io/hostname": name} | ({ZONE_LABEL: zone} if zone else {})}
         api.call("POST", "/api/v1/nodes", {"metadata": metadata, "status": status})
     config = f"--kubeconfig={WORK}/kubeconfig"
     options = (config, "--leader-elect=false", "--secure-port=0")
@@ -90,7 +94,7 @@ def start_controllers(api):
         "kube-proxy",
         config,
         "--proxy-mode=nftables",
-        f"--hostname-override={NODES[0]}",
+        "--hostname-override=node-1",
         f"--cluster-cidr={network.POD_RANGE}",
         # These would otherwise change limits that are not specific to the test's namespaces.
         "--conntrack-max-per-core=0",

@@ -8,7 +8,7 @@ import sys
 
 from support import CACHE, LOGS, WORK, run, step
 
-SCENARIOS = ("chart", "compose", "group", "tls", "cluster", "proxy", "archive", "upgrade", "manifests")
+SCENARIOS = ("chart", "compose", "group", "tls", "cluster", "proxy", "zones", "archive", "upgrade", "manifests")
 
 
 def isolate():

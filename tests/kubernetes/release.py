@@ -18,13 +18,13 @@ WAIT = ("--wait", "--wait-for-jobs", "--timeout=8m")
 class Release:
     """The release is named `vedette`, so its pods are `vedette-server-0` and so on."""
 
-    def __init__(self, *values):
+    def __init__(self, *values: str, zones: tuple[str, ...] = ("", "", "")) -> None:
         image.build()
         network.create(NAMESPACE)
         self.api = control_plane.start_api_server()
         self.kubelet = Kubelet(self.api, NAMESPACE, image.unpack())
         self.dns = network.Dns(self.api, NAMESPACE, int(os.environ.get("DNS_CACHE_SECONDS", "5")))
-        control_plane.start_controllers(self.api)
+        control_plane.start_controllers(self.api, zones)
         self.values = list(values)
         self.chart = CHART
 

@@ -72,6 +72,26 @@ def check_transparent_proxy():
     return text
 
 
+def check_zones() -> str:
+    """Returns manifests with replica reads."""
+
+    def rules(*values: str) -> list[dict]:
+        pods = [it["spec"]["template"]["spec"] for it in of_kind(render(*values)[1], "StatefulSet")]
+        return [rule for pod in pods for rule in pod.get("topologySpreadConstraints", [])]
+
+    groups = [rule["labelSelector"]["matchLabels"].get("vedette/group") for rule in rules("shards=2")]
+    assert groups == [None, "shard-1", "shard-2"], groups
+    # `null` removes a value, as --reuse-values does for one that the installed chart lacks.
+    for value, expected in {"null": ["ScheduleAnyway"] * 2, "hard": ["DoNotSchedule"] * 2, "none": []}.items():
+        assert [rule["whenUnsatisfiable"] for rule in rules(f"zoneSpread={value}", "readProxy=null")] == expected
+    assert rules("server.topologySpreadConstraints[0].topologyKey=rack")[1:] == [{"topologyKey": "rack"}]
+    for version, expected in {"1.30.0": [], "1.31.0": ["PreferClose"], "1.35.1-gke.1": ["PreferSameZone"]}.items():
+        text = run("helm", "template", CHART, "--set=readProxy.enabled=true", f"--kube-version={version}")
+        assert [line.split()[1] for line in text.splitlines() if "trafficDistribution" in line] == expected
+    text, _ = render("readProxy.enabled=true", stdin="server: { extraEnv: [{ name: POD_ZONE, value: a }] }")
+    return text
+
+
 def check_archive_options():
     def backlog_sizes(*values):
         lines = variables(render(*values)[1])["POD_SERVER_CONF"].splitlines()
@@ -93,6 +113,9 @@ def main():
         "sentinel.featureLevelMax=3": "featureLevelMax",
         "group.settings.quorum=4": "exceeds sentinel.replicas",
         "proxy.mode=hidden": "mode",
+        "zoneSpread=always": "zoneSpread",
+        "readProxy.enabled=true,shards=2": "serves one group",
+        "readProxy.enabled=true,readProxy.service=null": "--reset-then-reuse-values",
         "group.name=a b": "name",
         "archive.url=s3://key:secret@bucket": "url",
         "archive.url=file:///archive": "needs archive.existingClaim",
@@ -138,7 +161,7 @@ def main():
     assert_layout_keeps_its_fields()
     minimal = ("server.persistence.enabled=false", "metrics.enabled=false", "podDisruptionBudget.enabled=false")
     smallest, _ = render(*minimal, "sentinel.replicas=1", "proxy.service.type=LoadBalancer")
-    for text in (manifests, smallest, check_transparent_proxy()):
+    for text in (manifests, smallest, check_transparent_proxy(), check_zones()):
         result = attempt("kubectl", "create", "--dry-run=server", "--warnings-as-errors", "-f", "-", stdin=text)
         assert result.returncode == 0, result.stderr
 

@@ -142,6 +142,31 @@ proxy:
   extraVolumes: []
   extraVolumeMounts: []
 
+# The pods behind the replicas Service, which serves the reads of one group. See docs/containers.md#replica-reads.
+readProxy:
+  enabled: false
+  # At least one per zone keeps reads within their zone.
+  replicas: 3
+  service:
+    type: ClusterIP
+    annotations: {}
+    # Sends each client to a pod in its own zone, if there is one. Needs Kubernetes 1.31.
+    preferSameZone: true
+  terminationGracePeriodSeconds: 30
+  resources:
+    requests: { cpu: 50m, memory: 32Mi }
+  antiAffinity: soft
+  affinity: {}
+  nodeSelector: {}
+  tolerations: []
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podAnnotations: {}
+  podLabels: {}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
 # Archives all writes, so that any second can be restored. See docs/containers.md#archive.
 archive:
   # s3://BUCKET/PREFIX or file:///PATH. Empty: no archive.
@@ -178,10 +203,14 @@ archive:
   extraVolumes: []
   extraVolumeMounts: []
 
-# Node label that anti-affinity spreads the pods over, for example topology.kubernetes.io/zone.
+# Node label that anti-affinity spreads the pods over.
 topologyKey: kubernetes.io/hostname
 
-# Allows one pod of each group, one sentinel, one proxy and one archiver to be evicted at a time.
+# Spreads the servers of each group, the sentinels and the proxies over zones, unless they have their own
+# topologySpreadConstraints. soft: prefer an even spread. hard: require it, and nodes with a zone label. none: no rule.
+zoneSpread: soft
+
+# Allows one pod of each group, one sentinel, one proxy of each kind and one archiver to be evicted at a time.
 podDisruptionBudget:
   enabled: true
 

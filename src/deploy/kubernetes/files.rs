@@ -27,11 +27,17 @@ pub(super) fn write_configuration() -> Result<(), Failure> {
         let id = id.ok_or_else(|| Failure::usage("sentinel.ids has no id for this pod; add one"))?;
         *text = text.replace("\nid: ordinal\n", &format!("\nid: {id}\n"));
     }
-    let files = [
-        (SENTINEL_FILE, sentinel),
-        (SERVER_FILE, variable("POD_SERVER_CONF")),
-        (CLI_FILE, variable("POD_CLI_YAML")),
-    ];
+    let mut server = variable("POD_SERVER_CONF");
+    // The daemons' own variables would override a zone in the chart's values, and cause a warning when empty.
+    if let Some(zone) = variable("POD_ZONE").filter(|zone| !zone.is_empty()) {
+        server = server.map(|text| format!("availability-zone {zone:?}\n{text}"));
+        if let Some(text) = &mut sentinel
+            && !text.lines().any(|line| line.starts_with("availability-zone:"))
+        {
+            *text = format!("availability-zone: {zone:?}\n{text}");
+        }
+    }
+    let files = [(SENTINEL_FILE, sentinel), (SERVER_FILE, server), (CLI_FILE, variable("POD_CLI_YAML"))];
     let directory = Path::new(POD_DIRECTORY).join("config");
     let write = || {
         for (path, text) in &files {

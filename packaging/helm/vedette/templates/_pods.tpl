@@ -39,6 +39,55 @@ affinity:
 {{- end }}
 {{- end }}
 
+{{/* Takes (list ROOT VALUES SELECTOR KIND). An upgrade with --reuse-values may have no `zoneSpread`. */}}
+{{- define "vedette.zoneSpread" -}}
+{{- $rule := (first .).Values.zoneSpread | default "soft" }}
+{{- if and (ne $rule "none") (not (index . 1).topologySpreadConstraints) -}}
+topologySpreadConstraints:
+  - topologyKey: topology.kubernetes.io/zone
+    maxSkew: 1
+    whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" (eq $rule "hard") }}
+    {{- /* A zone in which the pod may use no node must not count as the emptiest one. */}}
+    nodeTaintsPolicy: Honor
+    labelSelector:
+      matchLabels: {{- index . 2 | nindent 8 }}
+    {{- if eq (last .) "Deployment" }}
+    {{- /* Pods that a rollout is about to remove must not count. */}}
+    matchLabelKeys: [pod-template-hash]
+    {{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
+A variable with the pod's zone, unless extraEnv has it. Takes (list NAME VALUES). Kubernetes 1.35 and later copy the label
+from the node. Without the label, the value is empty.
+*/}}
+{{- define "vedette.zoneEnv" -}}
+{{- $names := list }}
+{{- range (last .).extraEnv }}
+  {{- $names = append $names .name }}
+{{- end }}
+{{- if not (has (first .) $names) -}}
+- name: {{ first . }}
+  valueFrom:
+    fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" }
+{{- end }}
+{{- end }}
+
+{{/* The probes and the preStop hook of a proxy. Takes (list ROOT VALUES). */}}
+{{- define "vedette.proxyLifecycle" -}}
+livenessProbe:
+  exec: { command: [vedette, health, proxy, "127.0.0.1:6379"] }
+  {{- toYaml (first .).Values.probes.liveness | nindent 2 }}
+readinessProbe:
+  exec: { command: [vedette, kubernetes, proxy-ready, "127.0.0.1:6379"] }
+  {{- toYaml (first .).Values.probes.readiness | nindent 2 }}
+# Nodes keep sending new connections to a terminating pod until they have seen the changed endpoints.
+lifecycle:
+  preStop:
+    sleep: { seconds: {{ min 5 (last .).terminationGracePeriodSeconds }} }
+{{- end }}
+
 {{/* Container fields that all workloads share. Takes (list ROOT VALUES). */}}
 {{- define "vedette.container" -}}
 {{- $root := first . -}}

@@ -59,6 +59,7 @@ spec:
     spec:
       {{- include "vedette.pod" (list . $proxy) | nindent 6 }}
       {{- include "vedette.affinity" (list . $proxy $selector) | nindent 6 }}
+      {{- include "vedette.zoneSpread" (list . $proxy $selector "Deployment") | nindent 6 }}
       containers:
         - name: proxy
           {{- include "vedette.container" (list . $proxy) | nindent 10 }}
@@ -76,16 +77,7 @@ spec:
             {{- if $hasMetrics }}
             - { name: http, containerPort: 26378 }
             {{- end }}
-          livenessProbe:
-            exec: { command: [vedette, health, proxy, "127.0.0.1:6379"] }
-            {{- toYaml .Values.probes.liveness | nindent 12 }}
-          readinessProbe:
-            exec: { command: [vedette, kubernetes, proxy-ready, "127.0.0.1:6379"] }
-            {{- toYaml .Values.probes.readiness | nindent 12 }}
-          # Nodes keep sending new connections to a terminating pod until they have seen the changed endpoints.
-          lifecycle:
-            preStop:
-              sleep: { seconds: {{ min 5 $proxy.terminationGracePeriodSeconds }} }
+          {{- include "vedette.proxyLifecycle" (list . $proxy) | nindent 10 }}
           volumeMounts: {{- include "vedette.mounts" (list . $proxy) | nindent 12 }}
       volumes: {{- include "vedette.volumes" (list . $proxy $secrets) | nindent 8 }}
 {{ include "vedette.disruptionBudget" (list . $name (list . "proxy")) }}

@@ -35,6 +35,9 @@ data:
 {{- if include "vedette.transparentProxy" . }}
   {{- $services = append $services "master" | uniq }}
 {{- end }}
+{{- if (.Values.readProxy).enabled }}
+  {{- $services = append $services "replicas" }}
+{{- end }}
 {{- range $services }}
   {{- $service := printf "%s-%s" $name . }}
   {{- $qualified := printf "%s.%s" $service $.Release.Namespace }}

@@ -59,6 +59,7 @@ spec:
     spec:
       {{- include "vedette.pod" (list . $sentinel) | nindent 6 }}
       {{- include "vedette.affinity" (list . $sentinel $selector) | nindent 6 }}
+      {{- include "vedette.zoneSpread" (list . $sentinel $selector "StatefulSet") | nindent 6 }}
       containers:
         - name: sentinel
           {{- include "vedette.container" (list . $sentinel) | nindent 10 }}
@@ -67,6 +68,7 @@ spec:
             - name: POD_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
+            {{- include "vedette.zoneEnv" (list "POD_ZONE" $sentinel) | nindent 12 }}
             - { name: POD_ADDRESS, value: "{{ $host }}:26379" }
             {{- with $sentinel.ids }}
             - { name: POD_SENTINEL_IDS, value: {{ toJson . | trimAll "[]" | quote }} }

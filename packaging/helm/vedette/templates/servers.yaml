@@ -54,6 +54,7 @@ spec:
     spec:
       {{- include "vedette.pod" (list $ $server) | nindent 6 }}
       {{- include "vedette.affinity" (list $ $server $selector) | nindent 6 }}
+      {{- include "vedette.zoneSpread" (list $ $server $selector "StatefulSet") | nindent 6 }}
       containers:
         - name: server
           {{- include "vedette.container" (list $ $server) | nindent 10 }}
@@ -62,6 +63,7 @@ spec:
             - name: POD_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
+            {{- include "vedette.zoneEnv" (list "POD_ZONE" $server) | nindent 12 }}
             - { name: POD_ADDRESS, value: "{{ $host }}:6379" }
             {{- $files | nindent 12 }}
             - name: VEDETTE_SERVER_REPLICA_ANNOUNCE_IP
