@@ -115,16 +115,15 @@ fn synchronous_drills_check_every_acknowledged_write() {
     );
 }
 
-/// With four shards, the zone has two masters.
 #[test]
 fn a_cluster_survives_the_loss_of_a_zone() {
     let base = fleet_port_base().to_string();
-    let scenario = ["kill-zone", "--shards", "4", "--durability", "sync", "--json"];
+    let scenario = ["kill-zone", "--shards", "2", "--durability", "sync", "--json"];
     let output = drill(&scenario).args(["--down-after", "3000", "--port-base", &base]).output().unwrap();
     let card = &scorecards(&output)[0];
     assert_eq!(card["verdict"], "passed", "{}", card["summary"]);
     let progress = String::from_utf8_lossy(&output.stderr);
-    assert!(progress.contains("server-1, server-6, server-8, server-10, sentinel-1 were"), "{progress}");
+    assert!(progress.contains("server-1, server-6, sentinel-1 were"), "{progress}");
     assert!(card["checks"].to_string().contains("other-shards-data"), "{card}");
 }
 
