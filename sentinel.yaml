@@ -53,6 +53,8 @@ tls-http: no
 # Address to advertise if it differs from this sentinel's entry in `peers`, for example behind NAT.
 #announce-ip: 203.0.113.5
 #announce-port: 26379
+# The zone of this sentinel, and of the servers on its host that name none.
+#availability-zone: east
 # Maps the addresses or hosts that data servers and peers announce to the ones to connect to.
 nat-map: []
 #nat-map:
@@ -217,6 +219,10 @@ masters:
     # the lowest replica-priority wins, then the preferred zone.
     #zones: { "127.0.0.1:6379": east, "127.0.0.1:6380": west }
     #prefer-zone: east
+    # Move the master back once a replica in the preferred zone has been in sync for this long; 0: never.
+    #return-to-zone-after: 300000
+    # A distant zone that counts for no quorum, and takes over only on request.
+    #standby-zone: west
     # If the preferred replica was behind during a failover, switch over to it once it has caught up.
     prefer-handover: yes
     # Replace a master that is slowed by packet loss, a starved CPU or a slow disk. With no, it is only reported.

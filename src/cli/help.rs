@@ -13,7 +13,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
         "Administer",
         &["config", "group", "replica", "peer", "cluster", "webhooks", "rotate", "certs", "upgrade"],
     ),
-    ("Back up and recover", &["backup", "archive", "restore", "check-aof", "recover"]),
+    ("Back up and recover", &["backup", "archive", "restore", "check-aof", "recover", "takeover"]),
     ("Migrate from Redis or Valkey", &["import", "migrate"]),
     ("Use in scripts", &["lock"]),
 ];

@@ -110,6 +110,8 @@ enum Command {
     },
     /// Promote a replica of a group without losing writes, and print the outcome
     Failover(failover::FailoverOptions),
+    /// Continue in the standby site after the loss of the main site, and report the writes that may be lost
+    Takeover(failover::takeover::TakeoverOptions),
     /// Move a live group from Redis or Valkey onto Vedette's data servers, with a way back
     ///
     /// With --servers it checks compatibility, attaches the new servers as replicas, compares the data and switches over
@@ -166,6 +168,9 @@ enum Command {
         name: Option<String>,
         #[command(flatten)]
         to: SentinelOptions,
+        /// Show what the loss of this host or zone would do instead; exit status 1 if the fleet would not survive. Repeat it for losses at the same time
+        #[arg(long, value_name = "HOST|ZONE")]
+        lose: Vec<String>,
         /// Print the explanation as JSON
         #[arg(long)]
         json: bool,
@@ -300,6 +305,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         }
         Command::Watch { to, json } => inspect::watch::run(&to, json),
         Command::Failover(options) => failover::run(&options),
+        Command::Takeover(options) => failover::takeover::run(&options),
         Command::Migrate(options) => migrate::run(&options),
         Command::Verify(options) => verify::command::run(&options),
         Command::Archive(options) => archive::run(&cli.process, &options),
@@ -308,7 +314,10 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Cluster { to, action } => cluster::run(&to, action),
         Command::Incidents { name, to, json } => inspect::incidents::list(&to, name.as_deref(), json),
         Command::Incident { id, to, json } => inspect::incidents::show(&to, &id, json),
-        Command::Explain { name, to, json } => inspect::explain::run(&to, name.as_deref(), json),
+        Command::Explain { name, to, lose, json } if !lose.is_empty() => {
+            inspect::forecast::run(&to, name.as_deref(), &lose, json)
+        }
+        Command::Explain { name, to, json, .. } => inspect::explain::run(&to, name.as_deref(), json),
         Command::Pause(options) => admin::policy::pause(&options),
         Command::Resume(options) => admin::policy::resume(&options),
         Command::Acknowledge(options) => admin::policy::acknowledge(&options),

@@ -60,7 +60,7 @@ impl Shard {
 
     /// The number of replicas that must have a restore, so that a failover cannot lose it.
     pub(crate) fn confirmations_needed(&self) -> usize {
-        self.group.sync_quorum.min(self.group.replicas.len())
+        self.group.sync_quorum.min(self.group.local_replicas().count())
     }
 
     pub(crate) fn check_serving(&self) -> Result<(), String> {

@@ -18,6 +18,7 @@
 //! | `shared_state` | `SharedStates` | shared users and settings: commits ACL changes and sends the state to the servers |
 //! | `replicas` | `SyncSetTracker`, `LeaseTracker`, `Reconciler` | upkeep of a healthy group: sync set, leases, discovery, reconfiguration |
 //! | `failover` | `FailoverAttempt` | one failover or switchover, from trigger to switch |
+//! | `forecast` | `Forecaster` | what the loss of a host or zone would do, by the rules of `replicas` and `failover` |
 //! | `cluster` | `Clusters` | cluster mode: sends slot maps, runs slot moves, plans rebalances |
 //! | `group` | `GroupRuntime` | the check of one group, which runs the rules of `replicas` and `failover` in order |
 //! | `hooks` | `Hooks` | scripts, hooks and webhooks, and their committed progress |
@@ -35,6 +36,7 @@ pub mod consensus;
 pub mod drill;
 mod failover;
 pub mod fleet;
+pub(crate) mod forecast;
 mod group;
 pub mod hooks;
 mod injected_bugs;

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 
 /// Maximum number of servers with a zone in one group.
 pub const ZONES_MAX: usize = 128;
+pub(crate) const ZONE_BYTES_MAX: usize = 64;
+pub(crate) const RETURN_AFTER_EXPECTED: &str = "0 (never) or milliseconds from 1000 to 86400000";
 pub const FAILOVERS_MAX: u64 = 100;
 pub const WINDOW_MS_MIN: u64 = 1000;
 pub const WINDOW_MS_MAX: u64 = 7 * 24 * 3600 * 1000;
@@ -76,15 +78,7 @@ impl Policy {
             ));
         }
         let zones = self.prefer_zone.iter().chain(self.zones.values());
-        if let Some(zone) = zones.into_iter().find(|zone| !is_zone(zone)) {
-            let shown: String = zone.chars().filter(|c| !c.is_control()).take(64).collect();
-            errors.push((
-                "zones",
-                format!(
-                    "'{shown}' is not a valid zone name; use letters, digits, '.', '-' and '_' (at most 64)"
-                ),
-            ));
-        }
+        errors.extend(zones.into_iter().find_map(|zone| zone_error(zone)).map(|error| ("zones", error)));
         if self.zones.len() > ZONES_MAX {
             errors.push(("zones", format!("no more than {ZONES_MAX} servers can be given a zone")));
         }
@@ -99,9 +93,10 @@ impl Policy {
         errors
     }
 
-    /// The preferred zone, if no server is in it.
+    /// The preferred zone, if `zones` lacks it. Without `zones`, only the servers know their zones.
     pub(crate) fn unknown_preferred_zone(&self) -> Option<&str> {
-        self.prefer_zone.as_deref().filter(|wanted| self.zones.values().all(|zone| zone.as_str() != *wanted))
+        let is_unknown = |wanted: &&str| self.zones.values().all(|zone| zone.as_str() != *wanted);
+        self.prefer_zone.as_deref().filter(is_unknown).filter(|_| !self.zones.is_empty())
     }
 
     /// The zone of a server, if it was given one.
@@ -120,9 +115,20 @@ pub fn is_forget_after(ms: u64) -> bool {
     ms == 0 || (FORGET_AFTER_MS_MIN..=FORGET_AFTER_MS_MAX).contains(&ms)
 }
 
+pub(crate) fn is_return_after(ms: u64) -> bool {
+    ms == 0 || (1000..=86_400_000).contains(&ms)
+}
+
+pub(crate) fn zone_error(zone: &str) -> Option<String> {
+    let shown: String = zone.chars().filter(|c| !c.is_control()).take(ZONE_BYTES_MAX).collect();
+    (!is_zone(zone)).then(|| {
+        format!("'{shown}' is not a valid zone name; use letters, digits, '.', '-' and '_' (at most 64)")
+    })
+}
+
 pub fn is_zone(text: &str) -> bool {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
-    (1..=64).contains(&text.len()) && text.bytes().all(allowed)
+    (1..=ZONE_BYTES_MAX).contains(&text.len()) && text.bytes().all(allowed)
 }
 
 /// Parses the output of [`Policy::zones_text`]. An empty string gives an empty map.

@@ -81,6 +81,9 @@ pub struct SentinelConfig {
     pub announce_ip: Option<String>,
     #[serde(default)]
     pub announce_port: Option<u16>,
+    /// The zone of this sentinel, and of the servers on its host that name none. Empty means none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub availability_zone: Option<String>,
     #[serde(default)]
     pub nat_map: Vec<NatRule>,
     /// Allow host names in addresses.
@@ -275,6 +278,12 @@ pub struct MasterConfig {
     pub sync_quorum: Option<usize>,
     #[serde(default)]
     pub prefer_zone: Option<String>,
+    /// Milliseconds for which a replica in the preferred zone must be in sync before it becomes master; 0: never.
+    #[serde(default, skip_serializing_if = "defaults::is_zero")]
+    pub return_to_zone_after: u64,
+    /// Divides the group into two sites: this zone, and all others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby_zone: Option<String>,
     /// Address to zone.
     #[serde(default)]
     pub zones: BTreeMap<Address, String>,
@@ -386,6 +395,10 @@ impl SentinelConfig {
             .unwrap_or(&self.dir)
     }
 
+    pub(crate) fn zone(&self) -> Option<&str> {
+        self.availability_zone.as_deref().filter(|zone| !zone.is_empty())
+    }
+
     pub fn own_peer(&self) -> Option<&PeerConfig> {
         self.peers.iter().find(|peer| peer.id == self.id)
     }
@@ -413,6 +426,9 @@ pub mod defaults {
     }
     pub(crate) fn is_yes(value: &bool) -> bool {
         *value
+    }
+    pub(crate) fn is_zero(value: &u64) -> bool {
+        *value == 0
     }
     pub fn quorum() -> usize {
         2

@@ -3,6 +3,7 @@
 
 use super::ConfigError;
 use super::bind::Bind;
+use super::policy;
 use super::sentinel::{MasterConfig, SentinelConfig};
 use super::{ignored_replicas, limits, webhook};
 use crate::base::model::installation;
@@ -86,6 +87,8 @@ pub fn warnings(config: &SentinelConfig) -> Vec<String> {
         );
     } else if config.joins() || config.founds() {
         // The file does not list the members of a joined or bootstrapped fleet.
+    } else if config.masters.iter().any(|master| master.standby_zone.is_some()) {
+        // The file does not say which peers are in the standby site, and so have no vote.
     } else if voters == 1 {
         warnings.push("peers: a single sentinel is a single point of failure; three are usual".to_owned());
     } else if voters.is_multiple_of(2) {
@@ -360,6 +363,14 @@ fn check_master(key: &str, master: &MasterConfig, voters: usize, errors: &mut Ve
     for (field, message) in master.policy().complaints() {
         refuse(field, message);
     }
+    if let Some(message) = master.standby_zone.as_deref().and_then(policy::zone_error) {
+        refuse("standby-zone", message);
+    }
+    if !policy::is_return_after(master.return_to_zone_after) {
+        refuse("return-to-zone-after", format!("give {}", policy::RETURN_AFTER_EXPECTED));
+    } else if master.return_to_zone_after > 0 && master.prefer_zone.is_none() {
+        refuse("return-to-zone-after", "add prefer-zone with the zone to return to".to_owned());
+    }
     if let Err(message) = ignored_replicas::check(&master.ignore_replicas) {
         refuse(ignored_replicas::IGNORE_REPLICAS, message);
     }
@@ -421,6 +432,9 @@ fn timing(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         );
     }
     between(&mut refuse, "lease-milliseconds", config.lease_milliseconds, 100, 60_000);
+    if let Some(message) = config.zone().and_then(policy::zone_error) {
+        refuse("availability-zone", message);
+    }
     if config.blast_radius_percent > 100 {
         refuse(
             "blast-radius-percent",

@@ -56,6 +56,7 @@ pub mod software;
 pub mod status;
 pub(crate) mod timestamp;
 pub mod tls_fault;
+pub mod tolerance;
 pub(crate) mod upgrade;
 pub mod verify;
 pub mod webhook;

@@ -1,6 +1,7 @@
 //! The status snapshot: the only input of the status page, metrics, health checks and `vedette status`. Plain
 //! data, produced by the sentinel.
 
+use super::tolerance::{GroupTolerance, Tolerance};
 use crate::base::model::archive_status::ArchiveStatus;
 use crate::base::model::certificate::{CertificateFile, ServerCertificate};
 use crate::base::model::cluster::status::ClusterStatus;
@@ -68,6 +69,12 @@ pub struct Status {
     #[serde(default)]
     pub problems: Vec<Problem>,
     pub peers: Vec<PeerStatus>,
+    /// The sentinels that a recovery dropped and that have no replacement yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreplaced_sentinels: Vec<NodeId>,
+    /// `None` from an observer, and from a sentinel of an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tolerance: Option<Tolerance>,
     /// The version that each other sentinel had when it last connected.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub peer_versions: BTreeMap<NodeId, String>,
@@ -122,7 +129,7 @@ pub struct PeerStatus {
     pub run_id: String,
     pub connected: bool,
     pub last_heard_ms: Option<u64>,
-    /// Committed as down: the leader has not heard from it for longer than a group's down-after time.
+    /// The leader has not heard from it for longer than a group's down-after time, or it has never joined.
     #[serde(default)]
     pub down: bool,
     /// Receives the log and has no vote yet.
@@ -131,6 +138,10 @@ pub struct PeerStatus {
 }
 
 impl Status {
+    pub(crate) fn is_standby_sentinel(&self, id: NodeId) -> bool {
+        self.tolerance.iter().flat_map(|it| &it.sentinels).any(|it| it.id == id && it.standby)
+    }
+
     /// The version of this sentinel or of a peer, if it is known.
     pub(crate) fn sentinel_version(&self, id: NodeId) -> Option<&str> {
         if id == self.node { Some(&self.version) } else { self.peer_versions.get(&id).map(String::as_str) }
@@ -231,9 +242,22 @@ pub struct GroupStatus {
     /// Only within the sentinel, which sends the problems that follow from it.
     #[serde(skip)]
     pub diagnosis: Option<Diagnosis>,
+    /// Only within the sentinel.
+    #[serde(skip)]
+    pub tolerance: GroupTolerance,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefer_zone: Option<String>,
+    /// The setting. After a switch of sites, this zone has the master and the others are the standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby_zone: Option<String>,
 }
 
 impl GroupStatus {
+    /// The replicas outside the standby site.
+    pub(crate) fn local_replicas(&self) -> impl Iterator<Item = &InstanceStatus> {
+        self.replicas.iter().filter(|replica| !replica.standby)
+    }
+
     /// The master, then the replicas.
     pub(crate) fn servers(&self) -> impl Iterator<Item = &InstanceStatus> {
         std::iter::once(&self.master).chain(&self.replicas)
@@ -288,6 +312,15 @@ pub struct InstanceStatus {
     /// The zone assigned by the operator.
     #[serde(default)]
     pub zone: Option<String>,
+    /// It is in the standby site, so it counts for no quorum and is promoted only on request.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
+    /// For a standby replica: the age of the oldest observed write that it lacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag_ms: Option<u64>,
+    /// For a standby replica: it is known to have every write that is older than this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub complete_ms_ago: Option<u64>,
     #[serde(default)]
     pub probe: ProbeStatus,
     /// `None` while the server does not answer. Shared, so that a snapshot does not copy it.

@@ -90,7 +90,7 @@ fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
         table.add_row([
             group.name.clone(),
             group.master.address.to_string(),
-            format!("{} of {} in sync", group.sync_set.len(), group.replicas.len()),
+            format!("{} of {} in sync", group.sync_set.len(), group.local_replicas().count()),
             group.quorum.to_string(),
             overview.state(&group.name).to_owned(),
             cluster_of(&status, &group.name).map_or("-", |cluster| cluster.name.as_str()).to_owned(),
@@ -110,7 +110,7 @@ fn add(to: &SentinelOptions, options: &AddOptions, json: bool) -> Result<(), Fai
     let status = session.status()?;
     let voters = 1 + status.peers.iter().filter(|peer| peer.id != status.node && !peer.learner).count();
     change::check_quorum(&assignments, voters)?;
-    change::check_zones(&assignments, None)?;
+    change::check_zones(&assignments, None, None)?;
     let is_new = match find_group(&status, name) {
         // Repeating the command is not an error, even after a failover.
         Ok(group) if group.servers().any(|server| server.address == *address) => false,

@@ -1,9 +1,10 @@
 //! Validates and commits changes of replicated settings. Each of these commands is safe to repeat.
 
-use crate::base::config::policy::{Policy, zones_from_text};
+use crate::base::config::policy::zones_from_text;
 use crate::base::config::validate::check_group_time;
 use crate::base::model::Address;
 use crate::base::model::settings::{RENAME_COMMAND, Scope, Values};
+use crate::base::model::status::GroupStatus;
 use crate::client::fleet::{FleetClient, list};
 use crate::client::sentinel::read_password;
 use crate::client::{Failure, duration};
@@ -137,27 +138,26 @@ pub(in crate::cli) fn check_quorum(assignments: &[Assignment], voters: usize) ->
     }
 }
 
-/// Refuses a preferred zone without a server, as the file does. `current` has the settings of an existing group.
+/// Refuses a preferred zone without a server. `group` is the group, unless it is new.
 pub(in crate::cli) fn check_zones(
     assignments: &[Assignment],
     current: Option<&Values>,
+    group: Option<&GroupStatus>,
 ) -> Result<(), Failure> {
     let assigned = |key: &str| assignments.iter().rfind(|(other, _)| other == key).map(|(_, value)| value);
-    if assigned("prefer-zone").is_none() {
+    let Some(wanted) = assigned("prefer-zone").filter(|zone| !zone.is_empty()) else { return Ok(()) };
+    let zones = assigned("zones").or(current.and_then(|values| values.get("zones")));
+    let zones = zones.and_then(|text| zones_from_text(text)).unwrap_or_default();
+    let servers =
+        group.into_iter().flat_map(GroupStatus::servers).filter(|it| !zones.contains_key(&it.address));
+    let known = BTreeSet::from_iter(zones.values().chain(servers.filter_map(|it| it.zone.as_ref())));
+    if known.contains(wanted) || (known.is_empty() && group.is_none()) {
         return Ok(());
     }
-    let value = |key: &str| assigned(key).or(current.and_then(|values| values.get(key))).cloned();
-    let policy = Policy {
-        prefer_zone: value("prefer-zone").filter(|zone| !zone.is_empty()),
-        zones: value("zones").and_then(|text| zones_from_text(&text)).unwrap_or_default(),
-        ..Policy::default()
-    };
-    let Some(wanted) = policy.unknown_preferred_zone() else { return Ok(()) };
-    let known = BTreeSet::from_iter(policy.zones.values().map(String::as_str));
     Err(Failure::usage(format!(
         "no server is in the preferred zone '{wanted}' (zones: {}); change prefer-zone, or add \
          HOST:PORT={wanted} to the setting zones in the same command",
-        list(known.into_iter())
+        list(known.into_iter().map(String::as_str))
     )))
 }
 

@@ -72,7 +72,9 @@ pub(in crate::cli) fn run(
         }));
     }
     change::check_quorum(&assignments, before.voters)?;
-    change::check_zones(&assignments, before.replicated.of(scope, name))?;
+    let status = session.status_if_permitted()?;
+    let group = status.iter().flat_map(|status| &status.groups).find(|group| group.name == name);
+    change::check_zones(&assignments, before.replicated.of(scope, name), group)?;
     change::commit(session, scope, name, &assignments)?;
 
     let value = |settings: &SettingValues, key: &str| {

@@ -44,7 +44,10 @@ pub(crate) fn status(cluster: &ClusterStatus, fleet: &Status) -> String {
             shard.name.clone(),
             problems.state(&shard.name).to_owned(),
             shard.master.to_string(),
-            format!("{in_sync}/{} in sync", shard.replicas.len()),
+            format!(
+                "{in_sync}/{} in sync",
+                group(shard, fleet).map_or(shard.replicas.len(), |it| it.local_replicas().count())
+            ),
             shard.weight.to_string(),
             shard.keys.map_or(String::new(), |keys| keys.to_string()),
             shard.data_bytes.map_or(String::new(), |bytes| BinaryBytes(bytes).to_string()),

@@ -26,7 +26,8 @@ pub(crate) const NO_GROUPS: &str =
 pub(crate) fn status(status: &Status, verbose: bool) -> String {
     let open = problems::of(status);
     let problems = GroupProblems::new(status, &open);
-    let mut text = format!("{}\n\n", summary::fleet(status));
+    let tolerance = status.tolerance.iter().filter(|_| status.fresh).map(|it| format!("{}\n", it.summary));
+    let mut text = format!("{}\n{}\n", summary::fleet(status), String::from_iter(tolerance));
     text.push_str(&super::problems::text(&open, status.time_ms, verbose));
     if status.observing {
         text.push_str(&observations(status));
@@ -100,7 +101,12 @@ fn group_details(group: &GroupStatus, status: &Status, problems: &GroupProblems<
         .remaining_summary(group)
         .into_iter()
         .chain(durability_facts(&group.durability, status.time_ms));
-    for line in lines.chain(zones(group)).chain(policy_lines(group)).chain(last_failover(group, status)) {
+    for line in lines
+        .chain(zones(group))
+        .chain(standby(group))
+        .chain(policy_lines(group))
+        .chain(last_failover(group, status))
+    {
         text.push_str(&format!("  {line}\n"));
     }
     let mut table = table(&instance_columns(group));
@@ -199,6 +205,13 @@ fn zones(group: &GroupStatus) -> Option<String> {
     (!zones.is_empty()).then(|| format!("Zones: {}", zones.join(", ")))
 }
 
+/// The lag of the replica that a takeover would choose.
+fn standby(group: &GroupStatus) -> Option<String> {
+    let best =
+        group.replicas.iter().filter(|it| it.standby).min_by_key(|it| it.lag_ms.unwrap_or(u64::MAX))?;
+    Some(format!("Standby site: {}", overview::standby_lag(best)))
+}
+
 /// Status lines about a group's maintenance, planned switchover and restore.
 fn policy_lines(group: &GroupStatus) -> Vec<String> {
     let mut lines = Vec::new();
@@ -268,6 +281,9 @@ fn state(instance: &InstanceStatus, is_master: bool) -> String {
     if !is_master && instance.link_up == Some(false) {
         state.push_str(", not streaming");
     }
+    if instance.standby {
+        state.push_str(", standby");
+    }
     if instance.paused.is_some() {
         state.push_str(", in maintenance");
     }
@@ -286,7 +302,11 @@ pub(super) fn sentinels(status: &Status) -> BTreeMap<NodeId, String> {
     for peer in &status.peers {
         let own = peer.id == status.node;
         let leader = if status.raft_leader == Some(peer.id) { " leader" } else { "" };
-        let role = if peer.learner { " non-voter" } else { leader };
+        let role = match peer.learner {
+            true if status.is_standby_sentinel(peer.id) => " standby",
+            true => " non-voter",
+            false => leader,
+        };
         let lost = match peer.connected {
             _ if peer.down => " (down)",
             false if !own => " (not connected)",
@@ -337,6 +357,9 @@ pub(crate) mod tests {
             by_replicas: false,
             paused: None,
             zone: None,
+            standby: false,
+            lag_ms: None,
+            complete_ms_ago: None,
             probe: Default::default(),
             stats: None,
             certificate: None,
@@ -382,6 +405,9 @@ pub(crate) mod tests {
                 durability: Default::default(),
                 missing_conditions: Vec::new(),
                 diagnosis: None,
+                tolerance: Default::default(),
+                prefer_zone: None,
+                standby_zone: None,
                 sync_set_on_disk: false,
                 abandoned: false,
                 restore: None,

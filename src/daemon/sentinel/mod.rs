@@ -38,6 +38,7 @@ use clients::reply_cache::Cache;
 use event_loop::log_writer::LogWriter;
 use event_loop::sources::{LoopInput, Sources};
 pub(crate) use lifecycle::rejoin::next_free_id;
+use lifecycle::restart::Restart;
 use security::secrets::Secrets;
 use security::transport::TlsContext;
 pub use security::transport::check_tls_and_cluster_secret;
@@ -84,30 +85,47 @@ pub fn run(config: SentinelConfig, logger: Logger) -> Result<(), Fatal> {
 
 /// Like `run`. With a `loader`, the sentinel notices edits of its configuration file and reports them.
 pub(crate) fn run_with_loader(
-    config: SentinelConfig,
+    mut config: SentinelConfig,
     loader: Option<Loader>,
     logger: Logger,
 ) -> Result<(), Fatal> {
     let reader = loader.and_then(|loader| Reader::new(&config, loader));
+    while let Some(restart) = run_once(config.clone(), reader.clone(), &logger)? {
+        restart.prepare(&mut config, &logger)?;
+    }
+    Ok(())
+}
+
+fn run_once(
+    config: SentinelConfig,
+    reader: Option<Reader>,
+    logger: &Logger,
+) -> Result<Option<Restart>, Fatal> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| Fatal::Failed(format!("cannot start: {error}")))?;
+    let mut http_thread = None;
     let ended = runtime.block_on(async {
         let shutdown = Shutdown::on_signals().map_err(Fatal::from_error)?;
         let Some((mut shell, first)) = lifecycle::start::start(config, logger.clone(), shutdown).await?
         else {
-            return Ok(());
+            return Ok(None);
         };
         shell.config_file = ConfigFile::new(reader);
+        http_thread = shell.http_thread.take();
         // Installed after start-up, where a database panic caused by a corrupt log is converted to an error.
-        panics::abort_on_panic(&logger);
+        panics::abort_on_panic(logger);
         tokio::spawn(crate::io::process::program_pages::release_after_start());
         // Spawned as a task because waking the `block_on` future costs the runtime a write syscall each time.
         tokio::spawn(shell.run(first)).await.unwrap_or_else(|error| Err(Fatal::from_error(error)))
     });
     // A hung DNS lookup must not delay the exit.
     runtime.shutdown_background();
+    // The next start needs its port.
+    if let (Ok(Some(_)), Some(thread)) = (&ended, http_thread) {
+        let _ = thread.join();
+    }
     ended
 }
 
@@ -125,6 +143,7 @@ struct Shell {
     secrets: Secrets,
     link_faults_logged: BTreeMap<Address, LinkError>,
     http_auth: Arc<HttpAuth>,
+    http_thread: Option<std::thread::JoinHandle<()>>,
     voters: Voters,
     logged_join_obstacle: Option<String>,
     peer_search: Option<bootstrap::PeerSearch>,
@@ -160,6 +179,7 @@ struct Shell {
     logged_unreadable: Option<String>,
     logged_config_differences: bool,
     stopping: Option<String>,
+    restart: Option<Restart>,
     /// Set while a leader that is stopping waits for its successor.
     transfer: Option<lifecycle::stopping::Transfer>,
     /// A Raft log write failed and the peers were notified. No further action is allowed.
@@ -167,7 +187,7 @@ struct Shell {
 }
 
 impl Shell {
-    async fn run(mut self, first: Vec<Action>) -> Result<(), Fatal> {
+    async fn run(mut self, first: Vec<Action>) -> Result<Option<Restart>, Fatal> {
         let ended = self.run_loop(first).await;
         if ended.is_ok() || self.disk_failure_announced {
             let flush = async {
@@ -185,7 +205,7 @@ impl Shell {
                 let next = self.core.ledger().membership.next_id();
                 Err(lifecycle::rejoin::advise(&why, &config, &transport, &secret, next).await)
             }
-            ended => ended,
+            ended => ended.map(|()| self.restart.take()),
         }
     }
 
@@ -204,6 +224,9 @@ impl Shell {
             let may_exit = self.advance_stop(now)?;
             self.housekeeping(now)?;
             if may_exit {
+                self.restart = None;
+            }
+            if may_exit || self.restart.is_some() {
                 return Ok(());
             }
             self.links.flush();

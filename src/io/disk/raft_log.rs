@@ -144,9 +144,19 @@ pub fn open_to_join(dir: &Path, id: NodeId) -> Result<(RaftLog, Stored, NodeIden
         Err(OpenError::Damaged { .. }) => format!("{FILE}.damaged"),
         opened => return opened,
     };
-    let (path, kept) = (dir.join(FILE), free_name(dir, &aside));
-    std::fs::rename(&path, &kept).map_err(|source| OpenError::Io { what: "set aside", path, source })?;
+    set_aside(dir, &aside)?;
     open(dir, id)
+}
+
+/// Renames the log of a fleet that was recovered without it, and returns its new path.
+pub(crate) fn set_aside_superseded(dir: &Path) -> Result<PathBuf, OpenError> {
+    set_aside(dir, &format!("{FILE}.superseded"))
+}
+
+fn set_aside(dir: &Path, name: &str) -> Result<PathBuf, OpenError> {
+    let (path, kept) = (dir.join(FILE), free_name(dir, name));
+    std::fs::rename(&path, &kept).map_err(|source| OpenError::Io { what: "set aside", path, source })?;
+    Ok(kept)
 }
 
 /// The first of `name`, `name.2`, `name.3`, ... that is not taken.

@@ -184,3 +184,11 @@ pub(crate) fn lag(group: &GroupStatus, replica: &InstanceStatus) -> Option<u64> 
 pub(crate) fn replicas_in_sync(group: &GroupStatus) -> usize {
     group.replicas.iter().filter(|replica| is_in_sync(replica)).count()
 }
+
+pub(crate) fn standby_lag(replica: &InstanceStatus) -> String {
+    match replica.lag_ms {
+        None => "lag unknown".to_owned(),
+        Some(0..1000) => "up to date".to_owned(),
+        Some(ms) => format!("{} s behind", ms / 1000),
+    }
+}

@@ -260,7 +260,7 @@ fn full_quorum(facts: &Facts<'_>) -> Option<MissingCondition> {
     if set.durability.is_async() || group.settings.policy.sync_quorum.is_some() {
         return None;
     }
-    let replicas = || distinct_replicas(group, facts.registry);
+    let replicas = || distinct_replicas(group, facts.registry).filter(|at| !group.is_standby(at));
     let is_away = |address: &&Address| {
         facts.server(address).is_none_or(|server| sdown::suspect(server, group, facts.now))
     };

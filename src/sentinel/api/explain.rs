@@ -172,7 +172,7 @@ fn candidates(
             offset,
             behind_bytes: behind,
             priority: facts.map(|facts| facts.priority),
-            zone: group.settings.policy.zone(address).map(str::to_owned),
+            zone: group.zone(address).map(str::to_owned),
             in_sync_set: group.sync_set().members.contains_key(address),
             reasons,
         }

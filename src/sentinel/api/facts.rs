@@ -137,6 +137,8 @@ pub struct GroupFacts {
     pub master: InstanceFacts,
     pub replicas: Vec<ReplicaFacts>,
     pub in_sync: Vec<Address>,
+    /// The replicas that have a zone.
+    pub zones: Vec<(Address, String)>,
     pub sync_quorum: usize,
     pub lease_ms: Option<u64>,
     /// The master's replicas grant its write lease, so it needs none from the sentinels.

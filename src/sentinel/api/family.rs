@@ -2,6 +2,7 @@
 //! and the subcommand), ACL categories and help text.
 
 use super::facts::ApiSnapshot;
+use super::zones;
 use super::{
     Outcome, change, cluster, debug, drill, groups, peers, policy, quoted, restore, settings, shared_state,
     webhooks,
@@ -249,6 +250,16 @@ const TABLE: &[Row] = &[
         &["FLUSHCONFIG", "    No effect: all state is already on disk."],
     ),
     row(
+        &["FORECAST"],
+        AtLeast(3),
+        Open,
+        zones::forecast,
+        &[
+            "FORECAST <host-or-zone> [<host-or-zone> ...]",
+            "    Show what their loss would do to each group (JSON).",
+        ],
+    ),
+    row(
         &["FORGET"],
         Exactly(4),
         Admin,
@@ -432,6 +443,13 @@ const TABLE: &[Row] = &[
             "SIMULATE-FAILURE [CRASH-AFTER-ELECTION] [CRASH-AFTER-PROMOTION] [HELP]",
             "    Make this sentinel exit at that step of its next failover.",
         ],
+    ),
+    row(
+        &["TAKEOVER"],
+        Exactly(3),
+        Admin,
+        zones::takeover,
+        &["TAKEOVER MAIN-SITE-IS-DOWN", "    Recover the fleet from this sentinel of the standby site."],
     ),
     row(
         &["UPGRADE"],

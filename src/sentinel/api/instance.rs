@@ -109,6 +109,9 @@ pub fn replica(group: &GroupFacts, replica: &ReplicaFacts, reply: &mut Writer<'_
         .add("replica-announced", u8::from(replica.is_announced))
         .add("vedette-in-sync", yes_no(replica.in_sync))
         .add("vedette-bundled", yes_no(instance.bundled));
+    if let Some((_, zone)) = group.zones.iter().find(|(address, _)| *address == instance.address) {
+        fields.add("zone", zone);
+    }
     fields.write(reply);
 }
 

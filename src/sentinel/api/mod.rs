@@ -35,6 +35,7 @@ pub(crate) mod snapshot;
 pub(crate) mod state_view;
 pub(crate) mod status;
 pub mod webhooks;
+mod zones;
 
 pub use cluster::ClusterQuery;
 pub use facts::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ProcessFacts, ReplicaFacts, ScriptFacts};
@@ -103,6 +104,10 @@ pub enum Outcome {
     Settings(SettingsQuery),
     /// One bulk string of JSON about the shared state of this group or cluster, or an error.
     SharedStatus { name: String },
+    /// What the loss of these hosts and zones would do, as one bulk string of JSON, or an error.
+    Forecast { lost: Vec<String> },
+    /// The reply is written. The process must recover the fleet from its own log.
+    Takeover,
 }
 
 /// Executes one command of the sentinel port. The session layer has already handled its own commands (HELLO,

@@ -15,7 +15,7 @@ pub struct MemberFacts {
     pub id: NodeId,
     pub address: Option<Address>,
     /// One of `voter`, `non-voter` (joined automatically), `learner` (votes once it has caught up), `joining`
-    /// (being added, but not yet a member) and `leaving`.
+    /// (being added, but not yet a member), `standby` and `leaving`.
     pub state: &'static str,
     pub leader: bool,
     pub own: bool,
@@ -58,6 +58,7 @@ pub(super) fn member_facts(node: &NodeView<'_>) -> Vec<MemberFacts> {
             let state = match member.learner {
                 _ if leaving == Some(*id) => "leaving",
                 true if node.ledger.admissions.non_voters.contains(id) => "non-voter",
+                true if node.ledger.admissions.standby.contains(id) => "standby",
                 true => "learner",
                 false => "voter",
             };

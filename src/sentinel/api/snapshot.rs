@@ -139,6 +139,11 @@ fn group_facts(state: &StateView<'_>, group: &Group, now: Instant) -> GroupFacts
         master: instance_facts(state, group, &group.master, now),
         replicas: distinct_replicas(group, state.registry).map(replica).collect(),
         in_sync: set.members.keys().cloned().collect(),
+        zones: group
+            .replicas
+            .iter()
+            .filter_map(|at| Some((at.clone(), group.zone(at)?.to_owned())))
+            .collect(),
         sync_quorum: set.quorum,
         lease_ms: runtime
             .filter(|_| group.bundled && node.is_active_leader())

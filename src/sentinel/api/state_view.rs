@@ -2,10 +2,12 @@
 
 use crate::base::model::Address;
 use crate::base::stdx::time::Duration;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::archives::Archives;
 use crate::sentinel::failover::limits::FleetGuard;
 use crate::sentinel::fleet::proposals::latency::CommitLatency;
 use crate::sentinel::fleet::view::NodeView;
+use crate::sentinel::forecast::Forecaster;
 use crate::sentinel::group::GroupRuntime;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::settings::file_durability::FileDurability;
@@ -23,6 +25,12 @@ pub(crate) struct StateView<'a> {
     pub blast_radius_percent: u64,
     pub commits: &'a CommitLatency,
     pub simulated_failures: u8,
+}
+
+impl<'a> StateView<'a> {
+    pub(crate) fn forecaster(&self, now: Instant) -> Forecaster<'a> {
+        Forecaster::new(self.node, self.registry, self.blast_radius_percent, now)
+    }
 }
 
 /// The replicas, excluding aliases of the same server.

@@ -13,6 +13,7 @@ use crate::base::stdx::time::{Instant, Now};
 use crate::sentinel::drill;
 use crate::sentinel::failover::modified_master;
 use crate::sentinel::fleet::feature_level;
+
 use crate::sentinel::hooks::webhooks;
 use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::ledger::settings::group::mode_name;
@@ -34,6 +35,7 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
     let newest = node.ledger.events.len().saturating_sub(EVENTS_SHOWN);
     Status {
         drills: drill::status(node, now),
+        tolerance: state.forecaster(now.mono).tolerance(&groups),
         groups,
         events: node.ledger.events.iter().skip(newest).cloned().collect(),
         incidents: node.ledger.incidents.iter().cloned().collect(),
@@ -62,6 +64,7 @@ pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
         fresh: node.is_fresh(mono),
         removed: node.local.is_removed(),
         observing: node.config.observe,
+        unreplaced_sentinels: node.ledger.unreplaced_sentinels(),
         peers: node
             .peers
             .iter()
@@ -72,7 +75,8 @@ pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
                     run_id: peer.run_id.clone(),
                     connected: peer.connected,
                     last_heard_ms: peer.heard_at.map(|at| ms(mono.since(at))),
-                    down: node.ledger.groups.values().any(|group| group.silent.contains(id)),
+                    down: node.ledger.groups.values().any(|group| group.silent.contains(id))
+                        || node.has_never_joined(*id, mono),
                     learner: peer.learner,
                 })
             })
@@ -164,6 +168,11 @@ pub(crate) fn group_status(state: &StateView<'_>, group: &Group, now: Instant) -
         restore: group.restore_status().cloned(),
         differences: super::differences::of_group(state.node.ledger, state.registry, group, now),
         diagnosis: Some(diagnosis),
+        tolerance: runtime
+            .map(|runtime| state.forecaster(now).group_tolerance(group, runtime.offset_history()))
+            .unwrap_or_default(),
+        prefer_zone: group.settings.policy.prefer_zone.clone(),
+        standby_zone: group.settings.standby_zone.clone(),
     }
 }
 
@@ -202,6 +211,11 @@ fn instance_status(
     let answering = ours.filter(|i| i.latest_info().is_some() && (reachable || i.loads()));
     // Offsets and the sync set describe the data from before the files changed.
     let is_comparable = !modified_master::has_modified_keys(group, state.registry);
+    let standby = group.is_standby(address);
+    let lag = runtime
+        .zip(ours)
+        .filter(|_| standby)
+        .and_then(|(runtime, it)| runtime.standby_lag().of(group, it, now));
     InstanceStatus {
         address: address.clone(),
         run_id: facts.and_then(|facts| facts.run_id.as_ref()).map(RunId::to_string),
@@ -234,7 +248,10 @@ fn instance_status(
             .map(|runtime| ms(runtime.lease().end().since(now))),
         by_replicas: runtime.is_some_and(|runtime| is_master && runtime.lease().is_renewed_by_replicas(now)),
         paused: group.policy.instances.get(address).map(pause_status),
-        zone: group.settings.policy.zone(address).map(str::to_owned),
+        zone: group.zone(address).map(str::to_owned),
+        standby,
+        lag_ms: lag.map(|lag| ms(lag.at_least)),
+        complete_ms_ago: lag.and_then(|lag| lag.at_most).map(ms),
         probe: instance.map(|i| ProbeStatus { linked: i.up(), ..i.probe }).unwrap_or_default(),
         stats: answering.and_then(|i| i.stats.clone()),
         certificate: None,

@@ -52,7 +52,7 @@ pub(super) fn sentences(warnings: &[ClusterWarning]) -> Vec<String> {
 
 /// Whether the group has replicas, and one host or zone has them all and the master.
 pub(super) fn is_colocated(group: &Group) -> bool {
-    let zone = |address| group.settings.policy.zone(address);
+    let zone = |address| group.zone(address);
     let master = &group.master;
     let shares_host =
         |replica: &Address| replica.host == master.host || (replica.is_loopback() && master.is_loopback());

@@ -127,3 +127,10 @@ fn exceeds(lost: usize, total: usize, percent: u64) -> bool {
 #[cfg(test)]
 #[path = "limits_tests.rs"]
 mod tests;
+
+/// Whether the guard would hold the failovers of this many masters that are lost together.
+pub(crate) fn would_hold(ledger: &Ledger, lost: usize, percent: u64) -> bool {
+    let total = ledger.groups.len();
+    ledger.holds_all()
+        || (ledger.held.is_none() && percent > 0 && total >= GROUPS_MIN && exceeds(lost, total, percent))
+}

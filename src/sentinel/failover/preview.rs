@@ -28,15 +28,34 @@ pub(crate) struct FailoverPreview {
     pub loss_refusal: Option<String>,
 }
 
+impl FailoverPreview {
+    /// Whether the promotion rule, the mode and the limits on loss allow an automatic attempt.
+    pub(crate) fn is_feasible(&self, group: &Group) -> bool {
+        (self.rule == Rule::Met || (!group.settings.safe() && !self.reachable.is_empty()))
+            && self.loss_refusal.is_none()
+    }
+}
+
 pub(crate) fn preview_failover(
     group: &Group,
     registry: &Registry,
     offsets: &OffsetHistory,
     now: Instant,
 ) -> FailoverPreview {
+    preview_without(group, registry, offsets, now, |_| false)
+}
+
+/// The preview if some replicas were lost together with the master.
+pub(crate) fn preview_without(
+    group: &Group,
+    registry: &Registry,
+    offsets: &OffsetHistory,
+    now: Instant,
+    is_lost: impl Fn(&Address) -> bool,
+) -> FailoverPreview {
     let mut reachable = BTreeMap::new();
     let mut candidates = BTreeMap::new();
-    for address in &group.replicas {
+    for address in group.replicas.iter().filter(|address| !is_lost(address)) {
         let Some(replica) = registry.get(address).filter(|i| !sdown::down(i, group, now)) else {
             continue;
         };

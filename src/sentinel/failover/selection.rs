@@ -131,7 +131,9 @@ impl FailoverAttempt {
             prefers_availability: !view.group.settings.safe(),
             master: master.filter(|copy| *copy != MasterCopy::Unread || !is_rule_met || will_answer),
             prefers_master: (has_restarted || self.master_is_newest(view)) && !(is_unfit && is_lossless),
-            has_pending_replica: self.has_pending_replica(view),
+            has_pending_replica: self
+                .pending_replicas(view)
+                .any(|at| !is_rule_met || !view.group.is_standby(at) || failover.wanted() == Some(at)),
             has_silent_replica: self.has_unfrozen_connected_replicas(view),
             waited: self.waited(view, since),
             ..Readings::default()
@@ -180,9 +182,13 @@ impl FailoverAttempt {
     }
 
     fn has_pending_replica(&self, view: &GroupView) -> bool {
+        self.pending_replicas(view).next().is_some()
+    }
+
+    fn pending_replicas<'a>(&'a self, view: &'a GroupView) -> impl Iterator<Item = &'a Address> {
         let is_reachable =
             |server: &Instance| server.may_answer() && !sdown::down(server, view.group, view.now);
-        (view.group.replicas.iter()).any(|address| {
+        view.group.replicas.iter().filter(move |address| {
             view.registry.get(address).is_some_and(is_reachable) && !self.frozen.contains_key(address)
         })
     }

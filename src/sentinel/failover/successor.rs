@@ -143,6 +143,10 @@ pub fn ineligible_reason(group: &Group, address: &Address, frozen: &FrozenReplic
     if frozen.priority == 0 {
         return Some("replica-priority 0".to_owned());
     }
+    let is_named = group.failover.as_ref().is_some_and(|failover| failover.target.as_ref() == Some(address));
+    if group.is_standby(address) && !is_named {
+        return Some("in the standby site".to_owned());
+    }
     if group.ignores(address) {
         return Some("listed in ignore-replicas".to_owned());
     }
@@ -208,7 +212,7 @@ pub fn preference(group: &Group, address: &Address, priority: i64) -> (i64, bool
         return (i64::MAX, true);
     }
     let policy = &group.settings.policy;
-    let elsewhere = policy.prefer_zone.as_deref().is_some_and(|zone| policy.zone(address) != Some(zone));
+    let elsewhere = policy.prefer_zone.as_deref().is_some_and(|zone| group.zone(address) != Some(zone));
     (priority, elsewhere)
 }
 

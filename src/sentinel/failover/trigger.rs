@@ -104,9 +104,7 @@ impl FailoverTrigger {
         {
             return;
         }
-        let feasible =
-            preview.rule == Rule::Met || (!view.group.settings.safe() && !preview.reachable.is_empty());
-        let feasible = feasible && preview.loss_refusal.is_none();
+        let feasible = preview.is_feasible(view.group);
         let unknown = refusal::regardless_of_copies(view, cause);
         let master = view.master_info().and_then(FrozenReplica::from_facts);
         let coverage = preview_coverage(view.group, view.registry, master.as_ref(), &preview.candidates);

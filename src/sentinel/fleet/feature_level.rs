@@ -5,6 +5,7 @@
 use super::view::NodeView;
 use crate::base::model::NodeId;
 use crate::base::model::upgrade::HOLD_TIMER;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::decision::{Decision, LOG_VERSION};
 use crate::sentinel::ledger::settings::fleet::FleetSettings;
 
@@ -15,13 +16,17 @@ pub(crate) fn is_held(node: &NodeView<'_>) -> bool {
 }
 
 /// The decision that raises the level as far as the members and the configuration allow.
-pub(crate) fn raise(node: &NodeView<'_>) -> Option<Decision> {
+pub(crate) fn raise(node: &NodeView<'_>, now: Instant) -> Option<Decision> {
     let current = node.ledger.feature_level();
     let allowed = node.config.feature_level_max.map_or(LOG_VERSION, |max| max.min(LOG_VERSION));
     if current >= allowed || node.ledger.fleet.holds_feature_level() {
         return None;
     }
-    let level = log_versions(node).map(|(_, version)| version.unwrap_or(0)).fold(allowed, u16::min);
+    // A new fleet must not lack its protections and alerts because one host never came up.
+    let counts =
+        |(id, version): &(NodeId, Option<u16>)| version.is_some() || !node.has_never_joined(*id, now);
+    let level =
+        log_versions(node).filter(counts).map(|(_, version)| version.unwrap_or(0)).fold(allowed, u16::min);
     (level > current).then_some(Decision::FeatureLevel { level })
 }
 

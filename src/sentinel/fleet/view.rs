@@ -1,6 +1,7 @@
 //! [`NodeView`]: read-only access to the state that most fleet-wide decisions depend on.
 
 use super::leadership::Leadership;
+use super::leadership::liveness::STARTUP_GRACE;
 use super::local::LocalNode;
 use super::peers::Peers;
 use crate::base::config::sentinel::SentinelConfig;
@@ -61,6 +62,13 @@ impl NodeView<'_> {
     /// Whether this sentinel is a member without a vote.
     pub(crate) fn is_learner(&self) -> bool {
         self.ledger.membership.members.get(&self.config.id).is_some_and(|member| member.learner)
+    }
+
+    /// Whether an initial voter is overdue with its first contact. It has no run ID, so the ledger cannot record it as down.
+    pub(crate) fn has_never_joined(&self, id: NodeId, now: Instant) -> bool {
+        self.ledger.membership.members.get(&id).is_some_and(|member| !member.learner)
+            && !self.ledger.voters.contains_key(&id)
+            && now.since(self.local.started_at()) >= STARTUP_GRACE
     }
 
     pub(crate) fn has_empty_log(&self) -> bool {

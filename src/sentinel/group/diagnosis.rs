@@ -164,7 +164,8 @@ fn unavailable_replicas(view: &GroupView) -> Vec<(Address, ReplicaProblem)> {
             Some(info) if info.syncing => Some(ReplicaProblem::Sync),
             Some(info) if info.cannot_persist => Some(ReplicaProblem::Disk),
             Some(info) if !info.link_up || !info.follows(&view.group.master) => Some(ReplicaProblem::Stream),
-            _ => (!members.contains_key(address)).then_some(ReplicaProblem::Sync),
+            _ => (!members.contains_key(address) && !view.group.is_standby(address))
+                .then_some(ReplicaProblem::Sync),
         }
     };
     let watched = view.group.replicas.iter().filter(|address| {

@@ -77,7 +77,7 @@ impl GroupHealth {
         }
         let members = &view.group.sync_set().members;
         let unsettled = view.group.has_set_to_settle()
-            || view.group.replicas.iter().any(|a| {
+            || view.group.local_replicas().any(|a| {
                 let may_join = |i: &Instance| {
                     i.ownership.is_ours() && i.current().is_none_or(|info| info.apply_error().is_none())
                 };

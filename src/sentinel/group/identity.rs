@@ -109,8 +109,7 @@ pub(crate) fn update_server_records(view: &GroupView, out: &mut Output, wait_unu
         return;
     }
     let master = view.master_info().filter(|_| view.master_matches_ledger());
-    let changed =
-        records::changed(view.group, view.registry, master, wait_unused, view.feature_level, view.now);
+    let changed = records::changed(view.group, view.registry, master, wait_unused, view.ledger, view.now);
     let all_known = master.is_some_and(|master| {
         master.bundled.is_some() || undiscovered(view, master.replicas.iter()).is_empty()
     });

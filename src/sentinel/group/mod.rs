@@ -66,6 +66,7 @@ impl GroupRuntime {
         self.maintenance.note(view.now, view.wall_ms, view.group);
         self.offsets.observe(view);
         self.master_sample.observe(view);
+        self.standby_lag.observe(view);
         if view.authority.is_some() && view.observes {
             self.run_observer_rules(view, &mut out, verdict);
         } else if view.authority.is_some() {
@@ -159,6 +160,7 @@ impl GroupRuntime {
             leader.stock_settings.tick(view, out);
             leader.reconciler.tick(view, out, &mut leader.corrections, leader.failover.phase_since());
             self.preferred_handover.tick(view, out, verdict);
+            leader.zone_return.tick(view, out, verdict);
             expiry::forget_absent_replicas(view, out, configured);
             leader.retired.tick(view, out);
         }

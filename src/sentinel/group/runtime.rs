@@ -17,6 +17,7 @@ use crate::sentinel::failover::retry::RetryState;
 use crate::sentinel::failover::switchover::on_shutdown::ShutdownSwitchover;
 use crate::sentinel::failover::switchover::preferred::PreferredHandover;
 use crate::sentinel::failover::switchover::slow_master::SlowMasterSwitchover;
+use crate::sentinel::failover::switchover::zone_return::ZoneReturn;
 use crate::sentinel::failover::trigger::FailoverTrigger;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Group, Ledger};
@@ -30,6 +31,7 @@ use crate::sentinel::replicas::reconcile::Reconciler;
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::replicas::retired::RetiredWatcher;
 use crate::sentinel::replicas::script_kill::ScriptKiller;
+use crate::sentinel::replicas::standby_lag::StandbyLag;
 use crate::sentinel::replicas::stock_settings::StockSettings;
 use crate::sentinel::replicas::sync_set::SyncSetTracker;
 use crate::sentinel::replicas::wait_usage::WaitUsage;
@@ -49,6 +51,7 @@ pub(crate) struct GroupRuntime {
     pub(crate) problems_checked_at: Option<Instant>,
     pub(super) offsets: OffsetHistory,
     pub(super) master_sample: MasterSample,
+    pub(super) standby_lag: StandbyLag,
     pub(super) maintenance: MaintenanceDeadlines,
     pub(super) epoch_raiser: EpochRaiser,
     pub(super) health_reporter: HealthReporter,
@@ -73,6 +76,7 @@ pub(super) struct LeaderState {
     pub retry: RetryState,
     pub shutdown_switchover: ShutdownSwitchover,
     pub slow_master: SlowMasterSwitchover,
+    pub zone_return: ZoneReturn,
     pub lease: LeaseTracker,
     pub sync_set: SyncSetTracker,
     pub wait_usage: WaitUsage,
@@ -96,6 +100,7 @@ impl LeaderState {
             retry: RetryState::new(now),
             shutdown_switchover: ShutdownSwitchover::default(),
             slow_master: SlowMasterSwitchover::default(),
+            zone_return: ZoneReturn::default(),
             lease,
             sync_set: SyncSetTracker::default(),
             wait_usage: WaitUsage::default(),
@@ -118,6 +123,7 @@ impl GroupRuntime {
             health: GroupHealth::default(),
             offsets: OffsetHistory::default(),
             master_sample: MasterSample::default(),
+            standby_lag: StandbyLag::default(),
             maintenance: MaintenanceDeadlines::default(),
             epoch_raiser: EpochRaiser::default(),
             health_reporter: HealthReporter::default(),
@@ -157,6 +163,10 @@ impl GroupRuntime {
 
     pub(crate) fn offset_history(&self) -> &OffsetHistory {
         &self.offsets
+    }
+
+    pub(crate) fn standby_lag(&self) -> &StandbyLag {
+        &self.standby_lag
     }
 
     pub(crate) fn lease(&self) -> &LeaseTracker {

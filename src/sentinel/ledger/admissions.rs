@@ -19,6 +19,9 @@ pub(crate) struct Admissions {
     pub rejoining: BTreeSet<NodeId>,
     /// Learners that get a vote only from `vedette peer add`.
     pub non_voters: BTreeSet<NodeId>,
+    /// Learners that get a vote when the masters move to their site.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub standby: BTreeSet<NodeId>,
     /// Oldest first.
     former: VecDeque<FormerIncarnation>,
 }
@@ -40,6 +43,7 @@ impl Admissions {
     pub(super) fn remove(&mut self, id: NodeId) {
         self.rejoining.remove(&id);
         self.non_voters.remove(&id);
+        self.standby.remove(&id);
     }
 
     pub(crate) fn replaced_uuids(&self) -> impl Iterator<Item = &str> {
@@ -72,7 +76,7 @@ impl Ledger {
         if was_voter || self.admissions.rejoining.contains(&id) || self.lost_voters().any(|lost| lost == id) {
             self.admissions.rejoining.insert(id);
             emit_member_event(writer, EventKind::SentinelJoining, id, &format!("{address} for {id}"));
-        } else if !is_being_added {
+        } else if !is_being_added && !self.admissions.standby.contains(&id) {
             self.admissions.non_voters.insert(id);
         }
         self.membership.used.insert(id);

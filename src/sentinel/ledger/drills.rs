@@ -137,7 +137,7 @@ impl Ledger {
     }
 
     /// Whether a drill is running on this group, so that its failures are intentional.
-    pub(super) fn is_drilled(&self, group: &str) -> bool {
+    pub(crate) fn is_drilled(&self, group: &str) -> bool {
         self.drills.running.as_ref().is_some_and(|running| running.plan.group == group)
     }
 

@@ -21,6 +21,9 @@ pub(crate) const LARGE_STATE_LEVEL: u16 = 9;
 /// Adds the setting `ignore-replicas`, and `wait_unused` in server records.
 pub(crate) const IGNORED_REPLICAS_LEVEL: u16 = 9;
 
+/// Adds the zones that servers and sentinels report, and the standby site.
+pub(crate) const ZONES_LEVEL: u16 = 9;
+
 // The command line cannot import the ledger, so it has its own constant.
 const _: () = assert!(super::decision::LOG_VERSION == NEWEST_LEVEL);
 

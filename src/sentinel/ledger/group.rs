@@ -374,7 +374,7 @@ impl Group {
         up_to.map(|up_to| offset.min(up_to))
     }
 
-    pub(super) fn new(name: &str, master: &Address, settings: &Settings, epoch: Epoch) -> Self {
+    pub(crate) fn new(name: &str, master: &Address, settings: &Settings, epoch: Epoch) -> Self {
         Group {
             name: name.to_owned(),
             settings: settings.clone(),

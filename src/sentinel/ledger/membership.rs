@@ -95,6 +95,19 @@ pub enum MemberDecision {
     Expire {
         id: NodeId,
     },
+    /// The zone that the member reports.
+    Zone {
+        id: NodeId,
+        zone: Option<String>,
+    },
+    /// The member has no vote while its site is the standby. Part of the entry that changes the Raft configuration.
+    Standby {
+        id: NodeId,
+    },
+    /// An operator states that a sentinel which a recovery dropped will not be replaced.
+    GiveUp {
+        id: NodeId,
+    },
 }
 
 impl Membership {
@@ -172,6 +185,20 @@ impl Ledger {
             MemberDecision::Gone { id } => self.forget_member(*id, writer),
             MemberDecision::Admit { id, address } => self.admit(*id, address, writer),
             MemberDecision::Expire { id } => self.expire_non_voter(*id, writer),
+            MemberDecision::Zone { id, zone } => self.set_sentinel_zone(*id, zone.as_ref()),
+            MemberDecision::GiveUp { id } => self.give_up_lost_voter(*id),
+            MemberDecision::Standby { id } => {
+                let Some(member) = membership.members.get_mut(id) else { return };
+                member.learner = true;
+                membership.job = match membership.job.take() {
+                    Some(Job::Add { id: added, replaces, .. }) if added == *id => {
+                        replaces.map(|id| Job::Remove { id })
+                    }
+                    other => other,
+                };
+                self.admissions.remove(*id);
+                self.admissions.standby.insert(*id);
+            }
             MemberDecision::Duplicate { id } => {
                 emit_member_event(
                     writer,
@@ -191,6 +218,7 @@ impl Ledger {
         // Emit the recovery event first, so that open alerts about this member are closed.
         self.record_silence(id, 0, writer);
         let member = self.membership.members.remove(&id);
+        self.zones.remove(&id);
         self.membership.finish(|job| matches!(job, Job::Remove { id: gone } if *gone == id) || job.adds(id));
         self.admissions.remove(id);
         let voter = self.voters.get(&id).cloned();

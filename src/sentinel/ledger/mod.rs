@@ -40,6 +40,7 @@ mod slow_master;
 mod switch;
 mod verification;
 pub mod webhooks;
+mod zones;
 
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::{Address, Epoch, NodeId};
@@ -55,7 +56,7 @@ pub use apply::policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
 pub use cluster::{Cluster, ClusterDecision};
 pub use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills, Plan};
 pub use features::{BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL};
-pub(crate) use features::{IGNORED_REPLICAS_LEVEL, LARGE_STATE_LEVEL, LAST_COPY_LEVEL};
+pub(crate) use features::{IGNORED_REPLICAS_LEVEL, LARGE_STATE_LEVEL, LAST_COPY_LEVEL, ZONES_LEVEL};
 pub use forced_retry::ForcedRetry;
 pub use former_sets::FormerSets;
 pub(crate) use group::quorum_for;
@@ -74,6 +75,7 @@ pub(crate) use retired::{RetiredServer, RetiredState};
 pub use servers::{Absence, ServerRecord};
 pub use slow_master::{SlowMaster, SlowMasterChange};
 pub use verification::Verification;
+pub(crate) use zones::Site;
 
 /// Number of recent events kept for late subscribers and lagging webhooks.
 pub const EVENTS_MAX: usize = 512;
@@ -147,6 +149,9 @@ pub struct Ledger {
     pub(crate) archives: Vec<archives::ArchiveRecord>,
     #[serde(default, skip_serializing_if = "shared_state::SharedRecords::is_empty")]
     shared: shared_state::SharedRecords,
+    /// The zones of the sentinels.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    zones: BTreeMap<NodeId, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

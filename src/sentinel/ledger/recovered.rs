@@ -5,6 +5,7 @@
 //! keeps its old epoch until the leader has compared it with its servers (`catch_up_after_recovery`), because
 //! a missed failover is detected by a server's higher epoch.
 
+use super::ZONES_LEVEL;
 use super::decision::{AbortKind, Decision, Entry};
 use super::events::{EventWriter, detail};
 use super::{EVENTS_MAX, Group, IDENTITY_LEVEL, LARGE_STATE_LEVEL, Ledger, Member, MemberDecision, Voter};
@@ -28,6 +29,9 @@ pub(crate) struct FleetRecovery {
     /// Where the replacements of lost voters are expected, from feature level 9.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     invitations: BTreeMap<NodeId, Invitation>,
+    /// The number of sentinels before the recovery, until the fleet has as many again. From feature level 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    former_size: Option<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +75,24 @@ impl Ledger {
         self.recovery.iter().flat_map(|recovery| &recovery.lost).copied()
     }
 
+    fn size(&self) -> usize {
+        self.membership.voters().count() + self.admissions.standby.len()
+    }
+
+    /// As many lost voters as the fleet still lacks. A replacement may have another id.
+    pub(crate) fn unreplaced_sentinels(&self) -> Vec<NodeId> {
+        let former_size = self.recovery.as_ref().and_then(|recovery| recovery.former_size).unwrap_or(0);
+        self.lost_voters().take(former_size.saturating_sub(self.size())).collect()
+    }
+
+    pub(super) fn give_up_lost_voter(&mut self, id: NodeId) {
+        if let Some(recovery) = self.recovery.as_mut().filter(|recovery| recovery.lost.contains(&id)) {
+            recovery.former_size = recovery.former_size.map(|size| size.saturating_sub(1));
+            self.membership.used.insert(id);
+            self.zones.remove(&id);
+        }
+    }
+
     /// The addresses of lost voters at which a replacement may still start.
     pub(crate) fn invited_addresses(&self, now_ms: u64) -> impl Iterator<Item = &Address> {
         let members = &self.membership.members;
@@ -90,12 +112,17 @@ impl Ledger {
         let first_new_id = self.last_event_id.saturating_add(1);
         self.leader = None;
 
+        let size = self.size() + self.admissions.rejoining.len() + self.unreplaced_sentinels().len();
+        let former_size = (self.feature_level() >= ZONES_LEVEL).then_some(size);
+        // A sentinel that rejoins must not get a vote before it has reported its zone.
+        let zones = self.zones.clone();
         let earlier = self.recovery.take();
         let generation = earlier.as_ref().map_or(1, |earlier| earlier.generation.saturating_add(1));
         let (mut lost, mut invitations) =
             earlier.map(|earlier| (earlier.lost, earlier.invitations)).unwrap_or_default();
         lost.extend(self.membership.voters());
         lost.extend(&self.admissions.rejoining);
+        lost.extend(&self.admissions.standby);
         lost.remove(&id);
         // An older sentinel would drop the field, and its state would then differ from the leader's.
         if self.feature_level() >= LARGE_STATE_LEVEL {
@@ -119,7 +146,8 @@ impl Ledger {
         self.membership.members.insert(id, Member { address, learner: false });
         self.voters.clear();
         self.voters.insert(id, voter);
-        self.recovery = Some(FleetRecovery { generation, nonce, lost, invitations });
+        self.zones = zones;
+        self.recovery = Some(FleetRecovery { generation, nonce, lost, invitations, former_size });
 
         let epoch_floor = self.epoch_at(index);
         let (mut last_id, level) = (self.last_event_id, self.feature_level());
@@ -146,7 +174,9 @@ impl Ledger {
 
     /// Called after every change of membership: lowered quorums rise again as the fleet grows.
     pub(super) fn track_regrowth(&mut self, writer: &mut EventWriter<'_>) {
+        let size = self.size();
         let Some(recovery) = &mut self.recovery else { return };
+        recovery.former_size.take_if(|former| size >= *former);
         let voters: BTreeSet<NodeId> = self.membership.voters().collect();
         recovery.lost.retain(|id| !self.membership.used.contains(id));
         recovery.invitations.retain(|id, _| recovery.lost.contains(id));

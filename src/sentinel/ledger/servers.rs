@@ -40,6 +40,9 @@ pub struct ServerRecord {
     /// No client had called `WAIT` when its stock master was last read, so it has confirmed no write.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) wait_unused: bool,
+    /// The zone that it reports, or else that of its host.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) zone: Option<String>,
 }
 
 impl ServerRecord {

@@ -26,6 +26,7 @@ impl Group {
         equals.remove(&successor);
         let is_named =
             matches!(cause, Cause::Manual | Cause::Forced) && failover.target.as_ref() == Some(&successor);
+        equals.retain(|replica, _| self.is_standby(replica) == self.is_standby(&successor));
         // After a forced failover, the operator has chosen the successor's data.
         let former_sets = self
             .master_as_former_set(writer)

@@ -22,7 +22,7 @@ impl Instance {
 
 /// Whether a failover could only promote a replica whose disk refuses writes.
 pub(crate) fn no_successor_can_write(group: &Group, registry: &Registry, now: Instant) -> bool {
-    let replicas = || group.replicas.iter().filter_map(|address| Some((address, registry.get(address)?)));
+    let replicas = || group.local_replicas().filter_map(|address| Some((address, registry.get(address)?)));
     let can_take_over = |(address, replica): (&Address, &Instance)| {
         let is_eligible = replica.current().is_some_and(|info| {
             info.priority != 0

@@ -86,7 +86,8 @@ pub fn evaluate(group: &Group, registry: &Registry, peers: &BTreeMap<NodeId, Pee
     // As in Redis, a quorum above the number of sentinels is never reached. CKQUORUM and the status report
     // that.
     let needed = group.settings.quorum.max(1);
-    let replicas = || group.replicas.iter().filter_map(|a| registry.get(a).map(|instance| (a, instance)));
+    // A master that only the standby site reaches serves no client of the main site.
+    let replicas = || group.local_replicas().filter_map(|a| registry.get(a).map(|instance| (a, instance)));
     if let Some(since) = master.refused_since {
         let grace = group.crash_grace();
         let enough = |ms: Option<u64>| ms.is_some_and(|ms| Duration::from_millis(ms) >= grace);
@@ -109,7 +110,7 @@ pub fn evaluate(group: &Group, registry: &Registry, peers: &BTreeMap<NodeId, Pee
         return Verdict::Suspect;
     }
     let down_after_ms = group.settings.down_after_ms;
-    let seen_by_others = group.replicas.iter().any(|replica| {
+    let seen_by_others = group.local_replicas().any(|replica| {
         reports(peers, group, replica, now)
             .any(|v| v.link_up == Some(true) && v.streamed_ms.is_some_and(|ms| ms < down_after_ms))
     });

@@ -43,7 +43,7 @@ impl Sentinel {
             self.leadership.send_state_digest(now.mono, &self.consensus, &self.ledger, &self.peers, actions);
         }
         if self.is_active_leader() {
-            if let Some(decisions) = takeover::raise_feature_level(&view!(self)) {
+            if let Some(decisions) = takeover::raise_feature_level(&view!(self), now.mono) {
                 self.propose_in_parts(now, decisions, actions);
             }
             self.advance_admissions(now, actions);
@@ -52,6 +52,7 @@ impl Sentinel {
             self.report_disk_failures(now, actions);
             self.check_peer_liveness(now, actions);
         }
+        self.check_sites(now, actions);
         self.check_archives(now, actions);
         self.check_alerts(now, actions);
         self.commit_webhook_progress(now, actions);
@@ -80,7 +81,7 @@ impl Sentinel {
             let open = self.ledger.group(name).and_then(|group| group.failover.as_ref());
             runtime.inherit_failover(open.map(|failover| failover.epoch));
         }
-        let decisions = takeover::first_decisions(&view!(self));
+        let decisions = takeover::first_decisions(&view!(self), now.mono);
         let term = self.consensus.term();
         if self.propose_in_parts(now, decisions, actions) {
             self.leadership.announced(term);

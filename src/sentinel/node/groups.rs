@@ -48,6 +48,7 @@ impl Sentinel {
             now: now.mono,
             wall_ms: now.wall.as_millis(),
             group,
+            ledger: &self.ledger,
             shared: self.ledger.shared_state(group),
             registry: self.monitor.registry(),
             peers: &self.peers,

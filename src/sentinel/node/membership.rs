@@ -1,11 +1,13 @@
 //! Routes join requests and membership changes.
 
 use super::Sentinel;
+use crate::base::config::policy::is_zone;
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::{Instant, Now};
 use crate::sentinel::consensus::{self, Role};
 use crate::sentinel::fleet::membership::{
     Admission, Bindings, JobStep, JoinReply, JoinRequest, JoinVerdict, PeerCommand, next_admission_step,
+    next_site_step,
 };
 use crate::sentinel::fleet::proposals::{REMOVED, notify};
 use crate::sentinel::ledger::MemberDecision;
@@ -126,7 +128,42 @@ impl Sentinel {
     }
 
     pub(super) fn advance_membership_job(&mut self, now: Now, actions: &mut Vec<Action>) {
-        match self.membership.next_job_step(now.mono, &view!(self)) {
+        let step = self.membership.next_job_step(now.mono, &view!(self));
+        self.take_membership_step(now, step, actions);
+    }
+
+    /// Reports this sentinel's zone and, as leader, moves votes between the sites.
+    pub(super) fn check_sites(&mut self, now: Now, actions: &mut Vec<Action>) {
+        if !self.membership.begin_site_check(now.mono, &view!(self)) {
+            return;
+        }
+        if self.config.zone() != self.ledger.sentinel_zone(self.config.id) {
+            let zone = self.config.zone().unwrap_or_default().to_owned();
+            match view!(self).remote_leader() {
+                Some(to) => actions.push(Action::SendPeer { to, message: PeerMessage::Zone(zone) }),
+                None => self.commit_zone(now, self.config.id, &zone, actions),
+            }
+        }
+        if self.is_active_leader() {
+            self.take_membership_step(now, next_site_step(&view!(self), now.mono), actions);
+        }
+    }
+
+    pub(super) fn commit_zone(&mut self, now: Now, id: NodeId, zone: &str, actions: &mut Vec<Action>) {
+        let zone = Some(zone).filter(|zone| is_zone(zone));
+        let is_member = self.ledger.membership.members.contains_key(&id);
+        if self.is_active_leader() && is_member && zone != self.ledger.sentinel_zone(id) {
+            // If the proposal is lost, the sentinel reports its zone again.
+            let _ = self.propose(
+                now,
+                vec![Decision::Member(MemberDecision::Zone { id, zone: zone.map(str::to_owned) })],
+                actions,
+            );
+        }
+    }
+
+    fn take_membership_step(&mut self, now: Now, step: Option<JobStep>, actions: &mut Vec<Action>) {
+        match step {
             Some(JobStep::Change(change, decision)) => {
                 let accepted = self.propose_change(now, change, vec![Decision::Member(decision)], actions);
                 if accepted {

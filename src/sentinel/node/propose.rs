@@ -5,6 +5,7 @@ use crate::base::stdx::time::Now;
 use crate::sentinel::Action;
 use crate::sentinel::consensus::Change;
 use crate::sentinel::fleet::proposals::{check_feature_level, refusal};
+use crate::sentinel::ledger::MemberDecision;
 use crate::sentinel::ledger::decision::{Decision, Entry};
 
 impl Sentinel {
@@ -65,7 +66,12 @@ impl Sentinel {
         let entry = Entry { at_ms: now.wall.as_millis(), by: self.config.id, decisions };
         let Ok(data) = entry.encode() else { return false };
         let mut out = Vec::new();
-        let taken = self.consensus.change_members(now, change, &data, &mut out);
+        let taken = match entry.decisions[..] {
+            [Decision::Member(MemberDecision::Standby { id })] => {
+                self.consensus.demote(now, id, &data, &mut out)
+            }
+            _ => self.consensus.change_members(now, change, &data, &mut out),
+        };
         self.handle_consensus_actions(now, out, false, actions);
         taken.is_ok()
     }

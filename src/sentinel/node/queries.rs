@@ -7,6 +7,7 @@ use crate::base::model::drill::{DrillsStatus, Scorecard};
 use crate::base::model::event::Event;
 use crate::base::model::explain::Explanation;
 use crate::base::model::status::{GroupStatus, Status};
+use crate::base::model::tolerance::Forecast;
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::{Instant, Now};
 use crate::sentinel::api::state_view::StateView;
@@ -191,6 +192,17 @@ impl Sentinel {
     /// What would happen if this group's master failed now. `None`: no such group.
     pub fn explain(&self, now: Now, name: &str) -> Option<Explanation> {
         explain::explain(&self.state_view(), now, name)
+    }
+
+    /// What the loss of these hosts and zones would do. The error is the reply for a client.
+    #[doc(hidden)]
+    pub fn forecast(&self, now: Now, lost: &[&str]) -> Result<Forecast, String> {
+        if self.config.observe {
+            return Err("ERR this fleet only observes, so it would not fail over".to_owned());
+        }
+        self.state_view()
+            .forecaster(now.mono)
+            .forecast(lost, |name| Some(self.groups.get(name)?.offset_history()))
     }
 
     pub(super) fn state_view(&self) -> StateView<'_> {

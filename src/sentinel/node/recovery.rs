@@ -80,7 +80,12 @@ pub fn plan(
         (voter, all)
     };
     let voter_sets = [&committed, &sentinel].map(|at| at.consensus.members().voters.clone());
-    let voters = voter_sets.iter().flatten().chain(&before.admissions.rejoining).copied();
+    let voters = voter_sets
+        .iter()
+        .flatten()
+        .chain(&before.admissions.rejoining)
+        .chain(&before.admissions.standby)
+        .copied();
     let others = voters.filter(|voter| *voter != id).map(addresses).collect();
 
     let address = sentinel.address().clone();

@@ -143,10 +143,11 @@ fn resume_reported_mode(view: &GroupView, out: &mut Output) -> bool {
     true
 }
 
-/// Whether the group's mode or `ignore-replicas` keeps this replica out of the sync set.
+/// Whether its site, the group's mode or `ignore-replicas` keeps this replica out of the sync set.
 pub(super) fn is_excluded(view: &GroupView, replica: &Address) -> bool {
     let mode = view.group.required_durability();
     view.group.ignores(replica)
+        || view.group.is_standby(replica)
         || view.info(replica).is_some_and(|info| info.lacks_durability(mode).is_some())
 }
 

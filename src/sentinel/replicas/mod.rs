@@ -36,6 +36,7 @@ pub(crate) mod retired;
 pub(crate) mod rogue_master;
 pub(crate) mod script_kill;
 pub(crate) mod setting_checks;
+pub(crate) mod standby_lag;
 pub(crate) mod stock_settings;
 pub(crate) mod sync_set;
 pub(crate) mod wait_usage;

@@ -152,8 +152,11 @@ impl Reconciler {
             }
             // A server that acts as master is demoted at once, regardless of `parallel-syncs`.
             let rogue = info.is_master() && !info.awaiting();
-            let limited =
-                switched.is_some() && stage.is_none() && !rogue && !is_needed_for_writes(view, info);
+            let limited = switched.is_some()
+                && stage.is_none()
+                && !rogue
+                && !is_needed_for_writes(view, info)
+                && !view.group.is_standby(address);
             if limited && syncing >= view.group.settings.parallel_syncs {
                 continue;
             }
@@ -174,7 +177,7 @@ impl Reconciler {
             }
             if switched.is_some() && stage.is_none() {
                 stages.push((address.clone(), Stage::Sent));
-                syncing += usize::from(!view.group.was_slow(address));
+                syncing += usize::from(!view.group.was_slow(address) && !view.group.is_standby(address));
             }
             let wrong = previous_master.is_some_and(|master| master != view.group.master && master.port != 1);
             let handed_over = switched.is_some_and(|f| f.cause.planned() && f.old_master == *address);
@@ -351,6 +354,6 @@ fn syncing_count(view: &GroupView, corrections: &Corrections, phase_since: Optio
             && live.is_some_and(|i| !done(i))
             && !cannot_connect(view, corrections, phase_since, address)
     };
-    // A slow server must not keep the new master waiting for its other replicas.
-    view.group.replicas.iter().filter(open).filter(|address| !view.group.was_slow(address)).count()
+    // A slow or distant server must not keep the new master waiting for its other replicas.
+    view.group.local_replicas().filter(open).filter(|address| !view.group.was_slow(address)).count()
 }

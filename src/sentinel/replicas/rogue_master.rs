@@ -74,7 +74,8 @@ fn is_ahead_of_master(view: &GroupView, address: &Address, rogue: &InstanceInfo)
     if !view.group.bundled && promoted_at.is_some_and(|at| master.asked_at < at) {
         return Ahead::Unknown;
     }
-    if holds_missed_writes(view, rogue) {
+    // With a takeover, the operator has given up the writes of the other site.
+    if holds_missed_writes(view, rogue) && !view.group.is_standby(address) {
         return Ahead::Yes;
     }
     // If two servers continued the same replication ID before this fleet existed, either may be the older

@@ -9,6 +9,7 @@ use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::injected_bugs::InjectedBugs;
 use crate::sentinel::ledger::DURABILITY_LEVEL;
 use crate::sentinel::ledger::Group;
+use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::settings::file_durability::{FileDurability, WantedDurability};
 use crate::sentinel::monitor::durability::{DurabilityLimit, limits};
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
@@ -41,6 +42,8 @@ pub(crate) struct GroupView<'a> {
     pub wall_ms: u64,
     /// The committed state of the group.
     pub group: &'a Group,
+    /// For the committed state of the sentinels.
+    pub ledger: &'a Ledger,
     /// The users and settings of the group, or of its cluster.
     pub shared: Option<&'a SharedState>,
     /// This sentinel's observations of the instances of all groups.

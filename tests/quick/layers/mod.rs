@@ -22,7 +22,7 @@ const FOLDERS: Layers = &[
     ("archive", "base data server io client"),
     ("ops", "base data sentinel io client archive"),
     ("daemon", "base data server sentinel monitoring io client ops"),
-    ("deploy", "base data io client proxy archive ops daemon"),
+    ("deploy", "base data sentinel io client proxy archive ops daemon"),
     ("cli", "base data monitoring io client lock proxy archive ops daemon deploy"),
 ];
 
@@ -60,7 +60,7 @@ const PARTS: Layers = &[
     ("daemon", "base data server sentinel/consensus sentinel/agent sentinel monitoring io client ops"),
     (
         "deploy",
-        "base/stdx base/model base/resp base/config data/backup io client proxy/io archive archive/io ops/drill/scoring ops daemon",
+        "base/stdx base/model base/resp base/config data/backup sentinel io client proxy/io archive archive/io ops/drill/scoring ops daemon",
     ),
     (
         "cli",
@@ -80,7 +80,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ),
     (
         "sentinel",
-        "consensus agent injected_bugs ledger monitor fleet rule shared_state replicas failover cluster group hooks drill archives api node",
+        "consensus agent injected_bugs ledger monitor fleet rule shared_state replicas failover forecast cluster group hooks drill archives api node",
     ),
     (
         "client",

@@ -56,3 +56,12 @@ fn former_sync_sets_are_stored_only_from_feature_level_9() {
     let earlier = entries.replace(r#""level":9"#, r#""level":8"#);
     assert_eq!(stored_values(&earlier, "former_sets"), [""; 6]);
 }
+
+#[test]
+fn zones_and_standby_sentinels_keep_their_bytes_and_their_effect() {
+    let entries = include_str!("../../released/level-9/zones.bin");
+    for (field, value) in [("zone", "west"), ("standby_zone", "west"), ("return_to_zone_after_ms", "1000")] {
+        assert_eq!(stored_values(entries, field), ["", "", "", value, value, value]);
+    }
+    assert_eq!(stored_values(entries, "standby"), ["", "", "", "", "[2]", ""]);
+}

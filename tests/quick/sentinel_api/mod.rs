@@ -70,6 +70,7 @@ fn healthy() -> ApiSnapshot {
         raft_leader: Some(1),
         raft_applied: 17,
         groups: vec![GroupFacts {
+            zones: Vec::new(),
             restore: None,
             name: "mymaster".to_owned(),
             epoch: 2,
@@ -265,6 +266,7 @@ fn no_request_causes_a_panic() {
                     | Outcome::Incidents { .. }
                     | Outcome::Incident { .. }
                     | Outcome::Explain { .. }
+                    | Outcome::Forecast { .. }
                     | Outcome::Drill(_)
                     | Outcome::Cluster(_)
                     | Outcome::Settings(_)

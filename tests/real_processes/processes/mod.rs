@@ -37,3 +37,4 @@ mod takeover;
 mod under_redis_sentinel;
 mod unreachable_replicas;
 mod writer;
+mod zones;

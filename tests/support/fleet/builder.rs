@@ -30,6 +30,7 @@ pub(crate) struct Builder {
     append_only: bool,
     directives: Vec<String>,
     minimal_config: bool,
+    zones: Vec<String>,
     extra: String,
     tls: Option<Authority>,
 }
@@ -44,6 +45,7 @@ impl Default for Builder {
             append_only: false,
             directives: Vec::new(),
             minimal_config: false,
+            zones: Vec::new(),
             extra: String::new(),
             tls: None,
         }
@@ -71,6 +73,11 @@ impl Builder {
 
     pub(crate) fn append_only(self) -> Self {
         Builder { append_only: true, ..self }
+    }
+
+    /// One sentinel for each of these zones. A bundled server is in the zone of the sentinel with its number.
+    pub(crate) fn zones(self, zones: &[&str]) -> Self {
+        Builder { sentinels: zones.len(), zones: zones.iter().map(|&zone| zone.to_owned()).collect(), ..self }
     }
 
     /// Adds a directive to every data server.
@@ -153,6 +160,9 @@ impl Builder {
         set("bind", "127.0.0.1");
         set("dir", home.to_str().unwrap());
         set("save", "");
+        if let Some(zone) = self.zones.get(number - 1) {
+            set("availability-zone", zone);
+        }
         set("appendonly", if append_only { "yes" } else { "no" });
         if let Some(master) = master {
             set("replicaof", &format!("127.0.0.1 {master}"));
@@ -191,13 +201,19 @@ impl Builder {
         let mut settings = vec![format!("down-after-milliseconds: {}", self.down_after_ms)];
         // A single sentinel refuses the default quorum of 2.
         if !self.minimal_config || ports.len() == 1 {
-            settings.insert(0, format!("quorum: {}", ports.len() / 2 + 1));
+            let standby = self
+                .zones
+                .iter()
+                .filter(|zone| self.extra.contains(&format!("standby-zone: {zone}\n")))
+                .count();
+            settings.insert(0, format!("quorum: {}", (ports.len() - standby) / 2 + 1));
         }
         if !self.minimal_config {
             listeners = format!("bind: 127.0.0.1\n{listeners}http: 127.0.0.1:{}\n", free_port());
             let failover = ["failovers-max: 0", "failover-timeout: 20000", "parallel-syncs: 1", "mode: safe"];
             settings.extend(failover.map(str::to_owned));
         }
+        listeners.extend(self.zones.get(id - 1).map(|zone| format!("availability-zone: {zone}\n")));
         let peer = |(port, id)| format!("  - {{ id: {id}, address: \"127.0.0.1:{port}\" }}\n");
         let peers: String = ports.iter().zip(1..).map(peer).collect();
         let text = format!(

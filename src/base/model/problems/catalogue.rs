@@ -76,6 +76,8 @@ kinds! {
         [Start "Start it"]
         [Replace "If its directory is lost, start it with an empty one"]
         [RepairNetwork "If it runs, repair the network"];
+    SentinelsNotReplaced "sentinels-not-replaced" Warning
+        [Replace "Start each with its old configuration and an empty directory, or add new sentinels"];
     SentinelMaxClients "sentinel-max-clients" Critical
         [Other "Stop the application that holds too many connections"]
         [Configure "If the limit is below 10,000, raise the sentinel's file descriptor limit and restart it"];
@@ -194,6 +196,14 @@ kinds! {
     Flapping "flapping" Warning
         [Inspect "Find the cause with" ("incidents" "{}")] [Configure "Fix it, then run" ("acknowledge" "{}")];
     Maintenance "maintenance" Notice [Configure "When the work is done, run" ("resume" "{}")];
+
+    // Hosts and zones
+    ToleranceLost "tolerance-lost" Warning
+        [Inspect "To see what would block a failover, run" ("explain" "{}")];
+    StandbyBehind "standby-behind" Warning
+        [RepairNetwork "Check the bandwidth to the standby site, and the load of that server"];
+    ZoneEmpty "zone-empty" Warning
+        [Configure "Correct the name, or set availability-zone on the servers of that zone"];
 
     // Users and data settings
     UsersDiffer "users-differ" Notice

@@ -8,6 +8,7 @@ use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::remedy::{Action, Step};
 use crate::base::model::settings::{FileReport, SentinelDifference};
 use crate::base::model::status::{Status, WebhookStatus};
+use crate::base::model::tolerance::enumerate;
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
 
@@ -112,7 +113,18 @@ fn sentinels(status: &Status) -> Vec<Problem> {
         Problem { servers: vec![peer.address.clone()], ..Problem::new(ProblemKind::SentinelDown, &id, &lost) }
             .append(remove)
     });
-    down.collect()
+    down.chain(unreplaced(status)).collect()
+}
+
+fn unreplaced(status: &Status) -> Option<Problem> {
+    let first = status.unreplaced_sentinels.first()?.to_string();
+    let evidence = format!(
+        "The fleet has fewer sentinels than before its recovery. Missing: {}.",
+        enumerate(&status.unreplaced_sentinels, "and")
+    );
+    let give_up = Step::new(Action::Configure, "To continue without one of them, run")
+        .command(&["peer", "remove", &first]);
+    Some(Problem::new(ProblemKind::SentinelsNotReplaced, "", evidence).append(give_up))
 }
 
 /// The step for a majority that will not return.
@@ -121,6 +133,11 @@ fn rebuild(status: &Status) -> Step {
     if status.cluster_id.is_empty() {
         let text = "If all of them are lost for good, start new ones with empty directories";
         return Step::new(Action::Reinstall, text);
+    }
+    if status.is_standby_sentinel(status.node) {
+        return Step::new(Action::Recover, "If the main site is down, run")
+            .command(&["takeover", "--main-site-is-down"])
+            .losing("the writes that have not reached the standby site");
     }
     let recover = Step::new(Action::Recover, "If they are lost for good, stop this one and run")
         .losing("the decisions that only the lost sentinels have");

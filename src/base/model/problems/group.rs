@@ -62,6 +62,7 @@ pub(crate) fn of_group(group: &GroupStatus, context: GroupContext<'_>) -> Vec<Pr
     found.extend(group.restore.as_ref().and_then(|restore| super::restore::of_restore(&group.name, restore)));
     found.extend(policy(group));
     if !found.iter().any(Problem::is_outage) {
+        found.extend(super::zones::problems(group, &found));
         found.extend(login::no_password(group));
         let owner = context.cluster.unwrap_or(&group.name);
         found.extend(differences::problems(&group.name, owner, &group.differences));

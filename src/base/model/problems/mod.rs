@@ -12,6 +12,7 @@ mod lost_servers;
 mod replicas;
 mod restore;
 mod tracker;
+mod zones;
 
 pub(crate) use catalogue::ProblemKind;
 pub(crate) use cluster::of_cluster;

@@ -43,10 +43,10 @@ pub(super) fn problems(group: &GroupStatus, cluster: Option<&str>) -> Vec<Proble
 
 fn no_candidate(group: &GroupStatus) -> Option<Problem> {
     let is_excluded = |replica: &InstanceStatus| replica.priority == Some(0) || replica.paused.is_some();
-    if group.replicas.is_empty() || !group.replicas.iter().all(is_excluded) {
+    if group.local_replicas().next().is_none() || !group.local_replicas().all(is_excluded) {
         return None;
     }
-    let paused = group.replicas.iter().find(|replica| replica.priority != Some(0));
+    let paused = group.local_replicas().find(|replica| replica.priority != Some(0));
     let problem = match paused {
         None => {
             Problem::new(NoCandidate, &group.name, "Every replica has priority 0, so none can be promoted.")
@@ -165,7 +165,7 @@ fn shortage(group: &GroupStatus, cluster: Option<&str>) -> Option<Problem> {
 fn with_causes(mut problem: Problem, group: &GroupStatus) -> Problem {
     let is_faulty = |replica: &&InstanceStatus| {
         !replica.reachable
-            || !replica.in_sync_set
+            || !(replica.in_sync_set || replica.standby)
             || replica.link_up == Some(false)
             || persistence(group, replica).is_some()
             || login::refusal(group, replica).is_some()

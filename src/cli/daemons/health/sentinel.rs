@@ -35,6 +35,8 @@ pub(super) fn ready(config: &SentinelConfig, endpoint: &Endpoint) -> Verdict {
         Err(format!("not ready: sentinel {id} was removed from the fleet"))
     } else if !status.fresh {
         Err(format!("not ready: sentinel {id} has no contact with a majority of the sentinels"))
+    } else if status.is_standby_sentinel(id) {
+        Ok(format!("ready: sentinel {id} is in the standby site and in contact with the majority"))
     } else if status.peers.iter().any(|peer| peer.id == id && peer.learner) {
         Err(format!("not ready: sentinel {id} is not a voter yet"))
     } else {

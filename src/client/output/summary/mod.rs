@@ -60,7 +60,7 @@ fn groups(groups: &[GroupStatus], problems: &GroupProblems<'_>) -> String {
             only.name,
             only.master.address,
             overview::replicas_in_sync(only),
-            counted(only.replicas.len(), "replica")
+            counted(only.local_replicas().count(), "replica")
         ),
         ([only], _) => format!("{} needs attention ({})", only.name, problems.state(&only.name)),
         (_, 0) => format!("all {} groups are ok", groups.len()),

@@ -7,6 +7,7 @@ use super::{ClientRequest, Clients};
 use crate::base::config::Secret;
 use crate::base::session::{Outbox, acl};
 use crate::base::stdx::time::Now;
+use crate::daemon::sentinel::lifecycle::restart::Restart;
 use crate::daemon::sentinel::{Fatal, Shell};
 use crate::io::net::sentinel_clients::Arrived;
 use crate::io::process::clock;
@@ -131,6 +132,9 @@ impl Shell {
                 self.answer_client(now, session, &answer)?;
             }
             ClientRequest::Settings { session, query } => self.request_settings(session, query)?,
+            ClientRequest::Takeover => {
+                self.restart.get_or_insert(Restart::Takeover);
+            }
             ClientRequest::Simulate { flags } => {
                 self.cache.invalidate();
                 self.core.simulate_failure(flags);

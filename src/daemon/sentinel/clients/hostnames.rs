@@ -16,6 +16,7 @@ pub(crate) fn replace_hostnames(facts: &mut ApiSnapshot, names: &Names) {
     for group in &mut facts.groups {
         resolve(&mut group.master.address);
         group.in_sync.iter_mut().for_each(resolve);
+        group.zones.iter_mut().for_each(|(address, _)| resolve(address));
         for replica in &mut group.replicas {
             resolve(&mut replica.instance.address);
             replica.follows.iter_mut().for_each(resolve);

@@ -41,6 +41,7 @@ pub(super) enum ClientRequest {
     Settings { session: SessionId, query: crate::sentinel::api::SettingsQuery },
     Simulate { flags: u8 },
     LogLevel(String),
+    Takeover,
 }
 
 /// The data that replies are built from. It is computed lazily, at most once per batch of requests.
@@ -59,6 +60,7 @@ pub(super) trait Source {
     fn ledger(&self) -> &Ledger;
     /// `None` if the group does not exist or this sentinel has been removed.
     fn explain_json(&mut self, group: &str) -> Option<Vec<u8>>;
+    fn forecast_json(&self, lost: &[String]) -> Result<Vec<u8>, String>;
     /// Drill information as JSON; `None` if there is no such drill.
     fn drill_json(&mut self, query: DrillQuery) -> Option<Vec<u8>>;
     /// Cluster statuses or a plan as JSON, or the error reply.

@@ -209,6 +209,11 @@ impl Source for ReplySource<'_> {
         self.status().into_reply()
     }
 
+    fn forecast_json(&self, lost: &[String]) -> Result<Vec<u8>, String> {
+        let forecast = self.core.forecast(self.now, &Vec::from_iter(lost.iter().map(String::as_str)))?;
+        Ok(serde_json::to_vec(&forecast).unwrap_or_default())
+    }
+
     fn explain_json(&mut self, group: &str) -> Option<Vec<u8>> {
         serde_json::to_vec(&self.core.explain(self.now, group)?).ok()
     }

@@ -166,6 +166,17 @@ impl Request<'_> {
                 }
                 None
             }
+            Outcome::Forecast { lost } => {
+                match source.forecast_json(&lost) {
+                    Ok(json) => reply.bulk(&json),
+                    Err(error) => reply.error(&error),
+                }
+                None
+            }
+            Outcome::Takeover => {
+                self.requests.push(ClientRequest::Takeover);
+                None
+            }
             Outcome::Drill(query) => {
                 match source.drill_json(query) {
                     Some(json) => reply.bulk(&json),
@@ -212,6 +223,7 @@ fn awaits_majority(argv: &[&[u8]], source: &dyn Source) -> bool {
     is(argv[0], &["SENTINEL"])
         && match argv[1..] {
             [arg] => is(arg, MASTERS) && source.awaits_majority(None),
+            [arg, _, ..] if is(arg, &["FORECAST"]) => source.awaits_majority(None),
             [arg, group] => {
                 (is(arg, MASTER_ADDRESS) || is(arg, GROUP_STATE)) && source.awaits_majority(Some(group))
             }

@@ -4,6 +4,7 @@
 use crate::base::model::Address;
 use crate::base::stdx::time::Now;
 use crate::daemon::sentinel::lifecycle::identity;
+use crate::daemon::sentinel::lifecycle::restart::Restart;
 use crate::daemon::sentinel::{Fatal, Shell};
 use crate::io::net::peer_link::{self, Refusal};
 use crate::io::net::probe_link::LinkEvent;
@@ -57,6 +58,14 @@ impl Shell {
                     warn!(self.logger, "{} reports that this sentinel was removed from the fleet", whom);
                 }
                 self.input(now, Input::Removed)
+            }
+            LinkEvent::Failed { whom, fatal: Some(Refusal::Superseded), .. }
+                if self.core.ledger().has_standby_zone() =>
+            {
+                warn!(self.logger, "{} reports that the fleet was recovered without this sentinel", whom);
+                let members = self.core.reach().into_values().flatten().collect();
+                self.restart = Some(Restart::Rejoin { id: self.core.id(), members });
+                Ok(())
             }
             LinkEvent::Failed { whom, fatal: Some(refusal @ Refusal::Superseded), .. } => {
                 let (dir, remedy) =

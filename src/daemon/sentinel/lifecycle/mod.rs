@@ -2,5 +2,6 @@
 
 pub(super) mod identity;
 pub(super) mod rejoin;
+pub(super) mod restart;
 pub(super) mod start;
 pub(super) mod stopping;

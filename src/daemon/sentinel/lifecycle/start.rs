@@ -130,6 +130,7 @@ pub(crate) async fn start(
     let http_auth = Arc::new(http::HttpAuth::new(secrets.http_users(), config.http_view));
     let freshness = Arc::new(http::Freshness::new(QUORUM_WAIT_MAX));
     let http_plaintext = http::PlaintextClients::default();
+    let mut http_thread = None;
     if let Some(http) = &config.http {
         let listeners = listen("http", std::slice::from_ref(&http.host), http.port, &logger)?;
         let service = http::Service {
@@ -141,7 +142,8 @@ pub(crate) async fn start(
             live: Some(http::Live { freshness: freshness.clone(), names: tls_context.ways.names.clone() }),
         };
         let started = http::spawn(listeners, service).await;
-        started.map_err(|error| Fatal::Failed(format!("cannot start the HTTP thread: {error}")))?;
+        http_thread =
+            Some(started.map_err(|error| Fatal::Failed(format!("cannot start the HTTP thread: {error}")))?);
     }
     info!(logger, "sentinel starts"; "id" => config.id, "run_id" => &run_id);
     let clients = configure_clients(&config, &secrets, descriptors.clients, &logger)?;
@@ -170,6 +172,7 @@ pub(crate) async fn start(
         secrets,
         link_faults_logged: BTreeMap::new(),
         http_auth,
+        http_thread,
         peers,
         peer_events,
         voters,
@@ -201,6 +204,7 @@ pub(crate) async fn start(
         logged_unreadable: None,
         logged_config_differences: false,
         stopping: None,
+        restart: None,
         transfer: None,
         disk_failure_announced: false,
     };

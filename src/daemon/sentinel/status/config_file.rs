@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
@@ -43,7 +44,7 @@ const GROUP_RESTART: [&str; 10] = [
 ];
 
 /// Loads the configuration in the same way as at startup. Returns `None` if it is invalid.
-pub(crate) type Loader = Box<dyn Fn() -> Option<SentinelConfig> + Send>;
+pub(crate) type Loader = Box<dyn Fn() -> Option<SentinelConfig> + Send + Sync>;
 
 /// The values that a configuration gives for the replicated settings.
 pub(crate) fn file_values(config: &SentinelConfig) -> SettingValues {
@@ -62,9 +63,10 @@ pub(crate) fn group_setting_keys() -> impl Iterator<Item = &'static str> {
     ROWS.iter().map(|row| row.name)
 }
 
+#[derive(Clone)]
 pub(crate) struct Reader {
     path: PathBuf,
-    load: Loader,
+    load: Arc<Loader>,
     at_startup: BTreeMap<String, Value>,
     /// Inode, size and change time at the last load.
     stamp: Option<(u64, u64, i64, i64)>,
@@ -80,7 +82,12 @@ impl Reader {
     /// `None` unless the configuration came from a regular file. A pipe cannot be read twice.
     pub(crate) fn new(config: &SentinelConfig, load: Loader) -> Option<Self> {
         let path = config.file.clone();
-        path.is_file().then(|| Reader { path, load, at_startup: per_sentinel_keys(config), stamp: None })
+        path.is_file().then(|| Reader {
+            path,
+            load: Arc::new(load),
+            at_startup: per_sentinel_keys(config),
+            stamp: None,
+        })
     }
 
     fn check(&mut self) -> Check {

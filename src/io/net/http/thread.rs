@@ -7,11 +7,14 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 /// Serves on `listeners` until the sender of the snapshots is dropped.
-pub(crate) async fn spawn(listeners: Vec<TcpListener>, service: Service) -> io::Result<()> {
+pub(crate) async fn spawn(
+    listeners: Vec<TcpListener>,
+    service: Service,
+) -> io::Result<std::thread::JoinHandle<()>> {
     // A listener is registered with the runtime that created it.
     let listeners: Vec<_> = listeners.into_iter().map(TcpListener::into_std).collect::<io::Result<_>>()?;
     let (started, outcome) = oneshot::channel();
-    std::thread::Builder::new().name("http".to_owned()).spawn(move || {
+    let thread = std::thread::Builder::new().name("http".to_owned()).spawn(move || {
         let mut builder = tokio::runtime::Builder::new_current_thread();
         // One thread renders, so that a flood of requests cannot occupy every core.
         builder.enable_all().max_blocking_threads(1).thread_name("http-render");
@@ -20,7 +23,7 @@ pub(crate) async fn spawn(listeners: Vec<TcpListener>, service: Service) -> io::
             Err(error) => drop(started.send(Err(error))),
         }
     })?;
-    outcome.await.map_err(io::Error::other)?
+    outcome.await.map_err(io::Error::other)?.map(|()| thread)
 }
 
 async fn run(

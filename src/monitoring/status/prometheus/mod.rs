@@ -14,6 +14,7 @@ mod durability;
 mod problems;
 mod sentinel;
 mod servers;
+mod zones;
 
 /// Counts events across snapshots, because each snapshot holds only the newest events.
 #[derive(Clone, Default)]
@@ -60,6 +61,7 @@ pub fn text(
     sentinel::failovers(&metrics, status)?;
     sentinel::webhooks(&metrics, status)?;
     archives::archives(&metrics, status)?;
+    zones::zones(&metrics, status)?;
     clusters::clusters(&metrics, status)?;
     clusters::shards(&metrics, status)?;
     clusters::running_moves(&metrics, status)?;

@@ -122,7 +122,7 @@ impl<'a> Groups<'a> {
 /// The figures in a group's line.
 fn brief(group: &GroupStatus, size: Option<String>, with_master: bool) -> String {
     let mut parts = Vec::from_iter(size);
-    parts.push(format!("{}/{} in sync", overview::replicas_in_sync(group), group.replicas.len()));
+    parts.push(format!("{}/{} in sync", overview::replicas_in_sync(group), group.local_replicas().count()));
     if with_master {
         parts.push(format!("master {}", group.master.address));
         parts.extend(group.servers().map(overview::version).collect::<BTreeSet<_>>());

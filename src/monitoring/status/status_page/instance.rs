@@ -66,6 +66,8 @@ pub(super) fn row(instance: &InstanceStatus, role: &'static str, group: &GroupSt
     if role == "replica" {
         if overview::is_in_sync(instance) {
             tag("tag ok", "in sync".to_owned());
+        } else if instance.standby {
+            tag("tag", format!("standby, {}", overview::standby_lag(instance)));
         } else if instance.in_sync_set {
             tag("tag", "disconnected, still in sync set".to_owned());
         } else {

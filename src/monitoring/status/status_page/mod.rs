@@ -16,6 +16,7 @@ mod problems;
 mod proxies;
 mod slot_bar;
 mod usage;
+mod zones;
 
 pub use actions::Viewer;
 
@@ -89,6 +90,7 @@ pub fn tree(status: &Status) -> Element {
     let main = el("main", "")
         .child(problems::verdict(status, &open))
         .child(el("div", "").children(problems::card(status, &open)))
+        .child(el("div", "").children(zones::card(status)))
         .child(el("div", "").children(clusters))
         .child(el("div", "").children(groups_outside_clusters(status, &groups)))
         .child(el("div", "columns").child(fleet::side(status, &open)).child(history(status)));

@@ -70,6 +70,29 @@ impl Consensus {
         data: &[u8],
         actions: &mut Vec<Action>,
     ) -> Result<u64, ChangeError> {
+        self.propose_change(now, change, change.validation_error(&self.members, self.id), data, actions)
+    }
+
+    /// Like `change_members`, to make a member a learner.
+    pub(crate) fn demote(
+        &mut self,
+        now: Now,
+        id: NodeId,
+        data: &[u8],
+        actions: &mut Vec<Action>,
+    ) -> Result<u64, ChangeError> {
+        let fault = Change::Remove(id).validation_error(&self.members, self.id);
+        self.propose_change(now, Change::AddLearner(id), fault, data, actions)
+    }
+
+    fn propose_change(
+        &mut self,
+        now: Now,
+        change: Change,
+        fault: Option<&'static str>,
+        data: &[u8],
+        actions: &mut Vec<Action>,
+    ) -> Result<u64, ChangeError> {
         if self.ended || self.role() != Role::Leader {
             return Err(ProposeError::NotLeader { leader: self.leader() }.into());
         }
@@ -85,7 +108,7 @@ impl Consensus {
         if self.node.raft.has_pending_conf() || self.members.is_joint() {
             return Err(ChangeError::Unsettled);
         }
-        if let Some(fault) = change.validation_error(&self.members, self.id) {
+        if let Some(fault) = fault {
             return Err(ChangeError::Invalid(fault));
         }
         self.node.propose_conf_change(entry, change.to_conf_change()).map_err(|_| ProposeError::Busy)?;

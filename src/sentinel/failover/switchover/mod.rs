@@ -15,6 +15,7 @@ pub(crate) mod replies;
 pub(crate) mod scheduled;
 pub(crate) mod slow_master;
 mod standby;
+pub(crate) mod zone_return;
 
 use super::attempt::{Dependencies, FailoverAttempt};
 use crate::base::model::event_pairs::id::COMMAND_TAG;

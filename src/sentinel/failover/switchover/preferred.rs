@@ -64,11 +64,7 @@ impl PreferredHandover {
             let ended = PolicyDecision::HandoverEnded { group, target, reason };
             return out.propose(Decision::Policy(ended));
         }
-        let healthy = verdict == Verdict::Well && !view.group.confirm && view.master_matches_ledger();
-        let held = active_hold(view.group, view.fleet, view.wall_ms).is_some();
-        let earlier = view.now.earlier_by(INFO_AGE_MAX);
-        let in_sync = view.group.sync_set().members.contains_key(&target);
-        if !healthy || held || !in_sync || check_eligibility(view, &target, earlier, false).is_err() {
+        if !is_ready_for_handover(view, &target, verdict) {
             return;
         }
         let begins = PolicyDecision::HandoverBegins { group: group.clone(), target: target.clone() };
@@ -81,4 +77,14 @@ impl PreferredHandover {
             timeout_ms: 0,
         });
     }
+}
+
+/// Whether an automatic switchover to this replica may begin now.
+pub(super) fn is_ready_for_handover(view: &GroupView, target: &Address, verdict: Verdict) -> bool {
+    verdict == Verdict::Well
+        && !view.group.confirm
+        && view.master_matches_ledger()
+        && active_hold(view.group, view.fleet, view.wall_ms).is_none()
+        && view.group.sync_set().members.contains_key(target)
+        && check_eligibility(view, target, view.now.earlier_by(INFO_AGE_MAX), false).is_ok()
 }

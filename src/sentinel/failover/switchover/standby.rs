@@ -61,7 +61,9 @@ impl FailoverAttempt {
                     obstacles.push(format!("{address} {obstacle}"));
                     let Some(replica) = view.registry.get(&address) else { continue };
                     // Polled until eligible, because its offset may have been read before the master's.
-                    silent |= replica.up() && replica.since(self.since).is_none();
+                    silent |= replica.up()
+                        && !view.group.is_standby(&address)
+                        && replica.since(self.since).is_none();
                     if replica.up() {
                         out.ensure_info_requested(view, &address);
                     }
@@ -117,6 +119,8 @@ pub(super) fn check_eligibility(
         Err("is shutting down".into())
     } else if let Some(pause) = view.group.policy.instances.get(address) {
         Err(format!("is in maintenance{}", pause.describe()))
+    } else if view.group.is_standby(address) && !is_named {
+        Err("is in the standby site (switch sites with --to-zone)".into())
     } else if view.group.differs(address) && !is_named {
         Err(format!("{} (repair it, or name it with --to)", differing_replica::REASON))
     } else if !info.follows(&view.group.master) || !info.link_up || info.syncing || info.loading {

@@ -12,8 +12,11 @@ use crate::base::model::message::Message;
 use crate::base::model::upgrade::{HOLD_TIMER, RAISE_LEVEL};
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::glob;
+use crate::sentinel::ledger::ZONES_LEVEL;
 use crate::sentinel::ledger::decision::{Cause, Decision};
-use crate::sentinel::ledger::settings::group::{SWITCHOVER_WHEN_SLOW, Settings, is_durability_key};
+use crate::sentinel::ledger::settings::group::{
+    SWITCHOVER_WHEN_SLOW, Settings, is_durability_key, needs_zones_level,
+};
 use crate::sentinel::ledger::{
     DURABILITY_LEVEL, Group, IGNORED_REPLICAS_LEVEL, LAST_COPY_LEVEL, Ledger, RetiredChange,
 };
@@ -173,6 +176,9 @@ fn set_group_options(
     }
     if ledger.feature_level() < IGNORED_REPLICAS_LEVEL && trial.ignore_replicas.is_empty() {
         options.retain(|(name, _)| !name.eq_ignore_ascii_case(IGNORE_REPLICAS));
+    }
+    if ledger.feature_level() < ZONES_LEVEL && trial.zone_options().is_empty() {
+        options.retain(|(name, _)| !needs_zones_level(name));
     }
     Ok(vec![Decision::Set { group: name.to_owned(), options }])
 }

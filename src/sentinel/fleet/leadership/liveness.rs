@@ -15,7 +15,7 @@ use crate::sentinel::ledger::decision::Decision;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Grace period for a peer not heard from since this process started, because it may still be starting too.
-const STARTUP_GRACE: Duration = Duration::from_secs(10);
+pub(crate) const STARTUP_GRACE: Duration = Duration::from_secs(10);
 
 impl Leadership {
     /// Whether a liveness check is to run now. If so, schedules the next one.

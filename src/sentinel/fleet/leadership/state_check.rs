@@ -29,7 +29,9 @@ impl Leadership {
         peers: &Peers,
         actions: &mut Vec<Action>,
     ) {
-        let only_non_voters = consensus.members().learners.is_subset(&ledger.admissions.non_voters);
+        let stays_learner =
+            |id: &NodeId| ledger.admissions.non_voters.contains(id) || ledger.admissions.standby.contains(id);
+        let only_non_voters = consensus.members().learners.iter().all(stays_learner);
         let settled = ledger.membership.job.is_none() && only_non_voters;
         if now < self.next_digest || !self.is_active(consensus) || !settled {
             return;

@@ -2,9 +2,11 @@
 //! level, the groups and settings of its configuration file, and the records of the connected sentinels.
 
 use crate::base::config::ignored_replicas::{self, IGNORE_REPLICAS};
+use crate::base::stdx::time::Instant;
 use crate::sentinel::fleet::feature_level;
 use crate::sentinel::fleet::membership::voter_decision;
 use crate::sentinel::fleet::view::NodeView;
+use crate::sentinel::ledger::ZONES_LEVEL;
 use crate::sentinel::ledger::decision::{Decision, ENTRY_BYTES_MAX};
 use crate::sentinel::ledger::settings::file::FileSettings;
 use crate::sentinel::ledger::settings::file_durability::FileDurability;
@@ -18,7 +20,7 @@ use crate::sentinel::ledger::{
 const DECISIONS_PER_ENTRY: usize = 100;
 
 /// The decisions that begin a term, in the order in which they are applied.
-pub(crate) fn first_decisions(node: &NodeView<'_>) -> Vec<Decision> {
+pub(crate) fn first_decisions(node: &NodeView<'_>, now: Instant) -> Vec<Decision> {
     let mut decisions = vec![Decision::Lead {
         node: node.config.id,
         uuid: node.local.identity().uuid.clone(),
@@ -32,7 +34,7 @@ pub(crate) fn first_decisions(node: &NodeView<'_>) -> Vec<Decision> {
         let members = initial_voters.map(|peer| (peer.id, peer.address.clone())).collect();
         decisions.push(Decision::Member(MemberDecision::Founded { members }));
     }
-    decisions.extend(import_file(node, feature_level::raise(node)));
+    decisions.extend(import_file(node, feature_level::raise(node, now)));
     decisions.extend(voter_decision(
         node.ledger,
         node.config.id,
@@ -64,8 +66,8 @@ pub(crate) fn first_decisions(node: &NodeView<'_>) -> Vec<Decision> {
 }
 
 /// The decisions that raise the feature level, if it can rise now.
-pub(crate) fn raise_feature_level(node: &NodeView<'_>) -> Option<Vec<Decision>> {
-    let raise = feature_level::raise(node)?;
+pub(crate) fn raise_feature_level(node: &NodeView<'_>, now: Instant) -> Option<Vec<Decision>> {
+    let raise = feature_level::raise(node, now)?;
     // With nothing in flight, an earlier proposal of this, or of a hold, is either applied or lost.
     (node.consensus.applied() == node.consensus.last_index()).then(|| import_file(node, Some(raise)))
 }
@@ -94,6 +96,9 @@ fn import_file(node: &NodeView<'_>, raise: Option<Decision>) -> Vec<Decision> {
     }
     if before < IGNORED_REPLICAS_LEVEL && level >= IGNORED_REPLICAS_LEVEL {
         decisions.extend(postponed_ignored_replicas(node));
+    }
+    if before < ZONES_LEVEL && level >= ZONES_LEVEL {
+        decisions.extend(postponed_zone_settings(node));
     }
     decisions
 }
@@ -141,6 +146,16 @@ fn postponed_ignored_replicas(node: &NodeView<'_>) -> Vec<Decision> {
     decisions.collect()
 }
 
+/// The file's zone settings for groups that were imported at a lower level.
+fn postponed_zone_settings(node: &NodeView<'_>) -> Vec<Decision> {
+    let known = node.config.masters.iter().filter(|master| node.ledger.group(&master.name).is_some());
+    let decisions = known.filter_map(|master| {
+        let options = Settings::from_config(master).zone_options();
+        (!options.is_empty()).then(|| Decision::Set { group: master.name.clone(), options })
+    });
+    decisions.collect()
+}
+
 /// Marks the file's mode as overridden in groups that have a weaker one, so that an upgrade changes no mode. Lower
 /// levels did not record that. For an existing group, `Monitor` changes no setting.
 fn earlier_overrides(node: &NodeView<'_>) -> Vec<Decision> {
@@ -173,6 +188,9 @@ fn configured_groups(node: &NodeView<'_>, level: u16) -> Vec<Decision> {
         settings.switchover_when_slow |= level < LAST_COPY_LEVEL;
         if level < IGNORED_REPLICAS_LEVEL {
             settings.ignore_replicas.clear();
+        }
+        if level < ZONES_LEVEL {
+            (settings.standby_zone, settings.return_to_zone_after_ms) = (None, 0);
         }
         if level < DURABILITY_LEVEL {
             // The group is monitored meanwhile. `postponed_durability` adds these settings later.

@@ -7,6 +7,7 @@
 
 use super::MembershipManager;
 use super::join::{JoinRequest, JoinVerdict};
+use super::sites::grant_vote;
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::consensus::{Change, MEMBERS_MAX};
@@ -178,7 +179,12 @@ impl MembershipManager {
 /// rolling restart does not wait either.
 pub(crate) fn next_admission_step(node: &NodeView<'_>, now: Instant) -> Option<(Change, MemberDecision)> {
     let admissions = &node.ledger.admissions;
-    admissions.rejoining.iter().chain(&admissions.non_voters).find_map(|id| next_change(node, *id, now))
+    admissions
+        .rejoining
+        .iter()
+        .chain(&admissions.non_voters)
+        .chain(&admissions.standby)
+        .find_map(|id| next_change(node, *id, now))
 }
 
 fn next_change(node: &NodeView<'_>, id: NodeId, now: Instant) -> Option<(Change, MemberDecision)> {
@@ -193,8 +199,9 @@ fn next_change(node: &NodeView<'_>, id: NodeId, now: Instant) -> Option<(Change,
     let peer = node.peers.get(&id)?;
     if node.ledger.admissions.rejoining.contains(&id) {
         let ready = peer.connected && !peer.rejected && node.consensus.has_caught_up(id);
-        return ready.then_some((Change::Promote(id), MemberDecision::Voter { id, replaced: None }));
+        return ready.then(|| grant_vote(node, id));
     }
     let heard = peer.heard_at.max(node.leadership.since())?;
-    (now.since(heard) >= NON_VOTER_EXPIRY).then_some((Change::Remove(id), MemberDecision::Expire { id }))
+    (now.since(heard) >= NON_VOTER_EXPIRY && node.ledger.admissions.non_voters.contains(&id))
+        .then_some((Change::Remove(id), MemberDecision::Expire { id }))
 }

@@ -4,6 +4,7 @@ use super::{MembershipManager, peer_record};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::consensus::Change;
 use crate::sentinel::fleet::view::NodeView;
+use crate::sentinel::ledger::Site;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Job, MemberDecision};
 
@@ -56,6 +57,9 @@ impl MembershipManager {
                 let since = *self.steady_since.get_or_insert(now);
                 if now.since(since) < CAUGHT_UP_PERIOD {
                     return None;
+                }
+                if node.ledger.sentinel_site(id) == Some(Site::Standby) {
+                    return Some(JobStep::Change(Change::AddLearner(id), MemberDecision::Standby { id }));
                 }
                 // If the old member has already left, this is a plain addition.
                 let replaced = replaces.filter(|old| members.voters.contains(old));

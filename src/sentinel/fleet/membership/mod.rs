@@ -8,6 +8,7 @@ mod command;
 mod disk_failure;
 mod job;
 mod join;
+mod sites;
 
 pub(crate) use admission::{Admission, next_admission_step};
 pub use bindings::{Bindings, LinkRefusal};
@@ -16,6 +17,7 @@ pub use command::PeerCommand;
 pub(crate) use command::majority_loss_error;
 pub(crate) use job::JobStep;
 pub use join::{JoinReply, JoinRequest, JoinVerdict};
+pub(crate) use sites::next_site_step;
 
 use super::view::NodeView;
 use crate::base::model::NodeId;
@@ -45,6 +47,7 @@ pub(crate) struct MembershipManager {
     requests: admission::RecentRequests,
     next_invitation: Option<Instant>,
     next_record_check: Option<Instant>,
+    next_site_check: Option<Instant>,
 }
 
 impl MembershipManager {

@@ -3,6 +3,7 @@
 //! Decoding never panics. Every list and string is bounded, and a frame is at most [`MAX_FRAME`] bytes.
 
 use super::{PeerMessage, View};
+use crate::base::config::policy::ZONE_BYTES_MAX;
 use crate::base::model::Address;
 use crate::base::model::software::VERSION_BYTES_MAX;
 use crate::base::stdx::cursor::{Malformed, Put, Reader};
@@ -107,6 +108,10 @@ pub fn encode(message: &PeerMessage) -> Vec<u8> {
                 put_slow_report(&mut out, report);
             }
         }
+        PeerMessage::Zone(zone) => {
+            out.put_u8(42);
+            out.put_bytes(zone.as_bytes());
+        }
         PeerMessage::ClientLimit(limit) => {
             out.put_u8(41);
             out.put_u64(*limit);
@@ -179,6 +184,7 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
             )
         }
         41 => PeerMessage::ClientLimit(reader.u64()?),
+        42 => PeerMessage::Zone(reader.text(ZONE_BYTES_MAX)?.to_owned()),
         kind => return Err(Malformed::NewerKind(kind)),
     };
     reader.end()?;
@@ -288,6 +294,7 @@ mod tests {
             ),
             "[0-9a-z.]{1,20}".prop_map(PeerMessage::Version),
             any::<u64>().prop_map(PeerMessage::ClientLimit),
+            "[a-z]{0,20}".prop_map(PeerMessage::Zone),
             (view(), "[ -~]{0,99}", 0..3usize).prop_map(|(View { group, instance, .. }, evidence, count)| {
                 let better = vec![Address::new("replica", 1); count];
                 PeerMessage::SlowMasters(vec![SlowReport { group, master: instance, evidence, better }])

@@ -45,4 +45,6 @@ pub enum PeerMessage {
     SlowMasters(Vec<SlowReport>),
     /// The sender has reached this limit on clients. Repeated every second, to peers of log version 9 or later.
     ClientLimit(u64),
+    /// The sender's zone, or empty for none. Sent to the leader until it is committed, from feature level 9.
+    Zone(String),
 }

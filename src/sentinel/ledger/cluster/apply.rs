@@ -50,7 +50,7 @@ impl Ledger {
                 cluster.unverified = assignment.version.revision > 0 && writer.level >= LAST_COPY_LEVEL;
                 self.clusters.insert(name.clone(), cluster);
                 self.update_memberships(name);
-                self.inherit_durability(name, 0, writer);
+                self.inherit_settings(name, 0, writer);
             }
             ClusterDecision::SetDurability { cluster, durability, when_degraded } => {
                 let Some(cluster) = self.clusters.get_mut(cluster) else { return };
@@ -101,15 +101,19 @@ impl Ledger {
         cluster.end_rebalance(was_rebalancing, writer);
         if cluster.shards.len() != shard_count {
             self.update_memberships(name);
-            self.inherit_durability(name, shard_count, writer);
+            self.inherit_settings(name, shard_count, writer);
         }
     }
 
-    /// Gives the cluster's durability settings to the shards that were appended at position `first_new`.
-    pub(super) fn inherit_durability(&mut self, name: &str, first_new: usize, writer: &mut EventWriter<'_>) {
+    /// Gives the cluster's durability and standby zone to the shards that were appended at position `first_new`.
+    pub(super) fn inherit_settings(&mut self, name: &str, first_new: usize, writer: &mut EventWriter<'_>) {
         let Some(cluster) = self.clusters.get(name) else { return };
+        let standby_zone =
+            cluster.map.shards.iter().find_map(|it| self.groups.get(&it.name)?.settings.standby_zone.clone());
         for shard in cluster.map.shards.iter().skip(first_new) {
             if let Some(group) = self.groups.get_mut(&shard.name) {
+                group.settings.standby_zone =
+                    group.settings.standby_zone.take().or_else(|| standby_zone.clone());
                 let settings = group.settings.inheriting(cluster.durability, cluster.when_degraded);
                 group.set_durability(Some(settings.durability), Some(settings.when_degraded), writer);
             }

@@ -133,7 +133,7 @@ impl Ledger {
                 cluster.unverified = false;
                 in_doubt.iter().for_each(|attempt| cluster.list_if_in_doubt(attempt));
                 self.update_memberships(name);
-                self.inherit_durability(name, shard_count, writer);
+                self.inherit_settings(name, shard_count, writer);
             }
             ShardDecision::Abandon { cluster, shard, owners } => self.abandon(cluster, shard, owners, writer),
         }

@@ -30,7 +30,7 @@ impl Group {
 
     /// The number of replicas that must acknowledge imported slots, so that a failover cannot lose them.
     pub(crate) fn import_acks(&self) -> usize {
-        if self.replicas.is_empty() { 0 } else { self.sync_set().quorum }
+        if self.local_replicas().next().is_none() { 0 } else { self.sync_set().quorum }
     }
 
     /// The reply to `SENTINEL REMOVE`, if this group is a shard.

@@ -2,6 +2,7 @@
 
 use super::Decision;
 use crate::base::model::event::EventKind;
+use crate::sentinel::ledger::ZONES_LEVEL;
 use crate::sentinel::ledger::settings::group::required_level;
 use crate::sentinel::ledger::shared_state::SharedChange;
 use crate::sentinel::ledger::{
@@ -12,6 +13,11 @@ impl Decision {
     /// The minimum feature level at which this decision may be proposed.
     pub(crate) fn feature_level(&self) -> u16 {
         match self {
+            Decision::Monitor { settings, .. } if !settings.zone_options().is_empty() => ZONES_LEVEL,
+            Decision::Server { record, .. } if record.zone.is_some() => ZONES_LEVEL,
+            Decision::Member(
+                MemberDecision::Zone { .. } | MemberDecision::Standby { .. } | MemberDecision::GiveUp { .. },
+            ) => ZONES_LEVEL,
             Decision::Monitor { settings, .. } if !settings.ignore_replicas.is_empty() => {
                 crate::sentinel::ledger::IGNORED_REPLICAS_LEVEL
             }

@@ -89,8 +89,9 @@ impl FileSettings {
     /// not require an edit on each of the others.
     pub(crate) fn quorum(&self, name: &str, in_file: &Settings, ledger: &Ledger) -> usize {
         let current = majority(ledger.membership.voters().count());
-        let are_majorities = self.voters > 1
-            && in_file.quorum == majority(self.voters)
+        let voters = self.voters.saturating_sub(ledger.admissions.standby.len());
+        let are_majorities = voters > 1
+            && in_file.quorum == majority(voters)
             && ledger.group(name).is_some_and(|group| group.configured_quorum() == current);
         if are_majorities { current } else { in_file.quorum }
     }

@@ -7,6 +7,7 @@ use crate::base::config::renames::Renames;
 use crate::base::config::sentinel::{MasterConfig, Mode};
 use crate::base::model::{Durability, WhenDegraded};
 use crate::base::stdx::time::Duration;
+use crate::sentinel::ledger::ZONES_LEVEL;
 use crate::sentinel::ledger::{DURABILITY_LEVEL, IGNORED_REPLICAS_LEVEL, LAST_COPY_LEVEL, seal};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -56,11 +57,22 @@ pub struct Settings {
     /// Hosts and addresses of replicas that are not part of the group. See `Group::ignores`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub ignore_replicas: BTreeSet<String>,
+    /// See `Group::is_standby`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby_zone: Option<String>,
+    #[serde(default, skip_serializing_if = "crate::base::config::sentinel::defaults::is_zero")]
+    pub return_to_zone_after_ms: u64,
 }
 
 pub(crate) const DURABILITY: &str = "durability";
 pub(crate) const WHEN_DEGRADED: &str = "when-degraded";
 pub(crate) const SWITCHOVER_WHEN_SLOW: &str = "switchover-when-slow";
+const STANDBY_ZONE: &str = "standby-zone";
+const RETURN_TO_ZONE_AFTER: &str = "return-to-zone-after";
+
+pub(crate) fn needs_zones_level(name: &str) -> bool {
+    name.eq_ignore_ascii_case(STANDBY_ZONE) || name.eq_ignore_ascii_case(RETURN_TO_ZONE_AFTER)
+}
 
 pub(crate) fn is_durability_key(name: &str) -> bool {
     name.eq_ignore_ascii_case(DURABILITY) || name.eq_ignore_ascii_case(WHEN_DEGRADED)
@@ -74,6 +86,8 @@ pub(crate) fn required_level(name: &str, value: &str) -> u16 {
         LAST_COPY_LEVEL
     } else if name.eq_ignore_ascii_case(IGNORE_REPLICAS) {
         IGNORED_REPLICAS_LEVEL
+    } else if needs_zones_level(name) {
+        ZONES_LEVEL
     } else {
         seal::required_level(name, value)
     }
@@ -102,6 +116,8 @@ impl Settings {
             when_degraded: WhenDegraded::default(),
             switchover_when_slow: defaults::yes(),
             ignore_replicas: BTreeSet::new(),
+            standby_zone: None,
+            return_to_zone_after_ms: 0,
         }
     }
 
@@ -125,7 +141,16 @@ impl Settings {
             when_degraded: config.when_degraded,
             switchover_when_slow: config.switchover_when_slow,
             ignore_replicas: config.ignore_replicas.clone(),
+            standby_zone: config.standby_zone.clone(),
+            return_to_zone_after_ms: config.return_to_zone_after,
         }
+    }
+
+    /// The options that need `ZONES_LEVEL` and differ from their defaults.
+    pub(crate) fn zone_options(&self) -> Vec<(String, String)> {
+        let return_after = Some(self.return_to_zone_after_ms).filter(|ms| *ms > 0).map(|ms| ms.to_string());
+        let options = [(STANDBY_ZONE, self.standby_zone.clone()), (RETURN_TO_ZONE_AFTER, return_after)];
+        options.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
     }
 
     /// Whether a durability setting differs from its default.
@@ -328,10 +353,7 @@ pub const ROWS: &[Row] = &[
     Row {
         name: "prefer-zone",
         expected: "a zone, or an empty text for none",
-        set: |s, v| {
-            let zone = (!v.is_empty()).then(|| v.to_owned());
-            zone.as_deref().is_none_or(policy::is_zone).then(|| s.policy.prefer_zone = zone)
-        },
+        set: |s, v| optional_zone(v).map(|v| s.policy.prefer_zone = v),
         get: |s| s.policy.prefer_zone.clone().unwrap_or_default(),
         secret: false,
     },
@@ -429,7 +451,27 @@ pub const ROWS: &[Row] = &[
         get: |s| ignored_replicas::to_text(&s.ignore_replicas),
         secret: false,
     },
+    Row {
+        name: STANDBY_ZONE,
+        expected: "a zone, or an empty text for none",
+        set: |s, v| optional_zone(v).map(|v| s.standby_zone = v),
+        get: |s| s.standby_zone.clone().unwrap_or_default(),
+        secret: false,
+    },
+    Row {
+        name: RETURN_TO_ZONE_AFTER,
+        expected: policy::RETURN_AFTER_EXPECTED,
+        set: |s, v| {
+            v.parse().ok().filter(|ms| policy::is_return_after(*ms)).map(|v| s.return_to_zone_after_ms = v)
+        },
+        get: |s| s.return_to_zone_after_ms.to_string(),
+        secret: false,
+    },
 ];
+
+fn optional_zone(value: &str) -> Option<Option<String>> {
+    if value.is_empty() { Some(None) } else { policy::is_zone(value).then(|| Some(value.to_owned())) }
+}
 
 fn yes_or_no(value: &str) -> Option<bool> {
     match value.to_ascii_lowercase().as_str() {

@@ -55,6 +55,8 @@ pub struct InstanceInfo {
     pub(crate) aof_awaits_rewrite: bool,
     /// `replica-priority`. 0 means never promote.
     pub priority: i64,
+    /// `availability-zone`, if it is a valid name.
+    pub(crate) zone: Option<String>,
     /// Whether the replica is listed to clients (`replica-announced`).
     pub is_announced: bool,
     pub replicas: Vec<ListedReplica>,

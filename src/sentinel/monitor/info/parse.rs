@@ -4,6 +4,7 @@
 
 use super::bundled::bundled;
 use super::{InstanceInfo, LISTED_MAX, LastAck, ListedReplica, Role};
+use crate::base::config::policy::is_zone;
 use crate::base::model::info::Info;
 use crate::base::model::{Address, ReplId, RunId};
 use crate::base::stdx::time::{Duration, Instant};
@@ -92,6 +93,7 @@ impl InstanceInfo {
                 .number("slave_priority")
                 .or_else(|| info.number("replica_priority"))
                 .unwrap_or(100),
+            zone: info.get("availability_zone").filter(|zone| is_zone(zone)).map(str::to_owned),
             is_announced: info.get("replica_announced") != Some("0"),
             replicas: listed.into_iter().map(|(replica, _)| replica).collect(),
             replica_acks,

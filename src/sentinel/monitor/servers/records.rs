@@ -4,6 +4,7 @@ use super::aliases;
 use crate::base::model::{Address, Offset};
 use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::{Absence, Group, LAST_COPY_LEVEL, ServerRecord};
+use crate::sentinel::ledger::{Ledger, ZONES_LEVEL};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
@@ -17,9 +18,10 @@ pub(crate) fn changed(
     registry: &Registry,
     master: Option<&InstanceInfo>,
     wait_unused: Option<bool>,
-    level: u16,
+    ledger: &Ledger,
     now: Instant,
 ) -> Vec<(Address, ServerRecord)> {
+    let level = ledger.feature_level();
     let mut changed = Vec::new();
     for address in group.instances() {
         let Some(instance) = registry.get(address) else { continue };
@@ -67,6 +69,14 @@ pub(crate) fn changed(
                 record.absence.take_if(|absence| held > Some(absence.up_to));
             }
             (None, None) => {}
+        }
+        if level >= ZONES_LEVEL {
+            let of_host = || ledger.host_zone(address).map(str::to_owned);
+            // The zone is kept if nothing names one, because a recovery drops the sentinel of this host.
+            record.zone = match instance.current() {
+                Some(facts) => facts.zone.clone().or_else(of_host).or(record.zone),
+                None => record.zone.or_else(of_host),
+            };
         }
         let is_duplicate = instance.ownership.is_duplicate();
         if let Some(facts) = instance.latest_info().filter(|_| level >= LAST_COPY_LEVEL) {

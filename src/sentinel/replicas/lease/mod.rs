@@ -14,7 +14,8 @@ pub(crate) mod relay;
 use crate::base::model::{Address, Durability, Epoch, NodeId, lease};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::ledger::{DURABILITY_LEVEL, Phase};
+use crate::sentinel::ledger::{DURABILITY_LEVEL, Group, Phase};
+use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::{probe, timers};
 use crate::sentinel::rule::{GroupView, Output};
@@ -304,7 +305,7 @@ impl LeaseTracker {
             && !view.group.sync_set().members.is_empty()
             && !self.quorum_withdrawn
             && view.master_matches_ledger()
-            && master_lists_non_member(view)
+            && master_lists_non_member(view.group, view.registry)
     }
 
     /// Renews the lease of the committed bundled master, provided that its state matches the ledger.
@@ -320,7 +321,7 @@ impl LeaseTracker {
         }
         let Some(authority) = view.authority else { return };
         let Some(path) = self.lease_path(view, authority.lease) else { return };
-        let quorum = replica_quorum(view);
+        let quorum = replica_quorum(view.group, view.registry);
         self.set_path(view.now, view.group.master.clone(), path);
         let set = view.group.sync_set();
         let direct = matches!(path, Path::Direct { .. });
@@ -410,22 +411,21 @@ fn required_acks(view: &GroupView) -> usize {
 /// The number of members whose acknowledgements together renew the master's lease. 0 means that only
 /// sentinels renew it. In `available` mode any replica may be promoted without freezing another, so the lease
 /// must depend on every replica.
-fn replica_quorum(view: &GroupView) -> usize {
-    let members = &view.group.sync_set().members;
+pub(crate) fn replica_quorum(group: &Group, registry: &Registry) -> usize {
+    let members = &group.sync_set().members;
     let is_covered = |address: &Address| {
-        members.contains_key(address) || view.registry.get(address).is_some_and(|i| i.ownership.is_alias())
+        members.contains_key(address) || registry.get(address).is_some_and(|i| i.ownership.is_alias())
     };
-    let is_sound = view.group.settings.safe()
-        || (view.group.replicas.iter().all(is_covered) && !master_lists_non_member(view));
-    if is_sound { view.group.lease_quorum() } else { 0 }
+    let is_sound = group.settings.safe()
+        || (group.replicas.iter().all(is_covered) && !master_lists_non_member(group, registry));
+    if is_sound { group.lease_quorum() } else { 0 }
 }
 
-fn master_lists_non_member(view: &GroupView) -> bool {
-    let members = &view.group.sync_set().members;
-    let is_member = |address: &Address| {
-        members.iter().any(|(at, run_id)| view.group.listed_address(at, run_id) == address)
-    };
-    let master = view.master_info();
+fn master_lists_non_member(group: &Group, registry: &Registry) -> bool {
+    let members = &group.sync_set().members;
+    let is_member =
+        |address: &Address| members.iter().any(|(at, run_id)| group.listed_address(at, run_id) == address);
+    let master = registry.get(&group.master).and_then(Instance::current);
     master.is_some_and(|info| info.replicas.iter().any(|listed| !is_member(&listed.address)))
 }
 

@@ -1,5 +1,8 @@
 //! `vedette failover`: requests a switchover, waits until it ends and prints the outcome in one line.
 
+pub(crate) mod takeover;
+mod zone;
+
 use crate::base::model::Address;
 use crate::base::model::condition::UNMODIFIED_MASTER;
 use crate::base::model::event::EventKind;
@@ -35,6 +38,9 @@ pub(crate) struct FailoverOptions {
     sentinel: SentinelOptions,
     #[command(flatten)]
     request: Request,
+    /// Move the master of the group, of each shard of the cluster or, without a name, of every group to this zone. A zone of the standby site switches sites
+    #[arg(long, value_name = "ZONE", conflicts_with_all = ["successor", "force", "at", "cancel", "scheduled"])]
+    to_zone: Option<String>,
     /// Print the result as JSON
     #[arg(long, conflicts_with = "verbose")]
     json: bool,
@@ -77,6 +83,9 @@ type Output = (String, serde_json::Value);
 
 pub(crate) fn run(options: &FailoverOptions) -> Result<(), Failure> {
     let mut session = FleetClient::open(&options.sentinel, None, Interrupt::default())?;
+    if let Some(zone) = &options.to_zone {
+        return zone::move_masters(&mut session, options, zone);
+    }
     let (text, result) = execute(&mut session, options.name.as_deref(), &options.request)?;
     print_result(options.json, &result, text)
 }

@@ -1,0 +1,76 @@
+//! The rules for the hosts and zones of a group whose master serves.
+
+use super::{Problem, ProblemKind, sentence};
+use crate::base::model::status::GroupStatus;
+use crate::base::model::tolerance::enumerate;
+use std::collections::BTreeSet;
+
+/// More than two periods of `INFO`, by which the lag is measured.
+const STANDBY_LAG_MS_MAX: u64 = 5000;
+
+/// `found`: the group's other problems. Each of them already alerts for its cause.
+pub(super) fn problems(group: &GroupStatus, found: &[Problem]) -> Vec<Problem> {
+    let name = &group.name;
+    let alerting = || found.iter().filter(|problem| problem.fails_status());
+    let mut problems = Vec::from_iter(empty_zone(group));
+    for replica in &group.replicas {
+        if let Some(lag_ms) = replica.lag_ms.filter(|lag_ms| *lag_ms > STANDBY_LAG_MS_MAX)
+            && replica.paused.is_none()
+            && !alerting().any(|problem| problem.servers.contains(&replica.address))
+        {
+            let evidence = format!(
+                "The standby replica {} is {} s behind, so a takeover would lose those writes.",
+                replica.address,
+                lag_ms / 1000
+            );
+            problems
+                .push(Problem::new(ProblemKind::StandbyBehind, name, evidence).for_server(&replica.address));
+        }
+    }
+    if let Some(lost) = group.tolerance.lost.as_ref().filter(|_| alerting().next().is_none()) {
+        let problem = Problem::new(ProblemKind::ToleranceLost, name, sentence(&lost.evidence));
+        problems.push(lost.steps.iter().cloned().fold(problem, Problem::prepend));
+    }
+    problems
+}
+
+/// A misspelled standby zone would put distant replicas into the sync set.
+fn empty_zone(group: &GroupStatus) -> Option<Problem> {
+    let known = BTreeSet::from_iter(group.servers().filter_map(|server| server.zone.as_deref()));
+    let (key, zone) = [("standby-zone", &group.standby_zone), ("prefer-zone", &group.prefer_zone)]
+        .into_iter()
+        .find_map(|(key, zone)| Some((key, zone.as_deref().filter(|zone| !known.contains(zone))?)))?;
+    let known = if known.is_empty() { "none".to_owned() } else { enumerate(known, "and") };
+    let evidence = format!("The {key} is {zone}, but no server is in that zone (zones: {known}).");
+    let problem = Problem::new(ProblemKind::ZoneEmpty, &group.name, evidence);
+    // A preference without effect puts no write at risk.
+    Some(if key == "prefer-zone" {
+        Problem { severity: super::Severity::Notice, ..problem }
+    } else {
+        problem
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use crate::base::model::remedy::Finding;
+    use crate::monitoring::status::sample;
+
+    #[test]
+    fn lag_and_lost_tolerance_are_problems_unless_another_one_has_the_cause() {
+        let kinds = |group: &GroupStatus, found: &[Problem]| {
+            Vec::from_iter(problems(group, found).into_iter().map(|it| it.kind))
+        };
+        let mut group = sample::group("orders", "10.0.0");
+        group.replicas[0].lag_ms = Some(STANDBY_LAG_MS_MAX);
+        assert!(kinds(&group, &[]).is_empty());
+        group.replicas[0].lag_ms = Some(STANDBY_LAG_MS_MAX + 1);
+        group.tolerance.lost = Some(Finding::new("a limit would block the failover"));
+        assert_eq!(kinds(&group, &[]), ["standby-behind", "tolerance-lost"]);
+        let away =
+            Problem::new(ProblemKind::ReplicaAway, "orders", "").for_server(&group.replicas[0].address);
+        assert!(kinds(&group, &[away]).is_empty());
+    }
+}

@@ -1,0 +1,141 @@
+//! The forecast, moves between zones, and the standby site.
+
+use crate::support::fleet::{Builder, Fleet, GROUP, peers};
+use crate::support::{DEADLINE, Ended, Wire, spawn_vedette};
+
+fn run(fleet: &Fleet, line: &str) -> Ended {
+    let running = fleet.sentinels.iter().find(|sentinel| sentinel.is_running()).unwrap();
+    Ended::of(spawn_vedette(format!("{line} --sentinel 127.0.0.1:{}", running.port).split(' ')))
+}
+
+/// Repeats a command that changes nothing, or is safe to repeat.
+fn await_result(fleet: &Fleet, line: &str, code: i32, text: &str) {
+    fleet.wait(&format!("`{line}` exits with {code} and prints '{text}'"), DEADLINE, || {
+        let ended = run(fleet, line);
+        ended.code == Some(code) && (ended.stdout + &ended.stderr).contains(text)
+    });
+}
+
+fn synchronous(zones: &[&str], settings: &str) -> Builder {
+    Fleet::builder()
+        .zones(zones)
+        .directive("require-supervision", "yes")
+        .extra(format!("    durability: sync\n{settings}"))
+}
+
+fn await_states(fleet: &Fleet, states: &str) {
+    fleet.await_sentinels(states, |port| peers(port).iter().map(|peer| &peer.2).eq(states.split(' ')));
+}
+
+#[test]
+fn the_forecast_follows_the_loss_of_a_zone_and_the_master_returns() {
+    let mut fleet = synchronous(&["a", "b", "c"], "").start();
+    await_result(&fleet, "status", 0, "Survives the loss of any one zone, but not of host localhost.");
+    await_result(&fleet, "explain --lose a", 0, "automatic failover");
+    await_result(&fleet, "explain --lose b", 0, "mymaster: no effect");
+    await_result(&fleet, "explain --lose a --lose b", 1, "1 of 3 voting sentinels would be left");
+    await_result(&fleet, "explain --lose d", 2, "zones: a, b and c");
+    await_result(&fleet, "failover --to-zone d", 2, "zones: a, b, c");
+
+    await_result(&fleet, "failover --to-zone c", 0, &fleet.data[2].port.to_string());
+    await_result(&fleet, "config set prefer-zone c return-to-zone-after 1000", 0, "");
+    await_result(&fleet, "explain --lose c", 0, "automatic failover");
+    fleet.data[2].kill();
+    fleet.await_switch(fleet.data[2].port, DEADLINE);
+    await_result(&fleet, "explain --lose a", 1, &format!("Bring 127.0.0.1:{} back", fleet.data[2].port));
+    fleet.data[2].start();
+    fleet.wait("the master is in zone c again", DEADLINE, || fleet.master() == Some(fleet.data[2].port));
+}
+
+#[test]
+fn the_forecast_names_the_sync_quorum_that_a_layout_needs() {
+    let fleet = Fleet::builder().zones(&["a", "a", "b", "c", "c"]).start();
+    await_result(&fleet, "status", 0, "Does not survive the loss of host localhost or zone a.");
+    await_result(&fleet, "explain --lose a", 1, "vedette config set mymaster sync-quorum 2");
+    await_result(&fleet, "config set sync-quorum 2", 0, "");
+    await_result(&fleet, "explain --lose a", 0, "automatic failover");
+    await_result(&fleet, "config set standby-zone far", 0, "");
+    await_result(&fleet, "status", 1, "zone-empty");
+}
+
+#[test]
+fn sites_switch_and_the_standby_takes_over() {
+    const EAST: [usize; 3] = [0, 1, 4];
+    const EAST_VOTES: &str = "voter voter standby standby voter standby";
+    const WEST_VOTES: &str = "standby standby voter voter standby voter";
+    let zones = ["east", "east", "west", "west", "east", "west"];
+    let builder = synchronous(&zones, "    standby-zone: west\n")
+        .nodes(4)
+        .append_only()
+        .directive("appendfsync", "always");
+    let mut fleet = builder.launch();
+    await_states(&fleet, EAST_VOTES);
+    fleet.await_sync_set(&[fleet.data[1].port]);
+    await_result(&fleet, "status", 0, "Standby site: up to date");
+    await_result(&fleet, "explain --lose west", 0, "no effect");
+    await_result(&fleet, "explain --lose east", 1, "vedette takeover");
+    assert_eq!(run(&fleet, "takeover").code, Some(2));
+
+    for (zone, votes) in [("west", WEST_VOTES), ("east", EAST_VOTES)] {
+        fleet.write(fleet.master().unwrap(), &["SET", "key", zone]);
+        await_result(&fleet, &format!("failover {GROUP} --to-zone {zone}"), 0, "has the votes");
+        await_states(&fleet, votes);
+        await_result(&fleet, "status", 0, "1 of 1 replica in sync");
+        assert_eq!(zones[fleet.index_of(fleet.master().unwrap())], zone);
+        assert_eq!(fleet.cli(fleet.master().unwrap(), &["GET", "key"]), zone);
+    }
+
+    let old = fleet.master().unwrap();
+    fleet.data[2..].iter_mut().for_each(|server| server.terminate());
+    fleet.write(old, &["SET", "only-in-east", "1"]);
+    EAST.iter().for_each(|index| fleet.sentinels[*index].kill());
+    fleet.data[..2].iter_mut().for_each(|server| server.kill());
+    fleet.data[2..].iter_mut().for_each(|server| server.start());
+    await_result(&fleet, "takeover --main-site-is-down", 0, "This site has taken over");
+    let new = fleet.master().unwrap();
+    fleet.write(new, &["SET", "after", "1"]);
+    assert_eq!(fleet.cli(new, &["GET", "key"]), "east");
+    await_result(&fleet, "status", 1, "sentinels-not-replaced");
+
+    fleet.data[..2].iter_mut().for_each(|server| server.start());
+    EAST.iter().for_each(|index| fleet.sentinels[*index].start());
+    await_states(&fleet, WEST_VOTES);
+    fleet.await_replicas(new);
+    await_result(&fleet, "status", 0, "Standby site: up to date");
+    assert!(Wire::connect(old).line("SET key old").error().is_some());
+    assert_eq!(fleet.cli(old, &["EXISTS", "only-in-east"]), "0");
+    let home = fleet.dir.path().join(&fleet.data[fleet.index_of(old)].name);
+    assert!(
+        home.read_dir().unwrap().any(|file| file
+            .unwrap()
+            .file_name()
+            .to_string_lossy()
+            .contains("divergent"))
+    );
+}
+
+#[test]
+fn a_sentinel_that_never_joined_is_a_problem_and_holds_no_feature_back() {
+    let mut fleet = Fleet::builder().launch();
+    // A new sentinel waits for a second before its first election.
+    fleet.sentinels[2].kill();
+    await_result(&fleet, "status", 1, "sentinel-down");
+    fleet.wait("alerts are enabled", DEADLINE, || fleet.status().feature_level >= 9);
+    fleet.sentinels[2].start();
+    await_result(&fleet, "status", 0, "Runs on one host");
+}
+
+#[test]
+fn sentinels_that_a_recovery_dropped_are_a_problem_until_they_are_given_up() {
+    let mut fleet = Fleet::start();
+    fleet.wait("every sentinel has joined", DEADLINE, || fleet.status().feature_level >= 9);
+    fleet.sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
+    let file = fleet.dir.path().join("sentinel-1.yaml");
+    assert_eq!(Ended::of(spawn_vedette(["recover", file.to_str().unwrap(), "--yes"])).code, Some(0));
+    fleet.sentinels[0].start();
+    for id in [2, 3] {
+        await_result(&fleet, "status", 1, &format!("vedette peer remove {id}"));
+        await_result(&fleet, &format!("peer remove {id}"), 0, "");
+    }
+    await_result(&fleet, "status", 0, "Healthy");
+}
