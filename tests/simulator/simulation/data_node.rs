@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use vedette::base::model::Address;
 use vedette::base::resp::Reply;
+use vedette::sentinel::ledger::MinReplicas;
 
 /// A write by a client, or 0 for a keep-alive.
 pub type Entry = u64;
@@ -218,6 +219,9 @@ pub struct DataNode {
     /// their saved schedules replay unchanged.
     pub detailed: bool,
     pub priority: u32,
+    pub zone: Option<&'static str>,
+    /// Stock only, and modelled only in zone worlds, so that saved schedules replay unchanged.
+    pub min_replicas: Option<MinReplicas>,
     /// Stock only: it was started without a configuration file, so CONFIG REWRITE fails.
     pub has_fixed_config: bool,
     /// Stock only: it restarts from an append-only file. As in Redis 8, that keeps the offset, but no replication ID.
@@ -288,6 +292,8 @@ impl DataNode {
             seed,
             detailed: false,
             priority: 100,
+            zone: None,
+            min_replicas: None,
             has_fixed_config: false,
             is_append_only: false,
             round_trip_us: 0,

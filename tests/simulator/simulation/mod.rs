@@ -19,6 +19,7 @@ mod durability;
 mod fault_kind;
 mod grid;
 mod latency;
+mod layout;
 mod membership;
 mod network;
 mod newest_copy;

@@ -90,6 +90,8 @@ pub struct Plan {
     pub proxy: Option<ProxyPlan>,
     /// Set only in restore worlds, which also have `cluster`.
     pub restore: Option<(vedette::base::model::Durability, super::process::Persistence)>,
+    /// Set only in zone worlds, which also have `cluster`.
+    pub layout: Option<super::layout::Layout>,
     pub bugs: InjectedBugs,
     pub node_bugs: super::data_node::Bugs,
     pub shell_bugs: super::adapter::Bugs,
@@ -133,6 +135,7 @@ impl Plan {
             combined: None,
             proxy: None,
             restore: None,
+            layout: None,
             bugs: InjectedBugs::default(),
             node_bugs: Default::default(),
             shell_bugs: Default::default(),

@@ -125,7 +125,7 @@ pub fn fail_with_schedule(plan: &Plan, outcome: &Outcome) -> ! {
     );
 }
 
-fn message(panic: &(dyn std::any::Any + Send)) -> String {
+pub fn message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
     text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
 }

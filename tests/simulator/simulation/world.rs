@@ -152,6 +152,9 @@ impl World {
                 if let Some(deployment) = &plan.deployment {
                     deployment.configure(&mut node, index, plan.nodes);
                 }
+                if let Some(layout) = &plan.layout {
+                    layout.configure_model(&mut node, index);
+                }
                 NodeHost::new(node, Clock::new(rng.u64(1..1_000_000_000)), tracked_paths)
             })
             .collect();
@@ -176,7 +179,7 @@ impl World {
             network: Network::new(rng.u64(..), hosts),
             client: super::client::Client::new(rng.u64(..), plan.sync_quorum()),
             checkers: Checkers::new(&plan),
-            joining: joining::Joining::new(&faults),
+            joining: joining::Joining::new(&plan, &faults),
             faults,
             now_us: 0,
             sentinels,

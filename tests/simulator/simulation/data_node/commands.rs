@@ -41,7 +41,8 @@ impl DataNode {
                 };
                 Reply::Simple("OK".into())
             }
-            [name, ..] if name == "CONFIG" || name == "CLIENT" => Reply::Simple("OK".into()),
+            [name, ..] if name == "CONFIG" => self.config(&args[1..]),
+            [name, ..] if name == "CLIENT" => Reply::Simple("OK".into()),
             [name, ..] if name == "ROLE" => Reply::Array(vec![Reply::Bulk(self.role_name().into())]),
             [name, ..] if (name == "REPLICAOF" || name == "SLAVEOF") && self.failover.is_some() => {
                 Reply::Error("ERR REPLICAOF not allowed while failing over.".into())
@@ -64,6 +65,20 @@ impl DataNode {
             [name, ..] if name == "VEDETTE" && self.bundled => self.supervised(now_us, &args[1..], out),
             _ => Reply::Error("ERR unknown command".into()),
         }
+    }
+
+    fn config(&mut self, args: &[&str]) -> Reply {
+        match (&mut self.min_replicas, args) {
+            (Some(min), ["GET", "*-replica*"]) => {
+                let (count, lag) = (min.count.to_string(), min.lag_s.to_string());
+                let fields = ["min-replicas-to-write", &count, "min-replicas-max-lag", &lag];
+                return Reply::Array(fields.map(|field| Reply::Bulk(field.into())).to_vec());
+            }
+            (Some(min), ["SET", "min-replicas-to-write", count]) => min.count = count.parse().unwrap(),
+            (Some(min), ["SET", "min-replicas-max-lag", lag]) => min.lag_s = lag.parse().unwrap(),
+            _ => {}
+        }
+        Reply::Simple("OK".into())
     }
 
     fn role_name(&self) -> &'static str {
@@ -274,6 +289,9 @@ impl DataNode {
         info.section("Server").field("redis_version", "7.0.15").field("redis_mode", "standalone");
         info.field("run_id", self.run_id());
         info.field("tcp_port", self.address.port);
+        if let Some(zone) = self.zone {
+            info.field("availability_zone", zone);
+        }
         if self.detailed {
             let uptime_us = now_us - self.started_us.unwrap_or(now_us);
             info.field("uptime_in_seconds", uptime_us / 1_000_000);

@@ -23,6 +23,7 @@ impl DataNode {
     pub fn write(&mut self, now_us: u64, value: Entry, wait: usize, out: &mut Vec<Output>) {
         let refused = match self.role {
             Role::Master if self.disk_full => Some("MISCONF the disk is full"),
+            Role::Master if self.lacks_min_replicas(now_us) => Some("NOREPLICAS Not enough good replicas"),
             Role::Master if self.has_lease(now_us) || self.holds_writes(now_us) => None,
             Role::Master => Some("READONLY not vouched for"),
             _ => Some("READONLY You can't write against a read only replica."),
@@ -36,6 +37,13 @@ impl DataNode {
             return;
         }
         self.take_write(now_us, value, wait, out);
+    }
+
+    fn lacks_min_replicas(&self, now_us: u64) -> bool {
+        self.min_replicas.is_some_and(|min| {
+            let is_good = |replica: &&Attached| (now_us - replica.heard_us) / 1_000_000 <= min.lag_s;
+            self.attached.values().filter(is_good).count() < min.count
+        })
     }
 
     /// Whether a write without a lease waits instead of being refused.

@@ -53,6 +53,8 @@ pub struct Options {
     /// Full syncs use two connections and load from disk, as those of large data sets do.
     pub has_large_syncs: bool,
     pub installation: Option<&'static str>,
+    pub zone: Option<&'static str>,
+    pub has_priority_zero: bool,
     pub bugs: InjectedBugs,
     pub completion_bugs: CompletionBugs,
 }
@@ -69,6 +71,7 @@ impl Options {
             // The small size makes rewrites frequent.
             (self.persistence == Persistence::AppendOnly, "appendonly yes\nauto-aof-rewrite-min-size 48kb\n"),
             (self.requires_supervision, "require-supervision yes\n"),
+            (self.has_priority_zero, "replica-priority 0\n"),
             (self.is_cache, "maxmemory 16mb\nmaxmemory-policy volatile-lru\n"),
         ];
         text.extend(optional_lines.iter().filter(|(is_wanted, _)| *is_wanted).map(|(_, line)| *line));
@@ -76,6 +79,7 @@ impl Options {
             text.push_str(&format!("save {period_s} 1\n"));
         }
         text.extend(self.installation.map(|name| format!("installation {name}\n")));
+        text.extend(self.zone.map(|zone| format!("availability-zone {zone}\n")));
         if let Some(Address { host, port }) = master {
             text.push_str(&format!("replicaof {host} {port}\n"));
         }

@@ -1,9 +1,9 @@
 //! Sentinels that join without an operator: lost directories, non-voters and new addresses. Join requests are
-//! sent only if the schedule has such a fault, so other seeds keep their traces.
+//! sent only in zone worlds or if the schedule has such a fault, so other seeds keep their traces.
 
 use super::{Event, MS, PEERS, World, sentinel_address};
 use crate::simulation::adapter;
-use crate::simulation::schedule::{Fault, Kind, When};
+use crate::simulation::schedule::{Fault, Kind, Plan, When};
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::model::Address;
 use vedette::sentinel::Command;
@@ -33,7 +33,12 @@ pub enum JoinEvent {
 }
 
 impl Joining {
-    pub fn new(faults: &[Fault]) -> Self {
+    pub fn new(plan: &Plan, faults: &[Fault]) -> Self {
+        if let Some(layout) = &plan.layout {
+            let addresses =
+                (0..plan.sentinels).map(|index| (index, layout.sentinel_address(index))).collect();
+            return Joining { enabled: true, addresses, ..Joining::default() };
+        }
         let enabled = faults.iter().any(|fault| {
             matches!(fault.kind, Kind::Wipe | Kind::Join | Kind::Relocate | Kind::Recover | Kind::Reinstall)
                 || (fault.kind, fault.when) == (Kind::Destroy, When::Lasting)

@@ -36,7 +36,7 @@ impl World {
         };
         let is_founder =
             index < self.plan.sentinels && self.joining.survivor.is_none_or(|survivor| survivor == index);
-        SentinelConfig {
+        let mut config = SentinelConfig {
             id: index as u64 + 1,
             bind: "10.0.0.1".into(),
             announce_ip: self.joining.enabled.then(|| self.joining.address(index).host),
@@ -54,7 +54,11 @@ impl World {
             feature_level_max: is_level_held.then_some(RELEASED_LEVEL),
             masters: defaults.masters.iter().map(master).collect(),
             ..defaults
+        };
+        if let Some(layout) = &self.plan.layout {
+            layout.configure_sentinel(&mut config, index);
         }
+        config
     }
 
     pub fn start_sentinel(&mut self, index: usize) {

@@ -63,7 +63,11 @@ impl World {
     }
 
     pub(super) fn initial_address(&self, node: usize) -> Address {
-        if self.cluster().dns.records.is_empty() { node_address(node) } else { host_name(node) }
+        match &self.plan.layout {
+            Some(layout) => layout.server_address(node),
+            None if self.cluster().dns.records.is_empty() => node_address(node),
+            None => host_name(node),
+        }
     }
 
     pub(super) fn stop_dns(&mut self, fault: &Fault) {

@@ -13,8 +13,9 @@ mod restore;
 mod shared_change;
 mod shared_state;
 mod transport;
+mod zones;
 
-use super::{Event, MS, NODE_TICK_US, PROBE_US, World, node_address};
+use super::{Event, MS, NODE_TICK_US, PROBE_US, World};
 use crate::simulation::cluster::checker::ClusterChecker;
 use crate::simulation::cluster::{
     Answer, CLUSTER, ClusterPlan, Key, Keys, Observation, Request, Step, group_name, group_named,
@@ -99,6 +100,8 @@ pub struct Cluster {
     /// The client connections of `workload`, `combined` or the proxy.
     connections: BTreeMap<ConnectionId, transport::Connection>,
     proxy_inbox: proxy::ProxyInbox,
+    /// In zone worlds, the unread replies of modelled servers, by write.
+    write_replies: BTreeMap<u64, Result<usize, &'static str>>,
     /// By server. Unused if the servers are modelled.
     processes: Vec<processes::ProcessHost>,
     /// Faults that wait for a step of a move: the earliest time, the step and the index in the schedule.
@@ -146,6 +149,8 @@ impl World {
         let terms = self.plan.durability.as_ref().map(|plan| (plan.mode, plan.when_degraded));
         let terms = terms.or(self.plan.combined.as_ref().map(|plan| (plan.mode, plan.when_degraded)));
         let terms = terms.or(self.plan.restore.map(|(mode, _)| (mode, Default::default())));
+        let terms =
+            terms.or(self.plan.layout.as_ref().map(|layout| (layout.durability, layout.when_degraded)));
         let durability = terms.map_or_else(String::new, |(mode, when_degraded)| {
             format!(", durability: {mode}, when-degraded: {when_degraded}")
         });
@@ -181,6 +186,7 @@ impl World {
                 .map(|combined| combined::Combined::new(combined, groups, plan.keys)),
             connections: BTreeMap::new(),
             proxy_inbox: Default::default(),
+            write_replies: BTreeMap::new(),
             step_faults: Vec::new(),
             source: None,
             targets: BTreeMap::new(),
@@ -195,6 +201,7 @@ impl World {
                 continue;
             }
             let first = plan.nodes_of(plan.group_of(index)).start;
+            let master = (index != first).then(|| self.initial_address(first));
             let node = &mut self.nodes[index].node;
             node.detailed = true;
             match &self.plan.combined {
@@ -203,9 +210,10 @@ impl World {
                     node.is_append_only =
                         combined.persistence == crate::simulation::process::Persistence::AppendOnly;
                 }
+                None if self.plan.layout.is_some() => {}
                 None => node.cluster = Some(Box::new(ClusterState::new(plan.clone(), cache.clone()))),
             }
-            node.configure_master(0, (index != first).then(|| node_address(first)), &mut Vec::new());
+            node.configure_master(0, master, &mut Vec::new());
             self.schedule(NODE_TICK_US + index as u64, Event::NodeTick { node: index });
         }
         if self.is_combined() {
@@ -288,6 +296,9 @@ impl World {
         match output {
             // A fault at a step of a move has killed the server in the middle of its outputs.
             _ if !self.nodes[node].node.alive => {}
+            Output::Written { value, result } if self.plan.layout.is_some() => {
+                self.cluster_mut().write_replies.insert(value, result);
+            }
             Output::Written { value, result } => {
                 let (key, id) = split_entry(value);
                 let answer =

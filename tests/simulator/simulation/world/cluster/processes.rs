@@ -112,6 +112,9 @@ impl World {
         if self.is_combined() {
             return self.combined_options(node);
         }
+        if let Some(layout) = &self.plan.layout {
+            return layout.process_options(node);
+        }
         let durability = self.plan.durability.as_ref();
         Options {
             is_clustered: self.cluster().plan.shards > 0,
@@ -234,13 +237,24 @@ impl World {
 
     /// `None` while the client must wait.
     pub(super) fn take_local_reply(&mut self, node: usize, client: u64) -> Option<Reply> {
+        self.take_local_replies(node, client, 1)?.pop()
+    }
+
+    /// Like `take_local_reply`, for a pipeline of `count` commands.
+    pub(super) fn take_local_replies(
+        &mut self,
+        node: usize,
+        client: u64,
+        count: usize,
+    ) -> Option<Vec<Reply>> {
         let (connection, is_paused) = (CLIENT_CONNECTION | client, self.nodes[node].paused);
         let Some(Peer::Local(received)) = self.process_host(node).peers.get(&connection) else {
-            return Some(Reply::Error("connection closed".into()));
+            return Some(vec![Reply::Error("connection closed".into())]);
         };
-        let reply = parse_replies(received).0.pop().filter(|_| !is_paused)?;
+        let replies =
+            Some(parse_replies(received).0).filter(|replies| replies.len() >= count && !is_paused)?;
         self.peer_closed_connection(node, connection);
-        Some(reply)
+        Some(replies)
     }
 
     /// Ends the process, so it is only for the checks at the end of a run.

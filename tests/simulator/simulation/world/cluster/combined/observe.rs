@@ -14,7 +14,7 @@ const CHECK_PERIOD_US: u64 = 400 * MS;
 const LATE_CHECK_PERIOD_US: u64 = 2_000 * MS;
 
 impl World {
-    pub(super) fn writes_in_memory(&self, node: usize) -> Values {
+    pub(in crate::simulation::world::cluster) fn writes_in_memory(&self, node: usize) -> Values {
         match &self.cluster().processes[node].process {
             Some(process) => process.writes_in_memory(),
             // A stopped model keeps only what it had saved.

@@ -1,0 +1,241 @@
+//! P21: reads the forecast for a loss, causes that loss, and compares it with what clients see.
+
+use super::{Checked, DEADLINE_US, FOREVER_US, Failure, Run, STEP_US, require, sweep};
+use crate::simulation::SECOND;
+use crate::simulation::cluster::group_name;
+use crate::simulation::layout::{Layout, Servers, ZoneSource, host_address};
+use crate::simulation::network::{Host, NetworkFault};
+use crate::simulation::world::MS;
+use std::collections::{BTreeMap, BTreeSet};
+use vedette::base::model::tolerance::{AtRisk, Forecast, GroupForecast, Outcome};
+
+const SEEDS: u64 = 70;
+/// A longer time between two writes is a pause.
+const GAP_MAX_US: u64 = 150 * MS;
+const OUTCOMES: [Outcome; 5] =
+    [Outcome::NoEffect, Outcome::Pause, Outcome::Failover, Outcome::Unsupervised, Outcome::Outage];
+const RISKS: [AtRisk; 4] = [AtRisk::None, AtRisk::Unconfirmed, AtRisk::Confirmed, AtRisk::All];
+
+/// The forecast for one group, and what happened.
+struct Comparison {
+    expected: GroupForecast,
+    outcome: Outcome,
+    lost: AtRisk,
+    /// The loss included a voter or a server of the group.
+    is_affected: bool,
+}
+
+fn survives(outcome: Outcome) -> bool {
+    matches!(outcome, Outcome::NoEffect | Outcome::Pause | Outcome::Failover)
+}
+
+impl Comparison {
+    fn check(&self) -> Checked {
+        let Comparison { expected, outcome, lost, is_affected } = self;
+        // Whether writes wait depends on how the host fails, and on which sentinel leads at that moment.
+        let is_pause_avoided =
+            *is_affected && (expected.outcome, *outcome) == (Outcome::Pause, Outcome::NoEffect);
+        require(expected.outcome == *outcome || is_pause_avoided, || {
+            format!("P21: forecast {:?}, result {outcome:?} in {}", expected.outcome, expected.group)
+        })?;
+        let is_covered = *lost <= expected.at_risk;
+        require(is_covered && (expected.at_risk == AtRisk::All) == (*lost == AtRisk::All), || {
+            format!("P21: at risk {:?}, lost {lost:?} in {}", expected.at_risk, expected.group)
+        })
+    }
+}
+
+impl Run {
+    fn hosts(&self) -> BTreeSet<String> {
+        self.layout.process_hosts().map(host_address).collect()
+    }
+
+    fn zones(&self) -> BTreeSet<String> {
+        let hosts = self.layout.process_hosts().filter(|_| self.layout.zone_source != ZoneSource::None);
+        hosts.map(|host| self.layout.zones[host].to_owned()).collect()
+    }
+
+    /// Prefers the place of a master, whose loss has the most outcomes.
+    fn draw_place(&mut self) -> String {
+        let host = match self.rng.u32(..3) {
+            0 => self.layout.server_hosts[self.master(0)],
+            _ => self.rng.choice(Vec::from_iter(self.layout.process_hosts())).unwrap(),
+        };
+        let is_zone = self.layout.zone_source != ZoneSource::None && self.rng.u32(..3) == 0;
+        if is_zone { self.layout.zones[host].to_owned() } else { host_address(host) }
+    }
+
+    fn has_majority(&self, is_counted: impl Fn(&Host) -> bool) -> bool {
+        let voters = self.voters();
+        voters.iter().filter(|voter| is_counted(voter)).count() > voters.len() / 2
+    }
+
+    /// Stops one or two processes, but keeps the majority that is needed to answer.
+    fn degrade(&mut self) -> Checked {
+        let (count, all) = (self.rng.usize(1..=2), self.world.client_host());
+        let processes = BTreeSet::from_iter((0..count).map(|_| self.rng.usize(..all)));
+        if self.has_majority(|voter| !processes.contains(voter)) {
+            let failure = if self.rng.bool() { Failure::Crash } else { Failure::PowerOff };
+            self.fail(&processes, failure);
+            self.run_for(self.reaction_us() + 2 * SECOND)?;
+        }
+        Ok(())
+    }
+
+    fn start_maintenance(&mut self) -> Checked {
+        let node = self.rng.usize(..self.world.plan.nodes);
+        let (name, address) = (group_name(self.world.group_of(node)), self.layout.server_address(node));
+        let instance = if self.rng.u32(..3) == 0 { String::new() } else { format!(" INSTANCE {address}") };
+        self.command(&format!("SENTINEL PAUSE {name}{instance}"));
+        self.run_for(500 * MS)
+    }
+
+    fn forecast(&self, sentinel: usize, places: &[&str]) -> Checked<Forecast> {
+        let core = self.world.sentinels[sentinel].core.as_ref().unwrap();
+        core.forecast(self.world.sentinel_now(sentinel), places)
+    }
+
+    fn check_tolerance(&self, sentinel: usize) -> Checked {
+        let core = self.world.sentinels[sentinel].core.as_ref().unwrap();
+        let tolerance =
+            core.status(self.world.sentinel_now(sentinel)).tolerance.ok_or("the status has no tolerance")?;
+        let (hosts, zones, mut critical) = (self.hosts(), self.zones(), BTreeSet::new());
+        for place in hosts.union(&zones) {
+            if !self.forecast(sentinel, &[place])?.survives {
+                critical.insert(place.clone());
+            }
+        }
+        let agrees = tolerance.any_host == hosts.is_disjoint(&critical)
+            && tolerance.any_zone == (!zones.is_empty()).then(|| zones.is_disjoint(&critical))
+            && critical == tolerance.critical.iter().map(|place| place.name.clone()).collect();
+        require(agrees, || {
+            format!("P21: the status differs from the forecasts, which name {critical:?}: {tolerance:?}")
+        })
+    }
+
+    /// The time in which leases end, and the sentinels notice a failure and usually handle it.
+    fn reaction_us(&self) -> u64 {
+        // A stock master counts a silent replica until `min-replicas-max-lag` has passed.
+        let lag_us = if self.layout.servers == Servers::StockModel { 3500 * MS } else { 0 };
+        SECOND + 2 * self.world.plan.down_after_ms * MS + lag_us
+    }
+
+    fn outcome(&self, group: usize, old_master: usize) -> Outcome {
+        let writers = &self.writers[group];
+        if self.world.now_us - writers.served_us > GAP_MAX_US {
+            Outcome::Outage
+        } else if self.answering().is_empty() {
+            Outcome::Unsupervised
+        } else if writers.master != old_master {
+            Outcome::Failover
+        } else if writers.longest_gap_us > GAP_MAX_US {
+            Outcome::Pause
+        } else {
+            Outcome::NoEffect
+        }
+    }
+
+    /// Runs until the outcomes are final. To keep the sweep fast, only some seeds run for the whole deadline.
+    fn observe(&mut self, forecast: &Forecast) -> Checked<Vec<Outcome>> {
+        let masters = Vec::from_iter(self.groups().map(|group| self.master(group)));
+        let outcomes =
+            |run: &Run| Vec::from_iter(run.groups().map(|group| run.outcome(group, masters[group])));
+        let survivors = |run: &Run| outcomes(run).into_iter().filter(|outcome| survives(*outcome)).count();
+        let deadline_us = self.world.now_us + DEADLINE_US / 2;
+        self.run_for(self.reaction_us())?;
+        if self.layout.servers != Servers::StockModel && survivors(self) < self.layout.groups {
+            self.run_for(2 * SECOND)?;
+        }
+        let expected = forecast.groups.iter().filter(|group| survives(group.outcome)).count();
+        let is_long = self.rng.u32(..20) == 0;
+        while self.world.now_us < deadline_us && (is_long || survivors(self) < expected) {
+            self.run_for(STEP_US)?;
+        }
+        Ok(outcomes(self))
+    }
+
+    /// Some links of a failing master end a little earlier, so that its replicas hold different writes.
+    fn cut_some_replication_links(&mut self, failing: &BTreeSet<Host>) -> Checked {
+        let mut pairs = Vec::new();
+        for group in self.groups() {
+            let master = self.world.node_host(self.master(group));
+            pairs.extend(self.servers_left(group).map(|node| (master, self.world.node_host(node))));
+        }
+        pairs.retain(|(master, replica)| {
+            failing.contains(master) && !failing.contains(replica) && self.rng.bool()
+        });
+        self.world.cut(NetworkFault::Blocks { pairs, lose: false }, FOREVER_US);
+        self.run_for(2 * STEP_US)
+    }
+
+    fn compare_forecast(&mut self) -> Checked<Vec<Comparison>> {
+        // Each sentinel must have polled the settled servers.
+        self.run_for(1200 * MS)?;
+        if self.rng.u32(..3) == 0 {
+            self.degrade()?;
+        }
+        if self.rng.u32(..6) == 0 {
+            self.start_maintenance()?;
+        }
+        self.wait_until(|run| require(!run.answering().is_empty(), || "no sentinel answers".into()))?;
+        let sentinel = self.rng.choice(self.answering()).unwrap();
+        let count = if self.rng.u32(..5) == 0 { 2 } else { 1 };
+        let places = BTreeSet::from_iter((0..count).map(|_| self.draw_place()));
+        let places = Vec::from_iter(places.iter().map(String::as_str));
+        let forecast = self.forecast(sentinel, &places)?;
+        self.note(format!("s{}: {forecast:?}", sentinel + 1));
+        self.check_tolerance(sentinel)?;
+
+        let (voters, processes) = (self.voters(), &self.processes_in(&places) - &self.lost);
+        let failure = match self.rng.u32(..5) {
+            0 => Failure::Crash,
+            // A majority that is cut off continues as the fleet, so the other side would be the lost one.
+            1 | 2 if !self.has_majority(|voter| processes.contains(voter)) => Failure::CutOff,
+            _ => Failure::PowerOff,
+        };
+        self.reset_measurements();
+        if failure != Failure::Crash {
+            self.cut_some_replication_links(&processes)?;
+        }
+        self.fail(&processes, failure);
+        let outcomes = self.observe(&forecast)?;
+
+        let mut comparisons = Vec::new();
+        for (group, &outcome) in outcomes.iter().enumerate() {
+            let expected = forecast.groups.iter().find(|expected| expected.group == group_name(group));
+            let expected = expected.ok_or("the forecast lacks a group")?.clone();
+            let mut servers = self.world.cluster().plan.nodes_of(group);
+            let is_affected = !voters.is_disjoint(&processes)
+                || servers.any(|node| processes.contains(&self.world.node_host(node)));
+            comparisons.push(Comparison { expected, outcome, lost: self.lost_writes(group), is_affected });
+        }
+        comparisons.iter().try_for_each(Comparison::check)?;
+        let totals = (outcomes.into_iter().all(survives), voters.len(), (&voters - &self.lost).len());
+        require((forecast.survives, forecast.voters, forecast.voters_left) == totals, || {
+            format!("P21: survival, voters and voters left are {totals:?}")
+        })?;
+        Ok(comparisons)
+    }
+}
+
+#[test]
+fn forecast_matches_the_real_loss() {
+    let seeds = sweep(SEEDS, Layout::random, Run::compare_forecast);
+    let mut totals = BTreeMap::<String, usize>::new();
+    for Comparison { expected, outcome, lost, .. } in seeds.iter().flatten() {
+        *totals.entry(format!("forecast {:?}, result {outcome:?}", expected.outcome)).or_default() += 1;
+        *totals.entry(format!("at risk {:?}, lost {lost:?}", expected.at_risk)).or_default() += 1;
+    }
+    println!("{} seeds: {totals:#?}", seeds.len());
+    if seeds.len() as u64 >= SEEDS {
+        for outcome in OUTCOMES {
+            assert!(
+                seeds.iter().flatten().any(|group| group.outcome == outcome),
+                "no seed ends in {outcome:?}"
+            );
+        }
+        for risk in RISKS {
+            assert!(seeds.iter().flatten().any(|group| group.lost == risk), "no seed loses {risk:?}");
+        }
+    }
+}
