@@ -165,12 +165,13 @@ impl Status {
             (voters().count() + own, voters().filter(|peer| !self.is_missing(peer)).count() + own);
         let needed = tally::majority(all);
         let (state, left_are) = if self.fresh { ("down", "left") } else { ("unreachable", "reachable") };
+        let noun = if lost.iter().any(|peer| peer.learner) { " voters" } else { "" };
         let strictest =
             self.groups.iter().filter(|group| group.quorum > needed).max_by_key(|group| group.quorum);
         let of_group = strictest
             .map_or(String::new(), |group| format!(" (of {}: {}, its quorum)", group.name, group.quorum));
         Some(format!(
-            "{who} {verb} {state}: {left} of {all} are {left_are}, and a failover needs {needed}{of_group}."
+            "{who} {verb} {state}: {left} of {all}{noun} are {left_are}, and a failover needs {needed}{of_group}."
         ))
     }
 
@@ -315,7 +316,8 @@ pub struct InstanceStatus {
     /// It is in the standby site, so it counts for no quorum and is promoted only on request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
-    /// For a standby replica: the age of the oldest observed write that it lacks.
+    /// For a standby replica: the age of the oldest observed write that it lacks, or `complete_ms_ago` while the master
+    /// does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_ms: Option<u64>,
     /// For a standby replica: it is known to have every write that is older than this.

@@ -230,7 +230,7 @@ mod tests {
     fn the_preferred_zone_must_have_a_server() {
         let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         let current = Values::from([pair("zones", "a:1=east,b:1=west"), pair("prefer-zone", "east")]);
-        let check = |assignments: &[Assignment]| check_zones(assignments, Some(&current));
+        let check = |assignments: &[Assignment]| check_zones(assignments, Some(&current), None);
         assert!(check(&[pair("prefer-zone", "west")]).is_ok());
         assert!(check(&[pair("prefer-zone", "north"), pair("zones", "a:1=north")]).is_ok());
         assert!(check(&[pair("prefer-zone", ""), pair("zones", "")]).is_ok());

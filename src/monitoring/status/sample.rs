@@ -140,6 +140,8 @@ pub(crate) fn healthy() -> Status {
     };
     let at = 1_795_300_000_000;
     Status {
+        tolerance: None,
+        unreplaced_sentinels: Vec::new(),
         cluster_warnings: Default::default(),
         config_path: None,
         version: "0.1.0".into(),

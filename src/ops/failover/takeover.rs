@@ -34,8 +34,9 @@ pub(crate) struct TakeoverOptions {
 
 pub(crate) fn run(options: &TakeoverOptions) -> Result<(), Failure> {
     let mut session = FleetClient::without_peers(best_sentinel(options.sentinel.resolve()?)?);
-    let (before, _) =
-        session.poll_with(READ_WAIT, FleetClient::status_once, |status| refusal(status).is_none())?;
+    // A standby sentinel notices the loss of the servers sooner than that of the majority.
+    let is_ready = |it: &Status| refusal(it).is_none() && !(it.fresh && it.is_standby_sentinel(it.node));
+    let (before, _) = session.poll_with(READ_WAIT, FleetClient::status_once, is_ready)?;
     if let Some(reason) = refusal(&before) {
         return Err(Failure::new(format!("{reason}; nothing was changed")));
     }
@@ -63,7 +64,8 @@ pub(crate) fn run(options: &TakeoverOptions) -> Result<(), Failure> {
     session.poll(VOTES_WAIT, |status| {
         let votes =
             |id| status.tolerance.iter().flat_map(|it| &it.sentinels).any(|it| it.id == id && it.voter);
-        have_votes_moved(status).is_none() || neighbours.clone().all(|it| votes(it.id))
+        status.clusters.iter().all(|cluster| cluster.serving)
+            && (have_votes_moved(status).is_none() || neighbours.clone().all(|it| votes(it.id)))
     })?;
     print_result(
         options.json,
@@ -121,12 +123,6 @@ fn refusal(status: &Status) -> Option<String> {
             "no group has a standby-zone; after the loss of most sentinels, use vedette recover".to_owned(),
         );
     }
-    if !status.fresh && !status.is_standby_sentinel(status.node) {
-        return Some(
-            "no sentinel of the standby site answers; name one with --sentinel, or use vedette recover"
-                .to_owned(),
-        );
-    }
     if status.fresh && without_master(status).next().is_none() {
         return Some(
             "every master answers; to switch sites without loss, use vedette failover --to-zone ZONE"
@@ -136,6 +132,13 @@ fn refusal(status: &Status) -> Option<String> {
     let own = status.tolerance.iter().flat_map(|it| &it.sentinels).find(|it| it.id == status.node)?;
     let is_elsewhere =
         |group: &GroupStatus| (group.master.zone == group.standby_zone) != (own.zone == group.standby_zone);
+    // Not decided by this sentinel's vote, because a switch of sites may have been interrupted.
+    if !status.fresh && with_sites(status).all(|group| !group.master.reachable && !is_elsewhere(group)) {
+        return Some(
+            "no sentinel of the standby site answers; name one with --sentinel, or use vedette recover"
+                .to_owned(),
+        );
+    }
     let moving =
         with_sites(status).filter(|group| !group.master.reachable || (!status.fresh && is_elsewhere(group)));
     let running = moving.flat_map(GroupStatus::servers).find(|server| !server.standby && server.reachable)?;
@@ -151,10 +154,7 @@ fn recover(session: &mut FleetClient) -> Result<(), Failure> {
     while since.elapsed() < LEADER_WAIT {
         match session.status_once() {
             Ok(status) if status.fresh && !status.is_standby_sentinel(status.node) => return Ok(()),
-            Ok(status)
-                if status.is_standby_sentinel(status.node)
-                    && Duration::from_millis(status.uptime_ms) < since.elapsed() =>
-            {
+            Ok(status) if (READ_WAIT..since.elapsed()).contains(&Duration::from_millis(status.uptime_ms)) => {
                 break;
             }
             _ => session.pause(since)?,

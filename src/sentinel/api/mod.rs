@@ -106,7 +106,7 @@ pub enum Outcome {
     SharedStatus { name: String },
     /// What the loss of these hosts and zones would do, as one bulk string of JSON, or an error.
     Forecast { lost: Vec<String> },
-    /// The reply is written. The process must recover the fleet from its own log.
+    /// If the fleet has a standby zone, the process must reply OK and recover the fleet from its own log.
     Takeover,
 }
 

@@ -212,6 +212,7 @@ fn instance_status(
     // Offsets and the sync set describe the data from before the files changed.
     let is_comparable = !modified_master::has_modified_keys(group, state.registry);
     let standby = group.is_standby(address);
+    let sees_master = || state.registry.get(&group.master).is_some_and(|it| !sdown::suspect(it, group, now));
     let lag = runtime
         .zip(ours)
         .filter(|_| standby)
@@ -250,7 +251,8 @@ fn instance_status(
         paused: group.policy.instances.get(address).map(pause_status),
         zone: group.zone(address).map(str::to_owned),
         standby,
-        lag_ms: lag.map(|lag| ms(lag.at_least)),
+        // A master that this sentinel cannot read may still take writes.
+        lag_ms: lag.and_then(|lag| if sees_master() { Some(lag.at_least) } else { lag.at_most }).map(ms),
         complete_ms_ago: lag.and_then(|lag| lag.at_most).map(ms),
         probe: instance.map(|i| ProbeStatus { linked: i.up(), ..i.probe }).unwrap_or_default(),
         stats: answering.and_then(|i| i.stats.clone()),

@@ -1,7 +1,7 @@
 //! SENTINEL FORECAST and TAKEOVER.
 
 use super::family::Call;
-use super::{NO_MAJORITY, Outcome, quoted};
+use super::{Outcome, quoted};
 
 /// Bounds the work of one request.
 const PLACES_MAX: usize = 256;
@@ -9,7 +9,7 @@ const PLACES_MAX: usize = 256;
 pub(super) fn forecast(call: &mut Call<'_, '_>) -> Outcome {
     let names = &call.argv[2..];
     if !call.facts.fresh {
-        call.error(NO_MAJORITY)
+        call.error("NOQUORUM This sentinel has no contact with a majority; see vedette status")
     } else if names.len() > PLACES_MAX {
         call.error(&format!("ERR name at most {PLACES_MAX} hosts and zones"))
     } else {
@@ -23,12 +23,9 @@ pub(super) fn takeover(call: &mut Call<'_, '_>) -> Outcome {
     if !call.argv[2].eq_ignore_ascii_case(b"MAIN-SITE-IS-DOWN") {
         return call.error(&format!("ERR expected MAIN-SITE-IS-DOWN, not '{}'", quoted(call.argv[2])));
     }
-    if !call.facts.members.iter().any(|member| member.own && member.state == "standby") {
-        return call.error("ERR this sentinel is not in a standby site");
-    }
     if call.facts.fresh {
         return call.error("ERR the sentinels of the main site still have a majority");
     }
-    call.reply.ok();
+
     Outcome::Takeover
 }

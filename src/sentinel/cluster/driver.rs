@@ -4,7 +4,9 @@
 use super::view::ClusterView;
 use super::{Context, PROPOSAL_LIMIT, printable};
 use crate::base::model::cluster::{ExportPhase, ExportReport, MoveAttempt};
+use crate::base::model::{Address, Offset};
 use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::cluster::{Cluster, ClusterDecision, Move};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +18,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(10);
 const HOLD_LIMIT_MIN: Duration = Duration::from_secs(5);
 /// A copy may pause for this many hold limits, because it delays no client.
 const COPY_STALL_FACTOR: u32 = 3;
+/// How long frozen slots wait for the last writes to reach the standby site.
+const STANDBY_LIMIT: Duration = Duration::from_secs(2);
 
 /// The timers of one cluster.
 #[derive(Debug, Default)]
@@ -34,16 +38,27 @@ struct Progress {
     changed_at: Instant,
     /// When the end of the attempt was proposed.
     proposed_at: Option<Instant>,
+    /// When the source first reported the seal, and an offset of the target that includes every key.
+    sealed: Option<(Instant, Option<Offset>)>,
 }
 
-/// Polls the sources of the running attempts. Followers do so too, for their status.
-pub(super) fn poll_sources(context: &mut Context<'_>, cluster: &Cluster) {
+/// Polls the servers on which the running attempts depend. Followers do so too, for their status.
+pub(super) fn poll_servers(context: &mut Context<'_>, cluster: &Cluster) {
     let ledger = context.ledger;
     for source in cluster.map.moves.iter().filter_map(|attempt| ledger.group(&attempt.source)) {
-        let age = context.view().info(&source.master).map(|info| context.now.since(info.asked_at));
-        if age.is_some_and(|age| age >= POLL_INTERVAL / 2) {
-            context.ensure_info_requested(source, &source.master);
+        poll(context, source, &source.master);
+    }
+    let targets = cluster.map.moves.iter().filter_map(|attempt| ledger.group(&attempt.target));
+    for target in targets.filter(|target| target.settings.standby_zone.is_some()) {
+        for server in target.instances().filter(|at| **at == target.master || target.is_standby(at)) {
+            poll(context, target, server);
         }
+    }
+}
+
+fn poll(context: &mut Context<'_>, group: &Group, server: &Address) {
+    if context.view().info(server).is_some_and(|info| context.now.since(info.asked_at) >= POLL_INTERVAL / 2) {
+        context.ensure_info_requested(group, server);
     }
 }
 
@@ -54,7 +69,13 @@ impl MoveDriver {
         self.progress.retain(|attempt, _| cluster.attempt(*attempt).is_some());
         let mut decisions = Vec::new();
         for attempt in cluster.map.moves.iter().filter(|attempt| !cluster.is_in_doubt(attempt)) {
-            let new = Progress { first_seen: now, reported: None, changed_at: now, proposed_at: None };
+            let new = Progress {
+                first_seen: now,
+                reported: None,
+                changed_at: now,
+                proposed_at: None,
+                sealed: None,
+            };
             let progress = self.progress.entry(attempt.attempt).or_insert(new);
             if progress.proposed_at.is_some_and(|at| now.since(at) < PROPOSAL_LIMIT) {
                 continue;
@@ -131,6 +152,10 @@ impl Progress {
             )
         };
         let (reason, permanent) = match export {
+            Some(ExportReport { phase: ExportPhase::Sealed, .. }) if !self.is_on_standby(view, running) => {
+                self.sealed.filter(|(at, _)| view.now.since(*at) > STANDBY_LIMIT)?;
+                ("the keys did not reach the target's standby site".to_owned(), false)
+            }
             Some(&ExportReport { phase: ExportPhase::Sealed, keys_sent, bytes_sent, .. }) => {
                 return Some(ClusterDecision::Commit {
                     cluster,
@@ -146,6 +171,17 @@ impl Progress {
             _ => (self.stall(view, running, export)?, false),
         };
         Some(ClusterDecision::Abort { cluster, attempt, reason, permanent })
+    }
+
+    /// The source's deletion could otherwise reach the standby site before the copy, and a takeover would lose old keys.
+    fn is_on_standby(&mut self, view: ClusterView<'_>, running: &MoveAttempt) -> bool {
+        let Some(target) = view.ledger.group(&running.target) else { return true };
+        let (_, offset) = self.sealed.get_or_insert((view.now, None));
+        *offset = offset.or(view
+            .info(&target.master)
+            .filter(|_| view.is_import_complete(running))
+            .map(|info| info.offset));
+        view.standby_has(target, offset.unwrap_or(Offset::MAX))
     }
 
     /// Records the report. Returns the reason for an abort if it has not changed for too long.

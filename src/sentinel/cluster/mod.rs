@@ -268,7 +268,7 @@ impl Clusters {
         }
         let is_idle = self.in_flight.is_none() && proposal.command.is_none() && proposal.entries.is_empty();
         for cluster in ledger.clusters.values() {
-            driver::poll_sources(context, cluster);
+            driver::poll_servers(context, cluster);
             if context.is_leader {
                 match self.reconcile(context.view(), cluster) {
                     Some(entry) => proposal.entries.extend((is_idle && !entry.is_empty()).then_some(entry)),

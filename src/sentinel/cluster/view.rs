@@ -1,9 +1,9 @@
 //! [`ClusterView`]: the ledger together with what this sentinel has observed of the servers in cluster mode.
 
 use super::planner::PlanShard;
-use crate::base::model::Address;
 use crate::base::model::cluster::{ExportReport, MoveAttempt, ServerReport, SlotSet};
 use crate::base::model::remedy::Step;
+use crate::base::model::{Address, Offset};
 use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::cluster::{Cluster, Move, MoveOrigin};
 use crate::sentinel::ledger::{Group, Ledger};
@@ -102,6 +102,19 @@ impl<'a> ClusterView<'a> {
         confirmed() == Some(attempt.attempt)
     }
 
+    /// Whether a connected standby replica has reached this offset, or the group expects none.
+    pub(super) fn standby_has(&self, group: &Group, offset: Offset) -> bool {
+        let mut expected = group
+            .replicas
+            .iter()
+            .filter(|at| group.is_standby(at) && !group.policy.instances.contains_key(at))
+            .peekable();
+        let has_offset =
+            |info: &InstanceInfo| info.link_up && info.history == group.history && info.offset >= offset;
+        expected.peek().is_none()
+            || expected.any(|at| self.answers(group, at) && self.info(at).is_some_and(has_offset))
+    }
+
     /// Why the next attempt at this move cannot start, apart from other attempts of its shards.
     pub(super) fn obstacle(&self, cluster: &Cluster, open: &Move) -> Option<String> {
         if cluster.unverified {
@@ -125,6 +138,12 @@ impl<'a> ClusterView<'a> {
         {
             return Some(format!(
                 "waiting for the master of '{}' to have the cluster's users and settings",
+                target.name
+            ));
+        }
+        if !self.standby_has(target, 0) {
+            return Some(format!(
+                "waiting for a standby replica of '{0}'; to move without one, run vedette pause {0} --server HOST:PORT for each",
                 target.name
             ));
         }

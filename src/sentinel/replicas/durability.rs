@@ -193,6 +193,12 @@ pub(crate) fn change_refusal(
         None if old.policy.sync_quorum.is_none() => set.quorum,
         None => quorum_for(set.members.len()),
     };
+    let changed = Group { settings: new.clone(), ..group.clone() };
+    if !set.members.is_empty() && changed.local_replicas().next().is_none() && new.when_degraded.is_refuse() {
+        return refuse(
+            "every replica would be in the standby site, so all writes would stop; standby-zone names the distant zone, also after a switch of sites",
+        );
+    }
     let is_changed = is_raised
         || (new.when_degraded, new.policy.sync_quorum) != (old.when_degraded, old.policy.sync_quorum);
     let writes_have_stopped = group.is_degraded() && !set.degraded;

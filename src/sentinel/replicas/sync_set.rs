@@ -327,10 +327,27 @@ fn drop_absent_members(view: &GroupView, out: &mut Output, members: &mut BTreeMa
     let by_default = view.group.settings.policy.sync_quorum.is_none();
     let holds_quorum_up = by_default && quorum_for(present) < quorum_for(members.len());
     for address in absent {
-        if admits || holds_quorum_up || has_ended(view, out, &address, &members[&address]) {
+        if admits
+            || (holds_quorum_up && has_master_outlived(view, out, &address))
+            || has_ended(view, out, &address, &members[&address])
+        {
             members.remove(&address);
         }
     }
+}
+
+/// Whether the master has answered since this replica became suspect. If both were lost together, a lower quorum would
+/// only raise the number of replicas that the failover needs. Polls the master while that is unconfirmed.
+fn has_master_outlived(view: &GroupView, out: &mut Output, address: &Address) -> bool {
+    let Some(replica) = view.registry.get(address) else { return false };
+    let overdue = replica.silence(view.now).saturating_sub(sdown::suspect_after(view.group));
+    let since = replica.refused_since.unwrap_or(view.now.earlier_by(overdue));
+    let has_answered = view.master().is_some_and(|master| master.since(since).is_some());
+    if !has_answered {
+        out.ensure_info_requested(view, &view.group.master);
+        out.check_again_at(view.now + FAST_POLL_PACE);
+    }
+    has_answered
 }
 
 /// Whether the replica's process has exited: its port refuses connections, and a later `INFO` of the master

@@ -108,6 +108,10 @@ impl Output {
 
     /// Queues a request. Returns false, and queues nothing, if the link does not accept it.
     pub(crate) fn send(&mut self, view: &GroupView, address: &Address, request: Request) -> bool {
+        if matches!(request, Request::Freeze | Request::ReplicaOf { .. }) && view.may_have_taken_over(address)
+        {
+            return false;
+        }
         let queued = self.queued_requests(address).count();
         let accepted = view
             .registry

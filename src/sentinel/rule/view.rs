@@ -125,6 +125,22 @@ impl<'a> GroupView<'a> {
         self.group.policy.instances.contains_key(instance)
     }
 
+    /// Whether this stock server may serve a takeover that this leader has not learned of. It has no epoch with which to
+    /// refuse an outdated leader, so a sentinel of its site must first show that it still belongs to this fleet.
+    pub(crate) fn may_have_taken_over(&self, address: &Address) -> bool {
+        let (group, standby) = (self.group, &self.ledger.admissions.standby);
+        let Some(server) = self.registry.get(address).filter(|_| group.is_standby(address)) else {
+            return false;
+        };
+        let has_own_master = server
+            .current()
+            .is_none_or(|info| info.master.as_ref().is_none_or(|at| group.knows(at) && group.is_standby(at)));
+        let since = server.link_since.max(server.role_since);
+        let is_heard = |id: &NodeId| self.peers.get(id).is_some_and(|peer| peer.heard_at > Some(since));
+        let switches_sites = group.failover.as_ref().is_some_and(|it| group.is_standby(&it.old_master));
+        !switches_sites && has_own_master && !standby.is_empty() && !standby.iter().any(is_heard)
+    }
+
     /// The epoch to send to servers in the failover of `epoch`. It differs only under an injected bug.
     pub(crate) fn acting_epoch(&self, epoch: Epoch) -> Epoch {
         if self.bugs.epoch_reused { self.group.epoch } else { epoch }

@@ -113,6 +113,18 @@ impl Replicator {
         self.state.count_acknowledged(offset)
     }
 
+    /// The bytes before `offset` that the group's connected replicas outside the sync set lack together.
+    pub(crate) fn lag_of_non_members(&self, offset: Offset) -> u64 {
+        let supervision = &self.state.supervision;
+        let others =
+            self.state.replicas.online().filter(|replica| !supervision.set.contains(&replica.address));
+        others
+            .filter_map(|replica| {
+                Some(offset.saturating_sub(replica.progress_at(supervision.epoch)?.applied))
+            })
+            .sum()
+    }
+
     pub(crate) fn fresh_members(&self) -> Vec<Instant> {
         self.state.fresh_members()
     }

@@ -267,6 +267,7 @@ fn no_request_causes_a_panic() {
                     | Outcome::Incident { .. }
                     | Outcome::Explain { .. }
                     | Outcome::Forecast { .. }
+                    | Outcome::Takeover
                     | Outcome::Drill(_)
                     | Outcome::Cluster(_)
                     | Outcome::Settings(_)

@@ -1,6 +1,6 @@
 //! The forecast, moves between zones, and the standby site.
 
-use crate::support::fleet::{Builder, Fleet, GROUP, peers};
+use crate::support::fleet::{Builder, Cluster, Data, Fleet, GROUP, info_field, peers};
 use crate::support::{DEADLINE, Ended, Wire, spawn_vedette};
 
 fn run(fleet: &Fleet, line: &str) -> Ended {
@@ -36,6 +36,7 @@ fn the_forecast_follows_the_loss_of_a_zone_and_the_master_returns() {
     await_result(&fleet, "explain --lose a --lose b", 1, "1 of 3 voting sentinels would be left");
     await_result(&fleet, "explain --lose d", 2, "zones: a, b and c");
     await_result(&fleet, "failover --to-zone d", 2, "zones: a, b, c");
+    await_result(&fleet, "config set standby-zone a", 1, "all writes would stop");
 
     await_result(&fleet, "failover --to-zone c", 0, &fleet.data[2].port.to_string());
     await_result(&fleet, "config set prefer-zone c return-to-zone-after 1000", 0, "");
@@ -91,7 +92,9 @@ fn sites_switch_and_the_standby_takes_over() {
     EAST.iter().for_each(|index| fleet.sentinels[*index].kill());
     fleet.data[..2].iter_mut().for_each(|server| server.kill());
     fleet.data[2..].iter_mut().for_each(|server| server.start());
-    await_result(&fleet, "takeover --main-site-is-down", 0, "This site has taken over");
+    await_result(&fleet, "status", 1, "s behind");
+    let takeover = run(&fleet, "takeover --main-site-is-down");
+    assert!(takeover.code == Some(0) && takeover.stdout.contains("It has every write until"), "{takeover:?}");
     let new = fleet.master().unwrap();
     fleet.write(new, &["SET", "after", "1"]);
     assert_eq!(fleet.cli(new, &["GET", "key"]), "east");
@@ -112,6 +115,49 @@ fn sites_switch_and_the_standby_takes_over() {
             .to_string_lossy()
             .contains("divergent"))
     );
+}
+
+#[test]
+fn a_stock_master_in_the_standby_site_is_demoted_only_once_a_sentinel_there_answers() {
+    let builder = Fleet::builder().data(Data::Stock).zones(&["east", "west"]);
+    let mut fleet = builder.extra("    standby-zone: west\n").launch();
+    let (master, local, distant) = (fleet.data[0].port, fleet.data[1].port, fleet.data[2].port);
+    await_result(&fleet, &format!("config set {GROUP} zones 127.0.0.1:{distant}=west"), 0, "");
+    await_states(&fleet, "voter standby");
+    await_result(&fleet, "status", 0, "Standby site");
+    fleet.sentinels[1].kill();
+    await_result(&fleet, "status", 1, "sentinel-down");
+    assert_eq!(fleet.cli(distant, &["REPLICAOF", "NO", "ONE"]), "OK");
+    // The correction of another replica shows that the leader has had its turn.
+    for _ in 0..2 {
+        assert_eq!(fleet.cli(local, &["REPLICAOF", "127.0.0.1", "1"]), "OK");
+        fleet.wait("it follows the master", DEADLINE, || {
+            info_field(local, "master_port") == Some(master.to_string())
+        });
+    }
+    assert_eq!(info_field(distant, "role").as_deref(), Some("master"));
+    fleet.sentinels[1].start();
+    fleet.await_replicas(master);
+}
+
+#[test]
+fn slots_move_only_once_the_standby_has_their_keys() {
+    let cluster = Cluster::start("--shards 2 --replicas 2");
+    let standby = cluster.status().groups[1].replicas[0].address.clone();
+    let line = format!(
+        "config set shard-2 zones {standby}=far standby-zone far --sentinel 127.0.0.1:{}",
+        cluster.leader()
+    );
+    assert_eq!(Ended::of(spawn_vedette(line.split(' '))).code, Some(0));
+    cluster.eventually("a key is in slot 3300", || {
+        Wire::connect(cluster.master("shard-1")).line("SET b old").is_ok()
+    });
+    let mut standby = Wire::connect(standby.port);
+    assert!(standby.line("CLIENT PAUSE 600000 WRITE").is_ok());
+    let moving = cluster.spawn_at(cluster.leader(), "move --slots 3300 --to shard-2");
+    cluster.eventually("the move waits", || format!("{:?}", cluster.cluster()).contains("standby site"));
+    assert!(standby.line("CLIENT UNPAUSE").is_ok());
+    assert_eq!(Ended::of(moving).code, Some(0));
 }
 
 #[test]

@@ -160,7 +160,7 @@ impl Builder {
         set("bind", "127.0.0.1");
         set("dir", home.to_str().unwrap());
         set("save", "");
-        if let Some(zone) = self.zones.get(number - 1) {
+        if let Some(zone) = self.zones.get(number - 1).filter(|_| self.data == Data::Bundled) {
             set("availability-zone", zone);
         }
         set("appendonly", if append_only { "yes" } else { "no" });

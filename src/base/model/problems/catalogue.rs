@@ -77,7 +77,8 @@ kinds! {
         [Replace "If its directory is lost, start it with an empty one"]
         [RepairNetwork "If it runs, repair the network"];
     SentinelsNotReplaced "sentinels-not-replaced" Warning
-        [Replace "Start each with its old configuration and an empty directory, or add new sentinels"];
+        [Start "Start them"]
+        [Replace "If one exits or its host is lost, start it with its old configuration and an empty directory"];
     SentinelMaxClients "sentinel-max-clients" Critical
         [Other "Stop the application that holds too many connections"]
         [Configure "If the limit is below 10,000, raise the sentinel's file descriptor limit and restart it"];

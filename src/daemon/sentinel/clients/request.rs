@@ -173,7 +173,12 @@ impl Request<'_> {
                 }
                 None
             }
+            Outcome::Takeover if !source.ledger().has_standby_zone() => {
+                reply.error("ERR no group has a standby-zone");
+                None
+            }
             Outcome::Takeover => {
+                reply.ok();
                 self.requests.push(ClientRequest::Takeover);
                 None
             }

@@ -37,7 +37,7 @@ pub(super) fn verdict(status: &Status, problems: &[Problem]) -> Element {
         Some(Severity::Notice) => ("warn", "The fleet needs attention".to_owned()),
         severity => (tone(severity), nouns.into_iter().filter_map(count).collect::<Vec<_>>().join(", ")),
     };
-    let replicas: usize = status.groups.iter().map(|group| group.local_replicas().count()).sum();
+    let replicas: usize = status.groups.iter().map(|group| group.replicas.len()).sum();
     let text = format!(
         "{}, {}. {}{}",
         counted(status.groups.len() as u64, "group"),

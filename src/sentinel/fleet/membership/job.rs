@@ -1,10 +1,10 @@
 //! Plans the steps of the current membership job, one Raft configuration change at a time.
 
+use super::sites::is_standby;
 use super::{MembershipManager, peer_record};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::consensus::Change;
 use crate::sentinel::fleet::view::NodeView;
-use crate::sentinel::ledger::Site;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Job, MemberDecision};
 
@@ -58,7 +58,7 @@ impl MembershipManager {
                 if now.since(since) < CAUGHT_UP_PERIOD {
                     return None;
                 }
-                if node.ledger.sentinel_site(id) == Some(Site::Standby) {
+                if is_standby(node, id) {
                     return Some(JobStep::Change(Change::AddLearner(id), MemberDecision::Standby { id }));
                 }
                 // If the old member has already left, this is a plain addition.

@@ -27,10 +27,21 @@ impl MembershipManager {
 
 /// The change for a member that is ready to vote: it gets the vote, unless it is in the standby site.
 pub(super) fn grant_vote(node: &NodeView<'_>, id: NodeId) -> (Change, MemberDecision) {
-    match node.ledger.sentinel_site(id) {
-        Some(Site::Standby) => (Change::AddLearner(id), MemberDecision::Standby { id }),
-        _ => (Change::Promote(id), MemberDecision::Voter { id, replaced: None }),
+    match is_standby(node, id) {
+        true => (Change::AddLearner(id), MemberDecision::Standby { id }),
+        false => (Change::Promote(id), MemberDecision::Voter { id, replaced: None }),
     }
+}
+
+/// While both sites have masters, the votes stay in the leader's site.
+pub(super) fn is_standby(node: &NodeView<'_>, id: NodeId) -> bool {
+    let ledger = node.ledger;
+    let separates = |group: &Group| {
+        group.site(ledger.sentinel_zone(id)) != group.site(ledger.sentinel_zone(node.config.id))
+    };
+    ledger
+        .sentinel_site(id)
+        .map_or_else(|| ledger.groups.values().any(separates), |site| site == Site::Standby)
 }
 
 /// The leader's next step in moving the votes.

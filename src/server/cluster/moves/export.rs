@@ -4,7 +4,7 @@
 use super::copy::{SlotCopy, SlotState};
 use super::estimate;
 use super::protocol::{
-    self, BARRIER, CHUNK_BYTES, Failure, KEEPALIVE, RESPONSE_BYTES_MAX, Response, SAVING, SEAL,
+    self, BARRIER, CHUNK_BYTES, Failure, KEEPALIVE, REPLICATING, RESPONSE_BYTES_MAX, Response, SAVING, SEAL,
 };
 use super::send_queue::SendQueue;
 use crate::base::model::carrier::StateRecord;
@@ -312,8 +312,9 @@ impl Export {
                     return Err(invalid_response());
                 }
                 self.target_waits_for = waiting_for;
-                let is_saving = self.target_waits_for == SAVING && !self.is_frozen;
-                if is_saving && now.since(self.last_progress_at) >= HEARTBEAT_PERIOD {
+                let is_storing =
+                    [SAVING, REPLICATING].contains(&self.target_waits_for.as_str()) && !self.is_frozen;
+                if is_storing && now.since(self.last_progress_at) >= HEARTBEAT_PERIOD {
                     self.queue.push_command(&[KEEPALIVE]);
                     self.last_progress_at = now;
                 }

@@ -3,8 +3,8 @@
 
 use super::apply::{ImportMemory, ImportedCommand};
 use super::protocol::{
-    BARRIER, CHUNK_BYTES, EVICTABLE_SCRIPT, Failure, KEEPALIVE, RECORD_PREFIX, Response, SAVING, SEAL,
-    WINDOW_BYTES,
+    BARRIER, CHUNK_BYTES, EVICTABLE_SCRIPT, Failure, KEEPALIVE, RECORD_PREFIX, REPLICATING, Response, SAVING,
+    SEAL, WINDOW_BYTES,
 };
 use super::save::{Save, SaveProgress};
 use crate::base::model::carrier::{ScanOrder, StateRecord};
@@ -28,6 +28,33 @@ use std::sync::Arc;
 const POLL_PERIOD: Duration = Duration::from_millis(1);
 /// Progress reports are small and few, so only a source that reads nothing reaches this.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
+
+/// A working replica acknowledges at least once a second.
+const REPLICA_STALL: Duration = Duration::from_secs(3);
+
+/// The first barrier waits for replicas outside the sync set as long as they make progress. The leader commits only once a
+/// standby site has the keys, and clients must not wait for that transfer.
+#[derive(Clone, Copy)]
+enum CatchUp {
+    NotStarted,
+    Running { lag: u64, since: Instant },
+    Done,
+}
+
+impl CatchUp {
+    fn is_awaited(&mut self, lag: u64, now: Instant) -> bool {
+        *self =
+            match *self {
+                CatchUp::Done => CatchUp::Done,
+                _ if lag == 0 => CatchUp::Done,
+                CatchUp::Running { lag: before, since } if before == lag => {
+                    if now.since(since) < REPLICA_STALL { *self } else { CatchUp::Done }
+                }
+                _ => CatchUp::Running { lag, since: now },
+            };
+        !matches!(self, CatchUp::Done)
+    }
+}
 
 enum State {
     Receiving,
@@ -82,6 +109,7 @@ pub(crate) struct Import {
     consumed: u64,
     barrier: Option<Barrier>,
     save: Save,
+    catch_up: CatchUp,
     /// What keeps the stream from being applied.
     waiting_for: Option<&'static str>,
     /// Whether there are keys to import. Empty slots may move to a server that is full.
@@ -106,6 +134,7 @@ impl Import {
             consumed: 0,
             barrier: None,
             save: Save::NotStarted,
+            catch_up: CatchUp::NotStarted,
             waiting_for: None,
             has_keys,
             is_next_script_evictable: false,
@@ -210,6 +239,10 @@ impl Import {
             Some("acknowledgements from its replicas")
         } else if !commits.is_committed(barrier.hold.batch) {
             Some("the commit of the imported keys")
+        } else if matches!(self.state, State::Receiving)
+            && self.catch_up.is_awaited(replication.lag_of_non_members(barrier.offset), now)
+        {
+            Some(REPLICATING)
         } else {
             barrier.pending_disk_write(gate, now).filter(|_| persistence.aof().is_on())
         };

@@ -18,7 +18,9 @@ pub(super) const BARRIER: &str = "BARRIER";
 pub(super) const SEAL: &str = "SEAL";
 /// What a target waits for while it saves the keys. It then times the wait itself.
 pub(super) const SAVING: &str = "its snapshot";
-/// In the stream, only after `SAVING`: has no effect, but the sentinels see the growing byte count as progress.
+/// Like `SAVING`, while the keys travel to a standby site.
+pub(super) const REPLICATING: &str = "its replicas outside the sync set";
+/// In the stream, only after these two: has no effect, but the sentinels see the growing byte count as progress.
 pub(super) const KEEPALIVE: &str = "PING";
 /// In the stream, `SCRIPT LOAD` of this text says that the next script came from EVAL. Earlier releases reject
 /// unknown commands, but load this as an empty script.
