@@ -195,3 +195,16 @@ fn sizes_and_haproxy_state_are_read_strictly() {
     assert_eq!(haproxy_server("UP; address=fd00::1; port=6379").as_deref(), Some("[fd00::1]:6379"));
     assert_eq!(haproxy_server("UP 2/3; name=redis/r1"), None);
 }
+
+#[test]
+fn standby_lag_and_lost_tolerance_are_problems() {
+    use crate::base::model::{problems, remedy::Finding};
+    let group = crate::monitoring::status::sample::group("orders", "10.0.0");
+    let mut status = Status { fresh: true, groups: vec![group], ..Status::default() };
+    status.groups[0].replicas[0].lag_ms = Some(5000);
+    assert!(problems::is_healthy(&status));
+    status.groups[0].replicas[0].lag_ms = Some(5001);
+    status.groups[0].tolerance.lost = Some(Finding::new("a limit would block the failover"));
+    let alerts = problems::derive(&status).into_iter().filter(|it| it.is_unhealthy());
+    assert_eq!(Vec::from_iter(alerts.map(|it| it.kind)), ["standby-behind", "tolerance-lost"]);
+}

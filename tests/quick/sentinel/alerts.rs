@@ -241,8 +241,9 @@ fn a_start_without_a_majority_alerts_until_the_fleet_is_recovered() {
     world.run(DUE_MS);
     assert_eq!(incidents(&world).0, [NO_MAJORITY]);
     world.recover(false);
-    world.run(5000);
+    world.run(DUE_MS + 5000);
     assert_resolved(&world, "no-majority");
+    assert!(incidents(&world).1.contains_key("sentinels-not-replaced/problem"));
 }
 
 #[test]

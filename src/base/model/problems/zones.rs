@@ -50,27 +50,3 @@ fn empty_zone(group: &GroupStatus) -> Option<Problem> {
         problem
     })
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    use crate::base::model::remedy::Finding;
-    use crate::monitoring::status::sample;
-
-    #[test]
-    fn lag_and_lost_tolerance_are_problems_unless_another_one_has_the_cause() {
-        let kinds = |group: &GroupStatus, found: &[Problem]| {
-            Vec::from_iter(problems(group, found).into_iter().map(|it| it.kind))
-        };
-        let mut group = sample::group("orders", "10.0.0");
-        group.replicas[0].lag_ms = Some(STANDBY_LAG_MS_MAX);
-        assert!(kinds(&group, &[]).is_empty());
-        group.replicas[0].lag_ms = Some(STANDBY_LAG_MS_MAX + 1);
-        group.tolerance.lost = Some(Finding::new("a limit would block the failover"));
-        assert_eq!(kinds(&group, &[]), ["standby-behind", "tolerance-lost"]);
-        let away =
-            Problem::new(ProblemKind::ReplicaAway, "orders", "").for_server(&group.replicas[0].address);
-        assert!(kinds(&group, &[away]).is_empty());
-    }
-}

@@ -25,6 +25,7 @@ const LOGS: &[&str] = &[
     "34b65939/level-8.entries",
     "level-9/shared-state.bin",
     "level-9/on-disk.bin",
+    "level-9/zones.bin",
 ];
 
 /// Returns the digest after each entry, and all events.

@@ -239,3 +239,11 @@ fn forecast_matches_the_real_loss() {
         }
     }
 }
+
+/// The leader sees one of five replicas fail a moment before the master on the same host.
+#[test]
+fn a_replica_that_fails_with_its_master_does_not_block_the_failover() {
+    let mut run = Run::new(508, Layout::random);
+    run.settle().unwrap();
+    assert_eq!(run.compare_forecast().unwrap()[0].outcome, Outcome::Failover);
+}
