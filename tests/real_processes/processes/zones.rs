@@ -122,7 +122,9 @@ fn a_stock_master_in_the_standby_site_is_demoted_only_once_a_sentinel_there_answ
     let builder = Fleet::builder().data(Data::Stock).zones(&["east", "west"]);
     let mut fleet = builder.extra("    standby-zone: west\n").launch();
     let (master, local, distant) = (fleet.data[0].port, fleet.data[1].port, fleet.data[2].port);
-    await_result(&fleet, &format!("config set {GROUP} zones 127.0.0.1:{distant}=west"), 0, "");
+    // Both sentinels share a host, so a server without an entry would get the zone that is reported first.
+    let zones = format!("127.0.0.1:{master}=east,127.0.0.1:{local}=east,127.0.0.1:{distant}=west");
+    await_result(&fleet, &format!("config set {GROUP} zones {zones}"), 0, "");
     await_states(&fleet, "voter standby");
     await_result(&fleet, "status", 0, "Standby site");
     fleet.sentinels[1].kill();
