@@ -12,6 +12,7 @@ use vedette::base::session::acl::catalogue;
 /// Add a name only if it changes nothing.
 const READ_ONLY: &[&str] = &[
     "sentinel|explain",
+    "sentinel|forecast",
     "sentinel|get-master-addr",
     "sentinel|get-primary-addr",
     "sentinel|incident",
