@@ -67,6 +67,7 @@ pub struct Outbox {
     pending: AtomicBool,
     /// See [`Outbox::begin_graceful_close`].
     closes_gracefully: AtomicBool,
+    is_replica: AtomicBool,
     /// Woken on every change.
     waker: OnceLock<Waker>,
     /// Reply bytes buffered in the connection that the peer has not read.
@@ -207,6 +208,15 @@ impl Outbox {
         self.closes_gracefully.load(Ordering::Acquire)
     }
 
+    /// Tells the connection that requests get no replies, so that it reads them while output is pending.
+    pub(crate) fn mark_as_replica(&self) {
+        self.is_replica.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_replica(&self) -> bool {
+        self.is_replica.load(Ordering::Relaxed)
+    }
+
     /// Registers the waker of the connection that drains this outbox. Call it once.
     pub fn attend(&self, waker: Waker) {
         // A session has only one connection.
@@ -273,7 +283,7 @@ impl Outbox {
     }
 
     /// Bytes that were drained, but that the peer has not read.
-    pub(super) fn unsent_bytes(&self) -> usize {
+    pub(crate) fn unsent_bytes(&self) -> usize {
         self.unsent.load(Ordering::Relaxed)
     }
 

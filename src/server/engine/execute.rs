@@ -551,9 +551,12 @@ fn stop_after_request(session: &Session, out: &[u8], has_more: bool) -> Stop {
 }
 
 /// Drains the outbox, so that a reply neither splits a message nor precedes an older invalidation. A replica
-/// gets no replies, so it is only partly drained: each ACK would otherwise copy its whole backlog.
+/// gets no replies, so it is drained only as far as it reads: each ACK would otherwise copy its backlog.
 fn drain_before_reply(session: &Session, out: &mut Vec<u8>) -> Drained {
     match session.class {
+        Class::Replica if session.outbox.unsent_bytes() > 0 && !session.outbox.is_closed_now() => {
+            Drained::default()
+        }
         Class::Replica => session.outbox.drain(out),
         _ => session.outbox.drain_all(out),
     }

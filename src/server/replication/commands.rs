@@ -406,6 +406,7 @@ impl Replicator {
         }
         let Some(replica) = self.state.replicas.get_mut(session.id) else { return Ok(Resync::Ignored) };
         session.class = Class::Replica;
+        session.outbox.mark_as_replica();
         replica.heard_at = now.mono;
         replica.is_of_old = wanted.is_none();
         if let Some(holds) = without_keys {

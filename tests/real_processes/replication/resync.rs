@@ -197,3 +197,18 @@ fn load_from_disk_precedes_role_changes_and_the_final_snapshot() {
         );
     }
 }
+
+#[test]
+fn acknowledgements_count_while_the_link_to_the_replica_is_full() {
+    let master = Process::vedette(&["--repl-diskless-sync-delay", "0"]);
+    let (mut client, mut replica) = (master.connect(), master.connect());
+    let has = |client: &mut Wire, text: &str| info(client, "slave0").is_some_and(|line| line.contains(text));
+    replica.send(&["PSYNC", "?", "-1"]);
+    eventually("the replica is online", || has(&mut client, "state=online"));
+    let value = "x".repeat(MB);
+    (0..30).for_each(|_| assert!(client.ask(&["SET", "key", &value]).is_ok()));
+    for offset in 1..=20 {
+        replica.send(&["REPLCONF", "ACK", &offset.to_string()]);
+        eventually("the master reads the acknowledgement", || has(&mut client, &format!("offset={offset},")));
+    }
+}

@@ -201,7 +201,7 @@ impl Connection {
         if self.out.capacity() == 0 {
             self.out = buffers.take_output();
         }
-        if self.outbox.has_pending() {
+        if self.wants_drain() {
             self.drain_outbox(service)?;
         }
         let had_runnable_input = std::mem::take(&mut self.has_runnable_input);
@@ -235,6 +235,7 @@ impl Connection {
     /// Whether to run more requests while earlier replies wait for the client to read, or for a commit. Not while
     /// the outbox has data: it would be appended to these replies, where no output limit counts it. The end of
     /// a blocked request is an exception, because the client may read only after the rest of its pipeline has run.
+    /// A replica's acknowledgements always run, or one behind a slow link would seem silent.
     fn can_run_with_unsent_replies(&self, service: &impl Service) -> bool {
         let unsent = self.out.len() - self.written;
         let has_room = if self.is_write_blocked {
@@ -247,7 +248,13 @@ impl Connection {
         has_room
             && self.authenticated
             && !self.is_half_closed
-            && (!self.outbox.has_pending() || (self.is_write_blocked && self.outbox.has_resumed()))
+            && (!self.outbox.has_pending()
+                || (self.is_write_blocked && (self.outbox.is_replica() || self.outbox.has_resumed())))
+    }
+
+    /// A replica's backlog stays in the outbox, where it is shared and limited, until the socket has taken `out`.
+    fn wants_drain(&self) -> bool {
+        self.outbox.has_pending() && (self.out.is_empty() || !self.outbox.is_replica())
     }
 
     /// Reads from the socket. Returns whether there may be input to process.
@@ -428,7 +435,7 @@ impl Connection {
                 || (self.out.is_empty() && self.outbox.has_pending());
         }
         (self.out.is_empty() || self.can_run_with_unsent_replies(service))
-            && (self.has_runnable_input || self.outbox.has_pending() || self.wants_read())
+            && (self.has_runnable_input || self.wants_drain() || self.wants_read())
     }
 }
 
