@@ -2,6 +2,7 @@
 //! write, and confirms a barrier once its replicas and its disk have everything before it.
 
 use super::apply::{ImportMemory, ImportedCommand};
+use super::catch_up::CatchUp;
 use super::protocol::{
     BARRIER, CHUNK_BYTES, EVICTABLE_SCRIPT, Failure, KEEPALIVE, RECORD_PREFIX, REPLICATING, Response, SAVING,
     SEAL, WINDOW_BYTES,
@@ -28,33 +29,6 @@ use std::sync::Arc;
 const POLL_PERIOD: Duration = Duration::from_millis(1);
 /// Progress reports are small and few, so only a source that reads nothing reaches this.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
-
-/// A working replica acknowledges at least once a second.
-const REPLICA_STALL: Duration = Duration::from_secs(3);
-
-/// The first barrier waits for replicas outside the sync set as long as they make progress. The leader commits only once a
-/// standby site has the keys, and clients must not wait for that transfer.
-#[derive(Clone, Copy)]
-enum CatchUp {
-    NotStarted,
-    Running { lag: u64, since: Instant },
-    Done,
-}
-
-impl CatchUp {
-    fn is_awaited(&mut self, lag: u64, now: Instant) -> bool {
-        *self =
-            match *self {
-                CatchUp::Done => CatchUp::Done,
-                _ if lag == 0 => CatchUp::Done,
-                CatchUp::Running { lag: before, since } if before == lag => {
-                    if now.since(since) < REPLICA_STALL { *self } else { CatchUp::Done }
-                }
-                _ => CatchUp::Running { lag, since: now },
-            };
-        !matches!(self, CatchUp::Done)
-    }
-}
 
 enum State {
     Receiving,
@@ -240,7 +214,9 @@ impl Import {
         } else if !commits.is_committed(barrier.hold.batch) {
             Some("the commit of the imported keys")
         } else if matches!(self.state, State::Receiving)
-            && self.catch_up.is_awaited(replication.lag_of_non_members(barrier.offset), now)
+            && self.catch_up.is_awaited(now, replication.stream().offset(), |offset| {
+                replication.lag_of_non_members(offset)
+            })
         {
             Some(REPLICATING)
         } else {

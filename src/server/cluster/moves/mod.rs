@@ -9,6 +9,7 @@
 //! never runs inside a transaction or a script, so a slot copy or a freeze cannot split either.
 
 pub(crate) mod apply;
+mod catch_up;
 mod copy;
 mod estimate;
 mod export;
