@@ -23,7 +23,9 @@ fn content(wire: &mut Wire) -> [Reply; 2] {
 
 impl StalledSync {
     fn start(fill: &str, has_eof_mark: bool) -> Self {
-        let server = Process::vedette(&["--repl-diskless-sync-delay", "0", "--save", ""]);
+        // A timeout of the reader would free the memory too.
+        let server =
+            Process::vedette(&["--repl-diskless-sync-delay", "0", "--repl-timeout", "3600", "--save", ""]);
         let (mut wire, mut reader) = (server.connect(), server.connect());
         repeat(&mut wire, KEYS, fill);
         let (expected, used_before) = (content(&mut wire), info(&mut wire, "used_memory"));
@@ -37,8 +39,9 @@ impl StalledSync {
         StalledSync { server, wire, reader, has_eof_mark, expected, used_before }
     }
 
+    /// The data is 40 MB. Buffers and the parts that are being written take up to 13 MB, whatever its size.
     fn await_little_growth(&mut self, what: &str) {
-        eventually(what, || info(&mut self.wire, "used_memory") < self.used_before + 12 * MIB);
+        eventually(what, || info(&mut self.wire, "used_memory") < self.used_before + 20 * MIB);
     }
 
     fn has_temporary_file(&self) -> bool {
