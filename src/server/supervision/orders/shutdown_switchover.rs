@@ -113,7 +113,10 @@ impl SwitchoverWait {
             }
             Disconnect::Started => {}
         }
-        cx.hub.others().any(|session| session.outbox.closes_gracefully())
+        // A sentinel needs no last reply, and may be in a site that is cut off.
+        cx.hub.others().any(|session| {
+            session.outbox.closes_gracefully() && !session.name.starts_with(SENTINEL_NAME_PREFIX)
+        })
     }
 
     fn switchover_abort_reason(
