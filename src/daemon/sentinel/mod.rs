@@ -30,6 +30,7 @@ use crate::io::process::panics;
 use crate::io::process::shutdown::Shutdown;
 use crate::io::process::systemd::Notifier;
 use crate::sentinel::consensus::Role;
+pub(crate) use crate::sentinel::forecast::{PlannedGroup, describe_layout};
 use crate::sentinel::{Action, Input, LinkError, Sentinel};
 use clients::Clients;
 use clients::accept::NewClient;

@@ -8,9 +8,8 @@ use super::topology::PlannedHost;
 use crate::base::model::Address;
 use crate::base::model::durability::{Durability, WhenDegraded};
 use crate::base::stdx::tally::majority;
+use crate::daemon::sentinel::{PlannedGroup, describe_layout};
 use crate::deploy::durability::DurabilityOptions;
-use crate::sentinel::forecast::{PlannedGroup, describe_layout};
-use crate::sentinel::ledger::settings::group::Settings;
 use serde::Serialize;
 
 pub(in crate::deploy) const HOSTS_MIN: usize = 3;
@@ -121,12 +120,10 @@ impl Layout {
         let sentinels = self.hosts.iter().filter(|host| host.peer).map(|host| with_zone(&host.sentinel));
         let groups = self.groups.iter().map(|group| PlannedGroup {
             name: group.name.clone(),
-            settings: Settings {
-                durability: self.durability,
-                when_degraded: self.when_degraded,
-                standby_zone: self.standby_zone.clone(),
-                ..Settings::with_quorum(self.quorum)
-            },
+            quorum: self.quorum,
+            durability: self.durability,
+            when_degraded: self.when_degraded,
+            standby_zone: self.standby_zone.clone(),
             servers: std::iter::once(&group.master).chain(&group.replicas).map(with_zone).collect(),
         });
         describe_layout(&Vec::from_iter(sentinels), &Vec::from_iter(groups))

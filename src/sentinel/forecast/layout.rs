@@ -2,6 +2,7 @@
 //! help, and what a fleet will survive before it is installed.
 
 use super::outcome::{Survivors, Votes, is_lost};
+use crate::base::model::durability::{Durability, WhenDegraded};
 use crate::base::model::tolerance::{AtRisk, Place};
 use crate::base::model::{Address, RunId};
 use crate::base::stdx::time::Instant;
@@ -16,7 +17,10 @@ use std::collections::BTreeSet;
 /// A group of a fleet that does not run yet.
 pub(crate) struct PlannedGroup {
     pub name: String,
-    pub settings: Settings,
+    pub quorum: usize,
+    pub durability: Durability,
+    pub when_degraded: WhenDegraded,
+    pub standby_zone: Option<String>,
     /// Each with its zone. The master is first.
     pub servers: Vec<(Address, Option<String>)>,
 }
@@ -31,7 +35,13 @@ pub(super) struct Layout {
 impl Layout {
     pub fn planned(plan: &PlannedGroup) -> Option<Layout> {
         let ((master, _), replicas) = plan.servers.split_first()?;
-        let group = Group::new(&plan.name, master, &plan.settings, 0);
+        let settings = Settings {
+            durability: plan.durability,
+            when_degraded: plan.when_degraded,
+            standby_zone: plan.standby_zone.clone(),
+            ..Settings::with_quorum(plan.quorum)
+        };
+        let group = Group::new(&plan.name, master, &settings, 0);
         Some(Layout { group, ineligible: BTreeSet::new() }.with(|group| {
             group.replicas.extend(replicas.iter().map(|(at, _)| at.clone()));
             group

@@ -22,7 +22,7 @@ const FOLDERS: Layers = &[
     ("archive", "base data server io client"),
     ("ops", "base data sentinel io client archive"),
     ("daemon", "base data server sentinel monitoring io client ops"),
-    ("deploy", "base data sentinel io client proxy archive ops daemon"),
+    ("deploy", "base data io client proxy archive ops daemon"),
     ("cli", "base data monitoring io client lock proxy archive ops daemon deploy"),
 ];
 
@@ -60,7 +60,7 @@ const PARTS: Layers = &[
     ("daemon", "base data server sentinel/consensus sentinel/agent sentinel monitoring io client ops"),
     (
         "deploy",
-        "base/stdx base/model base/resp base/config data/backup sentinel io client proxy/io archive archive/io ops/drill/scoring ops daemon",
+        "base/stdx base/model base/resp base/config data/backup io client proxy/io archive archive/io ops/drill/scoring ops daemon",
     ),
     (
         "cli",

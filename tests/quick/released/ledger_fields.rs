@@ -65,3 +65,11 @@ fn zones_and_standby_sentinels_keep_their_bytes_and_their_effect() {
     }
     assert_eq!(stored_values(entries, "standby"), ["", "", "", "", "[2]", ""]);
 }
+
+#[test]
+fn a_recovery_record_keeps_its_bytes() {
+    let field = format!(r#""recovery":{}"#, include_str!("../../released/level-9/recovery.json").trim_end());
+    let empty = String::from_utf8(Ledger::default().encode()).unwrap();
+    let ledger = Ledger::decode(empty.replacen('{', &format!("{{{field},"), 1).as_bytes()).unwrap();
+    assert!(String::from_utf8(ledger.encode()).unwrap().contains(&field));
+}

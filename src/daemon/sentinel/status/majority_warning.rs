@@ -23,7 +23,8 @@ impl MajorityWarning {
         if now.since(since) >= WARN_AFTER && !std::mem::replace(&mut self.logged, true) {
             warn!(
                 logger,
-                "no majority of the sentinels can be reached, so no failover can happen: start the missing ones; {REMEDY}"
+                "no majority of the sentinels can be reached, so no failover can happen: start the missing ones; {REMEDY}, \
+                 or `vedette takeover` in a standby site"
             );
         }
     }
