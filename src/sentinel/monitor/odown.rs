@@ -40,17 +40,24 @@ fn reports<'a>(
     reports_by_peer(peers, group, instance, now).map(|(_, view)| view)
 }
 
-/// Fresh reports with their senders. Learners are excluded because they have no vote.
+/// The other sentinels whose reports are fresh. Learners are excluded because they have no vote.
+pub(crate) fn reporting_voters(
+    peers: &BTreeMap<NodeId, Peer>,
+    now: Instant,
+) -> impl Iterator<Item = (&NodeId, &Peer)> {
+    peers.iter().filter(move |(_, peer)| {
+        !peer.learner && peer.views_at.is_some_and(|at| now.since(at) < REPORT_AGE_MAX)
+    })
+}
+
+/// Fresh reports with their senders.
 fn reports_by_peer<'a>(
     peers: &'a BTreeMap<NodeId, Peer>,
     group: &'a Group,
     instance: &'a Address,
     now: Instant,
 ) -> impl Iterator<Item = (NodeId, &'a View)> {
-    peers
-        .iter()
-        .filter(|(_, peer)| !peer.learner)
-        .filter(move |(_, peer)| peer.views_at.is_some_and(|at| now.since(at) < REPORT_AGE_MAX))
+    reporting_voters(peers, now)
         .flat_map(|(id, peer)| peer.views.iter().map(|view| (*id, view)))
         .filter(move |(_, view)| view.instance == *instance && view.group == group.name)
 }

@@ -5,7 +5,7 @@ use crate::base::model::NodeId;
 use crate::base::stdx::time::{Duration, Now};
 use crate::sentinel::Action;
 use crate::sentinel::consensus::Role;
-use crate::sentinel::fleet::leadership::{Takeover, liveness, takeover};
+use crate::sentinel::fleet::leadership::{Takeover, liveness, reachability, takeover};
 use crate::sentinel::ledger::decision::Decision;
 
 impl Sentinel {
@@ -98,6 +98,10 @@ impl Sentinel {
     fn check_peer_liveness(&mut self, now: Now, actions: &mut Vec<Action>) {
         if !self.leadership.begin_peer_check(now.mono, &self.consensus, &self.config.raft) {
             return;
+        }
+        let better = reachability::better_leaders(&view!(self), self.monitor.registry(), now.mono);
+        if !better.is_empty() && self.leadership.begin_transfer(now.mono) {
+            return self.transfer_leadership(now, |id| better.contains(&id), actions);
         }
         let mut decisions = liveness::changes(&view!(self), now.mono);
         decisions.extend(self.shorten_lease_decision(now.mono));

@@ -2,6 +2,7 @@
 //! periodic duties.
 
 pub(crate) mod liveness;
+pub(crate) mod reachability;
 pub(crate) mod state_check;
 pub(crate) mod takeover;
 
@@ -33,7 +34,7 @@ pub(crate) struct Leadership {
     since: Option<Instant>,
     /// The last term in which this node proposed its `Lead` entry.
     announced_term: u64,
-    /// When this node last offered leadership to a sentinel of an older version.
+    /// When this node last offered leadership to another sentinel.
     offered_at: Option<Instant>,
 }
 

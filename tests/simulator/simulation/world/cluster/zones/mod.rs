@@ -2,6 +2,7 @@
 //! each process.
 
 mod forecast;
+mod partial_partition;
 mod standby;
 mod writers;
 
