@@ -183,7 +183,13 @@ impl State {
 
     /// The zones of the sentinels.
     pub(super) fn zones(&self) -> BTreeSet<&str> {
-        self.sentinels.iter().filter_map(|peer| self.zone_of(peer)).collect()
+        // After a takeover, only the servers of the old site are known.
+        let of_servers = self
+            .groups()
+            .flat_map(GroupStatus::servers)
+            .filter(|it| it.standby)
+            .filter_map(|it| it.zone.as_deref());
+        self.sentinels.iter().filter_map(|peer| self.zone_of(peer)).chain(of_servers).collect()
     }
 
     /// The standby zone is one site, and all other zones are the other.

@@ -56,6 +56,11 @@ pub(super) fn run(options: &HostOptions, host: &Host, force: bool, yes: bool) ->
     let may_differ = source.has_only_sentinel() || state.servers_on(host.as_str()).is_empty();
     let folder = if may_differ { Source::open(&options.dir.join(host.as_str()), false)? } else { None };
     let retired = retire(&mut fleet, folder.as_ref().unwrap_or(&source), host)?;
+    if state.sentinel_on(host).is_none() && !state.status.unreplaced_sentinels.is_empty() {
+        note(
+            "A recovery dropped sentinels. If one ran on this host, disable its unit too, and run: vedette peer remove ID",
+        );
+    }
     print_result(options.json, &retired, retired.instructions() + &fleet.state()?.client_advice())
 }
 

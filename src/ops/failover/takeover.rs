@@ -2,7 +2,7 @@
 //!
 //! Each step is skipped if it is done, so an interrupted takeover continues when the command is repeated.
 
-use super::zone::{VOTES_WAIT, have_votes_moved};
+use super::zone::{VOTES_WAIT, have_votes_moved, needs_replica};
 use super::{FOLLOW_SECONDS, Request, execute};
 use crate::base::model::Address;
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
@@ -53,8 +53,9 @@ pub(crate) fn run(options: &TakeoverOptions) -> Result<(), Failure> {
     }
     let (text, groups): (String, Vec<Value>) = outcomes.iter().flatten().cloned().unzip();
     let errors = Vec::from_iter(outcomes.into_iter().filter_map(Result::err));
-    let result =
-        json!({ "sentinel": before.node, "recovered": !before.fresh, "groups": groups, "errors": errors });
+    let left = Vec::from_iter(before.groups.iter().filter_map(why_not_writable));
+    let all_errors = [&errors[..], &left].concat();
+    let result = json!({ "sentinel": before.node, "recovered": !before.fresh, "groups": groups, "errors": all_errors });
     if !errors.is_empty() {
         print_result(options.json, &result, text)?;
         return Err(Failure::new(format!("{}\nRemove the cause, and repeat the command", errors.join("\n"))));
@@ -67,11 +68,34 @@ pub(crate) fn run(options: &TakeoverOptions) -> Result<(), Failure> {
         status.clusters.iter().all(|cluster| cluster.serving)
             && (have_votes_moved(status).is_none() || neighbours.clone().all(|it| votes(it.id)))
     })?;
+    if !left.is_empty() {
+        print_result(options.json, &result, text)?;
+        return Err(Failure::new(format!(
+            "this site has taken over, but not every group takes writes\n{}",
+            left.join("\n")
+        )));
+    }
     print_result(
         options.json,
         &result,
         text + "This site has taken over. When the old site returns, it becomes the standby.\n",
     )
+}
+
+/// Why a group that has lost its master takes no writes after the takeover.
+fn why_not_writable(before: &GroupStatus) -> Option<String> {
+    let name = &before.name;
+    if before.master.reachable || before.abandoned {
+        return None;
+    }
+    if before.standby_zone.is_none() {
+        return Some(format!(
+            "{name} has no standby-zone, and was skipped; if it has a server here, run: vedette failover {name} --force"
+        ));
+    }
+    let running = before.replicas.iter().filter(|it| it.standby && it.reachable).count();
+    (needs_replica(before) && running == 1).then(|| format!(
+"{name} has no replica here to confirm writes; start one, or run: vedette config set {name} when-degraded continue"))
 }
 
 /// The sentinel with a majority or else the longest log. Every operator thus chooses the same one.
@@ -192,6 +216,13 @@ fn promote(
         )
     };
     let mut servers = candidates(&status);
+    // Redis reports 0 or 1 after it has loaded an append-only file.
+    if servers.len() > 1 && servers.iter().all(|it| !it.bundled && it.offset <= Some(1)) {
+        return Err(Failure::new(format!(
+            "the standby servers have restarted without their offsets; compare their data, and choose the newest with: \
+             vedette failover {name} --force --to HOST:PORT"
+        )));
+    }
     // Spreads the masters over the hosts, among servers with the same data.
     let shift = index % servers.len().max(1);
     servers.rotate_left(shift);

@@ -105,8 +105,7 @@ fn choose<'a>(
         };
         return Err(Failure::new(format!("no replica of {name} in zone {zone} can take over; {remedy}")));
     };
-    let needs_replica = !group.durability.mode.is_async() && group.durability.when_degraded.is_refuse();
-    if best.standby && needs_replica && streaming().filter(|it| it.standby).count() < 2 {
+    if best.standby && needs_replica(group) && streaming().filter(|it| it.standby).count() < 2 {
         return Err(Failure::new(format!(
             "{name} would refuse writes in that site, because no replica there could confirm them; run a second server there, \
              or set when-degraded continue"
@@ -114,4 +113,9 @@ fn choose<'a>(
     }
     *masters_by_host.entry(&best.address.host).or_default() += 1;
     Ok(Some(best.address.clone()))
+}
+
+/// Whether a master without a replica refuses writes.
+pub(super) fn needs_replica(group: &GroupStatus) -> bool {
+    !group.durability.mode.is_async() && group.durability.when_degraded.is_refuse()
 }

@@ -8,7 +8,7 @@ mod summary;
 pub(crate) use layout::PlannedGroup;
 pub(crate) use summary::describe_layout;
 
-use crate::base::model::remedy::Finding;
+use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::status::GroupStatus;
 use crate::base::model::tolerance::{
     Forecast, GroupForecast, GroupTolerance, Place, PlaceKind, SentinelPlace, Tolerance, enumerate,
@@ -106,6 +106,18 @@ impl<'a> Forecaster<'a> {
             survivors.predict(group, Votes::after(&self.sentinels, lost), false).obstacle
         };
         let mut tolerance = GroupTolerance { is_down: obstacle(&[]).is_some(), ..GroupTolerance::default() };
+        tolerance.lost = self.node.ledger.missing_standby_zone(group).map(|zone| {
+            Finding::new(
+                "the group has servers in both sites but no standby-zone, so a takeover would skip it",
+            )
+            .step(Step::new(Action::Configure, "Run").command(&[
+                "config",
+                "set",
+                &group.name,
+                "standby-zone",
+                zone,
+            ]))
+        });
         for place in places_of(group) {
             let lost = std::slice::from_ref(&place);
             let Some(obstacle) = obstacle(lost) else { continue };

@@ -49,6 +49,13 @@ impl EpochRaiser {
             return false;
         }
         let known = view.group.run_id.is_some();
+        if known && view.ledger.is_from_later_recovery(above) && view.ledger.has_standby_zone() {
+            // The servers of the other site can answer before its sentinels do. A higher epoch would undo their takeover.
+            let reason = "the other site has taken over: restore the network to its sentinels; if they are lost for good, \
+                          run vedette recover here";
+            out.set_hold(Hold { guard: Guard::RivalFleet, reason: reason.to_owned(), until_ms: None });
+            return true;
+        }
         if known && self.yields_to_rival(view, out, above) {
             return true;
         }

@@ -93,6 +93,11 @@ impl Ledger {
         }
     }
 
+    /// Whether this epoch is so far ahead that it comes from a recovery that this ledger lacks.
+    pub(crate) fn is_from_later_recovery(&self, epoch: Epoch) -> bool {
+        epoch.saturating_sub(self.epoch_base).saturating_sub(self.applied) > JUMP / 2
+    }
+
     /// The addresses of lost voters at which a replacement may still start.
     pub(crate) fn invited_addresses(&self, now_ms: u64) -> impl Iterator<Item = &Address> {
         let members = &self.membership.members;

@@ -60,6 +60,16 @@ impl Ledger {
         self.groups_with_sites().next().is_some()
     }
 
+    /// The standby zone of the other groups, if this group has servers in both sites but lacks the setting.
+    pub(crate) fn missing_standby_zone(&self, group: &Group) -> Option<&str> {
+        if group.settings.standby_zone.is_some() || self.admissions.standby.is_empty() {
+            return None;
+        }
+        let zone = self.groups_with_sites().next()?.settings.standby_zone.as_deref();
+        let is_there = |server: &Address| group.zone(server) == zone;
+        zone.filter(|_| group.instances().any(is_there) && !group.instances().all(is_there))
+    }
+
     /// `None` while the masters are in both sites, or one is unknown.
     pub(crate) fn sentinel_site(&self, id: NodeId) -> Option<Site> {
         let zone = self.sentinel_zone(id);

@@ -132,9 +132,11 @@ impl<'a> GroupView<'a> {
         let Some(server) = self.registry.get(address).filter(|_| group.is_standby(address)) else {
             return false;
         };
-        let has_own_master = server
-            .current()
-            .is_none_or(|info| info.master.as_ref().is_none_or(|at| group.knows(at) && group.is_standby(at)));
+        let has_own_master = server.current().is_none_or(|info| match &info.master {
+            Some(at) => group.knows(at) && group.is_standby(at),
+            // This fleet commits the replication ID of a server that it promotes, also as the source of a catch-up.
+            None => info.history.as_ref().is_none_or(|id| !group.has_had(id)),
+        });
         let since = server.link_since.max(server.role_since);
         let is_heard = |id: &NodeId| self.peers.get(id).is_some_and(|peer| peer.heard_at > Some(since));
         let switches_sites = group.failover.as_ref().is_some_and(|it| group.is_standby(&it.old_master));

@@ -1,7 +1,7 @@
 //! The forecast, moves between zones, and the standby site.
 
 use crate::support::fleet::{Builder, Cluster, Data, Fleet, GROUP, info_field, peers};
-use crate::support::{DEADLINE, Ended, Wire, spawn_vedette};
+use crate::support::{DEADLINE, Ended, Process, Wire, spawn_vedette};
 
 fn run(fleet: &Fleet, line: &str) -> Ended {
     let running = fleet.sentinels.iter().find(|sentinel| sentinel.is_running()).unwrap();
@@ -62,6 +62,7 @@ fn the_forecast_names_the_sync_quorum_that_a_layout_needs() {
 #[test]
 fn sites_switch_and_the_standby_takes_over() {
     const EAST: [usize; 3] = [0, 1, 4];
+    const WEST: [usize; 3] = [2, 3, 5];
     const EAST_VOTES: &str = "voter voter standby standby voter standby";
     const WEST_VOTES: &str = "standby standby voter voter standby voter";
     let zones = ["east", "east", "west", "west", "east", "west"];
@@ -100,12 +101,17 @@ fn sites_switch_and_the_standby_takes_over() {
     assert_eq!(fleet.cli(new, &["GET", "key"]), "east");
     await_result(&fleet, "status", 1, "sentinels-not-replaced");
 
+    // The old leader reaches the servers before any sentinel can tell it of the takeover.
+    WEST.iter().for_each(|index| fleet.sentinels[*index].kill());
     fleet.data[..2].iter_mut().for_each(|server| server.start());
     EAST.iter().for_each(|index| fleet.sentinels[*index].start());
+    await_result(&fleet, "status", 1, "other site has taken over");
+    WEST.iter().for_each(|index| fleet.sentinels[*index].start());
     await_states(&fleet, WEST_VOTES);
     fleet.await_replicas(new);
     await_result(&fleet, "status", 0, "Standby site: up to date");
     assert!(Wire::connect(old).line("SET key old").error().is_some());
+    assert_eq!(fleet.cli(old, &["GET", "after"]), "1");
     assert_eq!(fleet.cli(old, &["EXISTS", "only-in-east"]), "0");
     let home = fleet.dir.path().join(&fleet.data[fleet.index_of(old)].name);
     assert!(
@@ -115,6 +121,30 @@ fn sites_switch_and_the_standby_takes_over() {
             .to_string_lossy()
             .contains("divergent"))
     );
+}
+
+#[test]
+fn a_takeover_names_the_groups_that_stay_without_writes() {
+    let mut fleet = synchronous(&["east", "east", "west"], "    standby-zone: west\n").launch();
+    await_states(&fleet, "voter voter standby");
+    await_result(&fleet, "status", 0, "Standby site");
+    let [mut master, replica] = ["east", "west"].map(|zone| Process::vedette(&["--availability-zone", zone]));
+    assert!(replica.connect().line(&format!("REPLICAOF 127.0.0.1 {}", master.port)).is_ok());
+    await_result(&fleet, &format!("group add second {}", master.address()), 0, "");
+    await_result(&fleet, "status", 1, "vedette config set second standby-zone west");
+
+    fleet.sentinels[..2].iter_mut().chain(&mut fleet.data[..2]).for_each(|process| process.kill());
+    master.kill();
+    await_result(&fleet, "status", 1, "no-majority");
+    let takeover = run(&fleet, "takeover --main-site-is-down");
+    assert_eq!(takeover.code, Some(1), "{takeover:?}");
+    for remedy in ["config set mymaster when-degraded continue", "failover second --force"] {
+        assert!(takeover.stderr.contains(remedy), "{takeover:?}");
+        await_result(&fleet, remedy, 0, "");
+    }
+    for port in [fleet.data[2].port, replica.port] {
+        fleet.write(port, &["SET", "key", "1"]);
+    }
 }
 
 #[test]

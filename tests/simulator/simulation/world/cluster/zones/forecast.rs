@@ -247,3 +247,11 @@ fn a_replica_that_fails_with_its_master_does_not_block_the_failover() {
     run.settle().unwrap();
     assert_eq!(run.compare_forecast().unwrap()[0].outcome, Outcome::Failover);
 }
+
+/// A stock standby replica has the newest writes, and the sentinel of its site is down.
+#[test]
+fn a_standby_that_served_a_catch_up_is_not_mistaken_for_a_takeover() {
+    let mut run = Run::new(4994, Layout::random);
+    run.settle().unwrap();
+    assert_eq!(run.compare_forecast().unwrap()[0].outcome, Outcome::Failover);
+}
