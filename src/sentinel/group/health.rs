@@ -66,7 +66,9 @@ impl GroupHealth {
         };
         let suspect = |i: &Instance| sdown::suspect(i, view.group, view.now);
         let master_suspect = view.master().is_some_and(suspect);
-        let is_active = |a: &&Address| !view.in_maintenance(a) && !view.group.is_replaced(a);
+        // No write waits for a standby replica, so its silence needs no faster checks.
+        let is_active =
+            |a: &&Address| !view.in_maintenance(a) && !view.group.is_replaced(a) && !view.group.is_standby(a);
         let watched = || view.group.instances().filter(is_active).filter_map(|a| view.registry.get(a));
         let any_suspect = watched().any(suspect);
         let limit = sdown::suspect_after(view.group);
@@ -90,7 +92,8 @@ impl GroupHealth {
         let demoted = view.master_info().is_some_and(|info| !info.is_master());
         let acting = view.group.confirm || view.group.failover.is_some();
         let was_urgent = self.urgent;
-        self.urgent = master_suspect || restarted || demoted || unsettled || acting;
+        self.urgent =
+            (master_suspect && !view.is_standby_sentinel) || restarted || demoted || unsettled || acting;
         if self.urgent && !was_urgent {
             out.poll_info_now();
         }

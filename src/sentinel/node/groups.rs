@@ -59,6 +59,7 @@ impl Sentinel {
             file_durability: &self.durability.loaded,
             fleet: &fleet,
             voter_count: self.consensus.members().voters.len(),
+            is_standby_sentinel: self.ledger.admissions.standby.contains(&self.config.id),
             fleet_round_trip,
             switch_propagating,
             ping_period: self.ledger.fleet.ping_period(),

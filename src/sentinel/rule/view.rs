@@ -60,6 +60,8 @@ pub(crate) struct GroupView<'a> {
     pub fleet: &'a FleetView,
     /// Number of voting sentinels.
     pub voter_count: usize,
+    /// This sentinel is in the standby site, so no failover waits for its reports.
+    pub is_standby_sentinel: bool,
     /// Round-trip time between the leader and a majority of the sentinels.
     pub fleet_round_trip: Duration,
     /// A connected sentinel may still name the previous master.
