@@ -53,7 +53,10 @@ pub(crate) fn run(options: &TakeoverOptions) -> Result<(), Failure> {
     }
     let (text, groups): (String, Vec<Value>) = outcomes.iter().flatten().cloned().unzip();
     let errors = Vec::from_iter(outcomes.into_iter().filter_map(Result::err));
-    let left = Vec::from_iter(before.groups.iter().filter_map(why_not_writable));
+    // The sentinels fail these over by themselves, if that is safe.
+    let (after, _) = session.poll(READ_WAIT, |status| skipped_groups(status).next().is_none())?;
+    let left =
+        Vec::from_iter(without_master(&before).filter_map(missing_replica).chain(skipped_groups(&after)));
     let all_errors = [&errors[..], &left].concat();
     let result = json!({ "sentinel": before.node, "recovered": !before.fresh, "groups": groups, "errors": all_errors });
     if !errors.is_empty() {
@@ -82,17 +85,16 @@ pub(crate) fn run(options: &TakeoverOptions) -> Result<(), Failure> {
     )
 }
 
-/// Why a group that has lost its master takes no writes after the takeover.
-fn why_not_writable(before: &GroupStatus) -> Option<String> {
+fn skipped_groups(status: &Status) -> impl Iterator<Item = String> {
+    let lost =
+        status.groups.iter().filter(|it| it.standby_zone.is_none() && !it.abandoned && !it.master.reachable);
+    lost.map(|group| {
+        format!("{} has no standby-zone and no master; vedette status shows the remedy", group.name)
+    })
+}
+
+fn missing_replica(before: &GroupStatus) -> Option<String> {
     let name = &before.name;
-    if before.master.reachable || before.abandoned {
-        return None;
-    }
-    if before.standby_zone.is_none() {
-        return Some(format!(
-            "{name} has no standby-zone, and was skipped; if it has a server here, run: vedette failover {name} --force"
-        ));
-    }
     let running = before.replicas.iter().filter(|it| it.standby && it.reachable).count();
     (needs_replica(before) && running == 1).then(|| format!(
 "{name} has no replica here to confirm writes; start one, or run: vedette config set {name} when-degraded continue"))

@@ -301,9 +301,15 @@ fn awaits_fsync(view: &GroupView) -> bool {
 /// The sync quorum to propose. Unless it is configured, only new members raise it. A live replica that is
 /// still catching up prevents a decrease, so that the quorum does not fall and rise with every failover.
 fn wanted_quorum(view: &GroupView, acknowledgements: &Acknowledgements, members: usize) -> usize {
+    let lacks_members = view.group.failover.is_none() && (1..view.group.sync_set().quorum).contains(&members);
+    // A replica may answer the leader, and still be cut off from its master.
+    let is_cut_off = |i: &Instance| {
+        i.current().is_some_and(|info| !(info.link_up || info.syncing || info.loading))
+            && i.streamed_at.is_none_or(|at| view.now.since(at) > view.group.settings.down_after())
+    };
     let alive = |replica: &&Address| {
         let answers = |i: &Instance| i.current().is_some() && !sdown::suspect(i, view.group, view.now);
-        view.registry.get(replica).is_some_and(answers)
+        view.registry.get(replica).is_some_and(|i| answers(i) && !(lacks_members && is_cut_off(i)))
             && !is_foreign_replica(view, replica)
             && !is_excluded(view, replica)
             && !acknowledgements.have_failed(view, replica)

@@ -128,7 +128,8 @@ fn a_takeover_names_the_groups_that_stay_without_writes() {
     let mut fleet = synchronous(&["east", "east", "west"], "    standby-zone: west\n").launch();
     await_states(&fleet, "voter voter standby");
     await_result(&fleet, "status", 0, "Standby site");
-    let [mut master, replica] = ["east", "west"].map(|zone| Process::vedette(&["--availability-zone", zone]));
+    let [mut master, replica] = ["east", "west"]
+        .map(|zone| Process::vedette(&["--availability-zone", zone, "--replica-priority", "0"]));
     assert!(replica.connect().line(&format!("REPLICAOF 127.0.0.1 {}", master.port)).is_ok());
     await_result(&fleet, &format!("group add second {}", master.address()), 0, "");
     await_result(&fleet, "status", 1, "vedette config set second standby-zone west");
@@ -138,13 +139,13 @@ fn a_takeover_names_the_groups_that_stay_without_writes() {
     await_result(&fleet, "status", 1, "no-majority");
     let takeover = run(&fleet, "takeover --main-site-is-down");
     assert_eq!(takeover.code, Some(1), "{takeover:?}");
-    for remedy in ["config set mymaster when-degraded continue", "failover second --force"] {
-        assert!(takeover.stderr.contains(remedy), "{takeover:?}");
-        await_result(&fleet, remedy, 0, "");
-    }
-    for port in [fleet.data[2].port, replica.port] {
-        fleet.write(port, &["SET", "key", "1"]);
-    }
+    let remedy = "config set mymaster when-degraded continue";
+    assert!(
+        takeover.stderr.contains(remedy) && takeover.stderr.contains("second has no standby-zone"),
+        "{takeover:?}"
+    );
+    await_result(&fleet, remedy, 0, "");
+    fleet.write(fleet.data[2].port, &["SET", "key", "1"]);
 }
 
 #[test]
