@@ -111,7 +111,8 @@ fn sites_switch_and_the_standby_takes_over() {
     fleet.await_replicas(new);
     await_result(&fleet, "status", 0, "Standby site: up to date");
     assert!(Wire::connect(old).line("SET key old").error().is_some());
-    assert_eq!(fleet.cli(old, &["GET", "after"]), "1");
+    // A demoted master refuses reads for a moment, because clients may still take it for the master.
+    fleet.wait("the old master has the new write", DEADLINE, || fleet.cli(old, &["GET", "after"]) == "1");
     assert_eq!(fleet.cli(old, &["EXISTS", "only-in-east"]), "0");
     let home = fleet.dir.path().join(&fleet.data[fleet.index_of(old)].name);
     assert!(
@@ -128,11 +129,12 @@ fn a_takeover_names_the_groups_that_stay_without_writes() {
     let mut fleet = synchronous(&["east", "east", "west"], "    standby-zone: west\n").launch();
     await_states(&fleet, "voter voter standby");
     await_result(&fleet, "status", 0, "Standby site");
-    let [mut master, replica] = ["east", "west"]
-        .map(|zone| Process::vedette(&["--availability-zone", zone, "--replica-priority", "0"]));
+    let [mut master, replica] = ["east", "west"].map(|zone| Process::vedette(&["--availability-zone", zone]));
     assert!(replica.connect().line(&format!("REPLICAOF 127.0.0.1 {}", master.port)).is_ok());
     await_result(&fleet, &format!("group add second {}", master.address()), 0, "");
     await_result(&fleet, "status", 1, "vedette config set second standby-zone west");
+    // Prevents an automatic failover after the takeover.
+    assert!(replica.connect().line("CONFIG SET replica-priority 0").is_ok());
 
     fleet.sentinels[..2].iter_mut().chain(&mut fleet.data[..2]).for_each(|process| process.kill());
     master.kill();
