@@ -77,6 +77,7 @@ impl Replay {
             self.pending.extend_from_slice(chunk);
             let applied = self.server.link_stream(now(unix_ms), self.generation, &self.pending)?;
             self.pending.drain(..applied.consumed);
+            self.server.cancel_verification();
             // This frees the deleted values.
             drop(self.server.take_actions());
             bytes = rest;

@@ -1,6 +1,6 @@
 //! The data server as a state machine. Read this file first.
 //!
-//! A request passes through `common::table`, then `admit`, `execute` and `propagate` in `pipeline`. A session's
+//! A request passes through `common::table`, then `admit`, `execute` and `propagate` in `engine`. A session's
 //! batch runs in one call, [`Server::execute_batch`], which writes replies directly into the connection's buffer.
 //! For speed, this is the only exception to the `(state, now, input) -> actions` pattern. Everything else enters
 //! as an [`Input`] and leaves as an [`Action`]. Actions run in the order pushed, so pushing a write before a

@@ -124,6 +124,11 @@ impl Server {
         &self.cx.keyspace
     }
 
+    /// Ends a scan that a `vedette verify` marker in an archive has started. A replay has no ticks that would finish it.
+    pub(crate) fn cancel_verification(&mut self) {
+        self.verification.interrupt(&mut self.cx.keyspace, "an archive is being replayed");
+    }
+
     /// Removes the keys and returns them with the function libraries, at the end of an archive's replay.
     pub(crate) fn take_data(&mut self) -> (Keyspace, Vec<Vec<u8>>) {
         let functions = self.functions.texts().map(<[u8]>::to_vec).collect();

@@ -15,6 +15,8 @@ fn a_moment_is_restored_into_any_fleet() {
     let mut wire = Wire::connect(master);
     run(&mut wire, &["DEL ready"]);
     fill(master, false);
+    // This puts a marker into the archived stream.
+    destination.ok(&format!("verify {GROUP} --sentinel 127.0.0.1:{}", fleet.sentinels[0].port));
     let before = contents(&[master], &[0]);
     run(&mut wire, &["FLUSHALL", "SET after 1"]);
     destination.await_archived(&archiver);
