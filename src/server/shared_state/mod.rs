@@ -1,5 +1,5 @@
 //! The users and settings that this server shares with its group or cluster. The sentinels send them as one
-//! [`SharedState`], which overrides the server's own configuration. See `docs/internals/shared-users.md`.
+//! [`SharedState`], which overrides the server's own configuration. See `docs/internals/shared-state.md`.
 //!
 //! - `settings` and `users` apply the state. `files` is what the server's own files say about users.
 //! - `change` computes the result of an ACL command, and `lockout` refuses a dangerous one.

@@ -3,7 +3,7 @@
 //!
 //! A failure prints the seed and a minimized schedule, which can be saved in `regressions`. `VEDETTE_SEED=<n>
 //! tests/run simulation::replay --ignored --nocapture` replays a seed with its trace, and
-//! `VEDETTE_SCHEDULE=<file>` replays a saved schedule. See docs/internals/testing.md for run sizes.
+//! `VEDETTE_SCHEDULE=<file>` replays a saved schedule. See docs/internals/simulator.md for run sizes.
 
 mod adapter;
 mod archive;

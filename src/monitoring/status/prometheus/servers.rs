@@ -24,7 +24,9 @@ const FIGURES: &[Figure] = &[
     ("vedette_instance_proxy_sessions", "Sessions of transparent proxies.", |s| s.clients.proxy_sessions),
     ("vedette_instance_proxy_reply_bytes", "Replies kept for proxies.", |s| s.clients.proxy_reply_bytes),
     ("vedette_instance_commands_total", "Commands processed.", |s| s.commands.total),
-    ("vedette_instance_commands_per_second", "The server's own estimate.", |s| s.commands.per_second),
+    ("vedette_instance_commands_per_second", "Commands per second, as the server estimates them.", |s| {
+        s.commands.per_second
+    }),
     ("vedette_instance_error_replies_total", "Error replies sent.", |s| s.commands.errors_total),
     ("vedette_instance_keyspace_hits_total", "Lookups that found the key.", |s| s.commands.hits_total),
     ("vedette_instance_keyspace_misses_total", "Lookups of a missing key.", |s| s.commands.misses_total),
@@ -100,7 +102,7 @@ pub(super) fn certificates(m: &Metrics, status: &Status) -> Result<(), prometheu
     )?;
     m.gauge(
         "vedette_certificate_start_timestamp_seconds",
-        "Unix time at which that certificate became valid.",
+        "Unix time at which the certificate in this file became valid.",
         ["kind", "file"],
         files(|file| file.validity.not_before_ms),
     )?;

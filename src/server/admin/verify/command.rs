@@ -1,4 +1,4 @@
-//! `VEDETTE VERIFY`, as specified in `docs/internals/verify.md`.
+//! `VEDETTE VERIFY`, as specified in `docs/internals/replication.md#verification`.
 
 use super::sink::ChecksumSink;
 use super::{State, Verification, VerifyRun};
