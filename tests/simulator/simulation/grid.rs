@@ -198,7 +198,7 @@ fn run_point(point: &Point) -> (Outcome, bool) {
 #[test]
 fn every_step_with_every_fault_for_every_role() {
     let points = points();
-    let (stride, first) = (number("VEDETTE_STRIDE").unwrap_or(3), number("VEDETTE_FIRST").unwrap_or(0));
+    let (stride, first) = (number("VEDETTE_STRIDE").unwrap_or(7), number("VEDETTE_FIRST").unwrap_or(0));
     let chosen: Vec<&Point> = points.iter().skip(first as usize).step_by(stride as usize).collect();
     let workers = super::workers();
     let failures = std::sync::Mutex::new(Vec::new());

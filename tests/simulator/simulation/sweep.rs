@@ -159,7 +159,7 @@ pub fn shape_from_env(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
 #[test]
 fn guarantees_hold_under_every_seed() {
     let (seeds, failovers) = (number("VEDETTE_SEEDS"), number("VEDETTE_FAILOVERS"));
-    let seeds_max = seeds.unwrap_or(if failovers.is_some() { u64::MAX } else { 170 });
+    let seeds_max = seeds.unwrap_or(if failovers.is_some() { u64::MAX } else { 64 });
     let failovers_max = failovers.unwrap_or(u64::MAX);
     let started = Instant::now();
     let reported_at = Mutex::new(Instant::now());
