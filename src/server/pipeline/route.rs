@@ -10,6 +10,7 @@ use crate::base::resp::spec::{Flags, KEY_1, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
 use crate::base::session::Session;
 use crate::base::stdx::number::parse_i64;
 use crate::data::commands::CommandError;
+use crate::data::commands::scan::pattern_slot;
 use crate::server::cluster::Cluster;
 use crate::server::cluster::commands::reads_map;
 use crate::server::cluster::routing::{Access, Lease};
@@ -196,7 +197,7 @@ pub(crate) fn check_rules(
             .windows(2)
             .any(|pair| pair[0].eq_ignore_ascii_case(b"db") && is_other_database(pair[1]))
             .then_some("ERR Copying to another database is not allowed in cluster mode"),
-        "sort" | "sort_ro" => sort_error(&argv[2..]),
+        "sort" | "sort_ro" => sort_error(key_slot(argv[1]), &argv[2..]),
         // Before it has a group, a server may replicate: that is how groups form and clusters are imported.
         "replicaof" | "slaveof" if is_supervised => Some("ERR REPLICAOF not allowed in cluster mode."),
         "failover" => Some("ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead."),
@@ -209,18 +210,37 @@ fn is_other_database(arg: &[u8]) -> bool {
     parse_i64(arg).is_some_and(|db| db != 0)
 }
 
-/// The patterns of BY and GET may name keys in any slot. SORT itself reports syntax errors.
-fn sort_error(mut options: &[&[u8]]) -> Option<&'static str> {
+/// The patterns of BY and GET need a hash tag for `slot`, that of the sorted key. SORT itself reports syntax errors.
+fn sort_error(slot: Slot, mut options: &[&[u8]]) -> Option<&'static str> {
     while let [option, value, ..] = options {
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
-        if is("by") && value.contains(&b'*') {
+        let may_leave_slot = pattern_slot(value) != Some(slot);
+        if is("by") && value.contains(&b'*') && may_leave_slot {
             return Some("ERR BY option of SORT denied in Cluster mode.");
         }
-        if is("get") {
+        if is("get") && *value != b"#" && may_leave_slot {
             return Some("ERR GET option of SORT denied in Cluster mode.");
         }
         // The values of LIMIT are numbers, so they cannot be mistaken for an option.
-        options = &options[if is("by") || is("store") { 2 } else { 1 }..];
+        options = &options[if is("by") || is("get") || is("store") { 2 } else { 1 }..];
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sort_patterns_must_stay_in_the_slot_of_the_key() {
+        let error = |options: &str| {
+            sort_error(key_slot(b"{a}list"), &Vec::from_iter(options.split(' ').map(str::as_bytes)))
+        };
+        for options in ["BY {a}w*", "BY nosort GET #", "LIMIT 0 1 GET x{a}*->field GET #"] {
+            assert_eq!(error(options), None, "{options}");
+        }
+        for options in ["BY w*", "BY {b}*", "BY {a*}", "BY *{a}", "GET {}{a}*", "GET {a}* GET w*"] {
+            assert!(error(options).is_some(), "{options}");
+        }
+    }
 }

@@ -11,7 +11,7 @@ const COMPARED: &[&str] = &[
     "SET {a}1 x", "MSET {a}2 y {a}3 z", "MGET {a}1 {a}2", "MGET a b", "DEL a b", "RENAME a b", "RPUSH l 2 1",
     "ZUNIONSTORE a 1 b", "XREAD STREAMS a b 0 0", "BLPOP a b 1", "SORT l STORE b", "SSUBSCRIBE a b", "WATCH a b",
     "SPUBLISH a m", "PUBLISH a m", "SELECT 0", "SELECT 1", "SELECT x", "MOVE a 0", "SWAPDB 0 0",
-    "COPY {a}1 {a}4 DB 0", "COPY {a}1 {a}5 DB 1", "SORT l", "SORT l BY nosort", "SORT l BY w*", "SORT_RO l GET #",
+    "COPY {a}1 {a}4 DB 0", "COPY {a}1 {a}5 DB 1", "SORT l", "SORT l BY nosort", "SORT l BY w*", "SORT_RO l GET *",
     "SORT l LIMIT 0 1 GET k*", "REPLICAOF NO ONE", "FAILOVER", "ASKING", "READONLY", "READWRITE",
     "CONFIG GET cluster-enabled", "CONFIG SET cluster-enabled no", "CONFIG SET cluster-preferred-endpoint-type x",
     "INFO cluster", "DBSIZE",
