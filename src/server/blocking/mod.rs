@@ -57,7 +57,8 @@ impl Blocking {
         let argv_bytes: usize = argv.iter().map(|arg| size_of_val(arg) + arg.len()).sum();
         let key_bytes: usize = keys.iter().map(|key| watch_bytes(key)).sum();
         let wakeup = self.next_wakeup().map_or(next_tick, |wakeup| wakeup.min(next_tick));
-        let command = BlockedCommand { id: session.id, kind, protocol: session.protocol, argv };
+        let is_tracked = !kind.writes() && cx.hub.tracking.remembers(session.id);
+        let command = BlockedCommand { id: session.id, kind, protocol: session.protocol, is_tracked, argv };
         self.add(command, session.db, keys, timeout.map(|timeout| now.mono + timeout));
         self.stirred |= self.next_wakeup().is_some_and(|new| new < wakeup);
         if claims {

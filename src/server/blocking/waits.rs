@@ -63,6 +63,8 @@ pub(crate) struct BlockedCommand {
     pub id: SessionId,
     pub kind: Kind,
     pub protocol: Protocol,
+    /// The client may cache the reply. Decided when it blocks, because CLIENT CACHING applies to one command.
+    pub is_tracked: bool,
     /// Shared, so that a retry does not copy a long argument list.
     pub argv: Arc<[Box<[u8]>]>,
 }

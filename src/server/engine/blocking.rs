@@ -110,7 +110,7 @@ impl Server {
     }
 
     fn retry_blocked(&mut self, now: Now, ready: &mut ReadyKey, command: BlockedCommand) {
-        let BlockedCommand { id, kind, protocol, argv } = command;
+        let BlockedCommand { id, kind, protocol, is_tracked, argv } = command;
         let access = if kind.writes() { Access::Write } else { Access::ReplicaRead };
         if self.cx.config.cluster.enabled && !self.router(now.mono).serves_slot(key_slot(&ready.key), access)
         {
@@ -129,6 +129,10 @@ impl Server {
             self.end_deferred_recording(id, ready.db, is_nested);
         }
         if is_served {
+            // The write that woke the client has removed the key from the tracking table.
+            if is_tracked {
+                self.cx.hub.keys_were_read(id, std::iter::once(&*ready.key));
+            }
             self.blocking.forget(id);
             // A supervised replica never has a lease, so a gated reply to XREAD would never be sent.
             let gated = (self.replication.is_master() || !self.is_supervised())

@@ -196,6 +196,13 @@ fn invalidation_follows_the_reply_of_a_served_client() {
     await_blocked(&mut other, 1);
     other.line("RPUSH from x");
     assert_eq!([wire.next(), wire.next()], [Some(Reply::Bulk("x".into())), invalidation("to")]);
+
+    wire.send(&["XREAD", "BLOCK", "0", "STREAMS", "s", "0"]).unwrap();
+    await_blocked(&mut other, 1);
+    other.line("XADD s 1 f v");
+    assert!([wire.next(), wire.next()].contains(&invalidation("s")));
+    other.line("XADD s 2 f v");
+    assert_eq!(wire.next(), invalidation("s"), "a served read is tracked");
 }
 
 #[test]
