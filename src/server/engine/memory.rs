@@ -96,6 +96,12 @@ impl Server {
     }
 
     fn evict_slice(&mut self, now: Now) -> SliceEnd {
+        // Lua collects only while a script runs, so its garbage could displace keys or block writes indefinitely.
+        self.scripting.free_garbage();
+        self.functions.free_garbage();
+        if !self.exceeds_maxmemory() {
+            return SliceEnd::Done;
+        }
         for _ in 0..slice_keys(self.cx.config.memory.eviction_tenacity) {
             let Some((db, key)) = self.memory.choose_victim(&mut self.cx, now) else {
                 // The keys of frozen slots are about to leave or to become evictable again.

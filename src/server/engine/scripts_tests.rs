@@ -316,6 +316,25 @@ fn short_scripts_free_the_garbage_of_a_large_one() {
     assert!(fixture.server.scripting.sizes().2 < 5_000_000);
 }
 
+#[test]
+fn garbage_and_arguments_are_freed_at_maxmemory() {
+    let mut fixture = Fixture::new();
+    let (id, large) = (fixture.connect(), vec![b'x'; 2_000_000]);
+    let library =
+        b"#!lua name=l\nredis.register_function('f', function(_, args) return #(args[1] .. 'y') end)";
+    fixture.send(id, &[b"FUNCTION", b"LOAD", library]);
+    fixture.server.cx.config.memory.max_bytes = 1;
+    for _ in 0..2 {
+        fixture.server.cx.metrics.stats.resident_bytes = 0;
+        assert_eq!(fixture.send(id, &[b"FCALL", b"f", b"0", &large]).0, ":2000001\r\n");
+        assert_eq!(fixture.send(id, &[b"EVAL", b"return #ARGV[1]", b"0", &large]).0, ":2000000\r\n");
+        fixture.server.cx.metrics.stats.resident_bytes = 1 << 30;
+        fixture.send(id, &[b"PING"]);
+        assert!(fixture.server.scripting.sizes().2 < 1_000_000);
+        assert!(fixture.server.functions.sizes().1 < 1_000_000);
+    }
+}
+
 /// The cache must not be limited by the 8000 references that `mlua` can hold.
 #[test]
 fn loaded_scripts_have_no_entry_limit() {

@@ -58,6 +58,12 @@ impl Functions {
         (texts, self.machine.as_ref().map_or(0, |machine| machine.used_bytes()))
     }
 
+    pub(crate) fn free_garbage(&mut self) {
+        if let Some(machine) = &mut self.machine {
+            machine.free_garbage();
+        }
+    }
+
     /// Stores the machine again after a function has finished.
     pub(crate) fn put_machine_back(&mut self, machine: Box<Machine>) {
         self.request.clear();

@@ -24,6 +24,9 @@ const STACK_BYTES: usize = 8 << 20;
 /// Above this heap size, every script advances the garbage collector.
 const LARGE_HEAP_BYTES: usize = 4 << 20;
 
+/// Less garbage than this is not worth a full collection.
+const GARBAGE_BYTES_MIN: usize = 512 << 10;
+
 type Running = Coroutine<ScriptResponse, ScriptRequest, Exit, DefaultStack>;
 
 /// How a coroutine ended.
@@ -71,6 +74,8 @@ pub struct Machine {
     /// Total size of the sources in `programs`.
     pub(super) source_bytes: usize,
     pub(super) lru: Lru,
+    /// The smallest heap size that `free_garbage` has seen since its last collection.
+    live_bytes: usize,
 }
 
 // SAFETY: the engine lock admits one thread at a time, and nothing in a machine is tied to a thread. Lua
@@ -91,6 +96,7 @@ impl Machine {
             programs: BTreeMap::new(),
             source_bytes: 0,
             lru: Lru::default(),
+            live_bytes: 0,
         })
     }
 
@@ -213,6 +219,28 @@ impl Machine {
             // The collector pauses until the heap has doubled, so small scripts would leave a large one's
             // garbage in place for a long time. A restart makes the next allocation perform one step.
             self.sandbox.lua.gc_restart();
+        }
+    }
+
+    /// Runs a full collection if the heap has more than doubled since the last one, which keeps the cost proportional to
+    /// what scripts allocate. No script may be running.
+    pub(crate) fn free_garbage(&mut self) {
+        self.live_bytes = self.live_bytes.min(self.used_bytes());
+        if self.used_bytes() < 2 * self.live_bytes + GARBAGE_BYTES_MIN {
+            return;
+        }
+        // A step that fails for lack of memory only leaves some garbage.
+        for name in ["KEYS", "ARGV"] {
+            let _ = self.sandbox.globals.raw_set(name, Value::Nil);
+        }
+        // Each cycle only halves Lua's string table and concatenation buffer.
+        loop {
+            let before = self.used_bytes();
+            let _ = self.sandbox.lua.gc_collect();
+            self.live_bytes = self.used_bytes();
+            if before < self.live_bytes + GARBAGE_BYTES_MIN {
+                return;
+            }
         }
     }
 

@@ -131,6 +131,12 @@ impl Scripting {
         copy
     }
 
+    pub(crate) fn free_garbage(&mut self) {
+        if let Some(machine) = &mut self.machine {
+            machine.free_garbage();
+        }
+    }
+
     /// Drops all cached scripts, and returns whether there were any. The `math.random` sequence continues, as in Redis.
     fn flush_cache(&mut self) -> bool {
         let Some(machine) = self.machine.take() else { return false };
