@@ -234,7 +234,11 @@ impl MapDistributor {
 
     fn send_map(&mut self, context: &mut Context<'_>, cluster: &Cluster, group: &Group, address: &Address) {
         let Some(known) = self.maps.get_mut(cluster.name()) else { return };
-        let encoded = Arc::clone(known.encoded.get_or_insert_with(|| cluster.map.encode().into()));
+        let encoded = Arc::clone(known.encoded.get_or_insert_with(|| {
+            let targets =
+                cluster.map.moves.iter().filter_map(|attempt| context.ledger.group(&attempt.target));
+            cluster.map.encode_with_standby(targets.flat_map(Group::awaited_standby_nodes).collect()).into()
+        }));
         self.spent_bytes += encoded.len();
         let (id, version) = (known.id.clone(), known.version);
         context.send(group, address, Request::Map { group: group.name.clone(), id, version, encoded });

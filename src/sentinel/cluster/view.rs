@@ -104,11 +104,7 @@ impl<'a> ClusterView<'a> {
 
     /// Whether a connected standby replica has reached this offset, or the group expects none.
     pub(super) fn standby_has(&self, group: &Group, offset: Offset) -> bool {
-        let mut expected = group
-            .replicas
-            .iter()
-            .filter(|at| group.is_standby(at) && !group.policy.instances.contains_key(at))
-            .peekable();
+        let mut expected = group.awaited_standby_replicas().peekable();
         let has_offset =
             |info: &InstanceInfo| info.link_up && info.history == group.history && info.offset >= offset;
         expected.peek().is_none()

@@ -56,7 +56,7 @@ impl Cluster {
         if bytes.len() > MAP_BYTES_MAX {
             return Err(CommandError::Text(format!("ERR the slot map is larger than {MAP_BYTES_MAX} bytes")));
         }
-        let map = ClusterMap::decode(bytes)
+        let (map, standby_nodes) = ClusterMap::decode_with_standby(bytes)
             .map_err(|error| CommandError::Text(format!("ERR {}", one_line(&error.to_string()))))?;
         let group = &replication.supervision().group;
         let current = self.topology.as_ref();
@@ -74,6 +74,7 @@ impl Cluster {
                 return Err(CommandError::Text(format!("STALEMAP {layout} {revision}")));
             }
         }
+        self.standby_nodes = standby_nodes;
         let is_stored = current.is_some_and(|current| *current.map() == map);
         if is_stored && current.is_some_and(Topology::is_confirmed) {
             return Ok(false);

@@ -41,6 +41,8 @@ pub(crate) struct Cluster {
     waiting_slots: SlotSet,
     holds: Holds,
     moves: Moves,
+    /// The IDs of the standby replicas that the running moves wait for. They come with the map, and are not stored.
+    standby_nodes: Vec<String>,
     /// The slot of the declared keys of the script that is about to start.
     script_slot: Option<Slot>,
     /// When this server last stopped being a master.

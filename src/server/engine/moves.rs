@@ -140,8 +140,9 @@ impl Server {
     }
 
     fn import_chunk(&mut self, import: &mut Import, now: Now) -> Result<(), Failure> {
-        let obstacle =
-            self.import_obstacle(now).or_else(|| apply::backpressure(&self.replication, &self.persistence));
+        let obstacle = self.import_obstacle(now).or_else(|| {
+            apply::backpressure(&self.replication, &self.persistence, &import.standby_nodes, now.mono)
+        });
         let memory = self.import_memory(import.memory_bytes());
         let Some(chunk) = import.next_chunk(&self.cx, obstacle, &memory)? else {
             return import.poll_save(self.save_progress(), now.mono);

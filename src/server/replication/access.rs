@@ -113,12 +113,13 @@ impl Replicator {
         self.state.count_acknowledged(offset)
     }
 
-    /// The bytes before `offset` that the group's connected replicas outside the sync set lack together.
-    pub(crate) fn lag_of_non_members(&self, offset: Offset) -> u64 {
+    /// The bytes before `offset` that the connected replicas with these node IDs lack together.
+    pub(crate) fn lag_of_nodes(&self, nodes: &[String], offset: Offset) -> u64 {
         let supervision = &self.state.supervision;
-        let others =
-            self.state.replicas.online().filter(|replica| !supervision.set.contains(&replica.address));
-        others
+        self.state
+            .replicas
+            .online()
+            .filter(|replica| replica.is_one_of(nodes))
             .filter_map(|replica| {
                 Some(offset.saturating_sub(replica.progress_at(supervision.epoch)?.applied))
             })

@@ -220,6 +220,11 @@ impl Replica {
         self.reads_image_only || self.is_archiver
     }
 
+    /// Whether it has one of these cluster node IDs.
+    pub(crate) fn is_one_of(&self, nodes: &[String]) -> bool {
+        self.cluster_node_id.as_ref().is_some_and(|id| nodes.contains(id))
+    }
+
     pub fn is_online(&self) -> bool {
         self.phase == Phase::Online && !self.is_closed
     }

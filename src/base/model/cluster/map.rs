@@ -23,6 +23,15 @@ pub struct ClusterMap {
     pub moves: Vec<MoveAttempt>,
 }
 
+/// The JSON form of a map. Earlier releases ignore `standby_nodes`.
+#[derive(Serialize, Deserialize)]
+struct EncodedMap<M> {
+    #[serde(flatten)]
+    map: M,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    standby_nodes: Vec<String>,
+}
+
 /// Orders the maps of one cluster. `layout` is compared first, so that a fleet that was restored from an old
 /// log cannot undo a slot move, however many other changes it commits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -162,14 +171,23 @@ impl ClusterMap {
 
     /// A line with the format version, then JSON. Used on the wire and on disk.
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_with_standby(Vec::new())
+    }
+
+    /// `standby_nodes`: the IDs of the standby replicas that the running moves wait for.
+    pub(crate) fn encode_with_standby(&self, standby_nodes: Vec<String>) -> Vec<u8> {
         let mut bytes = format!("{PREFIX}{FORMAT}\n").into_bytes();
         // Writing to a vector cannot fail, and the map has no JSON keys other than field names.
-        let written = serde_json::to_writer(&mut bytes, self);
+        let written = serde_json::to_writer(&mut bytes, &EncodedMap { map: self, standby_nodes });
         debug_assert!(written.is_ok());
         bytes
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, BadMap> {
+        Self::decode_with_standby(bytes).map(|(map, _)| map)
+    }
+
+    pub(crate) fn decode_with_standby(bytes: &[u8]) -> Result<(Self, Vec<String>), BadMap> {
         let invalid = |reason: &dyn std::fmt::Display| BadMap::Invalid(reason.to_string());
         let text = std::str::from_utf8(bytes).map_err(|error| invalid(&error))?;
         let header = text.strip_prefix(PREFIX).and_then(|rest| rest.split_once('\n'));
@@ -178,9 +196,10 @@ impl ClusterMap {
             Some((Ok(format), _)) if format > FORMAT => return Err(BadMap::Newer(format)),
             _ => return Err(invalid(&"it has no format version")),
         };
-        let map: ClusterMap = serde_json::from_str(json).map_err(|error| invalid(&error))?;
+        let EncodedMap::<ClusterMap> { map, standby_nodes } =
+            serde_json::from_str(json).map_err(|error| invalid(&error))?;
         map.validate().map_err(BadMap::Invalid)?;
-        Ok(map)
+        Ok((map, standby_nodes))
     }
 
     /// Checks that each slot has exactly one owner, and that names, nodes and moves are consistent.
@@ -276,5 +295,14 @@ mod tests {
     #[test]
     fn layout_outranks_revision() {
         assert!(MapVersion { layout: 2, revision: 3 } > MapVersion { layout: 1, revision: 900 });
+    }
+
+    #[test]
+    fn standby_nodes_travel_with_the_map_and_earlier_releases_skip_them() {
+        let (map, nodes) = (map(&["0-16383"]), vec![Announcement::id_of("standby")]);
+        let bytes = map.encode_with_standby(nodes.clone());
+        let json = bytes.strip_prefix(b"vedette-slot-map 1\n").unwrap();
+        assert_eq!(serde_json::from_slice::<ClusterMap>(json).unwrap(), map);
+        assert_eq!(ClusterMap::decode_with_standby(&bytes), Ok((map, nodes)));
     }
 }

@@ -33,6 +33,15 @@ impl Group {
         if self.local_replicas().next().is_none() { 0 } else { self.sync_set().quorum }
     }
 
+    /// The standby replicas of which one must have imported slots before the commit. Paused ones are left out.
+    pub(crate) fn awaited_standby_replicas(&self) -> impl Iterator<Item = &Address> {
+        self.replicas.iter().filter(|at| self.is_standby(at) && !self.policy.instances.contains_key(at))
+    }
+
+    pub(crate) fn awaited_standby_nodes(&self) -> impl Iterator<Item = String> {
+        self.awaited_standby_replicas().filter_map(|at| Some(self.announced.get(at)?.id.clone()))
+    }
+
     /// The reply to `SENTINEL REMOVE`, if this group is a shard.
     pub(crate) fn removal_error(&self) -> Option<String> {
         let (cluster, name) = (self.shard_of()?, &self.name);

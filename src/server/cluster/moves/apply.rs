@@ -2,10 +2,11 @@
 
 use super::estimate;
 use super::protocol::Failure;
+use crate::base::model::Address;
 use crate::base::model::cluster::{SlotSet, key_slot};
 use crate::base::resp::spec::{MAY_REPLICATE, WRITE};
 use crate::base::stdx::Rng;
-use crate::base::stdx::time::Duration;
+use crate::base::stdx::time::{Duration, Instant};
 use crate::data::commands::{CommandError, Handler};
 use crate::data::store::eviction::Policy;
 use crate::server::common::table::{Run, Table};
@@ -13,25 +14,41 @@ use crate::server::context::Context;
 use crate::server::memory::evict::policy_of;
 use crate::server::persistence::Persistence;
 use crate::server::replication::Replicator;
+use crate::server::replication::replica::Replica;
 
 /// Kept free for the growth of tables and for one slice of the import.
 const MEMORY_MARGIN_BYTES: u64 = 256 * 1024;
 /// The import waits while a replica has more output queued. Lower output buffer limits reduce this.
 const REPLICA_BYTES_MAX: usize = 32 << 20;
+/// Replicas acknowledge every second. This is shorter than the time for which the source waits for progress.
+const REPLICA_SILENCE_MAX: Duration = Duration::from_secs(3);
 /// A quarter of the queue length at which a stalled disk makes the server refuse writes.
 const AOF_BYTES_MAX: u64 = 16 << 20;
 /// Eviction waits at most this long for the keys of a failed import to be freed.
 pub(super) const FREEING_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The queue that is too long for more imported data, if any.
-pub(crate) fn backpressure(replication: &Replicator, persistence: &Persistence) -> Option<&'static str> {
+pub(crate) fn backpressure(
+    replication: &Replicator,
+    persistence: &Persistence,
+    standby_nodes: &[String],
+    now: Instant,
+) -> Option<&'static str> {
     let limit = replication.settings().limit;
     let limits = [limit.hard_bytes / 4, limit.soft_bytes / 2].into_iter().filter(|&bytes| bytes > 0);
     let bytes_max = limits.fold(REPLICA_BYTES_MAX, usize::min);
-    if replication.replicas().attached().any(|replica| replica.waiting_bytes() > bytes_max) {
+    let mut behind = replication.replicas().attached().filter(|replica| replica.waiting_bytes() > bytes_max);
+    if behind.any(|replica| is_awaited(replica, &replication.supervision().set, standby_nodes, now)) {
         return Some("a replica to read its stream");
     }
     (persistence.aof().queue.waiting_bytes() > AOF_BYTES_MAX).then_some("its append-only file to be written")
+}
+
+/// A silent replica that the commit does not need would stop every attempt until `repl-timeout`. Its output buffer limit
+/// applies instead, as it does for the writes of clients.
+fn is_awaited(replica: &Replica, sync_set: &[Address], standby_nodes: &[String], now: Instant) -> bool {
+    let is_silent = replica.is_online() && now.since(replica.heard_at) > REPLICA_SILENCE_MAX;
+    !is_silent || sync_set.contains(&replica.address) || replica.is_one_of(standby_nodes)
 }
 
 /// Whether the policy allows evicting one of the target's own keys. Imported keys must stay until the commit, because
@@ -165,6 +182,8 @@ fn command_failure(name: &str, reason: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::replication::replica::Phase;
+    use std::sync::Arc;
 
     #[test]
     fn a_full_cache_has_room_for_as_much_as_it_can_evict() {
@@ -184,5 +203,20 @@ mod tests {
         assert!(ImportMemory { counted: 101 << 20, ..cache }.is_eviction_behind());
         let above_machine = ImportMemory { maxmemory: 200 << 20, ..cache };
         assert!(above_machine.check(90 << 20).unwrap_err().reason.contains("add memory"));
+    }
+
+    #[test]
+    fn a_silent_replica_is_awaited_only_if_the_commit_needs_it() {
+        let (sync_set, standby_nodes) = ([Address::new("replica", 1)], ["node".to_owned()]);
+        let mut replica = Replica::new(1, Arc::default(), sync_set[0].clone(), Instant::ZERO);
+        replica.cluster_node_id = Some(standby_nodes[0].clone());
+        let [soon, late] = [1000, 4000].map(Instant::from_millis);
+        replica.phase = Phase::Loading;
+        assert!(is_awaited(&replica, &[], &[], late));
+        replica.phase = Phase::Online;
+        assert!(is_awaited(&replica, &[], &[], soon));
+        assert!(!is_awaited(&replica, &[], &[], late));
+        assert!(is_awaited(&replica, &sync_set, &[], late));
+        assert!(is_awaited(&replica, &[], &standby_nodes, late));
     }
 }

@@ -1,4 +1,4 @@
-//! Delays the first barrier of an import while replicas outside the sync set catch up. The leader commits a move only once
+//! Delays the first barrier of an import while standby replicas catch up. The leader commits a move only once
 //! a standby site has the keys, and clients must not wait for that transfer.
 
 use crate::base::model::Offset;

@@ -111,7 +111,8 @@ impl Cluster {
         let line =
             format!("slot move attempt {number}: importing slots {slots} ({keys} keys) from shard {source}");
         cx.log(Level::Info, line);
-        self.moves.import = Some(Box::new(Import::new(cluster_id, attempt, session, keys > 0)));
+        self.moves.import =
+            Some(Box::new(Import::new(cluster_id, attempt, session, keys > 0, self.standby_nodes.clone())));
         Response::Accepted
     }
 

@@ -84,6 +84,8 @@ pub(crate) struct Import {
     barrier: Option<Barrier>,
     save: Save,
     catch_up: CatchUp,
+    /// The IDs of the standby replicas that must catch up.
+    pub(crate) standby_nodes: Vec<String>,
     /// What keeps the stream from being applied.
     waiting_for: Option<&'static str>,
     /// Whether there are keys to import. Empty slots may move to a server that is full.
@@ -94,7 +96,13 @@ pub(crate) struct Import {
 }
 
 impl Import {
-    pub(super) fn new(cluster_id: GroupId, attempt: MoveAttempt, session: &Session, has_keys: bool) -> Self {
+    pub(super) fn new(
+        cluster_id: GroupId,
+        attempt: MoveAttempt,
+        session: &Session,
+        has_keys: bool,
+        standby_nodes: Vec<String>,
+    ) -> Self {
         Import {
             attempt,
             cluster_id,
@@ -109,6 +117,7 @@ impl Import {
             barrier: None,
             save: Save::NotStarted,
             catch_up: CatchUp::NotStarted,
+            standby_nodes,
             waiting_for: None,
             has_keys,
             is_next_script_evictable: false,
@@ -215,7 +224,7 @@ impl Import {
             Some("the commit of the imported keys")
         } else if matches!(self.state, State::Receiving)
             && self.catch_up.is_awaited(now, replication.stream().offset(), |offset| {
-                replication.lag_of_non_members(offset)
+                replication.lag_of_nodes(&self.standby_nodes, offset)
             })
         {
             Some(REPLICATING)
