@@ -91,6 +91,11 @@ impl Masters {
         *first
     }
 
+    pub(super) fn refuses_writes(&self, master: Option<&Address>) -> bool {
+        self.has_refusals.load(Relaxed)
+            && self.refusals.lock().keys().any(|(address, _)| Some(address) == master)
+    }
+
     #[inline]
     pub(super) fn note_write(&self, master: Option<&Address>, now: Instant, wait: Duration) {
         if self.has_refusals.load(Relaxed) {

@@ -35,6 +35,8 @@ pub(super) struct Details {
     pub(super) reply: Option<Vec<u8>>,
     /// Replaces the error of a refused script that was tried again as a read-only one.
     pub(super) fallback: Option<Vec<u8>>,
+    /// The script that the server has if this request succeeds.
+    pub(super) script: Option<commands::Digest>,
     /// The IDs at which an XREAD first blocked.
     pub(super) stream_ids: Vec<Vec<u8>>,
     /// A failover may have lost this write's record after a slot move had copied its effect.
@@ -112,6 +114,7 @@ impl Request {
             prefix: None,
             reply: None,
             fallback: None,
+            script: None,
             stream_ids: Vec::new(),
             must_stay_on_shard: false,
         };

@@ -2,6 +2,7 @@
 
 use super::budget::Budget;
 use super::commands::{CommandTable, ScriptCache};
+use super::link::ScanCursors;
 use super::masters::Masters;
 use crate::base::stdx::time::Duration;
 use parking_lot::Mutex;
@@ -57,6 +58,7 @@ pub struct Shared {
     pub(super) settings: Settings,
     pub(super) commands: CommandTable,
     pub(super) scripts: ScriptCache,
+    pub(super) cursors: ScanCursors,
     pub(super) budget: Arc<Budget>,
     pub(super) masters: Masters,
     /// A write waits for the delivery of more read replies than this, instead of replicating them.
@@ -71,6 +73,7 @@ impl Shared {
             commands: CommandTable::new(),
             scripts: ScriptCache::new(SCRIPT_BYTES_MAX),
             budget: Arc::new(Budget::new(settings.total_bytes_max)),
+            cursors: ScanCursors::default(),
             masters: Masters::default(),
             recorded_read_bytes: RECORDED_READ_BYTES,
             server_login: Mutex::default(),

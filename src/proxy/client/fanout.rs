@@ -64,8 +64,8 @@ impl RunningFanout {
                     (Route::Shard, shards)
                 }
                 Target::Home => (Route::Home, Vec::new()),
-                Target::Connected if links.used_shards().is_empty() => (Route::Shard, vec![HOME]),
-                Target::Connected => (Route::Shard, links.used_shards()),
+                Target::Written if links.written_shards().is_empty() => (Route::Shard, vec![HOME]),
+                Target::Written => (Route::Shard, links.written_shards()),
             };
             if request.route == Route::Shard {
                 shards.into_iter().for_each(|shard| links.get_or_create(cx, shard).push(request.clone()));

@@ -43,10 +43,10 @@ impl Links {
         self.iter_mut().find(|link| link.id() == id)
     }
 
-    /// The shards that have had a request.
-    pub(super) fn used_shards(&self) -> Vec<usize> {
+    /// The shards that have run a write.
+    pub(super) fn written_shards(&self) -> Vec<usize> {
         (0..self.by_shard.len())
-            .filter(|&shard| self.by_shard[shard].as_deref().is_some_and(Link::is_used))
+            .filter(|&shard| self.by_shard[shard].as_deref().is_some_and(Link::has_written))
             .collect()
     }
 

@@ -16,8 +16,8 @@ pub(crate) enum Target {
     /// The shards whose master is not down. For commands that libraries send before they use any key.
     Available,
     Home,
-    /// The shards that the client has used.
-    Connected,
+    /// The shards to which the client has written.
+    Written,
 }
 
 #[derive(Debug)]

@@ -3,10 +3,12 @@
 
 use super::standalone;
 use crate::base::model::cluster::key_slot;
+use crate::base::resp::proxy_messages::SubscriptionKind;
 use crate::base::resp::{Protocol, Writer};
 use crate::base::stdx::number::parse_f64;
 use crate::proxy::commands::ScriptCache;
 use crate::proxy::framing::{elements, integer, string};
+use crate::proxy::subscriptions::needs_all_shards;
 use std::cmp::Reverse;
 
 #[derive(Debug)]
@@ -22,6 +24,8 @@ pub(super) enum Merge {
     Sum,
     Min,
     Max,
+    /// Pairs of a channel and its number of subscribers.
+    Subscribers,
     Concatenate,
     Union,
     /// One of the replies that are not null.
@@ -60,6 +64,7 @@ impl Merge {
             Merge::Sum | Merge::Deleted => reduce(replies, i64::saturating_add, out)?,
             Merge::Min => reduce(replies, i64::min, out)?,
             Merge::Max => reduce(replies, i64::max, out)?,
+            Merge::Subscribers => count_subscribers(replies, out)?,
             Merge::Concatenate => write_array(&all_elements(replies)?, out),
             Merge::Union => {
                 let mut names = all_elements(replies)?;
@@ -116,6 +121,21 @@ fn reduce(replies: &[&[u8]], combine: fn(i64, i64) -> i64, out: &mut Writer<'_>)
             Some(total) => out.integer(total),
             None => out.raw(lists[0][index]),
         }
+    }
+    Some(())
+}
+
+/// The proxy subscribes to some channels on every shard, so a sum would count their clients several times.
+fn count_subscribers(replies: &[&[u8]], out: &mut Writer<'_>) -> Option<()> {
+    let first = *replies.first()?;
+    let len = Some(elements(first)?.count()).filter(|len| len.is_multiple_of(2))?;
+    let lists = lists(replies, len)?;
+    out.raw(standalone::header(first));
+    for (index, &channel) in lists[0].iter().enumerate().step_by(2) {
+        let is_on_all_shards = needs_all_shards(SubscriptionKind::Channel, string(channel)?);
+        let counts = lists.iter().filter_map(|list| integer(list[index + 1]));
+        out.raw(channel);
+        out.integer(if is_on_all_shards { counts.max()? } else { counts.fold(0, i64::saturating_add) });
     }
     Some(())
 }

@@ -132,9 +132,9 @@ fn fanout_rule(name: &str, argv: &[&[u8]]) -> Option<(Target, Merge)> {
         "keys" => owners(Merge::Concatenate),
         "randomkey" => owners(Merge::Random),
         "flushall" | "flushdb" => owners(Merge::Applied),
-        "wait" | "waitaof" => Some((Target::Connected, Merge::Min)),
+        "wait" | "waitaof" => Some((Target::Written, Merge::Min)),
         "info" => available(Merge::Info { missing_shards: 0 }),
-        // The proxy loads a script again ahead of its first EVALSHA on a link.
+        // The proxy loads the script on any other shard ahead of its EVALSHA.
         "script|load" => available(Merge::Applied),
         "config|get" => Some((Target::Home, Merge::Config)),
         "config|set" | "config|resetstat" | "config|rewrite" | "script|flush" | "function|flush"
@@ -147,7 +147,8 @@ fn fanout_rule(name: &str, argv: &[&[u8]]) -> Option<(Target, Merge)> {
         "script|kill" | "function|kill" => all(Merge::Any { ignored: "NOTBUSY" }),
         "function|delete" => all(Merge::Any { ignored: "ERR Library not found" }),
         "pubsub|channels" | "pubsub|shardchannels" => all(Merge::Union),
-        "pubsub|numsub" | "pubsub|shardnumsub" | "slowlog|len" | "commandlog|len" => all(Merge::Sum),
+        "pubsub|numsub" => all(Merge::Subscribers),
+        "pubsub|shardnumsub" | "slowlog|len" | "commandlog|len" => all(Merge::Sum),
         // The proxy subscribes to a pattern on every shard if it can match keyspace notifications.
         "pubsub|numpat" => all(Merge::Max),
         "lastsave" => all(Merge::Min),

@@ -12,8 +12,8 @@ mod tests;
 
 pub(crate) use class::Class;
 pub(crate) use refusal::{FAILING_REQUEST, is_refusal, rejects_read_only_script, write_refusal};
-pub(crate) use scripts::{LinkScripts, Preload, ScriptCache};
-pub(crate) use state::ConnectionState;
+pub(crate) use scripts::{Digest, LinkScripts, Preload, ScriptCache, ServerCache};
+pub(crate) use state::{ConnectionState, SettingCounts};
 pub(crate) use table::{CommandTable, Request, Signal};
 
 /// Whether the argument at `index` is this keyword.

@@ -34,6 +34,20 @@ pub(crate) struct ConnectionState {
     skips_commit: bool,
 }
 
+/// The numbers of the commands that restore a state, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SettingCounts {
+    pub(crate) required: usize,
+    /// The names of the client and its library. No request depends on them, so these commands may fail.
+    pub(crate) labels: usize,
+}
+
+impl SettingCounts {
+    pub(crate) fn is_empty(self) -> bool {
+        self.required + self.labels == 0
+    }
+}
+
 impl ConnectionState {
     pub(crate) fn protocol(&self) -> Protocol {
         self.protocol
@@ -86,22 +100,24 @@ impl ConnectionState {
     }
 
     /// Appends the commands that restore everything else, and returns their number.
-    pub(crate) fn write_settings(&self, out: &mut Vec<u8>) -> usize {
+    pub(crate) fn write_settings(&self, out: &mut Vec<u8>) -> SettingCounts {
         self.write_setting_changes(&Self::default(), out)
     }
 
     /// Appends the commands that update a connection in the state `from`, and returns their number.
-    pub(crate) fn write_changes(&self, from: &ConnectionState, out: &mut Vec<u8>) -> usize {
-        if from.login.is_some() && self.login.is_none() {
+    pub(crate) fn write_changes(&self, from: &ConnectionState, out: &mut Vec<u8>) -> SettingCounts {
+        let (logins, settings) = if from.login.is_some() && self.login.is_none() {
             encode::command(out, &["RESET"]);
-            return 1 + self.write_login(out) + self.write_settings(out);
-        }
-        self.write_login_changes(from, out) + self.write_setting_changes(from, out)
+            (1 + self.write_login(out), self.write_settings(out))
+        } else {
+            (self.write_login_changes(from, out), self.write_setting_changes(from, out))
+        };
+        SettingCounts { required: logins + settings.required, ..settings }
     }
 
     fn log_in(&mut self, user: Option<&[u8]>, password: &[u8]) {
         if user.unwrap_or(b"default") != self.user() {
-            // The new user may lack the right to CLIENT, and a label is not worth a closed connection.
+            // The new user may lack the right to CLIENT, and each attempt would add to the ACL log.
             (self.may_set_name, self.lib_name, self.lib_version) = (false, None, None);
         }
         self.login = Some(Login { user: user.map(Box::from), password: password.into() });
@@ -150,12 +166,22 @@ impl ConnectionState {
         commands.count
     }
 
-    fn write_setting_changes(&self, from: &ConnectionState, out: &mut Vec<u8>) -> usize {
+    fn write_setting_changes(&self, from: &ConnectionState, out: &mut Vec<u8>) -> SettingCounts {
         let mut commands = Commands { out, count: 0 };
         let on_off = |is_on: bool| if is_on { &b"ON"[..] } else { b"OFF" };
         if self.db != from.db {
             commands.push(&[b"SELECT", self.db.to_string().as_bytes()]);
         }
+        if self.no_evict != from.no_evict {
+            commands.push(&[b"CLIENT", b"NO-EVICT", on_off(self.no_evict)]);
+        }
+        if self.no_touch != from.no_touch {
+            commands.push(&[b"CLIENT", b"NO-TOUCH", on_off(self.no_touch)]);
+        }
+        if self.skips_commit != from.skips_commit {
+            commands.push(&[b"DURABILITY", if self.skips_commit { b"ASYNC" } else { b"DEFAULT" }]);
+        }
+        let required = commands.count;
         if self.name != from.name {
             match self.may_set_name {
                 true => commands.push(&[b"CLIENT", b"SETNAME", &self.name]),
@@ -168,16 +194,7 @@ impl ConnectionState {
         if let Some(version) = self.lib_version.as_ref().filter(|_| self.lib_version != from.lib_version) {
             commands.push(&[b"CLIENT", b"SETINFO", b"LIB-VER", version]);
         }
-        if self.no_evict != from.no_evict {
-            commands.push(&[b"CLIENT", b"NO-EVICT", on_off(self.no_evict)]);
-        }
-        if self.no_touch != from.no_touch {
-            commands.push(&[b"CLIENT", b"NO-TOUCH", on_off(self.no_touch)]);
-        }
-        if self.skips_commit != from.skips_commit {
-            commands.push(&[b"DURABILITY", if self.skips_commit { b"ASYNC" } else { b"DEFAULT" }]);
-        }
-        commands.count
+        SettingCounts { required, labels: commands.count - required }
     }
 
     fn version(&self) -> &'static [u8] {

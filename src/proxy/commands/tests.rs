@@ -66,10 +66,11 @@ fn only_acknowledged_state_is_restored() {
         state.record(&args(line), reply.as_bytes());
     }
     let mut out = Vec::new();
-    assert_eq!(state.write_login(&mut out) + state.write_settings(&mut out), 5);
+    assert_eq!(state.write_login(&mut out), 2);
+    assert_eq!(state.write_settings(&mut out), SettingCounts { required: 2, labels: 1 });
     assert_eq!(
         lines(&out),
-        ["AUTH ada secret", "HELLO 3", "SELECT 2", "HELLO 3 SETNAME auth", "DURABILITY ASYNC"]
+        ["AUTH ada secret", "HELLO 3", "SELECT 2", "DURABILITY ASYNC", "HELLO 3 SETNAME auth"]
     );
     assert!(state.record(&args("RESET"), b"+RESET\r\n"));
     assert_eq!(state, ConnectionState::default());
@@ -95,14 +96,17 @@ fn an_error_that_a_script_returns_is_not_a_refusal() {
 #[test]
 fn a_loaded_script_outlasts_many_evals_and_is_sent_once_per_link() {
     let (cache, mut old, mut new) = (ScriptCache::new(1000), LinkScripts::default(), LinkScripts::default());
-    old.prepare(&cache, &args("SCRIPT LOAD source"), false);
+    old.prepare(&cache, &args("SCRIPT LOAD source"), None, true);
     for number in 0..100 {
-        old.prepare(&cache, &args(&format!("EVAL {number} 0")), false);
+        old.prepare(&cache, &args(&format!("EVAL {number} 0")), None, true);
     }
     assert!(!cache.contains(sha1::hex(b"0").as_bytes()) && cache.contains(sha1::hex(b"99").as_bytes()));
     let call = format!("EVALSHA {} 0", sha1::hex(b"source").to_uppercase());
-    let mut prepare = |in_multi| new.prepare(&cache, &args(&call), in_multi);
+    let mut prepare = |in_multi: bool| new.prepare(&cache, &args(&call), None, !in_multi);
     assert_eq!(prepare(true), Some(Preload::Instead(encode_request(&args("EVAL source 0")))));
-    assert_eq!(prepare(false), Some(Preload::Before(encode_request(&args("SCRIPT LOAD source")))));
+    assert_eq!(
+        prepare(false),
+        Some(Preload::Before(sha1::bytes(b"source"), encode_request(&args("SCRIPT LOAD source"))))
+    );
     assert_eq!(prepare(false), None);
 }

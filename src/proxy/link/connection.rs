@@ -4,7 +4,7 @@ use crate::base::model::Address;
 use crate::base::resp::proxy::SessionToken;
 use crate::base::stdx::time::Instant;
 use crate::proxy::buffer::OutputBuffer;
-use crate::proxy::commands::{ConnectionState, LinkScripts};
+use crate::proxy::commands::{ConnectionState, LinkScripts, SettingCounts};
 use crate::proxy::context::Context;
 use crate::proxy::framing::ReplyFramer;
 use crate::proxy::request::Generation;
@@ -30,7 +30,7 @@ pub(super) enum Stage {
     /// Receives stored replies.
     Recovering(usize),
     /// Applies the client's settings.
-    Restoring(usize),
+    Restoring(SettingCounts),
     Opening(SessionToken),
     /// Asks a plain server what `$` means in the next XREAD.
     ResolvingIds(usize),

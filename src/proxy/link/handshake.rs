@@ -10,7 +10,7 @@ use crate::base::resp::proxy_extensions::{ExtensionRequest, Extensions};
 use crate::base::resp::{RedisError, encode};
 use crate::base::stdx::byte_text;
 use crate::base::stdx::time::Duration;
-use crate::proxy::commands::blocking;
+use crate::proxy::commands::{SettingCounts, blocking};
 use crate::proxy::context::Context;
 use crate::proxy::framing::{elements, is_error, string, with_argv};
 use crate::proxy::request::Effect;
@@ -55,12 +55,7 @@ impl Link {
     pub(super) fn on_handshake_reply(&mut self, cx: &mut Context, reply: &[u8]) -> Outcome {
         match self.connection.stage {
             Stage::Probing => self.on_probe_reply(cx, reply),
-            Stage::LoggingIn(_) if is_error(reply) => {
-                if reply.starts_with(b"-WRONGPASS") && !self.outage.note_wrong_password() {
-                    return Err(CloseReason::LoginRefused);
-                }
-                self.on_rejected(cx, CloseReason::LoginRefused)
-            }
+            Stage::LoggingIn(_) if is_error(reply) => self.on_rejected(cx, reply, CloseReason::LoginRefused),
             Stage::LoggingIn(count) => {
                 self.await_login(count - 1);
                 Ok(())
@@ -73,10 +68,16 @@ impl Link {
                 Ok(())
             }
             Stage::Resuming => self.on_resume_reply(cx, reply),
-            Stage::Restoring(_) if is_error(reply) => self.on_rejected(cx, CloseReason::StateLost),
-            Stage::Restoring(count) => {
+            Stage::Restoring(mut counts) => {
+                if counts.required == 0 && !is_no_auth(reply) {
+                    counts.labels -= 1;
+                } else if is_error(reply) {
+                    return self.on_rejected(cx, reply, CloseReason::StateLost);
+                } else {
+                    counts.required -= 1;
+                }
                 self.count_reply(reply);
-                self.await_settings(count - 1);
+                self.await_settings(counts);
                 Ok(())
             }
             Stage::Opening(token) => {
@@ -171,7 +172,12 @@ impl Link {
 
     /// A server that has just started may not have the group's users yet, so this is not final. The server's error
     /// is not kept, because it may repeat a password.
-    fn on_rejected(&mut self, cx: &mut Context, reason: CloseReason) -> Outcome {
+    fn on_rejected(&mut self, cx: &mut Context, error: &[u8], reason: CloseReason) -> Outcome {
+        if (error.starts_with(b"-WRONGPASS") || error.starts_with(b"-NOPERM"))
+            && !self.outage.note_acl_error()
+        {
+            return Err(reason);
+        }
         self.rejection = Some(reason);
         self.fail(cx, Cause::Local(reason.explanation()))
     }
@@ -201,14 +207,14 @@ impl Link {
     pub(super) fn await_stored_replies(&mut self, count: usize) {
         self.connection.stage = Stage::Recovering(count);
         if count == 0 {
-            let count = self.connection.state.write_settings(self.connection.output.tail());
-            self.await_settings(count);
+            let counts = self.connection.state.write_settings(self.connection.output.tail());
+            self.await_settings(counts);
         }
     }
 
-    pub(super) fn await_settings(&mut self, count: usize) {
-        self.connection.stage = Stage::Restoring(count);
-        if count == 0 {
+    pub(super) fn await_settings(&mut self, counts: SettingCounts) {
+        self.connection.stage = Stage::Restoring(counts);
+        if counts.is_empty() {
             (self.connection.stage, self.rejection) = (Stage::Ready, None);
         }
     }
@@ -241,7 +247,7 @@ impl Link {
                 0
             }
             Some(SessionReply::Ended) => return Err(CloseReason::Killed),
-            _ if is_no_auth(reply) => return self.on_rejected(cx, CloseReason::LoginRefused),
+            _ if is_no_auth(reply) => return self.on_rejected(cx, reply, CloseReason::LoginRefused),
             _ => return self.fail(cx, Cause::Reply(reply)),
         };
         self.await_stored_replies(stored);

@@ -13,6 +13,7 @@ mod scans;
 mod send;
 mod timeouts;
 
+use super::commands::SettingCounts;
 use super::context::Context;
 use super::masters::MasterId;
 use super::replies::Sequence;
@@ -26,6 +27,7 @@ use connection::{Connection, Stage};
 use outage::Outage;
 use queue::RequestQueue;
 use scans::PlainScans;
+pub(super) use scans::ScanCursors;
 
 const DISCARD: &[u8] = b"*1\r\n$7\r\nDISCARD\r\n";
 
@@ -41,8 +43,8 @@ pub(super) struct Link {
     is_overdue: bool,
     /// The master has refused a write for lack of replicas or disk, and has accepted none since.
     is_degraded: bool,
-    /// The client has had a request for this shard.
-    is_used: bool,
+    /// The shard has run a write of the client.
+    has_written: bool,
     /// The epoch in which the session was last opened or resumed.
     session_epoch: u64,
     /// The epoch in which a request was last sent.
@@ -87,7 +89,7 @@ impl Link {
             down_since: cx.topology.is_master_down(&listed.name).then_some(cx.now),
             is_overdue: cx.topology.is_master_overdue(&listed.name),
             is_degraded: false,
-            is_used: false,
+            has_written: false,
             session_epoch: listed.epoch,
             sent_epoch: listed.epoch,
             connection,
@@ -188,8 +190,8 @@ impl Link {
         self.connection.replaced_at.is_some()
     }
 
-    pub(super) fn is_used(&self) -> bool {
-        self.is_used
+    pub(super) fn has_written(&self) -> bool {
+        self.has_written
     }
 
     /// The first write that this link cannot send now.
@@ -209,7 +211,6 @@ impl Link {
 
     #[inline]
     pub(super) fn push(&mut self, request: Request) {
-        self.is_used = true;
         self.queue.push(request);
     }
 
@@ -277,7 +278,7 @@ impl Link {
         if self.queue.is_in_multi(self.connection.generation) {
             self.connection.output.tail().extend_from_slice(DISCARD);
             self.connection.end_generation(cx);
-            self.connection.stage = Stage::Restoring(1);
+            self.connection.stage = Stage::Restoring(SettingCounts { required: 1, labels: 0 });
         }
         self.queue.take_transaction()
     }

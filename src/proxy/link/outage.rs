@@ -7,8 +7,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// A request that breaks every connection must not be repeated forever.
 const RESTARTS_MAX: u8 = 8;
 /// A new master may get a recent user a moment late. Each attempt adds to its ACL log.
-const WRONG_PASSWORDS_MAX: u8 = 6;
-const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(500);
+const ACL_ERRORS_MAX: u8 = 6;
+const ACL_ERROR_PAUSE: Duration = Duration::from_millis(500);
 const CAUSE_BYTES_MAX: usize = 200;
 
 /// Why an attempt to use the master failed.
@@ -31,7 +31,7 @@ pub(super) struct Outage {
     /// The master refused the next request, and has been refusing writes since this time.
     pub(super) refusing_since: Option<Instant>,
     restarts: u8,
-    wrong_passwords: u8,
+    acl_errors: u8,
     /// The number of epochs in which a master neither answered nor refused the requests, and the last of them.
     unanswered: Option<(u8, u64)>,
 }
@@ -74,10 +74,10 @@ impl Outage {
             Some(text.take_while(|byte| matches!(byte, b' '..=b'~')).map(|&byte| char::from(byte)).collect());
     }
 
-    /// Returns whether the login may be tried again.
-    pub(super) fn note_wrong_password(&mut self) -> bool {
-        self.wrong_passwords = self.wrong_passwords.saturating_add(1);
-        self.wrong_passwords < WRONG_PASSWORDS_MAX
+    /// Returns whether the login or setting may be tried again.
+    pub(super) fn note_acl_error(&mut self) -> bool {
+        self.acl_errors = self.acl_errors.saturating_add(1);
+        self.acl_errors < ACL_ERRORS_MAX
     }
 
     pub(super) fn note_unanswered(&mut self, epoch: u64) {
@@ -101,9 +101,9 @@ impl Outage {
     /// The end of the current pause. Pauses grow with the outage, so they add little to a short one.
     pub(super) fn paused_until(&self, now: Instant) -> Option<Instant> {
         let (first, last) = self.failures?;
-        let pause = match self.wrong_passwords {
+        let pause = match self.acl_errors {
             0 => (last.since(first) / 16).clamp(PAUSE_MIN, PAUSE_MAX),
-            _ => WRONG_PASSWORD_PAUSE,
+            _ => ACL_ERROR_PAUSE,
         };
         Some(last + pause).filter(|&until| now < until)
     }

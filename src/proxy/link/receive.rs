@@ -200,6 +200,11 @@ impl Link {
         } else {
             self.connection.blocked_at = None;
             self.connection.has_protocol_error = is_error && reply.starts_with(b"-ERR Protocol error");
+            if request.command.uses_scripts() {
+                self.note_script_reply(cx, &request, reply);
+            } else if !self.connection.is_attached {
+                cx.shared.cursors.note_reply(&request, reply, self.sent_epoch);
+            }
             if !is_error {
                 self.note_success(cx, &request, reply);
             }
@@ -230,6 +235,10 @@ impl Link {
         if let Some(session) = self.session.as_mut().filter(|_| is_recorded && request.effect != Effect::None)
         {
             session.note_write(cx.state.skips_commit());
+            // A degraded asynchronous master still loads scripts.
+            if !request.command.name().starts_with("script") {
+                cx.shared.masters.note_write(self.connection.address.as_ref(), cx.now, cx.wait());
+            }
         }
         Some(request)
     }
@@ -245,14 +254,17 @@ impl Link {
         if request.delivery != Delivery::Dropped && self.queue.refused().is_empty() {
             self.outage.end();
         }
+        self.has_written |= match request.effect {
+            Effect::None => false,
+            // Libraries load their scripts on every shard.
+            Effect::Recorded => request.command.name() != "script|load",
+            Effect::Unrecorded => request.command.has_flag(WRITE) || !reply.starts_with(b"-"),
+        };
         if request.effect == Effect::Recorded && request.step != Step::Queued {
             self.writes = self.writes.max(UnconfirmedWrites::OnMaster);
             self.is_degraded = false;
-            // A degraded master still loads scripts, and a stock one also runs PUBLISH and scripts that only read.
-            let command = request.command;
-            let needs_writable_master = command.has_flag(WRITE)
-                || (self.connection.is_attached && !command.name().starts_with("script"));
-            if needs_writable_master && !reply.starts_with(b"-") {
+            // A degraded master still runs scripts that only read, and a stock one also PUBLISH.
+            if request.command.has_flag(WRITE) && !reply.starts_with(b"-") {
                 cx.shared.masters.note_write(self.connection.address.as_ref(), cx.now, cx.wait());
             }
         }

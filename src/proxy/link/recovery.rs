@@ -247,6 +247,8 @@ impl Link {
         if std::mem::take(&mut self.connection.awaits_spare) {
             (self.session, self.connection.has_session) = (None, false);
         }
+        // The write that needed the session has timed out, and the refusal does not apply to a read behind it.
+        let is_obsolete = matches!(self.connection.stage, Stage::Opening(_)) && !self.queue.is_write_next();
         match self.connection.stage {
             // REJOIN reports these errors of RESUME as refusals.
             Stage::Resuming
@@ -276,7 +278,9 @@ impl Link {
         Command::Continue.encode(self.connection.output.tail());
         self.connection.end_generation(cx);
         self.end_blocking(cx);
-        self.note_failure(cx, Cause::Reply(error));
+        if !is_obsolete {
+            self.note_failure(cx, Cause::Reply(error));
+        }
         Ok(())
     }
 

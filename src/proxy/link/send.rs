@@ -5,7 +5,7 @@ use super::{DISCARD, Link, UnconfirmedWrites};
 use crate::base::resp::proxy::Request as Command;
 use crate::base::stdx::time::Duration;
 use crate::proxy::cluster::SCAN_UNSUPPORTED;
-use crate::proxy::commands::{Class, Preload, blocking};
+use crate::proxy::commands::{Class, Preload, ServerCache, blocking};
 use crate::proxy::context::Context;
 use crate::proxy::framing::with_argv;
 use crate::proxy::request::{Effect, Request, Route, Step};
@@ -61,10 +61,10 @@ impl Link {
             return Ok(true);
         }
         if !is_current {
-            let count = cx.state.write_changes(&self.connection.state, self.connection.output.tail());
+            let counts = cx.state.write_changes(&self.connection.state, self.connection.output.tail());
             self.connection.state = cx.state.clone();
-            self.await_settings(count);
-            return Ok(count == 0 && self.update_connection(cx)?);
+            self.await_settings(counts);
+            return Ok(counts.is_empty() && self.update_connection(cx)?);
         }
         let (link, output) = (&mut self.connection.pushes, self.connection.output.tail());
         cx.with_pushes(self.shard, |pushes, at, messages| pushes.next_request(link, at, output, messages))?;
@@ -121,7 +121,7 @@ impl Link {
                 request.replace_with_failure();
                 request.details_mut().reply = Some(SCAN_UNSUPPORTED.to_vec());
             }
-            _ => self.scans.reset_stale_cursor(request, self.epoch),
+            _ => self.scans.reset_stale_cursor(&cx.shared.cursors, request, self.epoch),
         }
         if request.command.class != Class::BlockingRead || !request.may_block() {
             return true;
@@ -156,7 +156,7 @@ impl Link {
             self.check_watch(cx, &mut request);
         }
         let replacement =
-            if request.command.uses_scripts() { self.preload_script(cx, &request) } else { None };
+            if request.command.uses_scripts() { self.preload_script(cx, &mut request) } else { None };
         if let Some(prefix) = request.details().prefix {
             self.send_own(prefix);
         }
@@ -200,19 +200,45 @@ impl Link {
     }
 
     /// Returns a request to send in place of this one.
-    fn preload_script(&mut self, cx: &Context, request: &Request) -> Option<Bytes> {
-        // Bundled servers replicate scripts within a group, but do not get them from a plain master.
-        let is_replicated = !cx.topology.is_cluster() && cx.shared.count(Counter::PlainLinks) == 0;
-        if is_replicated || request.command.class == Class::Invalid || cx.lacks_login() {
+    fn preload_script(&mut self, cx: &Context, request: &mut Request) -> Option<Bytes> {
+        let server = server_cache(cx, &self.name, self.epoch);
+        let is_replicated = server.epoch.is_none();
+        if (is_replicated && !cx.topology.is_cluster())
+            || request.command.class == Class::Invalid
+            || cx.lacks_login()
+        {
             return None;
         }
-        let (scripts, in_multi) = (&mut self.connection.scripts, request.step == Step::Queued);
-        match with_argv(&request.bytes, |argv| scripts.prepare(&cx.shared.scripts, argv, in_multi))? {
-            Preload::Before(load) => {
+        // A plain master can restart within its epoch.
+        let server = (is_replicated || self.connection_count == 1).then_some(server);
+        let connection = &mut self.connection;
+        // SCRIPT LOAD would show in the reply of EXEC, and a degraded bundled master may refuse it.
+        let is_degraded =
+            connection.is_attached && cx.shared.masters.refuses_writes(connection.address.as_ref());
+        let may_load = request.step != Step::Queued && !is_degraded;
+        let preload = with_argv(&request.bytes, |argv| {
+            connection.scripts.prepare(&cx.shared.scripts, argv, server, may_load)
+        })?;
+        request.details_mut().script = Some(match preload {
+            Preload::Included(digest) => digest,
+            Preload::Before(digest, load) => {
                 self.send_own(&load);
-                None
+                digest
             }
-            Preload::Instead(replacement) => Some(replacement.into()),
+            Preload::Instead(replacement) => return Some(replacement.into()),
+        });
+        None
+    }
+
+    /// Learns from a reply whether the server has the request's script.
+    pub(super) fn note_script_reply(&mut self, cx: &Context, request: &Request, reply: &[u8]) {
+        if reply.starts_with(b"-NOSCRIPT") {
+            with_argv(&request.bytes, |argv| self.connection.scripts.note_missing(&cx.shared.scripts, argv));
+        } else if let Some(digest) = &request.details().script
+            && request.step == Step::Outside
+            && !reply.starts_with(b"-")
+        {
+            cx.shared.scripts.confirm(digest, server_cache(cx, &self.name, self.sent_epoch));
         }
     }
 
@@ -220,6 +246,11 @@ impl Link {
         self.connection.output.tail().extend_from_slice(request);
         self.queue.push_sent(None);
     }
+}
+
+/// Bundled servers replicate scripts within a group, but do not get them from a plain master.
+fn server_cache<'a>(cx: &Context, shard: &'a str, epoch: u64) -> ServerCache<'a> {
+    ServerCache { shard, epoch: (cx.shared.count(Counter::PlainLinks) > 0).then_some(epoch) }
 }
 
 /// A request that hangs or crashes its master must not cause one failover after another. Commands that are unlikely to

@@ -72,7 +72,7 @@ impl Link {
         Ok(())
     }
 
-    /// A bundled server refuses a script before it can know whether the script writes.
+    /// A bundled server refuses a script, or the session for it, before it can know whether the script writes.
     fn retry_script_as_read(&mut self, cx: &mut Context) -> bool {
         let next = self
             .queue
@@ -81,6 +81,7 @@ impl Link {
         let name: &[u8] = match next.filter(|_| self.connection.is_attached).map(|it| it.command.name()) {
             Some("eval") => b"EVAL_RO",
             Some("evalsha") => b"EVALSHA_RO",
+            Some("fcall") => b"FCALL_RO",
             _ => return false,
         };
         let fallback = self.timeout_reply(cx);

@@ -115,7 +115,7 @@ pub(super) fn belongs_on(at: LinkInfo<'_>, kind: SubscriptionKind, name: &[u8]) 
 }
 
 /// Whether the subscription may receive keyspace notifications or invalidations, which stay on their shard.
-pub(super) fn needs_all_shards(kind: SubscriptionKind, name: &[u8]) -> bool {
+pub(crate) fn needs_all_shards(kind: SubscriptionKind, name: &[u8]) -> bool {
     match kind {
         SubscriptionKind::Channel => name == CHANNEL || is_keyspace_channel(name),
         SubscriptionKind::Pattern => {

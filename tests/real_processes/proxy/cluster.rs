@@ -62,6 +62,8 @@ fn requests_without_keys_leave_a_hung_shard() {
     let [mut writer, mut subscriber] = [(); 2].map(|()| proxy.connect());
     expect(&mut writer, "MSET a 1 b 1; WAIT 1 0", "OK; 1");
     expect(&mut subscriber, "SUBSCRIBE news", "[subscribe news 1]");
+    let mut reader = proxy.connect();
+    expect(&mut reader, "GET b; SCRIPT LOAD return", &format!("1; {}", sha1::hex(b"return")));
     let home = Some(fleet.layout().remove(0).0);
     let ports = fleet.servers.iter().filter(|&&port| info_field(port, "vedette_group") == home);
     let pids = Vec::from_iter(ports.map(|&port| info_field(port, "process_id").unwrap().parse().unwrap()));
@@ -73,6 +75,7 @@ fn requests_without_keys_leave_a_hung_shard() {
         pids.iter().copied().map(i32::unsigned_abs).all(all_threads_stopped)
     });
     expect(&mut writer, "PING; INCR a", "PONG; 2");
+    expect(&mut reader, "SET {a}2 1; WAIT 1 0", "OK; 1");
     expect(&mut proxy.connect(), "CLIENT SETNAME new; GET a", "OK; 2");
     assert_eq!(subscriber.rest(), b"", "only a closed connection shows that messages may be missing");
     subscriber = proxy.connect();
@@ -144,6 +147,9 @@ fn check_reports(proxy: &Proxy) {
     let wire = &mut proxy.connect();
     assert_eq!(field(&wire.line("HELLO 2"), "mode").unwrap(), "standalone");
     assert_eq!(wire.line("CLUSTER SLOTS").error(), Some("ERR This instance has cluster support disabled"));
+    let mut subscriber = proxy.connect();
+    expect(&mut subscriber, "SUBSCRIBE __keyevent@0__:del", "[subscribe __keyevent@0__:del 1]");
+    expect(wire, "PUBSUB NUMSUB __keyevent@0__:del none", "[__keyevent@0__:del 1 none 0]");
     expect(wire, "CONFIG GET cluster-enabled; HSET {a}h f v", "[cluster-enabled no]; 1");
     assert!(format!("{:?}", wire.line("HELLO 3")).starts_with("Map"));
     assert!(matches!(wire.line("HGETALL {a}h"), Reply::Map(_)), "an open link follows the protocol");
@@ -188,6 +194,9 @@ fn check_scripts(proxy: &Proxy) {
 fn check_users(proxy: &Proxy) {
     let (wire, sha) = (&mut proxy.connect(), sha1::hex(b"return 7"));
     expect(wire, "MSET a 1 b 2 c 3; EVAL 'return 7' 1 a", "OK; 7");
+    let (caller, loaded) = (&mut proxy.connect(), show(&wire.line("SCRIPT LOAD return(8)")));
+    expect(caller, "ACL SETUSER caller on >secret ~* +@transaction +evalsha; AUTH caller secret", "OK; OK");
+    expect(caller, &format!("MULTI; EVALSHA {loaded} 1 c; EXEC"), "OK; QUEUED; [8]");
     expect(wire, "ACL SETUSER ada on >secret ~a ~b +@string; AUTH ada secret", "OK; OK");
     expect(
         wire,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use vedette::base::model::Address;
 use vedette::base::model::cluster::SlotSet;
+use vedette::base::stdx::sha1;
 use vedette::base::stdx::time::{Duration, Instant};
 use vedette::proxy::{Action, Client, CloseReason, Input, LinkId, Settings, Shard, Shared, Socket, Topology};
 
@@ -437,4 +438,84 @@ fn a_long_pipeline_outlasts_an_outage_unless_its_client_waited_before_closing() 
         script.handle(Input::ClientEof);
         assert_eq!(script.closed, expected);
     }
+}
+
+#[test]
+fn a_refused_label_is_skipped_and_a_refused_setting_closes_the_client_early() {
+    let reconnecting = || {
+        let mut script = Script::attached(&small_buffers());
+        script.request("CLIENT SETINFO LIB-NAME lib\nSELECT 1\n");
+        script.reply("+OK\r\n");
+        script.reply("+OK\r\n");
+        script.cut();
+        script.request("GET a\n");
+        script
+    };
+    for error in ["-NOPERM no\r\n", "-ERR unknown subcommand\r\n"] {
+        assert_eq!(reconnecting().accept(&[ATTACHED, "+OK\r\n", error]), "GET a\n");
+    }
+    let mut script = reconnecting();
+    for _ in 0..6 {
+        assert_eq!(script.closed, None);
+        assert_eq!(script.accept(&[ATTACHED, "-NOPERM no\r\n"]), "");
+    }
+    assert_eq!(script.closed, Some(CloseReason::StateLost));
+}
+
+#[test]
+fn a_scan_that_changes_connections_starts_again_only_on_a_new_stock_master() {
+    let shared = small_buffers();
+    for (epoch, request, cursor, next) in [
+        (1, "SCAN 0\n", "0", 5),
+        (1, "SCAN 5\n", "5", 7),
+        (1, "SCAN 0\n", "0", 7),
+        (2, "HSCAN h 7\n", "7", 0),
+        (2, "SCAN 7\n", "0", 3),
+        (2, "SCAN 7\n", "0", 7),
+        (2, "SCAN 7\n", "7", 0),
+    ] {
+        let mut script = Script::new(&shared, "127.0.0.1:9", Topology::group(master(), epoch));
+        script.request(request);
+        assert_eq!(script.accept_plain().split_whitespace().last(), Some(cursor), "{epoch} {request}");
+        script.reply(&format!("*2\r\n$1\r\n{next}\r\n*0\r\n"));
+    }
+}
+
+#[test]
+fn a_script_is_restored_only_on_a_shard_that_may_lack_it() {
+    let (shared, call) = (small_buffers(), format!("EVALSHA_RO {} 0\n", sha1::hex(b"source")));
+    let send = |shard: &str, request: &str, replies: &str| {
+        let shard = Shard { name: shard.into(), master: master(), epoch: 1, slots: SlotSet::all() };
+        let mut script = Script::new(&shared, "127.0.0.1:9", Topology::cluster(vec![shard]));
+        script.accept(&[ATTACHED]);
+        script.request(request);
+        let sent = script.take(script.server());
+        script.reply(replies);
+        sent
+    };
+    send("one", "EVAL_RO source 0\n", ":1\r\n");
+    assert_eq!(send("one", &call, ":1\r\n"), call);
+    assert!(send("two", &call, "+digest\r\n:1\r\n").contains("LOAD"));
+    assert_eq!(send("two", &call, "-NOSCRIPT\r\n"), call);
+    assert!(send("two", &call, "@R NOREPLICAS\r\n").contains("LOAD"));
+    assert!(send("two", &call, ":1\r\n").starts_with("*3\r\n$7\r\nEVAL_RO\r\n"));
+}
+
+#[test]
+fn a_degraded_master_serves_functions_that_only_read_and_stays_degraded() {
+    let shared = small_buffers();
+    let [mut old, mut new] = [(); 2].map(|()| Script::attached(&shared));
+    old.request("FCALL read 0\n");
+    old.reply("+OK sync\r\n");
+    new.request("FCALL read 0\n");
+    for _ in 0..10 {
+        new.reply("@R NOREPLICAS\r\n");
+        new.sleep(1);
+    }
+    assert!(new.reply("@R NOREPLICAS\r\n").contains("FCALL_RO"));
+    old.sleep(10);
+    old.reply(":1\r\n");
+    old.request("INCR a\n");
+    old.reply("@R NOREPLICAS\r\n");
+    assert!(old.take(Socket::Client).starts_with(":1\r\n-MASTERDOWN "));
 }
