@@ -28,6 +28,7 @@ pub(crate) mod secret_warnings;
 pub mod sentinel;
 pub mod sentinel_conf;
 pub mod server;
+mod spelling;
 pub mod tls;
 pub mod tls_rules;
 pub mod unit_file;

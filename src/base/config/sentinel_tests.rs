@@ -100,7 +100,8 @@ fn cluster_errors_name_the_place_and_the_remedy() {
 #[test]
 fn parse_errors_report_their_position() {
     for (text, at, part) in [
-        ("id: 1\nprot: 3\n", (2, 1), "unknown field `prot`"),
+        ("id: 1\nprot: 3\n", (2, 1), "unknown field `prot`; did you mean `port`?"),
+        ("id: 1\ndown-after-milliseconds: 3\n", (2, 1), "check its indentation"),
         ("id: 1\ndir: /x\npeers: []\nmasters:\n  - nam: x\n", (5, 5), "unknown field `nam`"),
         (
             "id: 1\ndir: /x\npeers:\n  - { id: 1, address: here }\n",

@@ -40,6 +40,7 @@ use event_loop::log_writer::LogWriter;
 use event_loop::sources::{LoopInput, Sources};
 pub(crate) use lifecycle::rejoin::next_free_id;
 use lifecycle::restart::Restart;
+pub(crate) use security::default_user::PasswordConflict;
 use security::secrets::Secrets;
 use security::transport::TlsContext;
 pub use security::transport::check_tls_and_cluster_secret;

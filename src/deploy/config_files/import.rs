@@ -8,6 +8,7 @@ use crate::base::config::sentinel_conf::{self, Import};
 use crate::base::stdx::byte_text;
 use crate::base::stdx::text::shell_word;
 use crate::client::{Failure, print_result};
+use crate::daemon::sentinel::PasswordConflict;
 use crate::io::disk::text_file;
 use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -27,13 +28,16 @@ pub(crate) fn run(
         Failure::silent(2)
     };
     let files = super::files_on_disk();
-    let import = sentinel_conf::import_with(&text, &fleet.as_fleet(), &files).map_err(report)?;
+    let mut import = sentinel_conf::import_with(&text, &fleet.as_fleet(), &files).map_err(report)?;
     // Refuse what a start would refuse. The files that it names may be on another machine.
     let (config, _) =
         sentinel_conf::read_with(&text, &super::placeholder_fleet(), None, &files).map_err(report)?;
     let refused = crate::daemon::sentinel::check_users(&config);
     if !refused.is_empty() {
         return Err(report(refused));
+    }
+    if let Some(conflict) = PasswordConflict::find(&config) {
+        conflict.resolve(&mut import);
     }
     for line in &import.left_out {
         eprintln!("{shown}: left out: {line}");
@@ -104,9 +108,9 @@ fn passwords(import: &Import) -> Vec<(String, String)> {
 
 /// Returns the YAML with keys that refer to the password files, each under its group.
 fn with_password_files(import: &Import, out: Option<&Path>) -> String {
-    let folder = out.and_then(Path::parent).filter(|folder| !folder.as_os_str().is_empty());
-    let folder = folder.map(|folder| std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned()));
-    let path = |name: &str| folder.as_ref().map_or_else(|| PathBuf::from(name), |folder| folder.join(name));
+    // The sentinel may start in another working directory.
+    let out = out.map(|out| std::path::absolute(out).unwrap_or_else(|_| out.to_owned()));
+    let path = |name: &str| out.as_ref().map_or_else(|| PathBuf::from(name), |out| out.with_file_name(name));
     let mut text = format!(
         "# Written by vedette import. Every key is explained in the sample sentinel.yaml.\n\n{}",
         import.yaml
@@ -178,5 +182,13 @@ mod tests {
         assert!(refused.contains("m.pass") && refused.contains("another directory"), "{refused}");
         assert!(!dir.path().join("three.yaml").exists());
         assert_eq!(std::fs::read_to_string(dir.path().join("m.pass")).unwrap(), "first\n");
+    }
+
+    #[test]
+    fn password_paths_are_absolute_if_the_output_is_only_a_file_name() {
+        let import = sentinel_conf::import("requirepass x\n", &super::super::placeholder_fleet()).unwrap();
+        let yaml = with_password_files(&import, Some(Path::new("sentinel.yaml")));
+        let path = std::env::current_dir().unwrap().join("requirepass");
+        assert!(yaml.contains(&format!("requirepass-file: {path:?}\n")), "{yaml}");
     }
 }

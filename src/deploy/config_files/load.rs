@@ -8,6 +8,7 @@ use crate::base::config::sentinel::SentinelConfig;
 use crate::base::config::sentinel_conf::{self, Flags, Fleet};
 use crate::base::config::{ConfigError, Origins};
 use crate::base::stdx::byte_text;
+use crate::daemon::sentinel::PasswordConflict;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -60,6 +61,7 @@ pub(crate) fn sentinel_with_flags(
     let mut loaded = Loaded::new((config, origins));
     loaded.left_out = remarks.left_out;
     loaded.notes.extend(remarks.notes);
+    loaded.notes.extend(PasswordConflict::find(&loaded.config).map(PasswordConflict::note));
     Ok(loaded)
 }
 

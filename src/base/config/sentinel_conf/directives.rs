@@ -71,6 +71,9 @@ impl ConfParser {
             "dir" => self.dir = Some(one(&args)),
             "protected-mode" => {
                 self.protected = one(&args).eq_ignore_ascii_case("yes");
+                if !self.protected && !one(&args).eq_ignore_ascii_case("no") {
+                    self.skip(&name, "the value is neither yes nor no, so protected mode is off");
+                }
             }
             "bind" => {
                 self.bind = Some(if args.len() == 1 { Bind::from(args[0].as_str()) } else { Bind(args) })
@@ -82,6 +85,9 @@ impl ConfParser {
             }
             "requirepass" if !one(&args).is_empty() => {
                 self.secrets.requirepass = Some(Secret::new(one(&args)));
+                if args.len() > 1 {
+                    self.skip(&name, "only the first word is the password; quote one that has spaces");
+                }
             }
             "requirepass" => self.secrets.requirepass = None,
             "user" if args.len() >= 2 || (args.len() == 1 && !args[0].is_empty()) => {
@@ -118,7 +124,9 @@ impl ConfParser {
                 let (group, password) = ((*group).to_owned(), Secret::new((*password).to_owned()));
                 self.secrets.masters.insert(group, (None, password));
             }
-            ("auth-user", [group, user]) => self.group(group).user = Some((*user).to_owned()),
+            ("auth-user", [group, user]) => {
+                self.group(group).user = (!user.is_empty()).then(|| (*user).to_owned());
+            }
             ("rename-command", [group, old, new]) => {
                 let renames = &mut self.group(group).renames;
                 if renames.take(old, new).is_none() {

@@ -3,8 +3,8 @@
 //! weaken security.
 
 use super::{ConfParser, Files};
-use crate::base::config::hooks;
 use crate::base::config::server::directives;
+use crate::base::config::{hooks, spelling};
 use std::path::Path;
 
 const FOREGROUND_REASON: &str = "Vedette runs in the foreground and logs to stderr; use systemd or a shell to \
@@ -61,11 +61,10 @@ const LIST_KEYS: [&str; 3] = ["tls-protocols", "tls-ciphers", "tls-ciphersuites"
 impl ConfParser {
     pub(super) fn server_directive(&mut self, name: &str, args: &[String]) {
         let Some(row) = directives::find(name) else {
-            return self.refuse(
-                name,
-                "unknown directive; remove the line, and see the sentinel.yaml shipped with Vedette for the \
-                 supported settings",
-            );
+            let remedy = spelling::directive_hint(name).unwrap_or_else(|| {
+"remove the line, and see the sentinel.yaml shipped with Vedette for the supported settings".to_owned()
+});
+            return self.refuse(name, format!("unknown directive; {remedy}"));
         };
         let first = args.first().map_or("", String::as_str);
         let given = Some(first).filter(|value| !value.is_empty());

@@ -222,3 +222,21 @@ fn known_sentinels_are_suggested_when_the_fleet_is_not_given() {
     assert!(message.contains("10.0.0.2:26379, 10.0.0.3:26379"), "{message}");
     assert!(message.ends_with("--bootstrap-expect 3"), "{message}");
 }
+
+#[test]
+fn empty_credentials_need_no_password_file() {
+    let text = "sentinel monitor m 127.0.0.1 6379 2\nsentinel auth-user m \"\"\nsentinel auth-pass m \"\"\n";
+    assert!(import(text, &fleet()).unwrap().secrets.masters.is_empty());
+}
+
+#[test]
+fn ineffective_security_settings_are_reported() {
+    for (line, expected) in [
+        ("protected-mode true", "protected mode is off"),
+        ("requirepass two words", "only the first word"),
+        ("sentinel auth-pass typo secret", "no `sentinel monitor` line"),
+    ] {
+        let left_out = import(line, &fleet()).unwrap().left_out;
+        assert!(left_out.len() == 1 && left_out[0].contains(expected), "{line}: {left_out:?}");
+    }
+}

@@ -84,6 +84,7 @@ impl ConfParser {
                 }
             }
         }
+        self.drop_unused_passwords();
         let port = self.port.clone().unwrap_or_else(|| "26379".to_owned());
         let own = fleet.peers.iter().find(|(_, address)| address.port.to_string() == port);
         let id = fleet.id.or_else(|| own.filter(|_| fleet.peers.len() == 1).map(|(id, _)| *id));
@@ -103,6 +104,20 @@ impl ConfParser {
                 Err(self.errors)
             }
         }
+    }
+
+    fn drop_unused_passwords(&mut self) {
+        self.secrets.masters.retain(|name, (user, password)| {
+            let is_monitored = self.groups.iter().any(|(known, _)| known == name);
+            if !is_monitored {
+                // The name is not shown, because it is the password if the arguments are swapped.
+                let message =
+                    "sentinel auth-pass: its group has no `sentinel monitor` line; correct the name";
+                self.left_out.push(message.to_owned());
+            }
+            // Templates write an empty password for servers that have none.
+            is_monitored && (user.is_some() || !password.expose().is_empty())
+        });
     }
 
     /// The known sentinels are only a suggestion: Redis Sentinel never forgets one, and each file omits its own.

@@ -7,7 +7,7 @@
 use super::{ServerConfig, directives, flags};
 use crate::base::config::conf_line::{self, INCLUDE_DEPTH_MAX};
 use crate::base::config::environment::Environment;
-use crate::base::config::includes;
+use crate::base::config::{includes, spelling};
 use std::path::{Path, PathBuf};
 
 /// A server configuration error and its location.
@@ -46,7 +46,7 @@ pub type Reader<'a> = dyn Fn(&Path) -> std::io::Result<Vec<ConfigFile>> + 'a;
 
 /// The file name that stands for standard input.
 pub const STANDARD_INPUT: &str = "-";
-const REMEDY: &str = "; run `CONFIG GET *` on a running server to list the supported directives";
+const REMEDY: &str = "run `CONFIG GET *` on a running server to list the supported directives";
 const FOR_SENTINEL: &str = "this configures a sentinel; run it with `vedette sentinel FILE`";
 /// A missing value is typically caused by an unset shell variable.
 const NO_VALUE: &str = "wrong number of arguments: there is no value; use \"\" for an empty value";
@@ -224,8 +224,10 @@ impl ServerConfig {
         if name.eq_ignore_ascii_case("sentinel") {
             return Err(FOR_SENTINEL.into());
         }
-        let directive = directives::find(name)
-            .ok_or_else(|| format!("unknown directive '{}'{REMEDY}", name.escape_debug()))?;
+        let directive = directives::find(name).ok_or_else(|| {
+            let hint = spelling::directive_hint(name);
+            format!("unknown directive '{}'; {}", name.escape_debug(), hint.as_deref().unwrap_or(REMEDY))
+        })?;
         if args.is_empty() && !VALUE_OPTIONAL.contains(&directive.name) {
             return Err(format!("'{name}': {NO_VALUE}"));
         }

@@ -16,7 +16,7 @@ use crate::base::stdx::byte_text;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use watch::Watch;
 
-use super::environment::Environment;
+use super::environment::{Environment, nearest};
 pub use origins::Origins;
 
 /// Keys in milliseconds whose names do not include the unit.
@@ -169,14 +169,14 @@ fn key_after_prefix<'a>(message: &'a str, start: &str) -> Option<&'a str> {
 /// Suggests the closest key. serde's own message lists every valid key, which is too long to read.
 fn unknown_field_message(message: &str, key: &str) -> String {
     const LISTED_MAX: usize = 8;
-    const ALIKE: f64 = 0.8;
     let names: Vec<&str> = message.split('`').skip(3).step_by(2).collect();
-    let similarity = |name: &&str| strsim::jaro_winkler(name, key);
-    let nearest = names.iter().copied().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
-    match nearest.filter(|name| similarity(name) >= ALIKE) {
+    match nearest(key, names.iter().copied()) {
         Some(name) => format!("unknown field `{key}`; did you mean `{name}`?"),
         None if names.len() <= LISTED_MAX => message.to_owned(),
-        None => format!("unknown field `{key}`; see the sentinel.yaml shipped with Vedette for all keys"),
+        None => format!(
+            "unknown field `{key}`; check its indentation, and see the sentinel.yaml shipped with Vedette for \
+             all keys"
+        ),
     }
 }
 
