@@ -358,7 +358,8 @@ impl Plan {
     fn sentinel_yaml(&self, dir: &Path, index: usize) -> String {
         let own = self.sentinels[index];
         let mut yaml = format!(
-            "# Written by `vedette up`; read by sentinel {id}.\nid: {id}\nbind: {HOST}\nport: {port}\n\
+            "# Read by sentinel {id}. `vedette up` rewrites this file at every start, so edits are lost.\n\
+             id: {id}\nbind: {HOST}\nport: {port}\n\
              http: {HOST}:{http}\ndir: {dir}\npeers:\n",
             id = index + 1,
             port = own.port,

@@ -60,7 +60,7 @@ pub(in crate::deploy) fn is_ready(plan: &Plan, status: &Status) -> bool {
         cluster
             .shards
             .iter()
-            .any(|shard| shard.name == group.name && shard.replicas.len() == group.replicas.len())
+            .any(|shard| shard.name == group.name && shard.replicas.len() >= group.replicas.len())
     };
     let has_map = |group: &GroupStatus| {
         group.servers().all(|server| has_map(&server.address, cluster.revision).unwrap_or(false))

@@ -264,7 +264,8 @@ impl FleetDisplay {
             );
         }
         let mut text = String::from("\nThe fleet is up:\n\n");
-        let mut master_pid = 0;
+        // Stays empty if the master is a server that the user has added.
+        let mut kill_example = String::new();
         for process in &self.view.processes {
             let role = match (process.address == master, process.name.starts_with("server")) {
                 _ if process.name == archive::PROCESS => archive::PROCESS,
@@ -275,7 +276,7 @@ impl FleetDisplay {
             };
             let pid = process.pid.unwrap_or(0);
             if role == "master" {
-                master_pid = pid;
+                kill_example = format!("  kill -9 {pid}          # kill the master; a replica takes over\n");
             }
             text.push_str(&format!("  {role:<9} {:<18} pid {pid:<8} {}\n", process.address, process.name));
         }
@@ -286,7 +287,7 @@ impl FleetDisplay {
              \x20 {}\n\
              \x20 redis-cli -p {sentinel} sentinel get-master-addr-by-name {GROUP}\n\
              \x20 {program} status{to}\n\
-             \x20 kill -9 {master_pid}          # kill the master; a replica takes over\n\
+             {kill_example}\
              \x20 {program} failover {GROUP}{to}\n\nCtrl-C stops everything.\n\n",
             dir.display(),
             write_example(&self.view.processes, port_of(&master)),

@@ -8,12 +8,13 @@ mod cluster;
 mod display;
 mod durability;
 mod fleet_dir;
+mod readiness;
 
 use super::drill;
 use super::durability::DurabilityOptions;
+use crate::base::model::Address;
 use crate::base::model::drill::Scenario;
 use crate::base::model::status::Status;
-use crate::base::model::{Address, problems};
 use crate::client::sentinel::client::Client;
 use crate::client::{Failure, duration, print};
 use crate::deploy::local_fleet::plan::{ClusterSpec, FleetSpec, Node, Plan};
@@ -198,6 +199,7 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
     }
     let running = Running {
         plan: &plan,
+        is_restart,
         durability: options.durability,
         must_commit_durability: is_restart && options.durability.assignments().next().is_some(),
         commit_error: None,
@@ -275,6 +277,7 @@ fn log_path(dir: &Path, node: &Node) -> PathBuf {
 
 struct Running<'a> {
     plan: &'a Plan,
+    is_restart: bool,
     durability: DurabilityOptions,
     /// The durability options of a restarted fleet are not committed yet.
     must_commit_durability: bool,
@@ -377,24 +380,13 @@ impl Running<'_> {
         if self.plan.cluster.is_none() {
             return true;
         }
-        let (plan, status) = (self.plan.clone(), status.clone());
+        let (plan, status) = (self.plan.clone(), readiness::own_part(self.plan, status));
         tokio::task::spawn_blocking(move || cluster::is_ready(&plan, &status)).await.unwrap_or(false)
     }
 
     fn is_healthy(&self, status: &Status) -> bool {
-        let all_data = self.plan.groups().all(|(name, ports)| {
-            let Some(group) = status.groups.iter().find(|group| group.name == name) else { return false };
-            group.replicas.len() + 1 == ports.len()
-                && group.servers().all(|instance| instance.reachable && !instance.sdown)
-                && group.replicas.iter().all(|replica| replica.link_up == Some(true))
-        });
-        let all_peers = status.peers.iter().all(|peer| peer.connected || peer.id == status.node);
-        // A gap or another archive of an earlier run must not prevent the start.
-        let no_problem = problems::of(status).iter().all(|it| !it.fails_status() || it.is_about_archive());
-        no_problem
+        readiness::is_healthy(self.plan, status, self.is_restart)
             && archive::is_ready(self.plan, status)
-            && all_data
-            && all_peers
             && self.display.all_running()
     }
 
