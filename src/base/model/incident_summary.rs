@@ -123,9 +123,7 @@ fn loss_if_promoted(incident: &Incident, is_safe: bool) -> String {
     if master_failure(incident).is_none() && was_handed_over {
         return "no acknowledged write lost".to_owned();
     }
-    // If no replica was frozen, the role was changed externally and the promotion rule was not applied.
-    let rule_was_met = loss.waits_kept == Some(true) && !incident.copies.is_empty();
-    let is_guaranteed = is_safe && rule_was_met && incident.cause != FORCED_CAUSE;
+    let is_guaranteed = is_safe && met_promotion_rule(incident);
     // Bytes that did not reach the new master were then never acknowledged, or came from a client that opted out.
     if is_guaranteed && loss.synchronous {
         return "no synchronously acknowledged write lost".to_owned();
@@ -137,6 +135,11 @@ fn loss_if_promoted(incident: &Incident, is_safe: bool) -> String {
         }
         _ => claim.to_owned(),
     }
+}
+
+pub(crate) fn met_promotion_rule(incident: &Incident) -> bool {
+    // If no replica was frozen, the role was changed externally and the rule was not applied.
+    incident.receipt.waits_kept == Some(true) && !incident.copies.is_empty() && incident.cause != FORCED_CAUSE
 }
 
 fn loss_if_kept(incident: &Incident, reported_risk: Option<&str>) -> String {

@@ -1,11 +1,14 @@
 //! `vedette explain`: what would happen if the master were lost now.
 
 use crate::base::model::explain::{CandidateExplanation, Explanation};
+use crate::base::model::problems;
+use crate::base::model::status::Status;
 use crate::client::dataset::Selection;
 use crate::client::output::{render, wrap};
 use crate::client::sentinel::client::Client;
 use crate::client::{Failure, SentinelOptions};
 use crate::io::process::clock;
+use crate::monitoring::status::overview::GroupProblems;
 
 pub(in crate::cli) fn fetch_explanation(client: &mut Client, name: &str) -> Result<Explanation, Failure> {
     client.call_json(&["SENTINEL", "EXPLAIN", name], "an explanation")
@@ -13,18 +16,47 @@ pub(in crate::cli) fn fetch_explanation(client: &mut Client, name: &str) -> Resu
 
 pub(in crate::cli) fn run(options: &SentinelOptions, name: Option<&str>, json: bool) -> Result<(), Failure> {
     let mut client = Client::connect(options)?;
-    let selection = Selection::find(client.status_if_permitted()?.as_ref(), name, None)?;
+    let status = client.status_if_permitted()?;
+    let selection = Selection::find(status.as_ref(), name, None)?;
     let explanations = selection.groups.iter().map(|group| fetch_explanation(&mut client, group));
     let explanations = explanations.collect::<Result<Vec<_>, _>>()?;
     let now_ms = clock::now().wall.as_millis();
-    let texts = Vec::from_iter(explanations.iter().map(|explanation| text(explanation, now_ms)));
+    let texts =
+        Vec::from_iter(explanations.iter().map(|explanation| text(explanation, status.as_ref(), now_ms)));
     selection.print(json, &explanations, &wrap::to_terminal(texts.join("\n")))
 }
 
-fn text(explanation: &Explanation, now_ms: u64) -> String {
+/// The group's most severe problem, as `vedette status` names it.
+fn problem(explanation: &Explanation, status: Option<&Status>) -> String {
+    let kind = match status {
+        _ if !explanation.fresh => "no-majority".to_owned(),
+        Some(status) => {
+            GroupProblems::new(status, &problems::of(status)).state(&explanation.group).to_owned()
+        }
+        None => explanation.situation.clone(),
+    };
+    if kind == "ok" { "no problem".to_owned() } else { format!("problem {kind}") }
+}
+
+/// The start of the sentence that names the successor.
+fn premise(explanation: &Explanation, status: Option<&Status>) -> &'static str {
+    match status.and_then(|status| status.groups.iter().find(|group| group.name == explanation.group)) {
+        Some(group) if group.master.sdown || !group.master.reachable => "The master is down, and",
+        Some(_) => "If the master failed now,",
+        None => "With the master down,",
+    }
+}
+
+/// `status` is `None` if the user may not read it.
+fn text(explanation: &Explanation, status: Option<&Status>, now_ms: u64) -> String {
+    let premise = premise(explanation, status);
     let mut text = format!(
-        "{}: master {}, situation {} (seen by sentinel {}, {})\n",
-        explanation.group, explanation.master, explanation.situation, explanation.node, explanation.view
+        "{}: master {}, {} (seen by sentinel {}, {})\n",
+        explanation.group,
+        explanation.master,
+        problem(explanation, status),
+        explanation.node,
+        explanation.view
     );
     text.extend(explanation.slow_master.iter().map(|evidence| format!("Warning: {evidence}.\n")));
     let durability = &explanation.durability;
@@ -42,9 +74,9 @@ fn text(explanation: &Explanation, now_ms: u64) -> String {
             let blockers: Vec<&str> =
                 explanation.blockers.iter().map(|blocker| blocker.what.as_str()).collect();
             text.push_str(&match blockers.is_empty() {
-                true => format!("If the master failed now, {successor} would be promoted.\n"),
+                true => format!("{premise} {successor} would be promoted.\n"),
                 false => format!(
-                    "If the master failed now, the failover would be blocked ({}). Otherwise {successor} would be promoted.\n",
+                    "{premise} the failover would be blocked ({}). Otherwise {successor} would be promoted.\n",
                     blockers.join(", ")
                 ),
             });
@@ -61,7 +93,7 @@ fn text(explanation: &Explanation, now_ms: u64) -> String {
                 ));
             }
         }
-        None => text.push_str("If the master failed now, no replica would be promoted.\n"),
+        None => text.push_str(&format!("{premise} no replica would be promoted.\n")),
     }
     for blocker in &explanation.blockers {
         text.push_str(&format!("  blocked by      {}: {}\n", blocker.what, blocker.reason));
@@ -125,11 +157,11 @@ mod tests {
         };
         let mut synchronous = Explanation { blockers: Vec::new(), ..explanation.clone() };
         synchronous.durability = crate::monitoring::status::sample::synchronous().groups.remove(0).durability;
-        let protected = text(&synchronous, 0);
+        let protected = text(&synchronous, None, 0);
         assert!(protected.contains("Durability: sync,"), "{protected}");
         assert!(protected.contains("expected loss   no synchronously acknowledged write"), "{protected}");
 
-        let text = text(&explanation, 0);
+        let text = text(&explanation, None, 0);
         assert!(!text.contains("Durability"), "{text}");
         for part in [
             "would be blocked (pause). Otherwise 10.0.0.1:2 would be promoted",
@@ -140,5 +172,19 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }
+    }
+
+    #[test]
+    fn text_names_the_problem_and_a_master_that_is_down() {
+        let mut status = render::tests::healthy();
+        let explanation = Explanation { group: "mymaster".into(), fresh: true, ..Explanation::default() };
+        let up = text(&explanation, Some(&status), 0);
+        assert!(up.contains(", no problem (") && up.contains("If the master failed now, no replica"), "{up}");
+
+        status.groups[0].situation = "master-down".into();
+        status.groups[0].master.sdown = true;
+        let down = text(&explanation, Some(&status), 0);
+        assert!(down.contains(", problem master-down ("), "{down}");
+        assert!(down.contains("The master is down, and no replica"), "{down}");
     }
 }

@@ -2,6 +2,7 @@
 //! Every sentinel returns the same records.
 
 use crate::base::model::incident::{Incident, LossReport, Outcome, SLOW_CAUSE, Step};
+use crate::base::model::incident_summary::met_promotion_rule;
 use crate::base::model::reply::{IncidentReply, IncidentsReply};
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
@@ -35,7 +36,7 @@ pub(in crate::cli) fn list(options: &SentinelOptions, name: Option<&str>, json: 
             incident.headline(),
             outcome(incident.outcome).to_owned(),
             incident.outage_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms")),
-            loss_summary(&incident.receipt),
+            loss_summary(&incident.receipt, met_promotion_rule(incident)),
         ]);
     }
     let command = options.command(&["incident", &newest.id]);
@@ -71,12 +72,16 @@ fn outcome(outcome: Outcome) -> &'static str {
 }
 
 /// Summarizes the worst part of the verdict. The timeline shows all of it.
-fn loss_summary(loss: &LossReport) -> String {
+fn loss_summary(loss: &LossReport, rule_was_met: bool) -> String {
     if loss.risk.is_some() {
         return "acknowledged writes may be lost".to_owned();
     }
     let verdict = &loss.verdict;
-    verdict.split([':', ';', ',']).next().unwrap_or(verdict).to_owned()
+    match verdict.split([':', ';', ',']).next().unwrap_or(verdict) {
+        // Not "none", because a connection can opt out of synchronous durability.
+        "none known" if loss.synchronous && rule_was_met => "no synchronous write".to_owned(),
+        amount => amount.to_owned(),
+    }
 }
 
 fn timeline(incident: &Incident) -> String {
@@ -165,15 +170,26 @@ mod tests {
         let mut loss =
             LossReport { divergent_bytes: Some(0), waits_kept: Some(true), ..LossReport::default() };
         loss.settle();
-        assert_eq!(loss_summary(&loss), "none");
+        assert_eq!(loss_summary(&loss, true), "none");
         loss.divergent_bytes = Some(140);
         loss.settle();
-        assert_eq!(loss_summary(&loss), "140 bytes of unpromised writes");
+        assert_eq!(loss_summary(&loss, true), "140 bytes of unpromised writes");
         for bytes in [Some(0), Some(140), None] {
             loss.divergent_bytes = bytes;
             loss.risk = Some("only 1 was frozen".into());
             loss.settle();
-            assert_eq!(loss_summary(&loss), "acknowledged writes may be lost", "{}", loss.verdict);
+            assert_eq!(loss_summary(&loss, true), "acknowledged writes may be lost", "{}", loss.verdict);
+        }
+    }
+
+    #[test]
+    fn loss_summary_states_the_guarantee_of_a_synchronous_group() {
+        for (synchronous, rule_was_met, expected) in
+            [(true, true, "no synchronous write"), (true, false, "none known"), (false, true, "none known")]
+        {
+            let mut loss = LossReport { synchronous, waits_kept: Some(true), ..LossReport::default() };
+            loss.settle();
+            assert_eq!(loss_summary(&loss, rule_was_met), expected);
         }
     }
 }

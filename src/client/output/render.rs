@@ -433,6 +433,12 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_group_is_not_ok_without_a_majority() {
+        let text = status(&Status { fresh: false, ..healthy() });
+        assert!(text.contains("mymaster  unknown  epoch 2"), "{text}");
+    }
+
+    #[test]
     fn zones_are_shown_if_any_is_set() {
         let mut fleet = healthy();
         assert!(!status(&fleet).contains("Zones"));

@@ -17,7 +17,11 @@ const SUPERVISION_BYTES_MAX: u64 = 2048;
 
 /// The problems of each group, most severe first.
 #[derive(Default)]
-pub(crate) struct GroupProblems<'a>(BTreeMap<&'a str, Vec<&'a Problem>>);
+pub(crate) struct GroupProblems<'a> {
+    by_group: BTreeMap<&'a str, Vec<&'a Problem>>,
+    /// The sentinel has no majority, so another master may have been promoted.
+    is_stale: bool,
+}
 
 impl<'a> GroupProblems<'a> {
     pub(crate) fn new(status: &'a Status, problems: &'a [Problem]) -> Self {
@@ -34,11 +38,11 @@ impl<'a> GroupProblems<'a> {
                 }
             }
         }
-        GroupProblems(by_group)
+        GroupProblems { by_group, is_stale: !status.fresh }
     }
 
     fn worst(&self, group: &str) -> Option<&'a Problem> {
-        self.0.get(group)?.iter().copied().find(|problem| problem.fails_status())
+        self.by_group.get(group)?.iter().copied().find(|problem| problem.fails_status())
     }
 
     /// `None` for a healthy group.
@@ -46,9 +50,9 @@ impl<'a> GroupProblems<'a> {
         self.worst(group).map(|problem| problem.severity)
     }
 
-    /// `ok`, or the kind of the group's most severe problem.
+    /// The kind of the group's most severe problem. Otherwise `ok`, or `unknown` without a majority.
     pub(crate) fn state(&self, group: &str) -> &'a str {
-        self.worst(group).map_or("ok", |problem| &problem.kind)
+        self.worst(group).map_or(if self.is_stale { "unknown" } else { "ok" }, |problem| &problem.kind)
     }
 
     /// Whether the group must stay visible when healthy groups are folded.

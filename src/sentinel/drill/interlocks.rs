@@ -10,6 +10,8 @@ use crate::sentinel::ledger::Rule;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::situation::Situation;
 
+const COOL_DOWN_REMEDY: &str = "wait, or lower --cool-down (cool-down-seconds for a scheduled drill)";
+
 /// A request to start a drill.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DrillRequest<'a> {
@@ -102,14 +104,14 @@ impl DrillCoordinator {
         };
         if !cooled_down(group.last_switch_ms) {
             refuse(format!(
-                "the group failed over less than {} s ago (the cool-down)",
+                "the group failed over less than {} s ago (the cool-down): {COOL_DOWN_REMEDY}",
                 request.cool_down.as_secs()
             ));
         }
         let last_drill = Some(node.ledger.drills.last_ended_ms).filter(|at| *at > 0);
         if !cooled_down(last_drill) {
             refuse(format!(
-                "the last drill ended less than {} s ago (the cool-down)",
+                "the last drill ended less than {} s ago (the cool-down): {COOL_DOWN_REMEDY}",
                 request.cool_down.as_secs()
             ));
         }
