@@ -159,6 +159,10 @@ impl Change {
 
     fn definition(&self, cx: &Context, state: &SharedState, user: &User) -> Definition {
         let mut user = user.clone();
+        // A restore compares the definition with ACL LIST.
+        if !cx.hub.auth.acl.has_latest_forms {
+            user.drop_rules_without_effect();
+        }
         let last = Definition::find(state, &user.name);
         let mut commands = last.as_ref().map_or_else(Vec::new, |last| last.commands.clone());
         let differs =

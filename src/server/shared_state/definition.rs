@@ -54,10 +54,10 @@ impl Definition {
         }
         let mut rules: Vec<String> = user.flags().into_iter().map(str::to_owned).collect();
         rules.extend(user.hashes().map(|hash| format!("#{hash}")));
-        rules.push(user.root().text());
+        rules.push(user.root().written_text());
         let mut lines = vec![rules.join(" ")];
         // One line each, because a pattern may contain parentheses.
-        lines.extend(user.selectors().iter().map(|selector| format!("({})", selector.text())));
+        lines.extend(user.selectors().iter().map(|selector| format!("({})", selector.written_text())));
         match &self.passwords {
             Passwords::Shared => {}
             Passwords::Own => lines.push(OWN_PASSWORDS.to_owned()),

@@ -262,6 +262,7 @@ fn sentinel_port_supports_acl_users_and_reload() {
         Wire::connect(port).line("AUTH new n") == Reply::Simple("OK".into())
     });
     assert!(Wire::connect(port).line("AUTH app app-pass").error().is_some());
+    eventually("the deleted user's connection ends", || wire.try_ask(&["PING"]).is_none());
     let log = sentinel.log();
     assert!(!log.contains("app-pass") && !log.contains("admin-pass"), "{log}");
 }

@@ -124,6 +124,34 @@ fn sentinel_rotates_its_password() {
 }
 
 #[test]
+fn acl_load_keeps_the_password_of_a_sentinel() {
+    let dir = tempfile::tempdir().unwrap();
+    let (pass, _) = password_files(dir.path(), "");
+    let users = dir.path().join("users.acl");
+    fs::write(&users, "user app on >app &* +@all\n").unwrap();
+    let text = format!("requirepass-file: {}\naclfile: {}\n", pass.display(), users.display());
+    let one = sentinel(dir.path(), 1, &free_ports(1), &text);
+    let process = &one.process;
+    await_reply(process);
+    let mut admin = login(process, "old-secret");
+    assert_eq!(ask(&mut admin, "ACL LOAD"), "OK");
+    assert!(ask(&mut Wire::connect(process.port), "PING").contains("NOAUTH"));
+
+    assert_eq!(ask(&mut admin, "ACL SAVE"), "OK");
+    fs::write(&pass, "new-secret\n").unwrap();
+    hangup(process);
+    eventually("the new password is accepted", || accepts(process, "new-secret"));
+    assert_eq!(ask(&mut admin, "ACL LOAD"), "OK");
+    assert!(accepts(process, "new-secret") && !accepts(process, "old-secret"));
+
+    let mut subscriber = login(process, "app app");
+    ask(&mut subscriber, "SUBSCRIBE +switch-master");
+    fs::write(&users, "user app on >app resetchannels +@all\n").unwrap();
+    assert_eq!(ask(&mut admin, "ACL LOAD"), "OK");
+    eventually("the subscriber is disconnected", || subscriber.try_ask(&["PING"]).is_none());
+}
+
+#[test]
 fn extra_passwords_are_never_saved_and_survive_acl_load() {
     let dir = tempfile::tempdir().unwrap();
     let (_, extra) = password_files(dir.path(), "new-secret\n");

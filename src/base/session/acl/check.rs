@@ -3,7 +3,7 @@
 use super::log::{Entry, Reason};
 use super::selector::{Denied, names_keys_by_pattern};
 use super::{DbContext, catalogue};
-use crate::base::session::{Close, Hub, Session, SessionId};
+use crate::base::session::{Close, Hub, Session};
 use crate::base::stdx::time::{Now, Wall};
 
 impl Denied {
@@ -196,12 +196,7 @@ impl Hub {
         match (order, result) {
             (super::Order::Load, Ok(text)) => {
                 self.auth.acl.load(&text, "aclfile").map_err(|reason| format!("ERR {reason}"))?;
-                let gone: Vec<SessionId> = self
-                    .others()
-                    .filter(|session| self.auth.acl.user(&session.user).is_none())
-                    .map(|session| session.id)
-                    .collect();
-                self.kill_where(|session| gone.contains(&session.id));
+                self.kill_where(|session| self.is_forbidden(session));
                 Ok(())
             }
             (super::Order::Save { .. }, Ok(_)) => Ok(()),

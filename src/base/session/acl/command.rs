@@ -143,18 +143,18 @@ fn get_user(hub: &Hub, name: &[u8], out: &mut Writer<'_>) {
     let hashes: Vec<String> = user.hashes().collect();
     out.array(hashes.len());
     hashes.iter().for_each(|hash| out.bulk(hash.as_bytes()));
-    describe(user.root(), shows_databases, out);
+    describe(user.root(), shows_databases, has_latest_forms, out);
     out.bulk(b"selectors");
     out.array(user.selectors().len());
     for selector in user.selectors() {
         out.map(3 + usize::from(shows_databases));
-        describe(selector, shows_databases, out);
+        describe(selector, shows_databases, has_latest_forms, out);
     }
 }
 
-fn describe(selector: &Selector, shows_databases: bool, out: &mut Writer<'_>) {
+fn describe(selector: &Selector, shows_databases: bool, as_written: bool, out: &mut Writer<'_>) {
     for (name, value) in [
-        ("commands", selector.commands_text()),
+        ("commands", selector.commands_text_in(as_written)),
         ("keys", selector.keys_text()),
         ("channels", selector.channels_text()),
     ] {

@@ -167,7 +167,7 @@ mod tests {
         ] {
             let selector = parse(rules);
             assert_eq!(selector.commands_text(), expected);
-            assert_eq!(parse(&selector.text()), selector, "{rules}");
+            assert_eq!(parse(&selector.written_text()), selector, "{rules}");
         }
         assert!(parse("+vedette ~* &* +@all").is_unlimited());
     }

@@ -28,10 +28,11 @@ pub struct Selector {
     databases: Databases,
     /// The base is `+@all` rather than `-@all`.
     all_commands: bool,
-    /// Rules applied on top of the base, such as `+get` or `-@dangerous`. Rules without effect are omitted,
-    /// except those for unsupported commands and those that allow an internal command by name.
+    /// Rules applied on top of the base, such as `+get` or `-@dangerous`, as Redis 7.2 and later show them.
+    written_rules: Vec<String>,
+    /// Those that have an effect, are for unsupported commands, or allow an internal command by name.
     rules: Vec<String>,
-    /// Bitmap of allowed commands, computed from the two fields above.
+    /// Bitmap of allowed commands, computed from the base and the rules.
     allowed: [u64; WORDS],
     /// For rules such as `+select|0`: the allowed first arguments, by command index.
     first_arguments: BTreeMap<usize, Vec<Vec<u8>>>,
@@ -75,6 +76,7 @@ impl Selector {
     fn set_all_commands(&mut self, all: bool) {
         self.all_commands = all;
         self.rules.retain(|rule| all && internal::is_explicit_grant(rule));
+        self.written_rules.clone_from(&self.rules);
         (self.allowed, self.first_arguments) = self.evaluate_rules();
     }
 
@@ -160,8 +162,7 @@ impl Selector {
         if unsupported::is_rule_name(&name) {
             // The rule has no effect here. It is kept, so that a saved file still restricts the user on the
             // server that the file came from.
-            self.rules.retain(|known| known[1..] != name);
-            self.rules.push(format!("{}{name}", &text[..1]));
+            self.add_command_rule(adds, &name);
             return Ok(());
         }
         if let Some(category) = name.strip_prefix('@') {
@@ -195,20 +196,31 @@ impl Selector {
         Ok(())
     }
 
-    /// Appends a command rule, dropping earlier rules that it overrides. A rule without effect is not stored.
+    /// Appends a command rule, dropping earlier rules that it overrides.
     fn add_command_rule(&mut self, adds: bool, name: &str) {
-        self.rules.retain(|rule| {
+        let count = self.written_rules.len();
+        self.written_rules.retain(|rule| {
             let known = &rule[1..];
             known != name && !known.strip_prefix(name).is_some_and(|rest| rest.starts_with('|'))
         });
-        let (before, arguments) = self.evaluate_rules();
+        // Both lists must be the same again after the text is parsed on another server.
+        if self.written_rules.len() < count {
+            self.rules.clear();
+            self.written_rules.clone().into_iter().for_each(|rule| self.push_if_effective(rule));
+        }
         let rule = format!("{}{name}", if adds { '+' } else { '-' });
+        self.written_rules.push(rule.clone());
+        self.push_if_effective(rule);
+    }
+
+    fn push_if_effective(&mut self, rule: String) {
+        let before = self.evaluate_rules();
         let is_explicit_grant = internal::is_explicit_grant(&rule);
         self.rules.push(rule);
         let after = self.evaluate_rules();
         // A category rule without effect here may still override a rule for an unsupported command.
         let has_unsupported = || self.rules.iter().any(|rule| unsupported::is_rule_name(&rule[1..]));
-        if after == (before, arguments.clone()) && !is_explicit_grant && !has_unsupported() {
+        if after == before && !is_explicit_grant && !has_unsupported() {
             self.rules.pop();
         }
         (self.allowed, self.first_arguments) = after;
@@ -332,12 +344,21 @@ impl Selector {
 
     /// The argument in a rule such as `+select|0` may contain spaces, which its text cannot express.
     pub(super) fn has_exact_text(&self) -> bool {
-        self.rules.iter().all(|rule| check_printable(rule.as_bytes()).is_ok())
+        self.written_rules.iter().all(|rule| check_printable(rule.as_bytes()).is_ok())
+    }
+
+    pub(super) fn drop_rules_without_effect(&mut self) {
+        self.written_rules.clone_from(&self.rules);
     }
 
     pub fn commands_text(&self) -> String {
+        self.commands_text_in(false)
+    }
+
+    pub(super) fn commands_text_in(&self, as_written: bool) -> String {
         let mut text = if self.all_commands { "+@all" } else { "-@all" }.to_owned();
-        for rule in &self.rules {
+        let rules = if as_written { &self.written_rules } else { &self.rules };
+        for rule in rules {
             text.push(' ');
             text.push_str(rule);
         }
@@ -373,17 +394,22 @@ impl Selector {
 
     /// The selector in the format of ACL LIST and ACL files.
     pub fn text(&self) -> String {
-        self.text_with(!self.allows_all_databases())
+        self.text_with(!self.allows_all_databases(), false)
     }
 
-    pub(super) fn text_with(&self, shows_databases: bool) -> String {
+    /// Like [`Self::text`], and includes the command rules that have no effect.
+    pub(crate) fn written_text(&self) -> String {
+        self.text_with(!self.allows_all_databases(), true)
+    }
+
+    pub(super) fn text_with(&self, shows_databases: bool, as_written: bool) -> String {
         let mut parts = vec![self.keys_text()];
         if !self.all_channels {
             parts.push("resetchannels".to_owned());
         }
         parts.push(self.channels_text());
         parts.extend(shows_databases.then(|| self.databases_text()));
-        parts.push(self.commands_text());
+        parts.push(self.commands_text_in(as_written));
         parts.retain(|part| !part.is_empty());
         parts.join(" ")
     }

@@ -114,3 +114,25 @@ fn acl_file_loads_atomically() {
     again.load(&text, "f").unwrap();
     assert_eq!(again.text(), text);
 }
+
+#[test]
+fn only_the_latest_forms_show_rules_without_effect() {
+    for (rules, written, effective) in [
+        ("+@hash -@geo +hget", "-@all +@hash -@geo +hget", "-@all +@hash"),
+        ("+@all -get +get", "+@all +get", "+@all"),
+        ("+@read +get +@read", "-@all +get +@read", "-@all +get +@read"),
+        ("-@geo +@all", "+@all", "+@all"),
+    ] {
+        let one = user(rules);
+        assert!(one.text_in(true).ends_with(written) && one.text().ends_with(effective), "{rules}");
+        assert_eq!(user(&one.root().written_text()), one, "{rules}");
+        assert_eq!(user(effective).full_text(), one.full_text(), "{rules}");
+    }
+}
+
+#[test]
+fn an_empty_rule_is_ignored() {
+    let mut acl = Acl::default();
+    acl.set_user("u", &["on", "", "+get"].map(Vec::from)).unwrap();
+    assert_eq!(acl.user("u"), Some(&user("on +get")));
+}

@@ -112,6 +112,12 @@ impl User {
         std::iter::once(&self.root).chain(&self.selectors).all(Selector::has_exact_text)
     }
 
+    pub(crate) fn drop_rules_without_effect(&mut self) {
+        std::iter::once(&mut self.root)
+            .chain(&mut self.selectors)
+            .for_each(Selector::drop_rules_without_effect);
+    }
+
     /// Like `apply`, for a rule that may have taken effect already.
     pub(super) fn apply_again(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         match self.apply(rule) {
@@ -149,6 +155,8 @@ impl User {
             self.selectors.clear();
         } else {
             match rule {
+                // Scripts pass unset variables, and Redis ignores them.
+                [] => {}
                 [b'>', password @ ..] => self.add(hash(password)),
                 [b'#', hex @ ..] => self.add(read_hash(hex)?),
                 [b'<', password @ ..] => self.remove(&hash(password))?,
@@ -260,18 +268,22 @@ impl User {
 
     /// Also names the defaults that only some files list, so it is equal for equal users.
     pub(crate) fn full_text(&self) -> String {
-        self.text_in(true)
+        self.text_with(true, false)
     }
 
     pub(super) fn text_in(&self, has_latest_forms: bool) -> String {
+        self.text_with(has_latest_forms, has_latest_forms)
+    }
+
+    fn text_with(&self, has_latest_forms: bool, as_written: bool) -> String {
         let shows_databases = self.shows_databases(has_latest_forms);
         let mut text = format!("user {} {}", self.name, self.flags_in(has_latest_forms).join(" "));
         for hash in self.hashes() {
             text.push_str(&format!(" #{hash}"));
         }
-        text.push_str(&format!(" {}", self.root.text_with(shows_databases)));
+        text.push_str(&format!(" {}", self.root.text_with(shows_databases, as_written)));
         for selector in &self.selectors {
-            text.push_str(&format!(" ({})", selector.text_with(shows_databases)));
+            text.push_str(&format!(" ({})", selector.text_with(shows_databases, as_written)));
         }
         text
     }

@@ -123,7 +123,7 @@ impl Shell {
                     (acl::Order::Save { text }, Ok(_)) | (acl::Order::Load, Ok(text)) => Some(text.clone()),
                     _ => None,
                 };
-                let answer = self.clients.acl_file_done(&order, result);
+                let answer = self.clients.acl_file_done(&order, result, self.secrets.requirepass.as_ref());
                 // Remember this content so that the file watcher does not reload it, which would drop
                 // users set in the meantime.
                 if let Some(text) = text.filter(|_| answer.starts_with(b"+")) {

@@ -158,8 +158,7 @@ impl Clients {
         self.hub.limit_unauthenticated_memory();
     }
 
-    /// Loads ACL users from the `aclfile` text, or else from the configuration. `password` overrides the
-    /// default user's rules, because a `sentinel.conf` can declare that user `nopass` next to `requirepass`.
+    /// Loads ACL users from the `aclfile` text, or else from the configuration.
     pub(super) fn load_users(
         &mut self,
         text: Option<&Secret>,
@@ -174,16 +173,33 @@ impl Clients {
             }
             None => acl.define(lines.iter().map(|line| line.0.as_str()))?,
         }
-        if password.is_some() {
-            self.set_password(password);
-        }
+        self.hub.kill_where(|session| self.hub.is_forbidden(session));
+        self.apply_requirepass(password);
         Ok(())
     }
 
+    /// `requirepass` wins after every load. The line of the default user may be missing, say `nopass`, or hold a
+    /// password from before a rotation.
+    fn apply_requirepass(&mut self, password: Option<&Secret>) {
+        if password.is_some() {
+            self.set_password(password);
+        }
+    }
+
     /// Completes ACL LOAD or ACL SAVE and returns the reply.
-    pub(super) fn acl_file_done(&mut self, order: &Order, result: Result<String, String>) -> Vec<u8> {
+    pub(super) fn acl_file_done(
+        &mut self,
+        order: &Order,
+        result: Result<String, String>,
+        password: Option<&Secret>,
+    ) -> Vec<u8> {
         match self.hub.acl_file_done(order, result) {
-            Ok(()) => b"+OK\r\n".to_vec(),
+            Ok(()) => {
+                if *order == Order::Load {
+                    self.apply_requirepass(password);
+                }
+                b"+OK\r\n".to_vec()
+            }
             Err(why) => format!("-{}\r\n", why.replace(['\r', '\n'], " ")).into_bytes(),
         }
     }
