@@ -181,7 +181,7 @@ pub(in crate::cli) fn run(process: &ProcessOptions, options: &ProxyOptions) -> R
     }
     let destination = options.destination()?;
     let target = options.to.resolve()?;
-    let sentinels = target.sentinels.clone();
+    let (sentinels, learns_sentinels) = (target.sentinels.clone(), target.is_from_file);
     let read_credentials = move || -> Result<Credentials, Failure> {
         Ok(Credentials {
             user: target.user.clone(),
@@ -195,6 +195,7 @@ pub(in crate::cli) fn run(process: &ProcessOptions, options: &ProxyOptions) -> R
         name: options.name.clone(),
         listen: options.listen.clone(),
         sentinels,
+        learns_sentinels,
         read_credentials: Arc::new(move || read_credentials().map_err(|failure| failure.message)),
         connections_max: options.max_connections,
         wait: Duration::from_secs(options.wait),

@@ -51,7 +51,7 @@ pub(crate) struct Target {
     /// Why an existing `cli.yaml` was not used.
     pub(super) skipped_defaults: Option<String>,
     /// `sentinels` is the list in `cli.yaml`, which is not updated when hosts join or leave.
-    is_from_file: bool,
+    pub(crate) is_from_file: bool,
     options: Box<SentinelOptions>,
 }
 

@@ -31,6 +31,8 @@ pub(crate) struct Settings {
     pub(crate) name: String,
     pub(crate) listen: Address,
     pub(crate) sentinels: Vec<Address>,
+    /// Also follow the other members of their fleet, because the list is not updated when hosts change.
+    pub(crate) learns_sentinels: bool,
     /// Called for each new connection to a sentinel, so that rotated files need no restart.
     pub(crate) read_credentials: Arc<dyn Fn() -> Result<Credentials, String> + Send + Sync>,
     pub(crate) connections_max: u32,

@@ -47,6 +47,10 @@ impl Choice {
         }
     }
 
+    pub(super) fn add_sentinel(&mut self) {
+        self.answers.push(Answer::Unknown);
+    }
+
     pub(super) fn update(&mut self, sentinel: usize, answer: Answer, now: Instant) -> &Route {
         let previous = std::mem::replace(&mut self.answers[sentinel], answer.clone());
         let newest = self.masters().map(|(_, epoch)| epoch).max();

@@ -18,11 +18,14 @@ use crate::base::model::proxy_status::ProxyStatus;
 use crate::io::net::dial::Dialer;
 use crate::io::process::machine;
 use parking_lot::Mutex;
-use slog::Logger;
+use slog::{Logger, info};
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::{mpsc, watch};
 use watcher::Watcher;
+
+/// Twice the largest fleet, because sentinels that have left are asked until the proxy restarts.
+const SENTINELS_MAX: usize = 64;
 
 /// What the proxy's name may stand for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -76,16 +79,45 @@ impl Discovery {
 
     /// Calls `publish` after each answer or failure of a sentinel, whether or not the view has changed.
     pub(super) async fn follow(self: Arc<Self>, mut publish: impl FnMut(&View)) {
-        let sentinels = self.settings.sentinels.len();
-        let (reports, mut received) = mpsc::channel(sentinels.max(1));
-        for index in 0..sentinels {
-            tokio::spawn(Watcher::new(self.clone(), index, reports.clone()).run());
-        }
-        let mut view = View::new(&self.settings.name, sentinels, self.settings.wait, &self.logger);
+        let mut sentinels = self.settings.sentinels.clone();
+        let (reports, mut received) = mpsc::channel(sentinels.len().max(1));
+        let start_watcher = |index: usize, address: &Address| {
+            tokio::spawn(Watcher::new(self.clone(), index, address.clone(), reports.clone()).run());
+        };
+        sentinels.iter().enumerate().for_each(|(index, address)| start_watcher(index, address));
+        let mut view = View::new(&self.settings.name, sentinels.len(), self.settings.wait, &self.logger);
         while let Some((index, report)) = received.recv().await {
+            for address in new_members(&sentinels, index, &report.members) {
+                info!(self.logger, "sentinel {address} has joined the fleet");
+                start_watcher(sentinels.len(), &address);
+                sentinels.push(address);
+                view.add_sentinel();
+            }
             view.update(index, report, Instant::now());
             publish(&view);
             *self.live_masters.lock() = view.live_masters();
         }
+    }
+}
+
+/// Empty if the reporting sentinel is reached under another address than its own, as through a tunnel.
+fn new_members(known: &[Address], reporter: usize, members: &[Address]) -> Vec<Address> {
+    if !members.contains(&known[reporter]) {
+        return Vec::new();
+    }
+    let new = members.iter().filter(|member| !known.contains(member));
+    new.take(SENTINELS_MAX.saturating_sub(known.len())).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_are_learned_only_from_a_sentinel_at_its_own_address() {
+        let [known, members] =
+            [["a", "tunnel"], ["a", "b"]].map(|hosts| hosts.map(|host| Address::new(host, 1)));
+        assert_eq!(new_members(&known, 0, &members), [Address::new("b", 1)]);
+        assert!(new_members(&known, 1, &members).is_empty());
     }
 }

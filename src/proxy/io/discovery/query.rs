@@ -40,6 +40,8 @@ pub(super) struct Report {
     pub(super) down: BTreeSet<String>,
     /// Only for [`Scope::GroupWithReplicas`], and only if the sentinel is up to date.
     pub(super) replicas: Option<Vec<Replica>>,
+    /// The sentinels of its fleet. Empty in most reports, because they are asked for less often.
+    pub(super) members: Vec<Address>,
     pub(super) problem: Option<String>,
 }
 
@@ -205,6 +207,12 @@ fn in_sync_replica(details: &Reply, is_master_up: bool) -> Option<Replica> {
         run_id: text("runid")?.to_owned(),
         is_linked,
     })
+}
+
+/// The addresses in the reply to SENTINEL PEERS.
+pub(super) fn members_of(reply: &Reply) -> Vec<Address> {
+    let peers = reply.as_array().into_iter().flatten();
+    peers.filter_map(|peer| field(peer, "address")?.as_str()?.parse().ok()).collect()
 }
 
 fn address_of(reply: &Reply) -> Option<Address> {

@@ -103,6 +103,11 @@ impl View {
         self.reports.iter().filter(|report| !report.masters.is_empty()).count()
     }
 
+    pub(super) fn add_sentinel(&mut self) {
+        self.reports.push(Report::default());
+        self.choices.values_mut().for_each(Choice::add_sentinel);
+    }
+
     pub(super) fn update(&mut self, sentinel: usize, report: Report, now: Instant) {
         self.reports[sentinel] = report;
         self.update_layout(sentinel, now);

@@ -23,6 +23,7 @@ const CLUSTER_EVENTS: [&str; 4] = ["+move-committed", "+shard-added", "+shard-re
 pub(super) struct Watcher {
     discovery: Arc<Discovery>,
     index: usize,
+    address: Address,
     reports: mpsc::Sender<(usize, Report)>,
     /// The last problem that was logged.
     problem: Option<String>,
@@ -32,9 +33,10 @@ impl Watcher {
     pub(super) fn new(
         discovery: Arc<Discovery>,
         index: usize,
+        address: Address,
         reports: mpsc::Sender<(usize, Report)>,
     ) -> Self {
-        Watcher { discovery, index, reports, problem: None }
+        Watcher { discovery, index, address, reports, problem: None }
     }
 
     pub(super) async fn run(mut self) {
@@ -58,6 +60,7 @@ impl Watcher {
         events.pipeline(&subscriptions, DEADLINE).await?;
         let mut query = Query::new(&discovery.settings.name, discovery.scope);
         let mut resolve_at = Instant::now();
+        let mut asks_for_members = discovery.settings.learns_sentinels;
         let mut sent_name = String::new();
         loop {
             let mut refresh_requests = discovery.refresh_requests.subscribe();
@@ -72,6 +75,9 @@ impl Watcher {
             if report.layout.is_some() && Instant::now() >= resolve_at {
                 resolve_at = Instant::now() + RESOLVE_INTERVAL;
                 self.resolve(query::server_hosts(&mut queries, &report).await?);
+                if asks_for_members {
+                    asks_for_members = self.report_members(&mut queries, report).await?;
+                }
             }
             let refresh = async {
                 // `discovery` keeps the sender alive.
@@ -90,6 +96,22 @@ impl Watcher {
         }
     }
 
+    /// Repeats `report` with the members of the fleet. Returns false if the sentinel refuses to list them.
+    async fn report_members(&mut self, client: &mut Client, report: Report) -> Result<bool, ClientError> {
+        let reply = client.call(&["SENTINEL", "PEERS"], DEADLINE).await?;
+        if reply.error().is_some() {
+            warn!(
+                self.discovery.logger,
+                "sentinel {} refuses SENTINEL PEERS, so this proxy will not find new sentinels; give its user \
+                 +sentinel|peers, or keep the list in cli.yaml current",
+                self.address
+            );
+            return Ok(false);
+        }
+        self.report(Report { members: query::members_of(&reply), ..report }).await;
+        Ok(true)
+    }
+
     /// Keeps the names of all servers in the cache, so that the proxy can follow a failover while DNS is down.
     fn resolve(&self, hosts: Vec<String>) {
         for host in hosts {
@@ -98,12 +120,8 @@ impl Watcher {
         }
     }
 
-    fn address(&self) -> &Address {
-        &self.discovery.settings.sentinels[self.index]
-    }
-
     async fn connect(&self, credentials: &Credentials) -> Result<Client, ClientError> {
-        let dial = self.discovery.dialer.dial(self.address(), credentials.tls.as_ref());
+        let dial = self.discovery.dialer.dial(&self.address, credentials.tls.as_ref());
         let stream = timeout(DEADLINE, dial).await.map_err(|_| ClientError::Late)??;
         let auth = credentials.password.as_ref().map(|password| Auth {
             user: credentials.user.clone(),
@@ -116,8 +134,8 @@ impl Watcher {
     async fn report(&mut self, report: Report) {
         if report.problem != self.problem {
             match &report.problem {
-                Some(problem) => warn!(self.discovery.logger, "sentinel {}: {problem}", self.address()),
-                None => info!(self.discovery.logger, "sentinel {} names a master again", self.address()),
+                Some(problem) => warn!(self.discovery.logger, "sentinel {}: {problem}", self.address),
+                None => info!(self.discovery.logger, "sentinel {} names a master again", self.address),
             }
             self.problem.clone_from(&report.problem);
         }
