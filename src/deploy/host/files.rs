@@ -18,6 +18,7 @@ use crate::deploy::init::layout::SENTINEL_PORT;
 use crate::deploy::init::proxy;
 use crate::deploy::init::templates::{self, Archiver, InstallScript};
 use crate::deploy::rotate::config_text::{ConfigText, Syntax};
+use crate::io::disk::config_files;
 use serde_yaml::{Mapping, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
@@ -394,7 +395,8 @@ impl NewHost<'_> {
         // Only a server's file names this one, but `vedette rotate` needs it on every host.
         pending.push("secrets/data.extra".to_owned());
         let mut included =
-            BTreeSet::from_iter(files.iter().flat_map(|(_, text)| includes(text)).map(str::to_owned));
+            BTreeSet::from_iter(files.iter().flat_map(|(_, text)| included_files(self.source, text)));
+        pending.extend(included.iter().cloned());
         let mut copied = BTreeSet::new();
         while let Some(name) = pending.pop() {
             let is_generated = name.strip_prefix("tls/").is_some_and(|name| TLS_FILES.contains(&name))
@@ -406,7 +408,9 @@ impl NewHost<'_> {
             let mut text = self.source.read(&name)?;
             if included.contains(&name) {
                 text = server_settings::remove_all(text);
-                included.extend(includes(&text).map(str::to_owned));
+                let nested = included_files(self.source, &text);
+                included.extend(nested.iter().cloned());
+                pending.extend(nested);
             }
             pending.extend(references(&text).map(str::to_owned));
             match metadata.permissions().mode() & 0o100 {
@@ -475,16 +479,23 @@ fn proxy_listeners(config: &ConfigText) -> Vec<(&'static str, Address)> {
 fn references(text: &str) -> impl Iterator<Item = &str> {
     let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
     let words = lines.flat_map(|line| line.split(|c: char| c.is_whitespace() || "\"',=[]{}".contains(c)));
-    let names = words.filter_map(|word| word.strip_prefix(INSTALLED)?.strip_prefix('/'));
-    names.filter(|name| name.split('/').all(|part| !matches!(part, "" | "." | "..")))
+    words.filter_map(relative_name)
 }
 
-/// The `references` of a server's `include` directives.
-fn includes(text: &str) -> impl Iterator<Item = &str> {
-    let lines = text.lines().filter(|line| {
-        line.split_whitespace().next().is_some_and(|word| word.eq_ignore_ascii_case("include"))
+fn relative_name(path: &str) -> Option<&str> {
+    let name = path.strip_prefix(INSTALLED)?.strip_prefix('/')?;
+    name.split('/').all(|part| !matches!(part, "" | "." | "..")).then_some(name)
+}
+
+/// The files of `source` that a server's `include` directives name, with wildcards expanded.
+fn included_files(source: &Source, text: &str) -> Vec<String> {
+    let patterns = text.lines().filter_map(|line| {
+        let mut words = line.split_whitespace();
+        words.next().filter(|word| word.eq_ignore_ascii_case("include"))?;
+        relative_name(words.next()?.trim_matches(['"', '\'']))
     });
-    lines.flat_map(references)
+    let paths = patterns.flat_map(|pattern| config_files::matching(&source.path(pattern)));
+    paths.filter_map(|path| Some(path.strip_prefix(source.path("")).ok()?.to_str()?.to_owned())).collect()
 }
 
 /// Removes the two generated lines that name the source's host and unit.
@@ -515,5 +526,17 @@ mod tests {
         let text = "aclfile \"/etc/vedette/users.acl\"\n# /etc/vedette/old\n- {file: /etc/vedette/a/b, may: act}\n\
                     /etc/vedette/../other /etc/vedette//other /etc/vedette2/other /etc/vedette/";
         assert_eq!(Vec::from_iter(references(text)), ["users.acl", "a/b"]);
+    }
+
+    #[test]
+    fn wildcards_of_includes_are_expanded() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("conf.d")).unwrap();
+        for name in ["sentinel-1.yaml", "own.inc", "conf.d/1.conf", "conf.d/2.conf", "conf.d/2.conf.old"] {
+            std::fs::write(dir.path().join(name), "").unwrap();
+        }
+        let source = Source::open(dir.path(), true).unwrap().unwrap();
+        let text = "include \"/etc/vedette/conf.d/[0-9]*.conf\"\nINCLUDE /etc/vedette/own.inc\n# include /etc/vedette/*";
+        assert_eq!(included_files(&source, text), ["conf.d/1.conf", "conf.d/2.conf", "own.inc"]);
     }
 }

@@ -57,9 +57,7 @@ pub(super) fn run(options: &HostOptions, host: &Host, force: bool, yes: bool) ->
     let folder = if may_differ { Source::open(&options.dir.join(host.as_str()), false)? } else { None };
     let retired = retire(&mut fleet, folder.as_ref().unwrap_or(&source), host)?;
     if state.sentinel_on(host).is_none() && !state.status.unreplaced_sentinels.is_empty() {
-        note(
-            "A recovery dropped sentinels. If one ran on this host, disable its unit too, and run: vedette peer remove ID",
-        );
+        note("A recovery dropped sentinels. If one ran on this host, run: vedette peer remove ID");
     }
     print_result(options.json, &retired, retired.instructions() + &fleet.state()?.client_advice())
 }
@@ -133,7 +131,11 @@ pub(super) fn retire(fleet: &mut Fleet, source: &Source, host: &Host) -> Result<
     let mut units = Vec::from_iter(source.proxies().map(proxy::unit));
     units.extend(source.archives().map(|name| format!("vedette-archive@{name}")));
     units.extend(servers.iter().map(|address| format!("vedette-server@{}", address.port)));
-    units.extend(state.sentinel_on(host).map(|peer| format!("vedette-sentinel@{}", peer.id)));
+    match state.sentinel_on(host) {
+        Some(peer) => units.push(format!("vedette-sentinel@{}", peer.id)),
+        // An interrupted run may have removed it, and the fleet then no longer lists its id.
+        None => note(&format!("If {host} has a unit vedette-sentinel@N, disable that too.")),
+    }
     Ok(Retired { host: host.to_string(), servers, units })
 }
 

@@ -59,6 +59,24 @@ impl Pems {
     /// Reads a folder of `vedette certs`, and checks that clients of this host would accept its certificate.
     pub(super) fn for_this_host(context: &Context, dir: &Path) -> Result<Self, Failure> {
         let pems = Pems::read(dir)?;
+        let runtime = new_runtime()?;
+        if let Some((name, why)) = pems.failed_handshake(context, &runtime)? {
+            return Err(Failure::usage(format!(
+                "the files in {} do not work for this host, {name}: {why}; use the tls folder that `vedette \
+                 certs` wrote for it",
+                dir.display()
+            )));
+        }
+        pems.refuse_lost_names(context, dir, &runtime)?;
+        Ok(pems)
+    }
+
+    /// The first name of this host for which a client with this CA refuses the certificate, and the reason.
+    fn failed_handshake(
+        &self,
+        context: &Context,
+        runtime: &Runtime,
+    ) -> Result<Option<(String, String)>, Failure> {
         let mut names = Vec::new();
         for file in &context.host.servers {
             let config = ConfigText::new(Syntax::RedisConf, context.host.read(file)?);
@@ -68,20 +86,11 @@ impl Pems {
         if names.is_empty() {
             names.push(context.fleet.first_sentinel().host.clone());
         }
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        for name in names {
-            runtime.block_on(pems.try_handshake(&name)).map_err(|why| {
-                Failure::usage(format!(
-                    "the files in {} do not work for this host, {name}: {}; use the tls folder that `vedette \
-                     certs` wrote for it",
-                    dir.display(),
-                    // The rest is advice for a daemon's configuration.
-                    why.to_string().split("; ").next().unwrap_or_default()
-                ))
-            })?;
-        }
-        pems.refuse_lost_names(context, dir, &runtime)?;
-        Ok(pems)
+        Ok(names.into_iter().find_map(|name| {
+            let why = runtime.block_on(self.try_handshake(&name)).err()?.to_string();
+            // The rest is advice for a daemon's configuration.
+            Some((name, why.split("; ").next()?.to_owned()))
+        }))
     }
 
     /// Applications may verify any name of the installed certificate, and no daemon would notice its loss.
@@ -142,8 +151,36 @@ impl Pems {
     /// Installs the files once every daemon completes a handshake with them.
     fn install_when(&self, context: &Context, condition: &str) -> Result<(), Failure> {
         context.require(&context.fleet.with_tls(self.connector()?), condition, |_| None)?;
+        // That proves nothing with --force, or if the daemons ask for no client certificate.
+        if let Some((_, why)) = self.failed_handshake(context, &new_runtime()?)? {
+            return Err(Failure::new(format!(
+                "nothing was changed, because this host would refuse its own certificate: {why}. This step has to \
+                 wait until {condition}"
+            )));
+        }
         self.install(context)
     }
+}
+
+fn new_runtime() -> std::io::Result<Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
+}
+
+/// `summary`, and a line for each daemon that takes `key` from another file than `installed`.
+fn with_exceptions(context: &Context, summary: &str, key: &str, installed: &str) -> Result<String, Failure> {
+    let host = &context.host;
+    let servers = host.servers.iter().map(|name| (name, Syntax::RedisConf));
+    let (mut text, installed) = (summary.to_owned(), host.path(installed).canonicalize().ok());
+    for (name, syntax) in servers.chain(host.sentinels.iter().map(|name| (name, Syntax::Yaml))) {
+        if let Some(path) = ConfigText::new(syntax, host.read(name)?).get(key)
+            && host.path(path).canonicalize().ok() != installed
+        {
+            text += &format!(
+                "\nThis does not apply to {name}, which has {key} {path}; update that file yourself."
+            );
+        }
+    }
+    Ok(text)
 }
 
 pub(super) fn renew(context: &Context, dir: &Path) -> Result<Outcome, Failure> {
@@ -152,7 +189,12 @@ pub(super) fn renew(context: &Context, dir: &Path) -> Result<Outcome, Failure> {
         "every daemon trusts the certificate's CA (a new CA needs `vedette rotate ca add` on every host)";
     pems.install_when(context, condition)?;
     Ok(Outcome::new(
-        "Within 2 s, this host presents the new certificate. Open connections are not affected.",
+        with_exceptions(
+            context,
+            "Within 2 s, this host presents the new certificate. Open connections are not affected.",
+            "tls-cert-file",
+            CERTIFICATE,
+        )?,
         "After this step on every host, the renewal is complete.",
     ))
 }
@@ -167,7 +209,12 @@ pub(super) fn replace_ca(context: &Context, step: &CaStep) -> Result<Outcome, Fa
                 context.host.write(CA, &format!("{}\n{}", installed.ca.trim_end(), new.ca))?;
             }
             Ok(Outcome::new(
-                "This host now trusts the old and the new CA.",
+                with_exceptions(
+                    context,
+                    "This host now trusts the old and the new CA.",
+                    "tls-ca-cert-file",
+                    CA,
+                )?,
                 format!("After this step on every host and in every application: {}", command("use", dir)),
             ))
         }
@@ -181,7 +228,12 @@ pub(super) fn replace_ca(context: &Context, step: &CaStep) -> Result<Outcome, Fa
                 "every daemon has a certificate from the new CA (`vedette rotate ca use` on every host)";
             pems.install_when(context, condition)?;
             Ok(Outcome::new(
-                "Within 2 s, this host trusts only the new CA.",
+                with_exceptions(
+                    context,
+                    "Within 2 s, this host trusts only the new CA.",
+                    "tls-ca-cert-file",
+                    CA,
+                )?,
                 "After this step on every host, the replacement is complete.",
             ))
         }

@@ -51,6 +51,9 @@ pub(super) struct Survey {
     pub(super) problems: Vec<String>,
     /// Groups with their own password or TLS settings. Their servers are not in `daemons`.
     pub(super) skipped_groups: BTreeSet<String>,
+    /// Only `rotate status` has flags for the servers. The steps take their credentials from this host's files.
+    #[serde(skip)]
+    names_flags: bool,
 }
 
 impl Survey {
@@ -61,9 +64,9 @@ impl Survey {
         }
     }
 
-    /// Omits the advice, which names flags, because the steps take their credentials from this host's files.
     fn add_problem(&mut self, kind: Kind, error: &RequestError) {
-        self.problems.push(format!("{kind} {}", error.problem));
+        let text = if self.names_flags { error.to_string() } else { error.problem.clone() };
+        self.problems.push(format!("{kind} {text}"));
     }
 
     pub(super) fn skipped_note(&self) -> Option<String> {
@@ -144,7 +147,7 @@ impl Fleet {
 
     /// Asks the sentinels first, because their logins show which groups are in the scope.
     pub(super) fn survey(&self, members: &Members, scope: &Scope) -> Survey {
-        let mut survey = Survey::default();
+        let mut survey = Survey { names_flags: scope.subject == Subject::Status, ..Survey::default() };
         for answer in in_batches(&members.sentinels, |address| self.ask(Kind::Sentinel, address)) {
             survey.add(Kind::Sentinel, answer);
         }

@@ -18,6 +18,8 @@ pub(super) struct Host {
     pub(super) sentinels: Vec<String>,
     /// Names of the `proxy-*.env` files.
     pub(super) proxies: Vec<String>,
+    /// Names of the `archive-*.env` files.
+    pub(super) archivers: Vec<String>,
 }
 
 impl Host {
@@ -38,8 +40,8 @@ impl Host {
                 dir.display()
             )));
         }
-        let proxies = matching("proxy-", ".env");
-        Ok(Host { dir: std::path::absolute(dir).map_err(failed)?, servers, sentinels, proxies })
+        let (proxies, archivers) = (matching("proxy-", ".env"), matching("archive-", ".env"));
+        Ok(Host { dir: std::path::absolute(dir).map_err(failed)?, servers, sentinels, proxies, archivers })
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {

@@ -68,7 +68,10 @@ pub(super) fn run(context: &Context, step: &Step) -> Result<Outcome, Failure> {
         }
     };
     let unit = |file: &String| Some(format!("vedette-{}", file.rsplit_once('.')?.0.replacen('-', "@", 1)));
-    let restart = context.host.sentinels.iter().chain(&context.host.proxies).filter_map(unit).collect();
+    let host = &context.host;
+    // An archiver keeps its connections open, so it would otherwise block the step `finish`.
+    let restart =
+        host.sentinels.iter().chain(&host.proxies).chain(&host.archivers).filter_map(unit).collect();
     Ok(Outcome { restart, ..Outcome::new(summary, next) })
 }
 

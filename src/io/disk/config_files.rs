@@ -43,7 +43,8 @@ fn has_wildcard(text: &OsStr) -> bool {
     text.as_bytes().iter().any(|byte| b"*?[".contains(byte))
 }
 
-fn matching(pattern: &Path) -> Vec<PathBuf> {
+/// The files that exist and match, in alphabetical order.
+pub(crate) fn matching(pattern: &Path) -> Vec<PathBuf> {
     let mut found = vec![PathBuf::new()];
     for part in pattern {
         found = match has_wildcard(part) {

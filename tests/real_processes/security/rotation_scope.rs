@@ -105,9 +105,26 @@ fn step_checks_only_the_groups_that_use_the_secret() {
     let refusal = rotate(dir, "certificate tls --timeout 0", 1);
     assert!(names(&refusal, 2) && !names(&refusal, 3), "{refusal}");
     enable_tls(2, "own", &ca);
-    rotate(dir, "certificate tls", 0);
+    assert!(rotate(dir, "certificate tls", 0).contains("does not apply to sentinel-1.yaml"));
+
+    // Even --force leaves no host with a certificate that its own CA file does not cover.
+    let next_ca = Authority::new(dir, "next-ca");
+    let next = next_ca.issue("next");
+    for (name, source) in [("ca.crt", &next_ca.ca), ("host.crt", &next.certificate), ("host.key", &next.key)]
+    {
+        write(&format!("next-tls/{name}"), &fs::read_to_string(source).unwrap());
+    }
+    for (step, status) in
+        [("certificate", 1), ("ca add", 0), ("ca finish", 1), ("ca use", 0), ("ca finish", 0)]
+    {
+        rotate(dir, &format!("{step} next-tls --force"), status);
+    }
+
+    write("archive-main.env", "");
+    assert!(rotate(dir, "tls add tls --force", 0).contains("vedette-sentinel@1 vedette-archive@main"));
 
     drop(servers);
+    assert!(rotate(dir, "status", 1).contains("--server-tls"));
     for step in ["add new.pass", "use", "finish"] {
         rotate(dir, &format!("sentinel-password {step}"), 0);
         hangup(&sentinel);

@@ -117,14 +117,21 @@ fn sentinels(status: &Status) -> Vec<Problem> {
 }
 
 fn unreplaced(status: &Status) -> Option<Problem> {
-    let first = status.unreplaced_sentinels.first()?.to_string();
+    if status.unreplaced_sentinels.is_empty() {
+        return None;
+    }
     let evidence = format!(
         "The fleet has fewer sentinels than before its recovery. Missing: {}.",
         enumerate(&status.unreplaced_sentinels, "and")
     );
-    let give_up = Step::new(Action::Configure, "To continue without one of them, run")
-        .command(&["peer", "remove", &first]);
-    Some(Problem::new(ProblemKind::SentinelsNotReplaced, "", evidence).append(give_up))
+    let give_up = status.unreplaced_sentinels.iter().map(|id| {
+        Step::new(Action::Configure, format!("To continue without sentinel {id}, run")).command(&[
+            "peer",
+            "remove",
+            &id.to_string(),
+        ])
+    });
+    Some(give_up.fold(Problem::new(ProblemKind::SentinelsNotReplaced, "", evidence), Problem::append))
 }
 
 /// The step for a majority that will not return.
