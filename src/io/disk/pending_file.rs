@@ -1,12 +1,12 @@
 //! Gives a file its final name only when it is complete, so that a reader never sees a partial file.
 
-use rustix::fs::{AtFlags, CWD};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-pub(crate) const DESCRIPTORS: &str = "/proc/self/fd";
+const DESCRIPTORS: &str = "/proc/self/fd";
 
 /// The temporary name of a file that is being written. Dropping it removes that name. The caller owns the
 /// descriptor, because each one buffers and syncs its writes differently.
@@ -22,9 +22,13 @@ impl PendingFile {
         Ok((file, PendingFile { temporary, has_temporary_name: true, is_kept_on_drop: false }))
     }
 
-    /// For a file that was opened with `O_TMPFILE`. It has the name `temporary` only during `rename`.
-    pub(crate) fn unnamed(temporary: PathBuf) -> Self {
-        PendingFile { temporary, has_temporary_name: false, is_kept_on_drop: false }
+    /// Creates a private file that has the name `temporary` only while it is published, so that a killed process leaves
+    /// nothing behind. Returns `None` on failure, as on a file system without `O_TMPFILE`.
+    pub(crate) fn create_unnamed(temporary: PathBuf) -> Option<(File, Self)> {
+        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+        let file = rustix::fs::open(directory_of(&temporary), flags, Mode::RUSR | Mode::WUSR).ok()?;
+        let pending = PendingFile { temporary, has_temporary_name: false, is_kept_on_drop: false };
+        Path::new(DESCRIPTORS).exists().then(|| (file.into(), pending))
     }
 
     /// For a temporary name that the next writer may have reused by the time of the drop.
@@ -41,6 +45,7 @@ impl PendingFile {
     /// Like `publish`, but fails with `AlreadyExists` if `path` exists.
     pub(crate) fn publish_new(&mut self, file: &File, path: &Path) -> io::Result<()> {
         file.sync_all()?;
+        self.link(file)?;
         // Unlike a rename, a link fails if another process has created the file meanwhile.
         if fs::hard_link(&self.temporary, path).is_ok() {
             let _ = self.remove();
@@ -56,13 +61,19 @@ impl PendingFile {
     /// Like `publish`, for a file that is already synced.
     pub(crate) fn rename(&mut self, file: &File, path: &Path) -> io::Result<()> {
         // Linking to `path` directly could not replace an existing file.
+        self.link(file)?;
+        fs::rename(&self.temporary, path)?;
+        self.has_temporary_name = false;
+        Ok(())
+    }
+
+    /// Gives an unnamed file its temporary name.
+    fn link(&mut self, file: &File) -> io::Result<()> {
         if !self.has_temporary_name {
             let descriptor = format!("{DESCRIPTORS}/{}", file.as_raw_fd());
             rustix::fs::linkat(CWD, descriptor, CWD, &self.temporary, AtFlags::SYMLINK_FOLLOW)?;
             self.has_temporary_name = true;
         }
-        fs::rename(&self.temporary, path)?;
-        self.has_temporary_name = false;
         Ok(())
     }
 

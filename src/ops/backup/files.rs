@@ -31,6 +31,9 @@ impl TemporaryOptions {
 
 fn create_temporary(directory: &Path) -> io::Result<(File, PendingFile)> {
     let path = directory.join(format!(".vedette-backup-{:016x}.tmp", fastrand::u64(..)));
+    if let Some(created) = PendingFile::create_unnamed(path.clone()) {
+        return Ok(created);
+    }
     PendingFile::create(path, File::options().read(true).write(true).create_new(true).mode(0o600))
 }
 
@@ -177,7 +180,9 @@ impl Output {
             return if is_file { self.file.sync_all().map_err(failed) } else { Ok(()) };
         };
         let publish = if may_replace { PendingFile::publish } else { PendingFile::publish_new };
-        publish(&mut temporary, &self.file, &target).and_then(|()| sync_directory_of(&target)).map_err(failed)
+        publish(&mut temporary, &self.file, &target).map_err(failed)?;
+        // The link count is part of the file's own metadata.
+        self.file.sync_all().and_then(|()| sync_directory_of(&target)).map_err(failed)
     }
 }
 

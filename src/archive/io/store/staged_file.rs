@@ -3,8 +3,7 @@
 //! It starts without a name, so a killed process leaves nothing behind. Network file systems lack that feature.
 //! There it starts as a hidden file, whose lock shows that its writer is alive.
 
-use crate::io::disk::pending_file::{DESCRIPTORS, PendingFile};
-use rustix::fs::{Mode, OFlags};
+use crate::io::disk::pending_file::PendingFile;
 use std::fs::{self, DirBuilder, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufWriter, ErrorKind, Write};
@@ -25,12 +24,9 @@ pub(super) struct StagedFile {
 impl StagedFile {
     pub(super) fn create(root: &Path) -> io::Result<StagedFile> {
         create_directories(root)?;
-        let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
-        match rustix::fs::open(root, flags, Mode::RUSR | Mode::WUSR) {
-            Ok(file) if Path::new(DESCRIPTORS).exists() => {
-                Ok(Self::new(file.into(), PendingFile::unnamed(hidden_path(root))))
-            }
-            _ => Self::create_hidden(root),
+        match PendingFile::create_unnamed(hidden_path(root)) {
+            Some((file, pending)) => Ok(Self::new(file, pending)),
+            None => Self::create_hidden(root),
         }
     }
 
