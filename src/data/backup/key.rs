@@ -1,5 +1,6 @@
 //! Selects the keys to restore, and encodes each one as commands.
 
+use crate::base::model::cluster::key_slot;
 use crate::base::resp::{encode, reply};
 use crate::base::stdx::glob;
 use crate::data::commands::rebuild::{CommandSink, write_field_expiry};
@@ -98,6 +99,34 @@ impl Key {
         size_of::<crate::data::store::Entry>() + footprint::of_value(&self.value, usize::MAX)
     }
 
+    /// The name under which to build a value that needs several commands. It has the same prefix for ACL patterns and
+    /// the same slot, and is the same in every run, so that a rollback or a repeated restore removes what is left.
+    pub(crate) fn temporary_name(&self) -> Option<Vec<u8>> {
+        if self.memory_bytes() <= RESTORE_BYTES_MAX {
+            return None;
+        }
+        let mut name = [&self.name[..], b":vedette-restore-"].concat();
+        let (prefix_bytes, slot) = (name.len(), key_slot(&self.name));
+        let is_found = (0..u32::MAX).any(|number| {
+            name.truncate(prefix_bytes);
+            name.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+            key_slot(&name) == slot
+        });
+        is_found.then_some(name)
+    }
+
+    /// The command that returns the value's length, and that length.
+    pub(crate) fn length(&self) -> (&'static str, u64) {
+        match &self.value {
+            Value::Str(string) => ("STRLEN", string.len() as u64),
+            Value::List(list) => ("LLEN", list.len() as u64),
+            Value::Set(set) => ("SCARD", set.len() as u64),
+            Value::Hash(hash) => ("HLEN", hash.len() as u64),
+            Value::ZSet(zset) => ("ZCARD", zset.len() as u64),
+            Value::Stream(stream) => ("XLEN", stream.len()),
+        }
+    }
+
     /// Passes the commands that replace this key to `send`, in parts of bounded size, each with its number of
     /// commands. Expiry times are absolute.
     pub(crate) fn encode<E>(
@@ -174,4 +203,25 @@ fn count_commands(mut bytes: &[u8]) -> usize {
         count += 1;
     }
     count
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn temporary_name(name: &str, bytes: usize) -> Option<Vec<u8>> {
+        let value = rdb::to_store(Decoded::List(vec![vec![b'x'; bytes]]), &HashSeed::new(1));
+        Key { db: 0, name: name.into(), value, longest_string: bytes, expires_at_ms: None, used: None }
+            .temporary_name()
+    }
+
+    #[test]
+    fn a_temporary_name_keeps_the_prefix_and_the_slot() {
+        assert_eq!(temporary_name("small", 1), None);
+        for name in ["", "events", "{tag}events", "{}events", "{events"] {
+            let temporary = temporary_name(name, RESTORE_BYTES_MAX + 1).unwrap();
+            assert!(temporary.starts_with(name.as_bytes()) && temporary.len() > name.len());
+            assert_eq!(key_slot(&temporary), key_slot(name.as_bytes()));
+        }
+    }
 }

@@ -130,8 +130,7 @@ impl Findings<'_> {
         Ok(())
     }
 
-    /// A server checks permissions when it queues a command, so a discarded transaction tests them. FLUSHALL
-    /// needs no test, because it is the first change.
+    /// A server checks permissions when it queues a command, so a discarded transaction tests them.
     fn check_permissions(&mut self, job: &Job, master: &mut Link) -> Result<(), String> {
         if !master.exchange(&["MULTI"])?.is_ok() {
             return Ok(());
@@ -145,6 +144,14 @@ impl Findings<'_> {
         let mut commands = vec![&["RESTORE", "vedette-permission-check", "0", ""][..], &["WAIT", "0", "0"]];
         if job.replaces_all() {
             commands.push(&["FUNCTION", "RESTORE", ""]);
+            // With this argument, the command would delete nothing even if it ran.
+            if let Reply::Error(error) = master.exchange(&["FLUSHALL", "vedette-permission-check"])?
+                && is_fatal(&error)
+            {
+                let refusal = master.describe_refusal("FLUSHALL", &error);
+                self.problems
+                    .push(format!("{refusal}; allow it, or give --match '*', which keeps the other keys"));
+            }
         }
         for command in commands {
             if let Reply::Error(error) = master.exchange(command)?

@@ -7,10 +7,9 @@ use super::record::Record;
 use super::report::RestoreReport;
 use super::writer::Writer;
 use crate::base::model::cluster::{SLOT_COUNT, key_slot};
-use crate::client::data::connection::NodeInfo;
 use crate::client::dataset::Dataset;
 use crate::client::interrupt::Interrupt;
-use crate::client::progress::Progress;
+use crate::client::progress::{self, Progress};
 use crate::data::backup::{self, Item, Selection};
 use crate::io::net::clock::now_ms;
 use std::collections::HashSet;
@@ -24,6 +23,8 @@ const FREE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The sentinels are asked again after each WAIT.
 const WAIT_TIMEOUT: Duration = Duration::from_millis(500);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(60);
+/// The share of its keys that a master may evict. A full cache evicts some even for its own backup, or for a rollback.
+const EVICTED_PERCENT_MAX: u64 = 5;
 
 /// The keys that a restore has sent. It holds hashes, because the names could need as much memory as the data.
 #[derive(Default)]
@@ -94,10 +95,10 @@ impl<'a> Load<'a> {
         })?;
         let confirmed = self.confirm_replication(&mut report.warnings)?;
         for (index, shard) in report.shards.iter_mut().enumerate() {
-            let found = self.check_master(index)?.keys();
+            let (found, evicted) = self.check_master(index, &mut report.warnings)?;
             let Writer { keys: written, expiring_keys, .. } = self.writers[index];
-            // Every write was acknowledged and no key was evicted, so only other clients can cause a difference.
-            if found < written - expiring_keys || (self.job.replaces_all() && found > written) {
+            // Every write was acknowledged, so only other clients can cause a further difference.
+            if found + evicted < written - expiring_keys || (self.job.replaces_all() && found > written) {
                 report.warnings.push(format!(
                     "{} received {written} keys but has {found}, because clients changed keys meanwhile",
                     shard.master
@@ -118,11 +119,13 @@ impl<'a> Load<'a> {
         merged: Option<(&Origin, &WrittenKeys)>,
     ) -> Result<(), String> {
         if let Some((origin, written)) = merged {
+            let selector = self.job.selector();
             let deleted = backup::read(origin.read("deleting the restored keys")?, &mut |item| {
                 if let Item::Entry(entry) = item
                     && written.contains(entry.db, &entry.key)
+                    && let Selection::Restore(key) = selector.select(entry, 0)
                 {
-                    self.writer_of(&entry.key).delete(entry.db, &entry.key)?;
+                    self.writer_of(&key.name).delete(&key)?;
                 }
                 self.tick()
             });
@@ -133,7 +136,10 @@ impl<'a> Load<'a> {
             merged.is_none_or(|(_, written)| written.contains(db, name))
         })?;
         self.confirm_replication(&mut Vec::new())?;
-        (0..self.writers.len()).try_for_each(|index| self.check_master(index).map(drop))
+        let mut warnings = Vec::new();
+        (0..self.writers.len()).try_for_each(|index| self.check_master(index, &mut warnings).map(drop))?;
+        warnings.iter().for_each(|warning| progress::warn(warning));
+        Ok(())
     }
 
     /// Returns whether any data may have changed.
@@ -160,8 +166,8 @@ impl<'a> Load<'a> {
         let contents = backup::read(origin.read(activity)?, &mut |item| {
             let Item::Entry(entry) = item else { return Ok(()) };
             match selector.select(entry, now_ms()) {
-                Selection::Restore(mut key) if admit(key.db, &key.name) => {
-                    self.writer_of(&key.name).write(&mut key)?
+                Selection::Restore(key) if admit(key.db, &key.name) => {
+                    self.writer_of(&key.name).write(key)?
                 }
                 Selection::Expired => expired += 1,
                 _ => {}
@@ -276,13 +282,24 @@ impl<'a> Load<'a> {
         Ok(current)
     }
 
-    /// Fails if a shard's master may have lost keys that it acknowledged.
-    fn check_master(&mut self, index: usize) -> Result<NodeInfo, String> {
+    /// Fails if a shard's master may have lost keys that it acknowledged, except for a few evictions. Returns the numbers
+    /// of its keys and of evicted keys.
+    fn check_master(&mut self, index: usize, warnings: &mut Vec<String>) -> Result<(u64, u64), String> {
         let (group, info) = (&self.dataset.shards[index].group, self.writers[index].link()?.info()?);
-        match info.number("evicted_keys").saturating_sub(self.evicted_keys[index]) {
-            _ if !info.replication().is_master => Err(format!("{} had a failover", group.name)),
-            0 => Ok(info),
-            evicted => Err(format!("{} evicted {evicted} keys; raise its maxmemory", group.master.address)),
+        if !info.replication().is_master {
+            return Err(format!("{} had a failover", group.name));
         }
+        let (keys, evicted) =
+            (info.keys(), info.number("evicted_keys").saturating_sub(self.evicted_keys[index]));
+        if evicted > 0 {
+            let master = &group.master.address;
+            if evicted * 100 > keys * EVICTED_PERCENT_MAX || self.writers[index].may_have_partial_value {
+                return Err(format!("{master} evicted {evicted} keys; raise its maxmemory"));
+            }
+            warnings.push(format!(
+                "{master} is at its maxmemory and evicted {evicted} keys, which may include restored ones"
+            ));
+        }
+        Ok((keys, evicted))
     }
 }

@@ -1,7 +1,7 @@
 //! Pipelines keys to one master, checks every reply, and keeps its replicas from falling behind.
 
 use super::link::Link;
-use crate::base::resp::{Reply, encode};
+use crate::base::resp::{RedisError, Reply, encode};
 use crate::data::backup::{Key, display_key};
 use std::time::Duration;
 
@@ -17,6 +17,8 @@ pub(super) struct Writer {
     pub(super) keys: u64,
     /// Those of `keys` that may have expired since.
     pub(super) expiring_keys: u64,
+    /// A large value has an unexpected or unknown length, so it may have been evicted between two of its commands.
+    pub(super) may_have_partial_value: bool,
     db: u64,
     batch: Vec<u8>,
     /// For each command in `batch`, the key that it writes.
@@ -36,6 +38,7 @@ impl Writer {
             link,
             keys: 0,
             expiring_keys: 0,
+            may_have_partial_value: false,
             db: 0,
             batch,
             queued,
@@ -46,15 +49,59 @@ impl Writer {
         }
     }
 
-    pub(super) fn write(&mut self, key: &mut Key) -> Result<(), String> {
+    /// A large value gets its name only when it is complete. Otherwise a client's write to that key would mix with its
+    /// parts, or make the rest fail, as a newer stream entry does.
+    pub(super) fn write(&mut self, mut key: Key) -> Result<(), String> {
         self.select(key.db)?;
         self.keys += 1;
         self.expiring_keys += u64::from(key.can_expire());
-        key.encode(|name, commands, count| self.queue(name, commands, count))
+        let Some(temporary) = key.temporary_name() else {
+            return key.encode(|name, commands, count| self.queue(name, commands, count));
+        };
+        let name = key.name.clone();
+        if self.may_rename(&temporary)? {
+            // The server may lack the memory for both values.
+            self.unlink(&name)?;
+            key.name = temporary;
+        }
+        key.encode(|_, commands, count| self.queue(&name, commands, count))?;
+        let (command, length) = key.length();
+        let found = self.link()?.exchange(&[command.as_bytes(), &key.name])?.as_integer();
+        self.may_have_partial_value |= found.is_none_or(|found| found != 0 && found as u64 != length);
+        if key.name == name {
+            return Ok(());
+        }
+        match self.rename(&key.name, &name)? {
+            Some(error) => {
+                Err(self.link.describe_refusal(&format!("the key '{}'", display_key(&name)), &error))
+            }
+            None => Ok(()),
+        }
     }
 
-    pub(super) fn delete(&mut self, db: u64, name: &[u8]) -> Result<(), String> {
-        self.select(db)?;
+    /// Also deletes what an interrupted `write` has left.
+    pub(super) fn delete(&mut self, key: &Key) -> Result<(), String> {
+        self.select(key.db)?;
+        if let Some(temporary) = key.temporary_name()
+            && self.may_rename(&temporary)?
+        {
+            self.unlink(&temporary)?;
+        }
+        self.unlink(&key.name)
+    }
+
+    /// RENAME may be disabled, or the user's key patterns may exclude the name.
+    fn may_rename(&mut self, name: &[u8]) -> Result<bool, String> {
+        Ok(self.rename(name, name)?.is_none())
+    }
+
+    /// Returns the refusal, if any. A missing key is not one, because it may have expired.
+    fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<Option<String>, String> {
+        let reply = self.link()?.exchange(&[&b"RENAME"[..], from, to])?;
+        Ok(reply.error().filter(|error| RedisError::of(error) != RedisError::NoSuchKey).map(str::to_owned))
+    }
+
+    fn unlink(&mut self, name: &[u8]) -> Result<(), String> {
         let mut command = Vec::new();
         encode::command(&mut command, &[&b"UNLINK"[..], name]);
         self.queue(name, &command, 1)

@@ -86,7 +86,21 @@ fn stock_group_is_restored_and_refuses_data_that_it_cannot_hold() {
     run(&mut Wire::connect(master), &["SET latest 1"]);
     assert_eq!(operator.ok("backup -o all.rdb --force --json").json()["keys"], KEYS + 2);
 
-    run(&mut Wire::connect(master), &["CONFIG SET proto-max-bulk-len 1mb"]);
+    // A client sees a large value only when it is complete.
+    let mut admin = Wire::connect(master);
+    run(&mut admin, &["DEL {large}list"]);
+    let client =
+        std::thread::spawn(move || Wire::connect(master).line("BLMPOP 0 1 {large}list LEFT COUNT 1000"));
+    eventually("the client blocks", || info_field(master, "blocked_clients").as_deref() == Some("1"));
+    operator.ok("restore mymaster all.rdb --yes --no-save --match *list");
+    assert_eq!(client.join().unwrap().as_array().unwrap()[1].as_array().unwrap().len(), 400);
+
+    run(&mut admin, &["ACL SETUSER default -rename -flushall"]);
+    operator.fails("restore mymaster all.rdb --dry-run", 1, "refused FLUSHALL");
+    operator.ok("restore mymaster all.rdb --yes --no-save --match *list");
+    assert_eq!(admin.line("LLEN {large}list"), Reply::Integer(400));
+
+    run(&mut admin, &["ACL SETUSER default +@all", "CONFIG SET proto-max-bulk-len 1mb"]);
     operator.fails("restore mymaster all.rdb --yes", 1, "raise proto-max-bulk-len");
     let bundled = crate::support::Process::vedette(&["--databases", "32"]);
     let lines = ["SELECT 20", "HSET h f v", "HPEXPIREAT h 4102444800000 FIELDS 1 f", "SAVE"];
@@ -134,7 +148,8 @@ fn backup_is_no_replica_and_waits_for_a_failover() {
         info_field(master, "slave2").is_some_and(|line| line.contains("port=0,"))
     });
     assert!(wire.line("WAIT 3 100").as_integer() < Some(3));
-    assert!(!dir.path().join("all.rdb").exists());
+    // A kill would leave nothing behind.
+    assert_eq!(dir.path().read_dir().unwrap().count(), 0);
     run(&mut wire, &["CONFIG SET repl-diskless-sync-delay 0"]);
     assert_eq!(Ended::of(backup).code, Some(0));
     assert_eq!(fleet.group_status().replicas.len(), 2);

@@ -67,6 +67,25 @@ fn failed_restore_is_rolled_back_or_reported() {
 }
 
 #[test]
+fn full_cache_may_evict_a_few_keys() {
+    let fleet = start(Data::Stock, 1);
+    let (operator, mut wire) = (Operator::of(&fleet), Wire::connect(fleet.data[0].port));
+    std::fs::write(operator.dir.join("new.rdb"), dump_of(12_000)).unwrap();
+    let script = "for n = 1, 3000 do redis.call('SETRANGE', n, 5000, 'x') end";
+    assert_eq!(wire.ask(&["EVAL", script, "0"]).error(), None);
+    run(
+        &mut wire,
+        &[
+            "CONFIG SET maxmemory-eviction-tenacity 100 maxmemory-policy allkeys-random maxmemory 12mb",
+            "PING",
+        ],
+    );
+    let ended = operator.ok("restore mymaster new.rdb --yes --no-save --match key:???");
+    assert!(ended.stderr.contains("is at its maxmemory and evicted"), "{ended:?}");
+    operator.fails("restore mymaster new.rdb --yes --no-save --match key:*", 1, "raise its maxmemory");
+}
+
+#[test]
 fn rollback_follows_a_failover() {
     let mut fleet = start(Data::Stock, 3);
     let (dir, master) = (tempfile::tempdir().unwrap(), fleet.data[0].port);
