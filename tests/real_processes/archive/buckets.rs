@@ -55,6 +55,18 @@ fn service_without_bulk_deletion_or_checksums_is_pruned() {
 }
 
 #[test]
+fn lowered_retention_applies_without_a_new_snapshot() {
+    let (archive, (fleet, _, sentinel)) = (Destination::directory(), start_group());
+    let mut first = archive.archiver(GROUP, sentinel, &["--snapshot-every", "1s"]);
+    write_until(&fleet, &first, "snapshots are stored", || {
+        first.log().matches("stored a snapshot").count() >= 4
+    });
+    assert_eq!(first.terminate(), Some(0));
+    let second = archive.archiver(GROUP, sentinel, &["--retain", "1s"]);
+    write_until(&fleet, &second, "old objects are deleted", || second.log().contains("old objects with"));
+}
+
+#[test]
 fn refused_deletion_names_its_cause_and_archiving_continues() {
     let minio = Minio::start();
     let (archive, (fleet, master, sentinel)) = (Destination::s3(&minio), start_group());

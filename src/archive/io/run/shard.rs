@@ -89,6 +89,10 @@ fn list_when_active(shared: &Arc<Shared>, path: &ShardPath, events: &SyncSender<
         if shared.is_standby() {
             std::thread::sleep(TICK);
         } else if let Some(inventory) = errors.check(upload::list(shared, path, None)) {
+            // A lowered --retain must not wait for the next snapshot, for which a full disk has no room.
+            if inventory.newest_snapshot_ms().is_some() {
+                shared.prune_due.lock().insert(path.clone());
+            }
             let _ = events.send(Event::Listed(Box::new(inventory)));
             return;
         } else {
