@@ -5,7 +5,7 @@ use crate::archive::format::{
     CLOCK_SKEW_MS, NameError, ObjectKind, ObjectName, escape, raw_marker, unescape,
 };
 use crate::archive::io::shared_records;
-use crate::archive::io::store::{Object, Store, StoreError};
+use crate::archive::io::store::{Object, Store, StoreError, StoreErrorKind};
 use crate::archive::timeline::shard::{Shard, ShardBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -23,9 +23,22 @@ pub(super) fn installations(
     wanted: Option<&str>,
 ) -> Result<BTreeMap<String, Vec<String>>, ReadError> {
     let (mut selected, mut others) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+    let mut refusal = None;
     for top in store.directories("")? {
         let Some(name) = unescape(&top).filter(|name| escape(name) == top) else { continue };
-        for id in store.directories(&top)? {
+        let is_wanted = |wanted: &str| wanted == name || wanted.starts_with(&format!("{top}/"));
+        // A destination can also hold the private directories of other users.
+        let ids = match (store.directories(&top), wanted) {
+            (Err(error), None) if error.kind() == StoreErrorKind::Refused => {
+                return Err(ReadError::Failed(format!("{error}; to read only one archive, give --name")));
+            }
+            (Err(error), Some(wanted)) if error.kind() == StoreErrorKind::Refused && !is_wanted(wanted) => {
+                refusal = Some(error);
+                continue;
+            }
+            (ids, _) => ids?,
+        };
+        for id in ids {
             let directory = format!("{top}/{id}");
             if !id.starts_with("group-") && !id.starts_with("cluster-") {
                 continue;
@@ -44,7 +57,7 @@ pub(super) fn installations(
             store.location(),
             others.join(", ")
         ))),
-        _ => Err(no_archive(store)),
+        _ => Err(refusal.map_or_else(|| no_archive(store), ReadError::from)),
     }
 }
 
