@@ -105,6 +105,12 @@ impl ShardData {
         self.keyspace.format_needs()
     }
 
+    /// Writes the RDB as an export does, and discards it.
+    pub(crate) fn check_export(mut self) -> io::Result<()> {
+        let merged = MergedRdb::new(self.dialect(FormatNeeds::default()), None, self.unix_ms);
+        merged.add(self, None, &mut io::sink())?.finish(&mut io::sink()).map(drop)
+    }
+
     /// The oldest RDB version that holds this data and `others`, and that the archived servers can load.
     pub(crate) fn dialect(&mut self, others: FormatNeeds) -> Dialect {
         let needs = self.format_needs() | others;
@@ -230,6 +236,22 @@ mod tests {
         ];
         assert_eq!(keys_after(&lines, 500), ["expired", "extended", "fields"]);
         assert_eq!(keys_after(&lines, 5000), ["extended"]);
+    }
+
+    #[test]
+    fn hsetnx_replaces_a_field_that_had_expired_on_the_master() {
+        let lines = ["HSETEX a PXAT 1000 FIELDS 1 f old", "COPY a b", "HDEL a f", "HSETNX b f new"];
+        assert_eq!(keys_after(&lines, 5000), ["b"]);
+    }
+
+    #[test]
+    fn the_export_check_fails_if_another_scan_is_open() {
+        let data =
+            || ShardData { keyspace: Keyspace::new(0), functions: Vec::new(), unix_ms: 1, is_valkey: false };
+        assert!(data().check_export().is_ok());
+        let mut scanned = data();
+        scanned.keyspace.begin_snapshot(Box::new(crate::data::commands::rebuild::CommandSink::new()));
+        assert!(scanned.check_export().is_err());
     }
 
     #[test]

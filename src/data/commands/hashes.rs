@@ -38,8 +38,10 @@ fn hmset(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
 
 fn hsetnx(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let place = ctx.place_for_fields(argv[1], &argv[2..3]);
+    let obeys = ctx.obeys;
     let (hash, seed) = ctx.make_hash_at(place, argv[1])?;
-    let is_new = hash.get(argv[2]).is_none();
+    // A master propagates this only if it lacked the field. Valkey's COPY drops expired fields and sends no HDEL.
+    let is_new = hash.get(argv[2]).is_none() || (obeys && hash.expiry(argv[2]).is_some());
     if is_new {
         hash.set(seed, argv[2], argv[3]);
         ctx.effects.dirty += 1;

@@ -1,4 +1,4 @@
-//! Replays everything that a restore could replay, and checks the checksums of all other objects.
+//! Replays and exports everything that a restore could replay, and checks the checksums of all other objects.
 
 use super::objects::prefetch;
 use super::{Archive, ReadError};
@@ -38,7 +38,14 @@ impl Archive {
         let hash = |name: &ObjectName| hasher.hash_one(name.to_string());
         for chain in timeline.longest_chains() {
             let names = chain.steps.iter().map(|step| &step.segment).chain([&chain.snapshot]);
-            note(self.objects.replay(&chain, &mut progress).map(|_| replayed.extend(names.map(hash))))?;
+            note(self.objects.replay(&chain, &mut progress).and_then(|replay| {
+                replayed.extend(names.map(hash));
+                let last = chain.steps.last().map_or(&chain.snapshot, |step| &step.segment);
+                let exported = replay.finish(last.created_ms).check_export();
+                exported.map_err(|error| {
+                    ReadError::Object(format!("the data after {last} cannot be exported: {error}"))
+                })
+            }))?;
         }
         let others = timeline.objects().filter(|(name, _)| !replayed.contains(&hash(name)));
         prefetch(
