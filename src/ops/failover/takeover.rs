@@ -53,10 +53,10 @@ pub(crate) fn run(options: &TakeoverOptions) -> Result<(), Failure> {
     }
     let (text, groups): (String, Vec<Value>) = outcomes.iter().flatten().cloned().unzip();
     let errors = Vec::from_iter(outcomes.into_iter().filter_map(Result::err));
-    // The sentinels fail these over by themselves, if that is safe.
-    let (after, _) = session.poll(READ_WAIT, |status| skipped_groups(status).next().is_none())?;
+    // The sentinels fail skipped groups over if that is safe, and lower a sync quorum unless it is fixed.
+    let (after, _) = session.poll(READ_WAIT, |status| stopped_groups(status).next().is_none())?;
     let left =
-        Vec::from_iter(without_master(&before).filter_map(missing_replica).chain(skipped_groups(&after)));
+        Vec::from_iter(without_master(&before).filter_map(missing_replica).chain(stopped_groups(&after)));
     let all_errors = [&errors[..], &left].concat();
     let result = json!({ "sentinel": before.node, "recovered": !before.fresh, "groups": groups, "errors": all_errors });
     if !errors.is_empty() {
@@ -83,6 +83,21 @@ pub(crate) fn run(options: &TakeoverOptions) -> Result<(), Failure> {
         &result,
         text + "This site has taken over. When the old site returns, it becomes the standby.\n",
     )
+}
+
+fn stopped_groups(status: &Status) -> impl Iterator<Item = String> {
+    skipped_groups(status).chain(with_sites(status).filter_map(unmet_sync_quorum))
+}
+
+fn unmet_sync_quorum(after: &GroupStatus) -> Option<String> {
+    let (name, needed) = (&after.name, after.sync_quorum);
+    let running = after.replicas.iter().filter(|it| !it.standby && it.reachable).count();
+    (needs_replica(after) && (1..needed).contains(&running)).then(|| {
+        format!(
+            "{name} has {running} replica(s) here and a sync quorum of {needed}; start more, or run: \
+             vedette config set {name} sync-quorum auto"
+        )
+    })
 }
 
 fn skipped_groups(status: &Status) -> impl Iterator<Item = String> {

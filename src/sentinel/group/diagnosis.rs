@@ -164,6 +164,11 @@ fn unavailable_replicas(view: &GroupView) -> Vec<(Address, ReplicaProblem)> {
             Some(info) if info.syncing => Some(ReplicaProblem::Sync),
             Some(info) if info.cannot_persist => Some(ReplicaProblem::Disk),
             Some(info) if !info.link_up || !info.follows(&view.group.master) => Some(ReplicaProblem::Stream),
+            Some(info)
+                if view.master_info().is_some_and(|master| master.has_silent_link_to(address, info)) =>
+            {
+                Some(ReplicaProblem::Stream)
+            }
             _ => (!members.contains_key(address) && !view.group.is_standby(address))
                 .then_some(ReplicaProblem::Sync),
         }

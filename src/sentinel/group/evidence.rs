@@ -8,6 +8,7 @@ use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::frozen::FrozenReplica;
+use crate::sentinel::monitor::info::PING_BYTES;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::peer_reports::Peer;
 use crate::sentinel::monitor::{odown, probe, sdown};
@@ -86,6 +87,12 @@ impl Observations<'_> {
             votes.push(self.id);
             votes.sort_unstable();
         }
+        let is_streaming =
+            |at| self.registry.get(at).is_some_and(|it| sdown::hears_master(it, group, now.mono));
+        let is_only_leader_cut_off = votes == [self.id]
+            && odown::reporting_voters(self.peers, now.mono).next().is_some()
+            && sdown::down(master, group, now.mono)
+            && group.local_replicas().any(is_streaming);
         let info = master.facts.as_ref();
         // The server answered as master when the switch was committed. If it died right after, it may never
         // have been probed again.
@@ -98,8 +105,7 @@ impl Observations<'_> {
                 Some(at) => Some(wall_ms(now, at).max(switched_ms)),
                 None => watched_since.then_some(switched_ms),
             },
-            was_lost: suspect
-                || !probe::is_committed_master(master, group)
+            was_lost: (!is_only_leader_cut_off && (suspect || !probe::is_committed_master(master, group)))
                 || sdown::is_refusing_service(master),
             complaint: sdown::service_refusal_reason(master).map(str::to_owned),
             suspected_ms: runtime.health.suspected_since().filter(|_| suspect).map(|at| wall_ms(now, at)),
@@ -200,6 +206,7 @@ impl ReturnedMasters {
             (None, Some(1..)) if info.bundled.is_some() && !(info.link_up && info.follows(&group.master)) => {
                 return;
             }
+            (None, Some(PING_BYTES)) if info.bundled.is_none() => (Some(0), None),
             (None, past_fork) => (past_fork, None),
         };
         decisions.push(Decision::Returned {

@@ -66,9 +66,7 @@ impl GroupHealth {
         };
         let suspect = |i: &Instance| sdown::suspect(i, view.group, view.now);
         let master_suspect = view.master().is_some_and(suspect);
-        // No write waits for a standby replica, so its silence needs no faster checks.
-        let is_active =
-            |a: &&Address| !view.in_maintenance(a) && !view.group.is_replaced(a) && !view.group.is_standby(a);
+        let is_active = |a: &&Address| sdown::is_silence_reported(view.group, a);
         let watched = || view.group.instances().filter(is_active).filter_map(|a| view.registry.get(a));
         let any_suspect = watched().any(suspect);
         let limit = sdown::suspect_after(view.group);

@@ -17,6 +17,8 @@ use crate::sentinel::rule::{GroupView, Output};
 const RIVAL_WITHIN: Duration = Duration::from_secs(20);
 /// How long the group is left to the rival fleet.
 const YIELD_TO_RIVAL_FOR: Duration = Duration::from_secs(60);
+/// A sentinel that was heard within this time has not been stopped for a recovery.
+const HEARD_WITHIN: Duration = Duration::from_secs(2);
 
 /// The last time this leader raised its epoch above a server's.
 #[derive(Clone, Copy, Debug)]
@@ -49,10 +51,7 @@ impl EpochRaiser {
             return false;
         }
         let known = view.group.run_id.is_some();
-        if known && view.ledger.is_from_later_recovery(above) && view.ledger.has_standby_zone() {
-            // The servers of the other site can answer before its sentinels do. A higher epoch would undo their takeover.
-            let reason = "the other site has taken over: restore the network to its sentinels; if they are lost for good, \
-                          run vedette recover here";
+        if known && let Some(reason) = later_recovery(view, above) {
             out.set_hold(Hold { guard: Guard::RivalFleet, reason: reason.to_owned(), until_ms: None });
             return true;
         }
@@ -89,6 +88,26 @@ impl EpochRaiser {
         }
         yields
     }
+}
+
+/// The reason for a hold, if `epoch` may be that of a fleet that was recovered from one of our sentinels. Its servers
+/// can answer before its sentinels do, and a higher epoch would undo its failovers.
+fn later_recovery(view: &GroupView, epoch: Epoch) -> Option<&'static str> {
+    if !view.ledger.is_from_later_recovery(epoch) {
+        return None;
+    }
+    if view.ledger.has_standby_zone() {
+        return Some(
+            "the other site has taken over: restore the network to its sentinels; if they are lost for good, run \
+             vedette recover here",
+        );
+    }
+    // If every sentinel answers, the server got its epoch in another installation.
+    let mut peers = view.ledger.membership.members.keys().filter_map(|id| view.peers.get(id));
+    peers.any(|peer| peer.heard_at.is_none_or(|at| view.now.since(at) > HEARD_WITHIN)).then_some(
+        "a server has an epoch from vedette recover, which may have run on a sentinel that does not answer: restore \
+         the network to that sentinel; if it is lost for good, run vedette peer remove with its id",
+    )
 }
 
 /// Holds the group while its servers obey another fleet. An open failover runs until it ends or times out,

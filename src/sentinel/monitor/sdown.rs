@@ -1,6 +1,7 @@
 //! Subjective failure detection: one sentinel's own assessment of one instance.
 
 use super::instances::{Instance, PingError};
+use crate::base::model::Address;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
 
@@ -29,6 +30,11 @@ pub fn service_refusal_reason(instance: &Instance) -> Option<&'static str> {
         PingError::NotMaster => Some("it is not a master"),
         PingError::AuthRefused | PingError::Tls(_) | PingError::Other | PingError::Rejected(_) => None,
     }
+}
+
+/// Whether this server's silence causes faster checks and a report to the leader. No write waits for a standby replica.
+pub(crate) fn is_silence_reported(group: &Group, address: &Address) -> bool {
+    !group.policy.instances.contains_key(address) && !group.is_replaced(address) && !group.is_standby(address)
 }
 
 /// The silence after which an instance is suspect.

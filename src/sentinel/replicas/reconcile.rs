@@ -113,7 +113,9 @@ impl Reconciler {
             let foreign = is_foreign_replica(view, address);
             if switched.is_some() {
                 stages.extend(new_stages(stage, follows_master, done).map(|stage| (address.clone(), stage)));
-                all_done &= done || stuck || !reachable || foreign;
+                // A full sync to the standby site can take long, and an open failover blocks the next switchover.
+                let syncs_remotely = follows_master && info.syncing && view.group.is_standby(address);
+                all_done &= done || stuck || syncs_remotely || !reachable || foreign;
             }
             if follows_master {
                 // Repeating the command gives the replica the group id and the current down-after.

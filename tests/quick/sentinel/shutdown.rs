@@ -1,5 +1,6 @@
-//! How the leader handles a master that requests a switchover before it shuts down.
+//! How the leader handles a request for a switchover, mostly from a master that shuts down.
 
+use super::server_faults::ServerFault;
 use super::world::World;
 use vedette::base::model::Address;
 use vedette::base::resp::Reply;
@@ -53,6 +54,17 @@ fn a_new_leader_answers_a_request_that_the_old_one_never_saw() {
 }
 
 #[test]
+fn a_request_does_not_wait_for_a_sync_after_the_previous_switchover() {
+    let mut world = fleet();
+    let slow = world.nodes.get_mut(&at(6381)).unwrap();
+    (slow.priority, slow.fault) = (0, ServerFault::Syncing);
+    request_switchover(&mut world, 6379, 1000);
+    assert!(world.group_status().failover.is_some());
+    request_switchover(&mut world, 6380, 3000);
+    assert_eq!(count(&world, "+switch-master"), 2, "{:#?}", world.transcript);
+}
+
+#[test]
 fn a_replica_cannot_request_a_switchover() {
     let mut world = fleet();
     request_switchover(&mut world, 6380, 1000);
@@ -72,5 +84,18 @@ fn a_request_is_declined_in_a_paused_group_and_without_a_successor() {
         request_switchover(&mut world, 6379, 1500);
         assert_eq!(count(&world, "+try-failover"), 0, "{:#?}", world.transcript);
         assert!(count(&world, "6379 <- VEDETTE NOSWITCHOVER m") > 0, "{:#?}", world.transcript);
+    }
+}
+
+#[test]
+fn switchover_moves_to_a_leader_that_reaches_the_master() {
+    for bundled in [true, false] {
+        let mut world = World::new(3, 2, bundled, "safe", 1, 0);
+        world.run(3000);
+        world.blind_leader(&at(6379), true);
+        world.run(3000);
+        world.command(&Command::from_client(&[b"SENTINEL", b"FAILOVER", b"m"]).unwrap());
+        world.run(3000);
+        assert_ne!(world.group_status().master.address, at(6379), "{:#?}", world.transcript);
     }
 }

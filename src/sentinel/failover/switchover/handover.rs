@@ -30,7 +30,6 @@ pub(super) struct PromotedStandby {
     bundled: bool,
 }
 
-/// A stock master that could not be paused is frozen instead.
 fn is_master_or_frozen(info: &InstanceInfo) -> bool {
     info.is_master() || info.follows(&Request::frozen_master())
 }
@@ -111,7 +110,12 @@ impl FailoverAttempt {
         failover: &Failover,
     ) -> bool {
         if !view.group.bundled {
-            return self.switchover.refusal.is_none() || self.freeze_master(view, out);
+            // A paused master still sends PINGs. One that the standby misses by its promotion forces a full sync of
+            // every other server. Over the lossy link of a slow master, another round trip could end the switchover.
+            let stops_pings = view.group.slow_switchover().is_none()
+                && view.master_info().is_some_and(InstanceInfo::keeps_replicas_when_demoted);
+            let must_freeze = stops_pings || self.switchover.fenced || self.switchover.refusal.is_some();
+            return !must_freeze || self.freeze_master(view, out);
         }
         if view.bugs.handover_not_fenced {
             return true;
@@ -129,7 +133,7 @@ impl FailoverAttempt {
         Some(&old_master.run_id) == view.group.run_id.as_ref()
     }
 
-    /// Stops a stock master that cannot be paused by freezing it. Redis 7 and later still send buffered
+    /// Ends the replication stream of a stock master by freezing it. Redis 7 and later still send buffered
     /// writes to the replicas. If the switchover is rolled back, `unfreeze_master` restores its role. Returns
     /// true once its final offset is recorded as the standby's target.
     fn freeze_master(&mut self, view: &GroupView, out: &mut Output) -> bool {
@@ -145,6 +149,8 @@ impl FailoverAttempt {
             self.switchover.fenced = true;
             self.switchover.goal = Some((info.offset, view.now));
             self.stopped_master = FrozenReplica::from_facts(info);
+            // Its next command must not wait for the resend interval.
+            self.sent.remove(master);
             out.check_again_at(view.now);
         } else if self.should_send(view, master) {
             self.switchover.fenced |= out.send(view, master, Request::Freeze);

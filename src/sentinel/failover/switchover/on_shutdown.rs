@@ -66,7 +66,18 @@ impl ShutdownSwitchover {
         let (now, group) = (view.now, view.group);
         self.request.take_if(|r| !r.is_valid(now) || group.run_id.as_ref() != Some(&r.run_id));
         let Some(request) = &self.request else { return };
-        if group.failover.is_some() || group.confirm {
+        if let Some(previous) = &group.failover {
+            // A slow sync can keep it open for longer than the master waits.
+            if previous.switched() && now.since(request.first_at) >= SUCCESSOR_WAIT {
+                out.propose(Decision::End {
+                    group: group.name.clone(),
+                    epoch: previous.epoch,
+                    timeout: true,
+                });
+            }
+            return;
+        }
+        if group.confirm {
             return;
         }
         let was_rolled_back = request.proposed_after.is_some_and(|after| after != group.last_epoch);

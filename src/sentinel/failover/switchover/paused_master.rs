@@ -7,6 +7,7 @@
 use crate::base::model::Offset;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::failover::attempt::FailoverAttempt;
+use crate::sentinel::monitor::info::PING_BYTES;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
 
@@ -15,8 +16,6 @@ const PUBLISH_LIMIT: Duration = Duration::from_millis(100);
 const PUBLISH_LIMIT_MAX: Duration = Duration::from_millis(900);
 /// How long a live master must neither reply nor write before it is assumed to be paused.
 const QUIET_MIN: Duration = Duration::from_secs(1);
-/// Bytes of a PING in the replication stream. Every write is longer.
-const PING_BYTES: Offset = 14;
 
 /// Detects a replication stream that carries only PINGs.
 #[derive(Debug, Default)]

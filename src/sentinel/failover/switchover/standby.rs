@@ -41,6 +41,9 @@ impl FailoverAttempt {
                         || replica
                             .is_some_and(|info| master_sample.is_caught_up(view, info.asked_at, info.offset));
                     let saves = replica.is_some_and(|info| !info.cannot_persist);
+                    if failover.cause != Cause::Forced {
+                        check_site_confirms_writes(view, &address)?;
+                    }
                     match () {
                         () if !caught_up => Err(format!("is behind (offset {})", fit.2)),
                         () if !saves && failover.cause != Cause::Forced => {
@@ -90,6 +93,28 @@ impl FailoverAttempt {
         }
         !self.switchover.unplanned
     }
+}
+
+/// After a switch of sites, only the other servers in the successor's site count for the sync quorum.
+fn check_site_confirms_writes(view: &GroupView, successor: &Address) -> Result<(), String> {
+    let (group, settings) = (view.group, &view.group.settings);
+    if !group.is_standby(successor)
+        || group.required_durability().is_async()
+        || !settings.when_degraded.is_refuse()
+    {
+        return Ok(());
+    }
+    let neighbours = group.replicas.iter().filter(|at| *at != successor && group.is_standby(at));
+    let running = neighbours.filter(|at| view.info(at).is_some()).count();
+    let needed = settings.policy.sync_quorum.unwrap_or(1);
+    if running >= needed {
+        return Ok(());
+    }
+    let setting = if running == 0 { "when-degraded continue" } else { "sync-quorum auto" };
+    Err(format!(
+        "would refuse writes, with {running} replica(s) in its site and a sync quorum of {needed} (run more servers \
+         there, or set {setting})"
+    ))
 }
 
 /// The replica's run id, priority and offset if it can take over, or the reason why it cannot. `is_named`: an operator

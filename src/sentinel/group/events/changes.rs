@@ -19,7 +19,9 @@ pub(crate) fn report_changes(view: &GroupView, out: &mut Output) {
 
 fn report_role(view: &GroupView, out: &mut Output, address: &Address, is_master: bool) {
     let Some(info) = view.info(address) else { return };
-    if info.awaiting() {
+    // A switchover freezes the master itself, and clients would wait for the commit of the event.
+    let is_handing_over = is_master && view.group.failover.as_ref().is_some_and(|it| it.standby.is_some());
+    if info.awaiting() || (is_handing_over && info.is_frozen()) {
         return;
     }
     let mismatch = info.is_master() != is_master;

@@ -79,8 +79,8 @@ pub struct InstanceInfo {
     pub(crate) continues_own_data: bool,
     /// For each replica that is listed as online.
     replica_acks: Vec<LastAck>,
-    /// Accepts several sections in one INFO command. Servers before Redis 7 accept at most one.
-    takes_sections: bool,
+    /// Includes Valkey and the bundled server.
+    is_redis_7_or_later: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +89,8 @@ struct LastAck {
     offset: Option<Offset>,
 }
 
+/// Bytes of a PING in the replication stream. Every write is longer.
+pub(crate) const PING_BYTES: Offset = 14;
 /// Limit on replica lines read from one INFO.
 const LISTED_MAX: usize = 128;
 /// A working replica acknowledges every second, and the master reports its lag in whole seconds.
@@ -156,6 +158,18 @@ impl InstanceInfo {
     /// How many online replicas have acknowledged within this many seconds.
     pub(crate) fn replicas_with_lag_up_to(&self, lag_s: u64) -> usize {
         self.replica_acks.iter().filter(|ack| ack.age_s <= lag_s).count()
+    }
+
+    /// Whether REPLICAOF leaves its own replicas connected, so that they receive the rest of its stream.
+    pub(crate) fn keeps_replicas_when_demoted(&self) -> bool {
+        self.is_redis_7_or_later
+    }
+
+    /// Whether both ends report a silent link. Redis closes it only after `repl-timeout`.
+    pub(crate) fn has_silent_link_to(&self, address: &Address, replica: &InstanceInfo) -> bool {
+        self.acks_of(address).next().is_some()
+            && !self.is_acknowledged_by(address)
+            && replica.silence.is_some_and(|silence| silence.as_secs() > WORKING_LAG_MAX_S)
     }
 
     pub fn follows(&self, master: &Address) -> bool {

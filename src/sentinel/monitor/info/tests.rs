@@ -153,3 +153,19 @@ fn a_loading_server_does_not_count_as_started_empty() {
         assert_eq!([began_empty(0), began_empty(1)], [true, false], "{kind}");
     }
 }
+
+#[test]
+fn link_is_silent_only_if_both_ends_report_it() {
+    let read = |text: String| InstanceInfo::read(&text, Instant::ZERO, 1).unwrap();
+    for (port, lag, last_io, is_silent) in
+        [(1, 3, 3, true), (1, 1, 9, false), (1, 3, 0, false), (2, 3, 3, false)]
+    {
+        let master = read(format!("role:master\r\nslave0:ip=h,port=1,state=online,offset=14,lag={lag}\r\n"));
+        let replica = read(format!("role:slave\r\nmaster_last_io_seconds_ago:{last_io}\r\n"));
+        assert_eq!(
+            master.has_silent_link_to(&Address::new("h", port), &replica),
+            is_silent,
+            "{port} {lag} {last_io}"
+        );
+    }
+}

@@ -108,3 +108,19 @@ fn replacements_join_a_survivor_that_their_files_do_not_list() {
         assert!(world.sentinels.values_mut().all(|sentinel| sentinel.invitations(now).is_empty()));
     }
 }
+
+#[test]
+fn epoch_of_a_recovery_is_not_exceeded_while_a_sentinel_is_missing() {
+    const RECOVERED_EPOCH: u64 = 10_000_020;
+    let mut world = World::new(3, 2, true, "safe", 1, 0);
+    world.run(3000);
+    world.isolate(world.leader() % 3 + 1);
+    world.run(3000);
+    world.nodes.values_mut().last().unwrap().epoch = RECOVERED_EPOCH;
+    world.run(3000);
+    assert_eq!(world.status(world.leader()).groups[0].situation, "held");
+    assert!(world.nodes.values().all(|node| node.epoch <= RECOVERED_EPOCH));
+    world.heal_partitions();
+    world.run(3000);
+    assert!(world.group_status().epoch > RECOVERED_EPOCH);
+}

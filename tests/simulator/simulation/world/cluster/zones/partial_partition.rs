@@ -1,6 +1,6 @@
-//! The link between two data sites breaks, and the witness still reaches both.
+//! One of the three links between two data sites and a witness breaks.
 
-use super::{FOREVER_US, require, sweep};
+use super::{Checked, FOREVER_US, Run, require, sweep};
 use crate::simulation::SECOND;
 use crate::simulation::layout::{Layout, ZONES};
 use crate::simulation::network::NetworkFault;
@@ -19,6 +19,20 @@ fn two_sites_and_a_witness(rng: &mut Rng) -> Layout {
     }
 }
 
+impl Run {
+    fn await_writes_with_one_member(&mut self) -> Checked {
+        let since_us = self.world.now_us;
+        self.wait_until(|run| {
+            run.groups().try_for_each(|index| {
+                let set = run.group(index).ok_or("a group is not in the ledger")?.sync_set();
+                require(set.members.len() == 1 && run.writers[index].served_us > since_us, || {
+                    format!("group {index} has {set:?}, or takes no writes")
+                })
+            })
+        })
+    }
+}
+
 #[test]
 fn sync_sets_shrink_wherever_the_leader_is() {
     sweep(12, two_sites_and_a_witness, |run| {
@@ -26,16 +40,23 @@ fn sync_sets_shrink_wherever_the_leader_is() {
         let pairs = a.iter().flat_map(|a| b.iter().flat_map(move |b| [(*a, *b), (*b, *a)])).collect();
         run.world.begin_network_fault(NetworkFault::Blocks { pairs, lose: true }, FOREVER_US);
         run.run_for(3 * SECOND)?;
-        let since_us = run.world.now_us;
-        run.wait_until(|run| {
-            run.groups().try_for_each(|index| {
-                let set = run.group(index).ok_or("a group is not in the ledger")?.sync_set();
-                require(set.members.len() == 1 && run.writers[index].served_us > since_us, || {
-                    format!("group {index} has {set:?}, or takes no writes")
-                })
-            })
-        })?;
+        run.await_writes_with_one_member()?;
         run.repair();
         run.settle()
+    });
+}
+
+#[test]
+fn only_replica_stays_in_sync_without_its_link_to_the_witness() {
+    let draw = |rng: &mut Rng| {
+        let layout = Layout::three_zones(rng);
+        Layout { server_hosts: [0, 1].repeat(layout.groups), ..layout }
+    };
+    sweep(8, draw, |run| {
+        let (b, c) = (run.processes_in(&ZONES[1..2]), run.processes_in(&ZONES[2..]));
+        let pairs = b.iter().flat_map(|b| c.iter().flat_map(move |c| [(*b, *c), (*c, *b)])).collect();
+        run.world.begin_network_fault(NetworkFault::Blocks { pairs, lose: true }, FOREVER_US);
+        run.run_for(3 * SECOND)?;
+        run.await_writes_with_one_member()
     });
 }

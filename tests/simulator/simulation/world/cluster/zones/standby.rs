@@ -7,6 +7,7 @@ use crate::simulation::cluster::group_name;
 use crate::simulation::layout::{Layout, STANDBY_ZONE, Servers, ZONES};
 use crate::simulation::schedule::Who;
 use crate::simulation::world::MS;
+use vedette::base::model::durability::{Durability, WhenDegraded};
 use vedette::base::model::tolerance::AtRisk;
 use vedette::base::stdx::Rng;
 
@@ -124,6 +125,25 @@ fn switch_of_sites_loses_nothing_and_moves_the_votes() {
             let crashes = run.rng.choice([0, 0, 1, 3]).unwrap();
             run.switch_sites(zone, crashes)
         })
+    });
+}
+
+#[test]
+fn masters_stay_if_the_standby_is_too_small_for_the_sync_quorum() {
+    let draw = |rng: &mut Rng| Layout {
+        servers: Servers::Real,
+        durability: Durability::Sync,
+        when_degraded: WhenDegraded::Refuse,
+        is_available_mode: false,
+        sync_quorum: Some(2),
+        ..two_sites(rng)
+    };
+    sweep(1, draw, |run| {
+        run.await_replication()?;
+        run.request_failovers(STANDBY_ZONE, "");
+        run.run_for(3 * SECOND)?;
+        run.check_masters_in(&ZONES)?;
+        run.settle()
     });
 }
 
