@@ -63,7 +63,10 @@ fn assert_one_switch(ports: &[u16], restore: impl FnOnce() + Send) {
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
     });
+        // The sentinels report their decision before every master has switched.
+    crate::support::eventually("no server is loading", || ports.iter().all(|&port| size(port).is_some()));
     let new = sizes();
+
     assert!(!seen.is_empty() && old.iter().zip(&new).all(|(old, new)| old != new), "{old:?} {new:?}");
     let mut after_switch = seen.iter().skip_while(|(index, keys)| *keys == old[*index]);
     assert_eq!(after_switch.find(|(index, keys)| *keys != new[*index]), None, "from {old:?} to {new:?}");
