@@ -97,7 +97,7 @@ fn promotion_rule_covers_every_open_sync_set() {
     assert_eq!(group.promotion_rule(&have(&[2])), missing);
     assert_eq!(
         format!("{}; {}", missing.explain(), missing.remedy("m", Some(&address(1)), true).unwrap()),
-        "1 in-sync replica(s) available, 2 needed to keep every write confirmed by WAIT; missing: h:3; \
+        "1 in-sync replica(s) available, 2 needed to keep every confirmed write; missing: h:3; \
          start h:3 and h:1, or take the loss with `vedette failover m --force`"
     );
     // A member that restarted may have lost the writes that it acknowledged.

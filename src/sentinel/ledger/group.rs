@@ -296,7 +296,7 @@ impl Rule {
             Rule::Met => "the promotion rule is met".to_owned(),
             Rule::Short { frozen, needed, missing, restarted } => {
                 let mut text = format!(
-                    "{frozen} in-sync replica(s) available, {needed} needed to keep every write confirmed by WAIT"
+                    "{frozen} in-sync replica(s) available, {needed} needed to keep every confirmed write"
                 );
                 if !missing.is_empty() {
                     text.push_str(&format!("; missing: {}", list(missing, ", ")));
