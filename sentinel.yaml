@@ -2,6 +2,8 @@
 #
 # Start:    vedette sentinel --config sentinel.yaml
 # Validate: vedette check sentinel.yaml
+# As written, it needs write access to `dir`, the other two sentinels in `peers`, and a server on port 6379.
+# `vedette up` starts a complete fleet on one machine.
 # For a fleet under systemd, `vedette init` writes this file and the secrets; see docs/install.md.
 #
 # Active keys show their defaults, apart from the required ones. Commented-out keys show examples.
