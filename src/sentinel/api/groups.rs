@@ -80,6 +80,14 @@ pub(super) fn master(call: &mut Call<'_, '_>) -> Outcome {
     Outcome::Replied
 }
 
+/// SENTINEL MASTER for a proxy. It includes the sentinels' addresses, so that a proxy follows host changes without a
+/// further permission. Returns false if the ordinary reply applies.
+pub(crate) fn master_for_proxy(facts: &ApiSnapshot, name: &[u8], reply: &mut Writer<'_>) -> bool {
+    let Some(group) = facts.group(name).filter(|group| !withheld(facts, group)) else { return false };
+    instance::master_with_members(facts, group, reply);
+    true
+}
+
 pub(super) fn replicas(call: &mut Call<'_, '_>) -> Outcome {
     let facts = call.facts;
     if let Some(index) = call.known_group() {

@@ -27,6 +27,17 @@ impl Fields {
 }
 
 pub fn master(facts: &ApiSnapshot, group: &GroupFacts, reply: &mut Writer<'_>) {
+    master_fields(facts, group).write(reply);
+}
+
+pub(super) fn master_with_members(facts: &ApiSnapshot, group: &GroupFacts, reply: &mut Writer<'_>) {
+    // The address of a joining sentinel is not confirmed yet.
+    let members = facts.members.iter().filter(|member| member.state != "joining");
+    let addresses = Vec::from_iter(members.filter_map(|member| Some(member.address.as_ref()?.to_string())));
+    master_fields(facts, group).add("vedette-members", addresses.join(",")).write(reply);
+}
+
+fn master_fields(facts: &ApiSnapshot, group: &GroupFacts) -> Fields {
     let failing_over = group.failover_state.is_some();
     let mut more = Vec::new();
     if failing_over {
@@ -67,7 +78,7 @@ pub fn master(facts: &ApiSnapshot, group: &GroupFacts, reply: &mut Writer<'_>) {
     if !group.durability.is_async() {
         durability(&mut fields, &group.durability);
     }
-    fields.write(reply);
+    fields
 }
 
 fn durability(fields: &mut Fields, status: &DurabilityStatus) {

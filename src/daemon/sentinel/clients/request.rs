@@ -6,6 +6,7 @@
 use super::{ClientRequest, PUBSUB_BYTES_MAX, Source};
 use crate::base::model::info::InfoWriter;
 use crate::base::model::message::Message;
+use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::rotation;
 use crate::base::resp::Writer;
 use crate::base::resp::spec::NO_AUTH;
@@ -95,6 +96,14 @@ impl Request<'_> {
             return None;
         }
         let facts = source.facts();
+        if let [command, verb, group] = argv
+            && is(command, &["SENTINEL"])
+            && is(verb, &["MASTER"])
+            && ProxyStatus::from_client_name(&self.session.name).is_some()
+            && api::master_for_proxy(facts, group, &mut reply)
+        {
+            return None;
+        }
         if let Some(changes) = api::settings::set_in_steps(facts, argv) {
             let mut rest = changes.commands.into_iter();
             self.requests.push(ClientRequest::Submit { session: self.session.id, command: rest.next()? });

@@ -87,7 +87,8 @@ impl Discovery {
         sentinels.iter().enumerate().for_each(|(index, address)| start_watcher(index, address));
         let mut view = View::new(&self.settings.name, sentinels.len(), self.settings.wait, &self.logger);
         while let Some((index, report)) = received.recv().await {
-            for address in new_members(&sentinels, index, &report.members) {
+            let members = if self.settings.learns_sentinels { report.members.as_slice() } else { &[] };
+            for address in new_members(&sentinels, index, members) {
                 info!(self.logger, "sentinel {address} has joined the fleet");
                 start_watcher(sentinels.len(), &address);
                 sentinels.push(address);

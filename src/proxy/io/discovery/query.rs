@@ -40,7 +40,7 @@ pub(super) struct Report {
     pub(super) down: BTreeSet<String>,
     /// Only for [`Scope::GroupWithReplicas`], and only if the sentinel is up to date.
     pub(super) replicas: Option<Vec<Replica>>,
-    /// The sentinels of its fleet. Empty in most reports, because they are asked for less often.
+    /// The sentinels of its fleet. Empty until the proxy has set its client name, and from older releases.
     pub(super) members: Vec<Address>,
     pub(super) problem: Option<String>,
 }
@@ -82,6 +82,9 @@ impl<'a> Query<'a> {
                 report.problem = report.problem.or(problem);
                 if self.scope == Scope::GroupWithReplicas && matches!(answer, Answer::Master(..)) {
                     add_replicas(&mut report, client, &group, flags == "master").await?;
+                }
+                if report.members.is_empty() {
+                    report.members = members_of(&replies[0]);
                 }
                 report.masters.insert(group, answer);
             }
@@ -209,10 +212,9 @@ fn in_sync_replica(details: &Reply, is_master_up: bool) -> Option<Replica> {
     })
 }
 
-/// The addresses in the reply to SENTINEL PEERS.
-pub(super) fn members_of(reply: &Reply) -> Vec<Address> {
-    let peers = reply.as_array().into_iter().flatten();
-    peers.filter_map(|peer| field(peer, "address")?.as_str()?.parse().ok()).collect()
+fn members_of(details: &Reply) -> Vec<Address> {
+    let members = field(details, "vedette-members").and_then(Reply::as_str).unwrap_or_default();
+    members.split_terminator(',').filter_map(|address| address.parse().ok()).collect()
 }
 
 fn address_of(reply: &Reply) -> Option<Address> {

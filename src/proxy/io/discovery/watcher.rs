@@ -60,7 +60,6 @@ impl Watcher {
         events.pipeline(&subscriptions, DEADLINE).await?;
         let mut query = Query::new(&discovery.settings.name, discovery.scope);
         let mut resolve_at = Instant::now();
-        let mut asks_for_members = discovery.settings.learns_sentinels;
         let mut sent_name = String::new();
         loop {
             let mut refresh_requests = discovery.refresh_requests.subscribe();
@@ -75,9 +74,6 @@ impl Watcher {
             if report.layout.is_some() && Instant::now() >= resolve_at {
                 resolve_at = Instant::now() + RESOLVE_INTERVAL;
                 self.resolve(query::server_hosts(&mut queries, &report).await?);
-                if asks_for_members {
-                    asks_for_members = self.report_members(&mut queries, report).await?;
-                }
             }
             let refresh = async {
                 // `discovery` keeps the sender alive.
@@ -94,22 +90,6 @@ impl Watcher {
             // One query covers all events that have arrived.
             while events.read(POLL_INTERVAL).now_or_never().is_some_and(|event| event.is_ok()) {}
         }
-    }
-
-    /// Repeats `report` with the members of the fleet. Returns false if the sentinel refuses to list them.
-    async fn report_members(&mut self, client: &mut Client, report: Report) -> Result<bool, ClientError> {
-        let reply = client.call(&["SENTINEL", "PEERS"], DEADLINE).await?;
-        if reply.error().is_some() {
-            warn!(
-                self.discovery.logger,
-                "sentinel {} refuses SENTINEL PEERS, so this proxy will not find new sentinels; give its user \
-                 +sentinel|peers, or keep the list in cli.yaml current",
-                self.address
-            );
-            return Ok(false);
-        }
-        self.report(Report { members: query::members_of(&reply), ..report }).await;
-        Ok(true)
     }
 
     /// Keeps the names of all servers in the cache, so that the proxy can follow a failover while DNS is down.
