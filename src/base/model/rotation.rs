@@ -44,6 +44,9 @@ pub(crate) struct RotationInfo {
     /// The groups for which a sentinel's file turns TLS off or names another CA.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) groups_with_own_tls: Vec<String>,
+    /// Fingerprints of the CAs in a sentinel's `tls-ca-cert-file`. Empty for servers and older releases.
+    #[serde(skip)]
+    pub(crate) trusted_cas: Vec<String>,
     /// The last login with an extra password since the main password changed.
     pub(crate) last_extra_login: Option<LastUse>,
 }
@@ -97,7 +100,11 @@ impl RotationInfo {
             .field("login_passwords", self.login_passwords.join(" "));
         let logins =
             Vec::from_iter(self.group_logins.iter().map(|(group, login)| format!("{group}={login}")));
-        for (name, list) in [("group_logins", &logins), ("groups_with_own_tls", &self.groups_with_own_tls)] {
+        for (name, list) in [
+            ("group_logins", &logins),
+            ("groups_with_own_tls", &self.groups_with_own_tls),
+            ("trusted_cas", &self.trusted_cas),
+        ] {
             if !list.is_empty() {
                 out.field(name, list.join(" "));
             }
@@ -141,6 +148,7 @@ impl RotationInfo {
                 .map(|(group, login)| (group.to_owned(), login.to_owned()))
                 .collect(),
             groups_with_own_tls: list("groups_with_own_tls"),
+            trusted_cas: list("trusted_cas"),
             last_extra_login: last_use("last_extra_login"),
         })
     }

@@ -30,7 +30,7 @@ const TLS_FILES: [&str; 3] = ["ca.crt", "host.crt", "host.key"];
 pub(super) struct TlsOptions {
     #[command(flatten)]
     certificate: CertificateOptions,
-    /// Take ca.crt, host.crt and host.key from this folder, if your own CA issues the certificates
+    /// Take host.crt and host.key from this folder, if your own CA issues the certificates
     #[arg(long, value_name = "DIR", conflicts_with_all = ["days", "alt_name"])]
     tls_dir: Option<PathBuf>,
 }
@@ -429,7 +429,11 @@ impl NewHost<'_> {
     ) -> Result<(), Failure> {
         if let Some(dir) = &tls.tls_dir {
             for name in TLS_FILES {
-                folder.add(self.path(&format!("tls/{name}")), source::read(&dir.join(name))?);
+                // The fleet may trust further CAs, such as that of the applications.
+                let trusted =
+                    Some(self.source.path("tls/ca.crt")).filter(|path| name == "ca.crt" && path.exists());
+                let path = trusted.unwrap_or_else(|| dir.join(name));
+                folder.add(self.path(&format!("tls/{name}")), source::read(&path)?);
             }
             return Ok(());
         }

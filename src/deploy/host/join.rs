@@ -5,8 +5,9 @@ use super::source::Source;
 use super::{HostOptions, retire, voters};
 use crate::base::config::policy::Policy;
 use crate::base::model::Address;
-use crate::client::{Failure, print_result};
+use crate::client::{Failure, SentinelOptions, print_result};
 use crate::deploy::init::host::Host;
+use crate::deploy::rotate::revoked;
 use serde_json::json;
 
 #[derive(clap::Args, Debug)]
@@ -46,6 +47,7 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
         join.keep_sync_quorum.iter().filter(|(group, _)| old.is_some() && state.group(group).is_some());
     if join.before_start {
         fleet.check_data_password(&state)?;
+        revoked::check(&source.path(""), &SentinelOptions::from_config(source.cli_config()?))?;
         let fixed = fleet.numbers("sync-quorum")?;
         for (group, quorum) in kept.filter(|(group, _)| !fixed.contains_key(group)) {
             fleet.session.request(&["SENTINEL", "SET", group, "sync-quorum", &quorum.to_string()])?;

@@ -5,7 +5,9 @@ use super::{Context, Outcome, host};
 use crate::base::config::tls_rules::TlsRules;
 use crate::base::stdx::text::shell_word;
 use crate::client::Failure;
-use crate::io::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, ServerPems, alt_names};
+use crate::io::net::tls::chain::{CaBundle, Chain};
+use crate::io::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, ServerPems, alt_names, dates};
+use crate::io::process::clock;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use tokio::net::{TcpListener, TcpStream};
@@ -86,8 +88,9 @@ impl Pems {
         if names.is_empty() {
             names.push(context.fleet.first_sentinel().host.clone());
         }
+        let clients = client_auth(context)?;
         Ok(names.into_iter().find_map(|name| {
-            let why = runtime.block_on(self.try_handshake(&name)).err()?.to_string();
+            let why = runtime.block_on(self.try_handshake(&name, clients)).err()?.to_string();
             // The rest is advice for a daemon's configuration.
             Some((name, why.split("; ").next()?.to_owned()))
         }))
@@ -104,7 +107,7 @@ impl Pems {
             !listed.iter().chain(&context.dropped_names).any(|other| other.eq_ignore_ascii_case(name))
         });
         // A wildcard may cover the name.
-        lost.retain(|name| runtime.block_on(self.try_handshake(name)).is_err());
+        lost.retain(|name| runtime.block_on(self.try_handshake(name, ClientAuth::Off)).is_err());
         if lost.is_empty() {
             return Ok(());
         }
@@ -117,13 +120,13 @@ impl Pems {
         )))
     }
 
-    /// A handshake over loopback applies exactly the checks that the daemons apply: key, CA, dates and name.
-    async fn try_handshake(&self, name: &str) -> Result<(), Box<dyn std::error::Error>> {
+    /// A handshake over loopback applies exactly the checks that the daemons apply: key, CA, dates, name and usage.
+    async fn try_handshake(&self, name: &str, clients: ClientAuth) -> Result<(), Box<dyn std::error::Error>> {
         let acceptor = Acceptor::new(&ServerPems {
             certificate: self.certificate.clone().into(),
             key: self.key.clone().into(),
-            ca: None,
-            clients: ClientAuth::Off,
+            ca: Some(self.ca.clone().into()),
+            clients,
             alpn: None,
             rules: TlsRules::default(),
         })?;
@@ -131,8 +134,11 @@ impl Pems {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let client = TcpStream::connect(listener.local_addr()?).await?;
         let (server, _) = listener.accept().await?;
-        let (connected, _) = tokio::join!(connector.connect(client, name), acceptor.accept(server));
+        let (connected, accepted) = tokio::join!(connector.connect(client, name), acceptor.accept(server));
         connected?;
+        accepted.map_err(
+            |_| "the daemons also present the certificate as clients, so it must allow clientAuth",
+        )?;
         Ok(())
     }
 
@@ -150,8 +156,15 @@ impl Pems {
 
     /// Installs the files once every daemon completes a handshake with them.
     fn install_when(&self, context: &Context, condition: &str) -> Result<(), Failure> {
-        context.require(&context.fleet.with_tls(self.connector()?), condition, |_| None)?;
-        // That proves nothing with --force, or if the daemons ask for no client certificate.
+        // The handshake does not test a daemon's CAs if it asks for no client certificate.
+        let parsed = CaBundle::from_pem(self.ca.as_bytes()).zip(Chain::from_pem(self.certificate.as_bytes()));
+        let anchors = parsed.map(|(bundle, chain)| bundle.anchors_of(&chain));
+        context.require(&context.fleet.with_tls(self.connector()?), condition, |daemon| {
+            let trusted = &daemon.info.trusted_cas;
+            let is_trusted = trusted.is_empty() || anchors.as_ref()?.iter().any(|ca| trusted.contains(ca));
+            (!is_trusted).then(|| "does not trust the CA of this certificate".to_owned())
+        })?;
+        // This also applies with --force.
         if let Some((_, why)) = self.failed_handshake(context, &new_runtime()?)? {
             return Err(Failure::new(format!(
                 "nothing was changed, because this host would refuse its own certificate: {why}. This step has to \
@@ -162,6 +175,15 @@ impl Pems {
     }
 }
 
+/// Whether the daemons verify the host's certificate when it connects to them. All hosts have the same settings.
+fn client_auth(context: &Context) -> Result<ClientAuth, Failure> {
+    let is_verified = context.host.daemon_files()?.iter().any(|(_, config)| {
+        matches!(config.get("tls-auth-clients"), Some("yes" | "optional"))
+            && config.get("tls-client-cert-file").is_none()
+    });
+    Ok(if is_verified { ClientAuth::Required } else { ClientAuth::Off })
+}
+
 fn new_runtime() -> std::io::Result<Runtime> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
@@ -169,10 +191,9 @@ fn new_runtime() -> std::io::Result<Runtime> {
 /// `summary`, and a line for each daemon that takes `key` from another file than `installed`.
 fn with_exceptions(context: &Context, summary: &str, key: &str, installed: &str) -> Result<String, Failure> {
     let host = &context.host;
-    let servers = host.servers.iter().map(|name| (name, Syntax::RedisConf));
     let (mut text, installed) = (summary.to_owned(), host.path(installed).canonicalize().ok());
-    for (name, syntax) in servers.chain(host.sentinels.iter().map(|name| (name, Syntax::Yaml))) {
-        if let Some(path) = ConfigText::new(syntax, host.read(name)?).get(key)
+    for (name, config) in host.daemon_files()? {
+        if let Some(path) = config.get(key)
             && host.path(path).canonicalize().ok() != installed
         {
             text += &format!(
@@ -184,10 +205,19 @@ fn with_exceptions(context: &Context, summary: &str, key: &str, installed: &str)
 }
 
 pub(super) fn renew(context: &Context, dir: &Path) -> Result<Outcome, Failure> {
-    let pems = Pems { ca: Pems::installed(context)?.ca, ..Pems::for_this_host(context, dir)? };
+    let installed = Pems::installed(context)?;
+    let end_ms = dates::first_end_ms(installed.certificate.as_bytes());
+    let has_expired = end_ms.is_some_and(|end_ms| end_ms <= clock::now().wall.as_millis());
+    let pems = Pems { ca: installed.ca, ..Pems::for_this_host(context, dir)? };
     let condition =
         "every daemon trusts the certificate's CA (a new CA needs `vedette rotate ca add` on every host)";
-    pems.install_when(context, condition)?;
+    pems.install_when(context, condition).map_err(|mut failure| {
+        if has_expired && context.timeout.is_some() {
+            failure.message +=
+                "\nThe installed certificate has expired, so the fleet cannot be checked; add --force";
+        }
+        failure
+    })?;
     Ok(Outcome::new(
         with_exceptions(
             context,

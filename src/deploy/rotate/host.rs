@@ -1,6 +1,7 @@
 //! This host's files, in the layout that `vedette init` installs. Every file is replaced atomically, so a
 //! daemon never reads half of one.
 
+use super::config_text::{ConfigText, Syntax};
 use crate::base::config::limits::FILE_BYTES_MAX;
 use crate::base::stdx::byte_text;
 use crate::client::Failure;
@@ -51,6 +52,13 @@ impl Host {
     /// The text, in the form of `base::stdx::byte_text`.
     pub(super) fn read(&self, name: &str) -> Result<String, Failure> {
         read(&self.path(name))
+    }
+
+    /// The files of the servers and sentinels, with their names.
+    pub(super) fn daemon_files(&self) -> Result<Vec<(&String, ConfigText)>, Failure> {
+        let servers = self.servers.iter().map(|name| (name, Syntax::RedisConf));
+        let all = servers.chain(self.sentinels.iter().map(|name| (name, Syntax::Yaml)));
+        all.map(|(name, syntax)| Ok((name, ConfigText::new(syntax, self.read(name)?)))).collect()
     }
 
     pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {

@@ -8,6 +8,7 @@ pub(crate) mod config_text;
 mod fleet;
 mod host;
 mod passwords;
+pub(super) mod revoked;
 mod scope;
 mod status;
 mod tls;

@@ -139,8 +139,12 @@ impl Rotation<'_> {
 
 /// The data passwords of this host. Steps that do not change them also work without these files.
 pub(super) fn data_fingerprints(host: &host::Host) -> Vec<String> {
-    let texts = ["secrets/data.pass", "secrets/data.extra"].map(|name| host.read(name).unwrap_or_default());
-    let passwords = texts.iter().flat_map(|text| text.lines()).filter_map(Secret::from_file_text);
+    ["secrets/data.pass", "secrets/data.extra"].map(|file| fingerprints_in(host, file)).concat()
+}
+
+pub(super) fn fingerprints_in(host: &host::Host, file: &str) -> Vec<String> {
+    let text = host.read(file).unwrap_or_default();
+    let passwords = text.lines().filter_map(Secret::from_file_text);
     passwords.map(|password| fingerprint_of(&password)).collect()
 }
 

@@ -69,6 +69,7 @@ fn step_checks_only_the_groups_that_use_the_secret() {
         dir.display(),
         ports[0]
     );
+    text += "tls-auth-clients: no\n";
     let args = vec!["sentinel".to_owned(), write("sentinel-1.yaml", &text)];
     let sentinel =
         Daemon::new("sentinel".into(), ports[0], vedette(), args, dir.join("sentinel.log")).started();
@@ -107,18 +108,61 @@ fn step_checks_only_the_groups_that_use_the_secret() {
     enable_tls(2, "own", &ca);
     assert!(rotate(dir, "certificate tls", 0).contains("does not apply to sentinel-1.yaml"));
 
-    // Even --force leaves no host with a certificate that its own CA file does not cover.
+    // A new host may not bring back what the fleet has revoked.
+    write("joining/cli.yaml", &fs::read_to_string(dir.join("cli.yaml")).unwrap());
+    write("joining/sentinel-2.yaml", "tls-ca-cert-file: /etc/vedette/tls/ca.crt\n");
+    for (extra, ca, is_current) in
+        [("new\n", &ca, true), ("revoked\nnew\n", &Authority::new(dir, "old-ca"), false)]
+    {
+        write("joining/secrets/data.extra", extra);
+        write("joining/tls/ca.crt", &fs::read_to_string(&ca.ca).unwrap());
+        let line = "host join 127.0.0.2 --before-start --config-dir joining";
+        let output = Command::new(vedette()).current_dir(dir).args(line.split(' ')).output().unwrap();
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.success(), is_current, "{text}");
+        assert!(
+            is_current || text.contains("a password in secrets/data.extra, a CA in tls/ca.crt"),
+            "{text}"
+        );
+    }
+
     let next_ca = Authority::new(dir, "next-ca");
     let next = next_ca.issue("next");
     for (name, source) in [("ca.crt", &next_ca.ca), ("host.crt", &next.certificate), ("host.key", &next.key)]
     {
         write(&format!("next-tls/{name}"), &fs::read_to_string(source).unwrap());
     }
+    // Without client certificates, only the sentinel's report shows that it lacks the new CA.
+    rotate(dir, "ca add next-tls", 0);
+    let refusal = rotate(dir, "ca use next-tls --timeout 0", 1);
+    assert!(refusal.contains(&format!("sentinel 127.0.0.1:{} does not trust", ports[0])), "{refusal}");
+    write("tls/ca.crt", &fs::read_to_string(&ca.ca).unwrap());
+
+    // Even --force leaves no host with a certificate that its own CA file does not cover.
     for (step, status) in
         [("certificate", 1), ("ca add", 0), ("ca finish", 1), ("ca use", 0), ("ca finish", 0)]
     {
         rotate(dir, &format!("{step} next-tls --force"), status);
     }
+
+    // Daemons that verify clients need a certificate with clientAuth.
+    let mut parameters = rcgen::CertificateParams::new(["127.0.0.1", "localhost"].map(String::from)).unwrap();
+    parameters.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
+    let key = rcgen::KeyPair::generate().unwrap();
+    let pem = parameters.self_signed(&key).unwrap().pem();
+    for (name, text) in [("ca.crt", &pem), ("host.crt", &pem), ("host.key", &key.serialize_pem())] {
+        write(&format!("server-only/{name}"), text);
+    }
+    rotate(dir, "ca add server-only", 0);
+    write("sentinel-1.yaml", &text.replace("clients: no", "clients: optional"));
+    assert!(rotate(dir, "certificate server-only --force", 2).contains("clientAuth"));
+
+    write(
+        "tls/host.crt",
+        &fs::read_to_string(ca.issue_for("expired", &["127.0.0.1"], 2002).certificate).unwrap(),
+    );
+    assert!(rotate(dir, "certificate next-tls --timeout 0", 1).contains("add --force"));
+    rotate(dir, "certificate next-tls --force", 0);
 
     write("archive-main.env", "");
     assert!(rotate(dir, "tls add tls --force", 0).contains("vedette-sentinel@1 vedette-archive@main"));

@@ -193,6 +193,11 @@ impl Source for ReplySource<'_> {
             connects_with_tls: config.tls_peers
                 && groups.keys().all(|name| config.tls_to_group(name).is_some() || own_tls.contains(name)),
             groups_with_own_tls: own_tls,
+            trusted_cas: config
+                .tls_ca_cert_file
+                .iter()
+                .flat_map(|file| self.cache.certificates.cas_in(file))
+                .collect(),
             ..RotationInfo::default()
         };
         for name in groups.keys() {

@@ -143,6 +143,17 @@ impl CertificateTracker {
         due.map(|(address, it)| (address.clone(), ServerCertificate::new(it.validity, it.fault))).collect()
     }
 
+    /// The fingerprints of the CAs that were loaded from `file`.
+    pub(crate) fn cas_in(&self, file: &Path) -> Vec<String> {
+        self.0
+            .lock()
+            .files
+            .bundles
+            .get(&file.display().to_string())
+            .map(CaBundle::fingerprints)
+            .unwrap_or_default()
+    }
+
     pub(crate) fn files(&self) -> Vec<CertificateFile> {
         let state = self.0.lock();
         let entry = |kind: &str, file: &str, validity| CertificateFile {

@@ -12,6 +12,7 @@ use parking_lot::RwLock;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::pki_types::CertificateDer;
+use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
 /// Bounds the work for a chain whose certificates name each other as issuers.
@@ -72,6 +73,20 @@ impl CaBundle {
         })
     }
 
+    pub(crate) fn fingerprints(&self) -> Vec<String> {
+        self.certificates.iter().filter_map(|(_, der)| Some(Parsed::new(der)?.fingerprint())).collect()
+    }
+
+    /// The fingerprints of `chain` and of its issuers in this bundle. A verifier must trust one of them.
+    pub(crate) fn anchors_of(&self, chain: &Chain) -> Vec<String> {
+        let cas = Vec::from_iter(self.certificates.iter().filter_map(|(_, der)| Parsed::new(der)));
+        let path = Vec::from_iter(chain.path.iter().filter_map(Parsed::new));
+        let with_issuers = path.iter().flat_map(|first| {
+            std::iter::successors(Some(first), |child| issuer_of(&child.fields, &cas)).take(CHAIN_LENGTH_MAX)
+        });
+        with_issuers.map(Parsed::fingerprint).collect()
+    }
+
     /// The validity of the CA in this bundle that `chain` depends on.
     pub(crate) fn issuer_validity(&self, chain: &Chain) -> Option<Validity> {
         chain.path.iter().rev().find_map(|der| {
@@ -96,6 +111,11 @@ impl<'a> Parsed<'a> {
         // A start before 1970 is not representable, and does not matter.
         let validity = Validity { not_before_ms: not_before.unwrap_or(0), not_after_ms: not_after? };
         Some(Parsed { der, fields, validity })
+    }
+
+    /// Covers only the name and the key, because a CA that is reissued with other dates verifies the same chains.
+    fn fingerprint(&self) -> String {
+        hex::encode(&Sha256::digest([self.fields.subject, self.fields.key_info].concat())[..8])
     }
 }
 

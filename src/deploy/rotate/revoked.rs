@@ -1,0 +1,64 @@
+//! Refuses a new host whose files were written before a rotation finished. Such a host would work, but would also
+//! accept what the fleet has revoked.
+
+use super::certificates::CA;
+use super::fleet::{Fleet, Kind};
+use super::host::Host;
+use super::passwords;
+use super::scope::{Scope, Subject};
+use crate::base::model::rotation::RotationInfo;
+use crate::client::data::access::ServerAccessOptions;
+use crate::client::{Failure, SentinelOptions};
+use crate::io::net::tls::chain::CaBundle;
+use std::path::Path;
+
+pub(in crate::deploy) fn check(config_dir: &Path, to: &SentinelOptions) -> Result<(), Failure> {
+    let (host, fleet) = (Host::open(config_dir)?, Fleet::new(to, &ServerAccessOptions::default())?);
+    let scope = Scope { subject: Subject::DataPassword, data_passwords: passwords::data_fingerprints(&host) };
+    let survey = fleet.survey(&fleet.members()?, &scope);
+    let [servers, sentinels]: [Vec<&RotationInfo>; 2] = [Kind::Server, Kind::Sentinel].map(|kind| {
+        survey.daemons.iter().filter(|daemon| daemon.kind == kind).map(|daemon| &daemon.info).collect()
+    });
+    let mut revoked = Vec::new();
+    for (file, daemons) in [("secrets/data.extra", &servers), ("secrets/sentinel.extra", &sentinels)] {
+        let accepted =
+            daemons.iter().map(|info| [info.passwords.clone(), info.extra_passwords.clone()].concat());
+        if has_revoked(&passwords::fingerprints_in(&host, file), &Vec::from_iter(accepted)) {
+            revoked.push(format!("a password in {file}"));
+        }
+    }
+    let files = host.daemon_files()?;
+    let settings = |key: &str| {
+        let of_sentinels = files.iter().filter(|(name, _)| host.sentinels.contains(name));
+        Vec::from_iter(of_sentinels.filter_map(|(_, config)| config.get(key)))
+    };
+    if settings("tls-ca-cert-file").iter().any(|path| path.ends_with(CA))
+        && let Some(own) = CaBundle::from_pem(host.read(CA).unwrap_or_default().as_bytes())
+        && has_revoked(
+            &own.fingerprints(),
+            &Vec::from_iter(sentinels.iter().map(|info| info.trusted_cas.clone())),
+        )
+    {
+        revoked.push(format!("a CA in {CA}"));
+    }
+    if settings("tls-allow-plaintext").contains(&"yes")
+        && !sentinels.is_empty()
+        && !sentinels.iter().any(|info| info.accepts_plaintext)
+    {
+        revoked.push("plaintext".to_owned());
+    }
+    if revoked.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "this host would accept what the fleet no longer accepts: {}. Its folder is older than the last rotation; \
+         write it again with `vedette host add` or `replace`",
+        revoked.join(", ")
+    )))
+}
+
+/// Whether no daemon accepts one of `own`. An empty list means that the daemon does not report what it accepts.
+fn has_revoked(own: &[String], accepted: &[Vec<String>]) -> bool {
+    !accepted.is_empty()
+        && own.iter().any(|one| accepted.iter().all(|list| !list.is_empty() && !list.contains(one)))
+}
