@@ -88,6 +88,22 @@ fn a_low_descriptor_limit_lowers_the_client_limit() {
 }
 
 #[test]
+fn sentinels_that_cli_yaml_lacks_are_found_without_a_further_permission() {
+    let (fleet, dir) = (one_server().sentinels(3).start(), tempfile::tempdir().unwrap());
+    let (port, http, file) = (free_port(), Http(free_port()), dir.path().join("cli.yaml"));
+    fs::write(&file, format!("sentinels: [\"127.0.0.1:{}\"]\n", fleet.sentinels[0].port)).unwrap();
+    let mut sentinel = Wire::connect(fleet.sentinels[0].port);
+    assert_eq!(flat(&sentinel.line("ACL SETUSER default -sentinel|peers -sentinel|sentinels")), "OK");
+    let line = format!("proxy {GROUP} --mode transparent --listen 127.0.0.1:{port} {}", http.flag());
+    let mut args = vec![format!("VEDETTE_CLI_CONFIG={}", file.display()), vedette().display().to_string()];
+    args.extend(line.split(' ').map(str::to_owned));
+    let proxy = Daemon::new("proxy".into(), port, "env".into(), args, dir.path().join("log")).started();
+    proxy.await_log("proxy listens on");
+    http.await_metric("sentinels_reachable", 3);
+    assert_eq!(flat(&sentinel.line("ACL LOG")), "");
+}
+
+#[test]
 fn waits_for_the_sentinels_outlasts_them_and_drains() {
     let (mut fleet, http) = (one_server().start(), Http(free_port()));
     let master = fleet.data[0].port;
