@@ -100,8 +100,8 @@ impl Sentinel {
             return;
         }
         let better = reachability::better_leaders(&view!(self), self.monitor.registry(), now.mono);
-        if !better.is_empty() && self.leadership.begin_transfer(now.mono) {
-            return self.transfer_leadership(now, |id| better.contains(&id), actions);
+        if let Some(successors) = self.leadership.begin_transfer(now.mono, better) {
+            return self.transfer_leadership(now, |id| successors.contains(&id), actions);
         }
         let mut decisions = liveness::changes(&view!(self), now.mono);
         decisions.extend(self.shorten_lease_decision(now.mono));

@@ -99,3 +99,30 @@ fn switchover_moves_to_a_leader_that_reaches_the_master() {
         assert_ne!(world.group_status().master.address, at(6379), "{:#?}", world.transcript);
     }
 }
+
+#[test]
+fn a_request_is_served_after_the_leader_has_lost_its_link_to_the_master() {
+    let mut world = fleet();
+    world.blind_leader(&at(6379), true);
+    world.run(8000);
+    request_switchover(&mut world, 6379, 500);
+    assert_eq!(count(&world, "+switch-master"), 1, "{:#?}", world.transcript);
+}
+
+#[test]
+fn leadership_moves_for_a_lost_link_but_not_for_a_dead_server() {
+    for is_dead in [true, false] {
+        let mut world = fleet();
+        let mut leaders = vec![world.leader()];
+        world.blind_leader(&at(6381), true);
+        if is_dead {
+            world.kill(&at(6381));
+        }
+        for _ in 0..5 {
+            world.run(4000);
+            leaders.push(world.leader());
+        }
+        leaders.dedup();
+        assert_eq!(leaders.len(), if is_dead { 1 } else { 2 }, "{leaders:?}");
+    }
+}

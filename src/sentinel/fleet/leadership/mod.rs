@@ -15,7 +15,7 @@ use crate::sentinel::consensus::{Consensus, Role};
 use crate::sentinel::ledger::BASE_LEVEL;
 use crate::sentinel::monitor::peer_reports::Peer;
 use crate::sentinel::{Action, PeerMessage};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a newer leader tries to transfer leadership to a sentinel of an older version, and the retry
 /// interval.
@@ -36,6 +36,8 @@ pub(crate) struct Leadership {
     announced_term: u64,
     /// When this node last offered leadership to another sentinel.
     offered_at: Option<Instant>,
+    /// The voters that reach more servers than this leader, and since when.
+    better_since: BTreeMap<NodeId, Instant>,
 }
 
 /// The next step of an elected leader that has not proposed its `Lead` entry yet.
@@ -56,6 +58,7 @@ impl Leadership {
             since: None,
             announced_term: 0,
             offered_at: None,
+            better_since: BTreeMap::new(),
         }
     }
 
@@ -80,6 +83,7 @@ impl Leadership {
     /// Discards the state of the previous term or role. Returns whether this node has stepped down.
     pub(crate) fn role_changed(&mut self, now: Instant, role: Role) -> bool {
         self.heartbeats.reset();
+        self.better_since.clear();
         self.next_heartbeat = now;
         let was_leader = self.since.is_some();
         self.since = (role == Role::Leader).then_some(now);

@@ -1,8 +1,9 @@
-//! Moves leadership away from a sentinel that a partial partition has cut off from a server that writes depend on.
+//! Moves leadership away from a sentinel that a partial partition has cut off from a server.
 //!
 //! While other sentinels reach the master, no failover starts, and they relay its lease. But only a leader that reads the
 //! master can change its sync set, so writes would wait for replicas that the partition has cut off too. Likewise, a
-//! replica stays in the sync set only while the leader reads it.
+//! replica stays in the sync set only while the leader reads it. In these cases leadership moves at once. Otherwise it
+//! moves if the partition lasts, because only the leader starts switchovers and gives a returning server its role.
 
 use super::Leadership;
 use crate::base::model::{Address, NodeId};
@@ -18,21 +19,40 @@ use std::collections::BTreeSet;
 
 /// A transfer interrupts proposals, and fails if the successor reaches no majority.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a voter must reach more servers, unless the transfer is urgent. One that has just started, or that probes
+/// a little later, has not noticed a dead server yet.
+const BETTER_FOR: Duration = Duration::from_secs(5);
+const NON_URGENT_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The voters that reach more masters than the leader, or as many masters and more replicas. With this order,
+/// leadership cannot move in a circle.
+#[derive(Default)]
+pub(crate) struct BetterLeaders {
+    all: BTreeSet<NodeId>,
+    /// Those that could end a wait of writes or of a switchover.
+    urgent: BTreeSet<NodeId>,
+}
 
 impl Leadership {
-    /// Whether a transfer may start now. If so, delays the next one.
-    pub(crate) fn begin_transfer(&mut self, now: Instant) -> bool {
-        let is_due = self.offered_at.is_none_or(|at| now.since(at) >= RETRY_INTERVAL);
-        if is_due {
-            self.offered_at = Some(now);
+    /// The possible successors, if a transfer is to start now.
+    pub(crate) fn begin_transfer(&mut self, now: Instant, better: BetterLeaders) -> Option<BTreeSet<NodeId>> {
+        let since = |id: &NodeId| self.better_since.get(id).copied().unwrap_or(now);
+        self.better_since = better.all.iter().map(|id| (*id, since(id))).collect();
+        let (successors, interval): (BTreeSet<NodeId>, _) = if better.urgent.is_empty() {
+            let lasting = self.better_since.iter().filter(|(_, since)| now.since(**since) >= BETTER_FOR);
+            (lasting.map(|(id, _)| *id).collect(), NON_URGENT_RETRY_INTERVAL)
+        } else {
+            (better.urgent, RETRY_INTERVAL)
+        };
+        if successors.is_empty() || self.offered_at.is_some_and(|at| now.since(at) < interval) {
+            return None;
         }
-        is_due
+        self.offered_at = Some(now);
+        Some(successors)
     }
 }
 
-/// The voters that should lead instead. Each reaches more masters than this one, or as many masters and more replicas,
-/// so leadership cannot move in a circle.
-pub(crate) fn better_leaders(node: &NodeView<'_>, registry: &Registry, now: Instant) -> BTreeSet<NodeId> {
+pub(crate) fn better_leaders(node: &NodeView<'_>, registry: &Registry, now: Instant) -> BetterLeaders {
     let groups = || node.ledger.groups.values();
     let is_down =
         |group: &Group, at: &Address| registry.get(at).is_some_and(|it| sdown::down(it, group, now));
@@ -60,27 +80,33 @@ pub(crate) fn better_leaders(node: &NodeView<'_>, registry: &Registry, now: Inst
         group.local_replicas().any(|at| is_down(group, at) && is_working(at))
             && group.local_replicas().filter(|at| !is_down(group, at)).count() < group.sync_set().quorum
     };
-    let counts_replicas = groups().any(needs_replica);
-    if !(counts_replicas || groups().any(needs_master))
-        || groups().any(|group| group.failing_over() && !switchover_waits(group))
-    {
-        return BTreeSet::new();
-    }
     let servers = groups().flat_map(|group| group.instances().map(move |at| (group, at)));
-    let own = Unreached::count(servers.filter(|(group, at)| is_down(group, at)));
+    let down = Vec::from_iter(servers.filter(|(group, at)| is_down(group, at)));
+    let mut better = BetterLeaders::default();
+    if down.is_empty() || groups().any(|group| group.failing_over() && !switchover_waits(group)) {
+        return better;
+    }
+    let (lacks_master, lacks_replica) = (groups().any(needs_master), groups().any(needs_replica));
+    let own = Unreached::count(down.iter().copied());
+    let own_reported =
+        Unreached::count(down.into_iter().filter(|(group, at)| sdown::is_silence_reported(group, at)));
     let silent_server = |view: &View| {
         let group = node.ledger.group(&view.group)?;
         let is_silent =
             view.refused_ms.is_some() || Duration::from_millis(view.silent_ms) > sdown::suspect_after(group);
         group.instances().find(|at| is_silent && **at == view.instance).map(|at| (group, at))
     };
-    odown::reporting_voters(node.peers, now)
-        .filter(|(_, peer)| {
-            let other = Unreached::count(peer.views.iter().filter_map(silent_server));
-            other.masters < own.masters || (counts_replicas && peer.views.len() < MAX_VIEWS && other < own)
-        })
-        .map(|(id, _)| *id)
-        .collect()
+    for (id, peer) in odown::reporting_voters(node.peers, now) {
+        let other = Unreached::count(peer.views.iter().filter_map(silent_server));
+        let reaches_more = peer.views.len() < MAX_VIEWS && other < own_reported;
+        if reaches_more {
+            better.all.insert(*id);
+        }
+        if (lacks_master && other.masters < own.masters) || (lacks_replica && reaches_more) {
+            better.urgent.insert(*id);
+        }
+    }
+    better
 }
 
 /// The servers that one sentinel does not reach. Ordered by masters first.
