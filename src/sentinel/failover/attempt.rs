@@ -216,6 +216,7 @@ impl FailoverAttempt {
             let master = &view.group.master;
             out.send(view, master, Request::ResumeWrites);
         }
+        self.resume_pings(view, out, failover);
         out.propose(Decision::Abort {
             group: view.group.name.clone(),
             epoch: failover.epoch,

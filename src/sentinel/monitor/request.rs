@@ -184,6 +184,8 @@ pub enum Request {
     ListBlockedClients,
     /// Like `SampleDelay`, but the reply has the server's time.
     SampleClock,
+    /// Stock: ping the replicas only once an hour, until `SetPingPeriod`.
+    SuspendPings,
 }
 
 impl Request {
@@ -203,9 +205,10 @@ impl Request {
             Request::ResumeWrites => "client|unpause",
             Request::KillScript => "script|kill",
             Request::ReadMinReplicas => "config|get",
-            Request::SetMinReplicas { .. } | Request::SetMinReplicasLag { .. } | Request::SetPingPeriod => {
-                "config|set"
-            }
+            Request::SetMinReplicas { .. }
+            | Request::SetMinReplicasLag { .. }
+            | Request::SetPingPeriod
+            | Request::SuspendPings => "config|set",
             Request::Info => "info",
             Request::Hello { .. } => "publish",
             Request::CheckRight { right, .. } => right,
@@ -405,6 +408,9 @@ impl Request {
             Request::ReadMinReplicas => vec!["CONFIG".into(), "GET".into(), "*-replica*".into()],
             Request::SetPingPeriod => {
                 ["CONFIG", "SET", "repl-ping-replica-period", "1"].map(String::from).into()
+            }
+            Request::SuspendPings => {
+                ["CONFIG", "SET", "repl-ping-replica-period", "3600"].map(String::from).into()
             }
             Request::CheckRight { words: args, .. } => args.iter().map(|word| (*word).to_owned()).collect(),
             Request::SetMinReplicas { count } => {

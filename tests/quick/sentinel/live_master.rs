@@ -235,3 +235,23 @@ fn the_hang_of_a_bundled_master_is_detected_without_waiting_for_the_next_ping() 
         assert_logged(&world, "+try-failover", 1);
     }
 }
+
+#[test]
+fn an_interrupted_switchover_leaves_a_stock_master_its_role() {
+    for loses_sentinels in [true, false] {
+        let mut world = running(false, "safe");
+        world.command(&Command::Failover { name: "m".into(), wish: FailoverRequest::parse(&[]).unwrap() });
+        run_until_logged(&mut world, "6380 <- SLAVEOF NO ONE");
+        world.kill(&Address::new("127.0.0.1", 6380));
+        if loses_sentinels {
+            (1..=3).for_each(|id| world.isolate(id));
+        }
+        world.run(6000);
+        world.heal_partitions();
+        world.run(8000);
+        assert_master(&world, 6379);
+        assert_logged(&world, "6379 <- SLAVEOF", 0);
+        let period = world.transcript.iter().rfind(|line| line.contains("repl-ping-replica-period"));
+        assert!(period.is_some_and(|line| line.ends_with(" 1")), "{:#?}", world.transcript);
+    }
+}

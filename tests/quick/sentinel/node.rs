@@ -288,6 +288,7 @@ impl Node {
             "CONFIG" => {
                 match word(2) {
                     "min-replicas-to-write" => self.min_replicas.0 = word(3).to_owned(),
+                    "repl-ping-replica-period" => {}
                     _ => self.min_replicas.1 = word(3).to_owned(),
                 }
                 Reply::Simple("OK".into())

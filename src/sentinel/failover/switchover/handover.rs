@@ -30,11 +30,34 @@ pub(super) struct PromotedStandby {
     bundled: bool,
 }
 
+/// A stock master that could not be paused is frozen instead.
 fn is_master_or_frozen(info: &InstanceInfo) -> bool {
     info.is_master() || info.follows(&Request::frozen_master())
 }
 
+/// A paused stock master still sends PINGs, and one that the standby misses by its promotion forces a full sync of
+/// every other server. If `resume_pings` does not reach a managed master, `MinReplicasManager` restores the period.
+/// A slow master keeps its PINGs, which show that it is alive.
+fn may_suspend_pings(view: &GroupView) -> bool {
+    view.group.managed.contains_key(&view.group.master) && view.group.slow_switchover().is_none()
+}
+
 impl FailoverAttempt {
+    /// Restores the old master's ping period if this leader or the previous one may have changed it.
+    pub(in crate::sentinel::failover) fn resume_pings(
+        &self,
+        view: &GroupView,
+        out: &mut Output,
+        failover: &Failover,
+    ) {
+        let is_stock = view.info(&failover.old_master).is_some_and(|info| info.bundled.is_none());
+        let is_unknown =
+            self.inherited && failover.cause.planned() && is_stock && view.group.settings.manage_min_replicas;
+        if self.switchover.pings_suspended || is_unknown {
+            out.send(view, &failover.old_master, Request::SetPingPeriod);
+        }
+    }
+
     /// Pauses writes on the master, then reads its final offset.
     pub(super) fn stop_writes(&mut self, view: &GroupView, out: &mut Output, failover: &Failover) {
         let address = &view.group.master;
@@ -52,6 +75,9 @@ impl FailoverAttempt {
             && out.send(view, address, Request::PauseWrites { ms: length.as_millis() as u64 })
         {
             switchover.pause_sent_at = Some(view.now);
+            if !switchover.pings_suspended && may_suspend_pings(view) {
+                switchover.pings_suspended = out.send(view, address, Request::SuspendPings);
+            }
         }
         let Some(paused_at) = switchover.paused_at else { return };
         if switchover.goal.is_some() {
@@ -110,12 +136,8 @@ impl FailoverAttempt {
         failover: &Failover,
     ) -> bool {
         if !view.group.bundled {
-            // A paused master still sends PINGs. One that the standby misses by its promotion forces a full sync of
-            // every other server. Over the lossy link of a slow master, another round trip could end the switchover.
-            let stops_pings = view.group.slow_switchover().is_none()
-                && view.master_info().is_some_and(InstanceInfo::keeps_replicas_when_demoted);
-            let must_freeze = stops_pings || self.switchover.fenced || self.switchover.refusal.is_some();
-            return !must_freeze || self.freeze_master(view, out);
+            // A pause ends by itself, whereas a freeze lasts until a leader undoes it.
+            return self.switchover.refusal.is_none() || self.freeze_master(view, out);
         }
         if view.bugs.handover_not_fenced {
             return true;
@@ -133,7 +155,7 @@ impl FailoverAttempt {
         Some(&old_master.run_id) == view.group.run_id.as_ref()
     }
 
-    /// Ends the replication stream of a stock master by freezing it. Redis 7 and later still send buffered
+    /// Stops a stock master that cannot be paused by freezing it. Redis 7 and later still send buffered
     /// writes to the replicas. If the switchover is rolled back, `unfreeze_master` restores its role. Returns
     /// true once its final offset is recorded as the standby's target.
     fn freeze_master(&mut self, view: &GroupView, out: &mut Output) -> bool {

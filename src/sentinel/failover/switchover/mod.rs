@@ -50,6 +50,7 @@ pub(super) struct SwitchoverAttempt {
     paused_at: Option<Instant>,
     /// The error if it refused the pause. It then takes writes until it is fenced or frozen.
     refusal: Option<String>,
+    pings_suspended: bool,
     stream: StreamWatch,
     /// The stopped master's final offset, and when it was read.
     goal: Option<(Offset, Instant)>,
@@ -263,6 +264,9 @@ impl FailoverAttempt {
         {
             self.switchover.released =
                 self.switchover.refusal.is_some() || out.send(view, old, Request::ResumeWrites);
+            if self.switchover.released {
+                self.resume_pings(view, out, failover);
+            }
             if self.switchover.released && !view.group.bundled {
                 reconciler.note_demoted(view, out, old);
                 out.request_info(view, old);

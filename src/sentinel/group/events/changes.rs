@@ -19,9 +19,7 @@ pub(crate) fn report_changes(view: &GroupView, out: &mut Output) {
 
 fn report_role(view: &GroupView, out: &mut Output, address: &Address, is_master: bool) {
     let Some(info) = view.info(address) else { return };
-    // A switchover freezes the master itself, and clients would wait for the commit of the event.
-    let is_handing_over = is_master && view.group.failover.as_ref().is_some_and(|it| it.standby.is_some());
-    if info.awaiting() || (is_handing_over && info.is_frozen()) {
+    if info.awaiting() {
         return;
     }
     let mismatch = info.is_master() != is_master;

@@ -79,8 +79,8 @@ pub struct InstanceInfo {
     pub(crate) continues_own_data: bool,
     /// For each replica that is listed as online.
     replica_acks: Vec<LastAck>,
-    /// Includes Valkey and the bundled server.
-    is_redis_7_or_later: bool,
+    /// Accepts several sections in one INFO command. Servers before Redis 7 accept at most one.
+    takes_sections: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,11 +158,6 @@ impl InstanceInfo {
     /// How many online replicas have acknowledged within this many seconds.
     pub(crate) fn replicas_with_lag_up_to(&self, lag_s: u64) -> usize {
         self.replica_acks.iter().filter(|ack| ack.age_s <= lag_s).count()
-    }
-
-    /// Whether REPLICAOF leaves its own replicas connected, so that they receive the rest of its stream.
-    pub(crate) fn keeps_replicas_when_demoted(&self) -> bool {
-        self.is_redis_7_or_later
     }
 
     /// Whether both ends report a silent link. Redis closes it only after `repl-timeout`.

@@ -105,7 +105,7 @@ impl InstanceInfo {
                 && info.number("rdb_saves") == Some(0),
             began_empty: never_synced.then(|| began_empty(info, keys, bundled.is_some())).flatten(),
             connected_clients: info.offset("connected_clients"),
-            is_redis_7_or_later: bundled.is_some()
+            takes_sections: bundled.is_some()
                 || info.get("redis_version").is_some_and(|version| !is_before_redis_7(version)),
             bundled,
         })
@@ -114,7 +114,7 @@ impl InstanceInfo {
     /// The sections to request next time, if the server accepts several.
     pub fn sections(&self) -> Option<&'static [&'static str]> {
         let sections = if self.bundled.is_some() { SECTIONS_BUNDLED } else { SECTIONS };
-        self.is_redis_7_or_later.then_some(sections)
+        self.takes_sections.then_some(sections)
     }
 }
 
