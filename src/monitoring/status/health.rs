@@ -153,21 +153,23 @@ pub(crate) fn with_host_names(
         // The last known IP address of an unreachable server may have been reassigned to another server.
         matching.retain(|member| member.reachable);
     }
-    if let [member] = matching[..] {
+    let answer_for = |member: &InstanceStatus| {
         let address = member.address.to_string();
-        return handler(status, &Question { address: Some(&address), ..*question });
+        handler(status, &Question { address: Some(&address), ..*question })
+    };
+    if let [member] = matching[..] {
+        return answer_for(member);
     }
     let answer = handler(status, question);
-    // Just after a start, the name of a healthy master may not have been looked up yet.
-    let may_be_master = group.why_not_served().is_none()
-        && named().any(|member| {
-            member.address == group.master.address && resolved(&member.address.host).is_empty()
-        });
-    if answer.code == 503 && may_be_master {
-        let text = format!(
-            "The IP address of the master {} is not known; ask another sentinel.",
-            group.master.address
-        );
+    // A name may not have been looked up yet. A loopback address does not tell how other machines reach a server.
+    let is_unknown = |host: &str| resolved(host).iter().all(|known| known.is_loopback() && !ip.is_loopback());
+    if answer.code == 503
+        && let Some(member) =
+            named().find(|member| is_unknown(&member.address.host) && answer_for(member).code == 200)
+    {
+        let role = if member.address == group.master.address { "master" } else { "replica" };
+        let text =
+            format!("The IP address of the {role} {} is not known; ask another sentinel.", member.address);
         return with_group_fields(Answer::new(503, text), status, group).with("certain", false);
     }
     answer

@@ -155,6 +155,13 @@ fn a_server_with_a_host_name_is_found_by_its_ip_address() {
         assert_eq!(verdict(&status, &known, address), (503, true), "{address}");
     }
     assert_eq!(verdict(&status, &[], "10.1.0.1:6379"), (503, false), "not looked up yet");
+    let own_name = [("a", "127.0.1.1"), ("b", "10.1.0.2")];
+    assert_eq!(verdict(&status, &own_name, "10.1.0.1:6379"), (503, false), "may be the master behind NAT");
+    assert_eq!(verdict(&status, &own_name, "10.1.0.2:6379"), (503, true));
+    let question = Question { group: "mymaster", address: Some("10.1.0.2:6379"), lag: None };
+    let resolved = |host: &str| vec![IpAddr::from(if host == "b" { [127, 0, 1, 1] } else { [10, 1, 0, 1] })];
+    assert_eq!(with_host_names(&status, &question, &resolved, replica).body["certain"], false);
+    assert_eq!(with_host_names(&status, &question, &resolved, master).body["certain"], true);
     let reused = [("a", "10.1.0.1"), ("b", "10.1.0.1")];
     status.groups[0].replicas[0].reachable = false;
     assert_eq!(verdict(&status, &reused, "10.1.0.1:6379"), (200, true));

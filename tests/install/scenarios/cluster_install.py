@@ -28,6 +28,11 @@ with Fleet() as fleet:
             time.sleep(7)
     fleet.wait_until_healthy()
     first.run("vedette status; vedette cluster status")
+    # A load balancer asks by IP address, also on the host whose name resolves to loopback.
+    lookup = "curl -fsS http://127.0.0.1:26380/master/shard-1"
+    name = json.loads(first.run(lookup))["address"].split(":")[0]
+    (master,) = (host for host in fleet.hosts if host.name == name)
+    wait_until("the master passes its health check", lambda: master.succeeds(f"{lookup}?address={master.address}:6379"))
     for key in KEYS:
         assert first.run(f"{CLI} SET {key} {key}", quiet=True) == "OK\n"
     assert has_all_keys(fleet.hosts[1])

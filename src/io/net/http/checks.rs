@@ -3,12 +3,14 @@
 
 use super::Live;
 use super::routes::{Parameters, Shared, answer};
+use crate::base::model::Address;
 use crate::base::model::status::Status;
 use crate::monitoring::status::health::{self, Answer, Question};
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::time::Duration;
 
 /// Polling keeps the sentinel loop from having to wake each waiting request.
@@ -53,8 +55,16 @@ async fn check(
     let address = parameters.get("address").cloned().or_else(|| stated.and_then(health::haproxy_server));
     let lag = parameters.get("lag").map(String::as_str);
     let question = Question { group, address: address.as_deref(), lag };
-    let resolved =
-        |host: &str| shared.live.as_ref().map(|live| live.names.all_known(host)).unwrap_or_default();
+    let requested =
+        question.address.and_then(|text| text.parse::<Address>().ok()?.host.parse::<IpAddr>().ok());
+    let resolved = |host: &str| {
+        let mut known = shared.live.as_ref().map(|live| live.names.all_known(host)).unwrap_or_default();
+        // Debian and Ubuntu resolve a machine's own name to 127.0.1.1, but a load balancer uses its network address.
+        if known.iter().any(IpAddr::is_loopback) {
+            known.extend(requested.filter(|ip| !ip.is_loopback() && is_own_address(*ip)));
+        }
+        known
+    };
     let result =
         after_election(shared, |status| health::with_host_names(status, &question, &resolved, evaluate))
             .await;
@@ -64,6 +74,17 @@ async fn check(
         response.headers_mut().insert(CERTAIN, HeaderValue::from_static(if certain { "yes" } else { "no" }));
     }
     response
+}
+
+/// Connecting a UDP socket only looks up the route. Binding to `ip` would prove nothing with `ip_nonlocal_bind`,
+/// which is common on hosts that run a load balancer.
+fn is_own_address(ip: IpAddr) -> bool {
+    let any: IpAddr = if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let source = UdpSocket::bind((any, 0)).and_then(|socket| {
+        socket.connect((ip, 1))?;
+        socket.local_addr()
+    });
+    source.is_ok_and(|source| source.ip() == ip)
 }
 
 /// Delays a 503 that is only due to a lost majority for as long as an election may take.
