@@ -1,8 +1,8 @@
 //! The compatibility checks that run before anything is changed.
 
 use super::group::{Group, replica_with_run_id};
+use super::users::UserList;
 use crate::base::model::status::GroupStatus;
-use crate::base::resp::Reply;
 use crate::client::data::connection::{Connection, NodeInfo};
 use crate::client::data::types;
 use crate::client::operator::Operator;
@@ -31,6 +31,7 @@ pub(super) struct Findings {
 struct OldMaster {
     connection: Connection,
     info: NodeInfo,
+    users: UserList,
     needs_login: bool,
 }
 
@@ -45,8 +46,10 @@ pub(super) fn run(
     if info.number("cluster_enabled") > 0 {
         return Err("the master is a cluster node; use vedette cluster import".to_owned());
     }
-    let needs_login = connection.directive("requirepass")?.is_some_and(|password| !password.is_empty());
-    let mut old = OldMaster { connection, info, needs_login };
+    let users = UserList::read(&mut connection)?;
+    let needs_login = users.requires_login()
+        || connection.directive("requirepass")?.is_some_and(|password| !password.is_empty());
+    let mut old = OldMaster { connection, info, users, needs_login };
     let mut findings = Findings::default();
     let (mut run_ids, mut joining) = (BTreeSet::new(), 0);
     for server in servers.iter_mut() {
@@ -106,12 +109,6 @@ fn why_unusable(
     }))
 }
 
-fn users(server: &mut Connection) -> Result<BTreeSet<String>, String> {
-    let reply = server.exchange(&["ACL", "USERS"])?;
-    let names = reply.as_array().unwrap_or_default().iter().filter_map(Reply::as_bytes);
-    Ok(names.map(|name| name.escape_ascii().to_string()).collect())
-}
-
 fn join(names: impl IntoIterator<Item = String>) -> String {
     names.into_iter().collect::<Vec<_>>().join(", ")
 }
@@ -120,12 +117,7 @@ impl Findings {
     fn check_settings(&mut self, old: &mut OldMaster, new: &mut Connection) -> Result<(), String> {
         let address = new.address.clone();
         self.check_master_password(old, new)?;
-        let missing = join(users(&mut old.connection)?.difference(&users(new)?).cloned());
-        if !missing.is_empty() {
-            self.problems.push(format!(
-                "{address} lacks the users {missing}; users are not replicated, so give it the same aclfile"
-            ));
-        }
+        self.check_users(old, new)?;
         let number = |text: Option<String>| text.and_then(|text| text.parse::<u64>().ok());
         let used = old.info.keys_by_db().into_keys().max().map(|db| u64::from(db) + 1);
         let needed = number(old.connection.directive("databases")?).or(used).unwrap_or(0);
@@ -147,11 +139,37 @@ impl Findings {
         Ok(())
     }
 
+    fn check_users(&mut self, old: &OldMaster, new: &mut Connection) -> Result<(), String> {
+        let found = UserList::read(new)?.compare(&old.users);
+        let address = &new.address;
+        if !found.missing.is_empty() {
+            self.problems.push(format!(
+                "{address} lacks the users {}; users are not replicated, so give it the same aclfile",
+                join(found.missing)
+            ));
+        }
+        if !found.logins.is_empty() {
+            self.problems.push(format!(
+                "{address} accepts other logins than the master for the users {}; give it the passwords and the on or \
+                 off flags that ACL LIST shows on the master",
+                join(found.logins)
+            ));
+        }
+        if !found.rules.is_empty() {
+            self.warnings.push(format!(
+                "{address} has other rules than the master for the users {}; compare ACL LIST on both",
+                join(found.rules)
+            ));
+        }
+        Ok(())
+    }
+
     fn check_master_password(&mut self, old: &OldMaster, server: &mut Connection) -> Result<(), String> {
         if old.needs_login && server.directive("masterauth")?.is_some_and(|password| password.is_empty()) {
             let address = &server.address;
             self.problems
-                .push(format!("{address} cannot log in to another server of the group; set its masterauth"));
+                .push(format!("{address} cannot log in to another server of the group; set its masterauth, and its masteruser if the \
+                 replicas use an ACL user"));
         }
         Ok(())
     }

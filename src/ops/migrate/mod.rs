@@ -9,6 +9,7 @@ mod group;
 mod options;
 mod report;
 mod retire;
+mod users;
 
 use crate::base::model::Address;
 use crate::base::model::status::GroupStatus;

@@ -146,6 +146,19 @@ fn incompatibilities_and_different_data_stop_a_migration() {
     }
     assert_eq!(used.connect().line("GET mine").as_str(), Some("1"));
 
+    for (on_old, on_new, finding) in [
+        ("on >current", "on >revoked", Some("accepts other logins than the master for the users reports")),
+        ("off nopass", "on nopass", Some("accepts other logins than the master for the users reports")),
+        ("on >same +get", "on >same +set", Some("has other rules than the master for the users reports")),
+        ("on >same ~a* +@read", "on >same ~a* +@read", None),
+        ("off nopass", "off", None),
+    ] {
+        run(&mut old, &[&format!("ACL SETUSER reports reset {on_old}")]);
+        run(&mut small.connect(), &[&format!("ACL SETUSER reports reset {on_new}")]);
+        let error = migrate(&fleet, &["--servers", &small.address()]).unwrap_err();
+        assert_eq!(error.contains(finding.unwrap_or("the users")), finding.is_some(), "{on_old}: {error}");
+    }
+
     // A replica that evicts by itself loses keys without an error.
     let new = Process::vedette(&["--replica-ignore-maxmemory", "no", "--maxmemory-policy", "volatile-ttl"]);
     run(&mut old, &["ACL DELUSER reports"]);
