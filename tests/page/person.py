@@ -75,6 +75,8 @@ with Browser() as browser:
     picture(browser, "dialog", whole=False)
     port = target.rsplit(":", 1)[1]
     fail_if(browser.run(master_is(port)), "somebody without the secret moved the master")
+    # A page that was loaded before the sentinel restarted has an outdated token.
+    browser.run("document.querySelector('meta[name=vedette-token]').content = 'outdated'")
     browser.run(log_in.format(USER, SECRET))
     browser.until("!document.getElementById('act').open")
     browser.until("document.getElementById('said').textContent.endsWith('accepted.')")

@@ -1,6 +1,6 @@
 (() => {
   const by = (id) => document.getElementById(id);
-  const meta = (name) => document.querySelector(`meta[name="vedette-${name}"]`)?.content ?? "";
+  const meta = (name, page = document) => page.querySelector(`meta[name="vedette-${name}"]`)?.content ?? "";
   const dialog = by("act");
   const acts = {
     switchover: {
@@ -78,6 +78,15 @@
     return login;
   };
 
+  // A relative URL would inherit a login from the page's URL, and fetch refuses such URLs.
+  const request = (path, options) => fetch(location.origin + path, options);
+
+  // The token changes when the sentinel restarts, and the page stays open across that.
+  const currentToken = async () => {
+    const response = await request("/", { cache: "no-store" });
+    return meta("token", new DOMParser().parseFromString(await response.text(), "text/html")) || meta("token");
+  };
+
   dialog.querySelector("form").addEventListener("submit", async (event) => {
     event.preventDefault();
     const authorization = credentials();
@@ -91,9 +100,9 @@
     by("act-go").disabled = true;
     by("act-said").textContent = "Asking the leader\u2026";
     try {
-      const headers = { "X-Vedette-Token": meta("token") };
+      const headers = { "X-Vedette-Token": await currentToken() };
       if (authorization) headers.Authorization = authorization;
-      const response = await fetch(`/api/v1/${place}/${action}?${query}`, {
+      const response = await request(`/api/v1/${place}/${action}?${query}`, {
         method: "POST",
         headers,
         // A login of our own; the browser's must not be asked for in the middle of it.
