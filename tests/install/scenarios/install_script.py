@@ -17,6 +17,9 @@ with Fleet(count=1, binary=False) as fleet:
     host.run("/mnt/shared/vedette init --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --dir 'my fleet'; mv 'my fleet'/* .")
     assert_fails(host, "10.0.0.2/install", "this machine is 10.0.0.1")
     assert_fails(host, "10.0.0.1/install", "vedette is not installed")
+    host.run("cp /bin/false 10.0.0.1/vedette")
+    assert_fails(host, "10.0.0.1/install", "does not run on this machine")
+    assert not host.succeeds("test -e /usr/bin/vedette")
     assert not host.succeeds("test -e /etc/vedette")
 
     host.run("cp /mnt/shared/vedette 10.0.0.1/")

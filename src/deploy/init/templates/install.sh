@@ -67,6 +67,16 @@ put() {
     install -D --backup=numbered -o root -g "$4" -m "$3" "$1" "$2"
 }
 
+# Runs a copy, because the folder may be on a noexec file system.
+check_program() {
+    local copy=/usr/bin/.vedette-check status=0
+    install -m 755 "$1" "$copy"
+    "$copy" --version >/dev/null || status=$?
+    rm "$copy"
+    [ "$status" = 0 ] || fail "$(realpath "$1") does not run on this machine;" \
+        "replace it with a build for $(uname -m) and this Linux release, and run this again"
+}
+
 # The binary and the units go where the package puts them, so that a later package replaces them.
 install_program() {
     local binary unit
@@ -74,6 +84,7 @@ install_program() {
     binary=$(PATH=/usr/bin:$PATH command -v vedette) || true
     [ ! -f vedette ] || binary=./vedette
     [ -n "$binary" ] || fail "vedette is not installed; install the package, or copy the binary to $PWD/vedette"
+    if [ ! -e /usr/bin/vedette ] || [ "$replace" = yes ]; then check_program "$binary"; fi
     put "$binary" /usr/bin/vedette 755 root
     for unit in systemd/*.service; do put "$unit" "/usr/lib/systemd/system/${unit#systemd/}" 644 root; done
 }
