@@ -61,6 +61,7 @@ x-sentinel-environment: &sentinel-environment
   VEDETTE_SENTINEL_AUTH_PASS: ${DATA_PASSWORD}
   # For operator commands, as in `docker compose exec sentinel-1 vedette status`.
   VEDETTE_PASSWORD_FILE: env:VEDETTE_SENTINEL_REQUIREPASS
+  VEDETTE_SERVER_PASSWORD: ${DATA_PASSWORD}
 
 services:
   server-1:
