@@ -86,6 +86,15 @@ impl Context {
         session.memory.blocked_command = 0;
     }
 
+    /// Like [`Self::block`], for a command that Redis runs synchronously. A client that has closed its sending side, as
+    /// `nc` does, still gets the reply, and its later requests run. A proxy closes a link only to give it up.
+    pub(crate) fn defer_reply(&mut self, session: &mut Session) {
+        self.block(session);
+        if !session.is_attached {
+            session.outbox.defer_reply();
+        }
+    }
+
     /// Sends the deferred reply of a blocked session. `gated` is set if the reply acknowledges a write.
     pub fn unblock(&mut self, id: SessionId, reply: Bytes, gated: Option<Hold>) {
         self.recorder().record_deferred_reply(id, &reply);

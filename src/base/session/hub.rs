@@ -287,6 +287,15 @@ impl Hub {
         closed
     }
 
+    /// Restarts the idle time of the sessions whose connections have reported activity since the last call.
+    pub(crate) fn update_idle_times(&mut self, now: Instant) {
+        for session in self.sessions.values_mut().flatten() {
+            if session.outbox.take_activity() {
+                session.last_interaction = now;
+            }
+        }
+    }
+
     /// Closes the sessions that match `which` and returns their number.
     pub fn close_where(&self, mut which: impl FnMut(&Session) -> bool) -> usize {
         let mut count = 0;

@@ -68,6 +68,8 @@ pub struct Outbox {
     /// See [`Outbox::begin_graceful_close`].
     closes_gracefully: AtomicBool,
     is_replica: AtomicBool,
+    /// See [`Outbox::note_activity`].
+    was_active: AtomicBool,
     /// Woken on every change.
     waker: OnceLock<Waker>,
     /// Reply bytes buffered in the connection that the peer has not read.
@@ -94,6 +96,8 @@ struct Inner {
     /// queue, a backlog of committed messages would wait for the newest one.
     message_holds: VecDeque<(u64, Hold)>,
     resumed: bool,
+    /// See [`Outbox::defer_reply`].
+    has_deferred_reply: bool,
     closed: Option<Close>,
     announces_kills: bool,
     is_killed: bool,
@@ -141,11 +145,11 @@ impl Outbox {
     }
 
     /// Like [`Outbox::push`], for a pub/sub, MONITOR or tracking message, of which very many may wait. The limit
-    /// applies to the memory that they take. `message` must have little spare capacity.
+    /// applies to the memory that they take, also in the connection. `message` must have little spare capacity.
     pub(crate) fn push_message(&self, message: &Bytes, bytes_max: usize) {
         let hold = self.open_batch.get().and_then(|batch| batch.hold());
         self.change(|inner| {
-            if inner.memory_bytes() + message.len() > bytes_max {
+            if inner.memory_bytes() + self.unsent_bytes() + message.len() > bytes_max {
                 return inner.kill(Close::Now);
             }
             inner.append(hold, |queue| queue.push_message(message));
@@ -167,11 +171,31 @@ impl Outbox {
     /// Queues the reply of a blocked command and resumes the session. `gated` is set if the reply
     /// acknowledges a write.
     pub fn resume(&self, reply: Bytes, gated: Option<Hold>) {
+        // Otherwise the idle timeout could discard the reply before the connection drains it.
+        self.note_activity();
         self.change(|inner| {
             inner.append(None, |queue| queue.push(reply));
             inner.gated = Hold::join(inner.gated, gated);
             inner.resumed = true;
         });
+    }
+
+    /// Tells the connection to wait for the next [`Outbox::resume`] even if the client has closed its sending side.
+    pub(crate) fn defer_reply(&self) {
+        self.inner.lock().has_deferred_reply = true;
+    }
+
+    pub(crate) fn has_deferred_reply(&self) -> bool {
+        self.inner.lock().has_deferred_reply
+    }
+
+    /// Records traffic that the engine does not see as a request, so that the client does not count as idle.
+    pub(crate) fn note_activity(&self) {
+        self.was_active.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn take_activity(&self) -> bool {
+        self.was_active.load(Ordering::Relaxed) && self.was_active.swap(false, Ordering::Relaxed)
     }
 
     pub fn close(&self, how: Close) {
@@ -243,10 +267,13 @@ impl Outbox {
         self.pending.load(Ordering::Acquire)
     }
 
-    /// Whether a blocked request has ended, and the session goes on.
+    /// Whether a blocked request has ended.
     pub(crate) fn has_resumed(&self) -> bool {
-        let inner = self.inner.lock();
-        inner.resumed && inner.closed.is_none() && !self.closes_gracefully()
+        self.inner.lock().resumed
+    }
+
+    pub(crate) fn is_closing(&self) -> bool {
+        self.closes_gracefully() || self.inner.lock().closed.is_some()
     }
 
     /// Records the reply bytes that the peer has not read, for output limits and CLIENT LIST.
@@ -344,6 +371,7 @@ impl Outbox {
         }
         self.pending.store(false, Ordering::Release);
         inner.message_holds.shrink_to(HOLDS_KEPT);
+        inner.has_deferred_reply &= !inner.resumed;
         Drained {
             gated: Hold::join(inner.gated.take(), messages),
             resumed: std::mem::take(&mut inner.resumed),
@@ -563,5 +591,13 @@ mod tests {
             assert_eq!(hold.batch as usize, out.len() / 30);
         }
         assert_eq!(out.len(), 600_000);
+    }
+
+    #[test]
+    fn drained_but_unsent_bytes_count_against_the_message_limit() {
+        let outbox = Outbox::default();
+        outbox.note_untaken(1000);
+        outbox.push_message(&Bytes::from_static(b"x"), 1000);
+        assert!(outbox.is_closed_now());
     }
 }

@@ -203,7 +203,7 @@ impl Server {
     }
 
     pub(super) fn submit_acl_change(&mut self, session: &mut Session, change: Change) -> Result<(), String> {
-        self.group_state.submit(session.id, change).map(|()| self.cx.block(session))
+        self.group_state.submit(session.id, change).map(|()| self.cx.defer_reply(session))
     }
 
     pub(super) fn advance_acl_changes(&mut self, now: Now) {

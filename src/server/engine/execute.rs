@@ -22,10 +22,8 @@ use crate::server::shared_state::Change;
 use crate::server::{Action, Level, Server};
 use smallvec::SmallVec;
 
-/// Replies beyond this size are flushed before more requests run, so that a pipeline of large reads slows its
-/// own connection instead of growing process memory.
-const REPLY_BYTES_MAX: usize = 1 << 20;
-/// A batch also ends after this much output, so that the kernel copies it while it is in the CPU cache.
+/// A batch ends after this much output, so that the kernel copies it while it is in the CPU cache. Earlier unsent replies
+/// do not count: every batch would end after one request, and the rest would be parsed again each time.
 const BATCH_REPLY_BYTES_MAX: usize = 256 * 1024;
 
 /// Requests with up to this many arguments need no allocation.
@@ -111,7 +109,8 @@ impl Server {
                     match self.proxy_command(now, session, &argv, out) {
                         ProxyOutcome::Done(hold) => {
                             gated = Hold::join(gated, hold);
-                            stop = stop_after_request(session, out, executed < batch.len());
+                            stop =
+                                stop_after_request(session, out.len() - out_before, executed < batch.len());
                         }
                         ProxyOutcome::Postponed => (executed, stop) = (executed - 1, Stop::Blocked),
                     }
@@ -154,7 +153,7 @@ impl Server {
                 // VPROXY is not in the command table.
                 Some(Err(Rejection::Error(_))) if !is_replica && proxy::is_command(argv[0]) => {
                     self.link_command(now, session, proxy::Request::parse(&argv), &mut writer);
-                    stop = stop_after_request(session, out, false);
+                    stop = stop_after_request(session, out.len() - out_before, false);
                     if session.is_attached {
                         break;
                     }
@@ -241,15 +240,12 @@ impl Server {
                 gated = Hold::join(gated, drained.gated);
                 session.close |= drained.close.is_some();
             }
-            stop = stop_after_request(session, out, executed < batch.len());
+            stop = stop_after_request(session, out.len() - out_before, executed < batch.len());
             let is_burst = self.cx.keyspace.snapshot_data_bytes() > snapshot_bytes_max;
             if is_burst {
                 self.flush_early_output();
             }
-            if (is_burst || out.len() - out_before > BATCH_REPLY_BYTES_MAX)
-                && stop == Stop::No
-                && executed < batch.len()
-            {
+            if is_burst && stop == Stop::No && executed < batch.len() {
                 stop = Stop::Yield;
             }
         }
@@ -492,7 +488,7 @@ impl Server {
 
     fn after_session_command(&mut self, now: Now, session: &mut Session, argv: &[&[u8]]) {
         if let Some(order) = self.cx.hub.auth.acl.order.take() {
-            self.cx.block(session);
+            self.cx.defer_reply(session);
             self.cx.actions.push(Action::AclFile { session: session.id, order });
         } else if argv[0].eq_ignore_ascii_case(b"publish") || argv[0].eq_ignore_ascii_case(b"spublish") {
             if self.cluster.publish(&mut self.cx, &self.replication, &mut self.commits, now, session, argv) {
@@ -538,12 +534,12 @@ impl Server {
 }
 
 #[inline]
-fn stop_after_request(session: &Session, out: &[u8], has_more: bool) -> Stop {
+fn stop_after_request(session: &Session, batch_reply_bytes: usize, has_more: bool) -> Stop {
     if session.close {
         Stop::Close
     } else if session.blocked {
         Stop::Blocked
-    } else if out.len() > REPLY_BYTES_MAX && has_more {
+    } else if batch_reply_bytes > BATCH_REPLY_BYTES_MAX && has_more {
         Stop::Yield
     } else {
         Stop::No
@@ -611,5 +607,44 @@ fn apply_reply_mode(session: &mut Session, out: &mut Vec<u8>, mark: usize) {
 impl From<crate::base::session::SessionError> for CommandError {
     fn from(error: crate::base::session::SessionError) -> Self {
         CommandError::Text(error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::config::server::ServerConfig;
+    use crate::base::resp::{Limits, Parser};
+    use crate::base::session::Outbox;
+    use crate::server::Input;
+    use std::sync::Arc;
+
+    /// Runs `requests` as one batch of a new session.
+    fn run(server: &mut Server, now: Now, requests: &[u8], out: &mut Vec<u8>) -> (Turn, Arc<Outbox>) {
+        let (outbox, mut batch) = (Arc::new(Outbox::default()), Batch::default());
+        let id = server.open_unix(now, &"socket".into(), outbox.clone()).unwrap().0;
+        batch.fill(&mut Parser::default(), requests, &Limits::AFTER_AUTH, usize::MAX).unwrap();
+        (server.execute_batch(now, id, &batch, requests, &|| now.mono, out), outbox)
+    }
+
+    #[test]
+    fn only_its_own_replies_end_a_batch() {
+        let now = Now::at_millis(1000);
+        let mut server = Server::new(ServerConfig::default(), 1, now);
+        let requests = b"PING\r\nSETRANGE a 300000 x\r\nGET a\r\nPING\r\n";
+        let (turn, _) = run(&mut server, now, requests, &mut vec![0; 2 << 20]);
+        assert_eq!((turn.executed, turn.stop), (3, Stop::Yield));
+    }
+
+    #[test]
+    fn idle_time_begins_when_a_blocked_client_is_served() {
+        let at = Now::at_millis;
+        let mut server = Server::new(ServerConfig { timeout_s: 2, ..ServerConfig::default() }, 1, at(1000));
+        let (_, worker) = run(&mut server, at(1000), b"BLPOP jobs 0\r\n", &mut Vec::new());
+        run(&mut server, at(9000), b"RPUSH jobs one\r\n", &mut Vec::new());
+        for (ms, is_closed) in [(9000, false), (10_900, false), (11_100, true)] {
+            server.handle(at(ms), Input::Tick, &mut Vec::new());
+            assert_eq!(worker.is_closed_now(), is_closed, "{ms}");
+        }
     }
 }

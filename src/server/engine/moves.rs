@@ -333,7 +333,12 @@ fn migrate(
             );
             let hold = hold.filter(|hold| !server.commits.is_committed(hold.batch));
             server.migrations.transfer(&mut server.cx, session.id, request, hold);
-            server.cx.block(session);
+            // The wait for a commit has no time limit, so a disconnect cancels it.
+            if hold.is_some() {
+                server.cx.block(session);
+            } else {
+                server.cx.defer_reply(session);
+            }
         }
     }
     Ok(())

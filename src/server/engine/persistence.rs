@@ -40,8 +40,10 @@ pub(crate) const WAIT_ROWS: &[ServerRow] = &[WAITAOF.run(|s, session, now, argv,
 
 pub(crate) const SNAPSHOT_ROWS: &[ServerRow] = &[
     SAVE.run(|s, session, now, _, _| {
-        s.begin_save(now, Requester::Sessions(vec![session.id]))?;
-        s.cx.block(session);
+        if !s.persistence.queue_save(session.id) {
+            s.begin_save(now, Requester::Sessions(vec![session.id]))?;
+        }
+        s.cx.defer_reply(session);
         Ok(())
     }),
     BGSAVE.run(|s, _, now, argv, out| {
@@ -600,6 +602,25 @@ mod tests {
             assert_eq!(fixture.snapshot_steps(), [""; 0]);
             assert_eq!(fixture.snapshot_ends(Ok(())), "", "that was the old data");
             assert_eq!(fixture.keys_being_saved(), Some(0));
+        }
+
+        #[test]
+        fn save_waits_for_a_rewrite_and_for_the_snapshot_of_another_client() {
+            for first in ["BGREWRITEAOF", "SAVE", "FLUSHALL"] {
+                let mut fixture = Fixture::new(ServerConfig::default());
+                fixture.send(&[first.as_bytes()]);
+                let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 6));
+                fixture.outbox = Arc::default();
+                fixture.client =
+                    fixture.server.open(fixture.now, address, address, fixture.outbox.clone()).unwrap().0;
+                assert_eq!(fixture.send(&[b"SAVE"]), HELD_BACK, "{first}");
+                assert!(fixture.outbox.has_deferred_reply());
+                fixture.snapshot_steps();
+                assert_eq!(fixture.snapshot_ends(Ok(())), "", "that snapshot may lack later writes");
+                fixture.now = Now::at_millis(1_001_000);
+                assert_eq!(fixture.snapshot_steps(), ["begin", "end"]);
+                assert_eq!(fixture.snapshot_ends(Ok(())), "+OK\r\n");
+            }
         }
 
         #[test]

@@ -108,6 +108,7 @@ impl Server {
         self.cx.keyspace.shrink_tables();
         self.signal_claimable_entries(now);
         self.replication.disconnect_replica_readers(&mut self.cx, now);
+        self.cx.hub.update_idle_times(now.mono);
         let timeout = Duration::from_secs(self.cx.config.timeout_s);
         if !timeout.is_zero() {
             self.cx.hub.kill_where(|session| {

@@ -18,7 +18,7 @@ const SLICE: Duration = Duration::from_millis(2);
 
 impl Scripting {
     pub(crate) fn suspend(&mut self, cx: &mut Context, caller: &mut Session, run: Box<Run>) {
-        cx.block(caller);
+        cx.defer_reply(caller);
         // Client tracking is not updated again when the script ends, so assume that it reads.
         self.has_read = true;
         let ms = cx.config.scripts.busy_reply_threshold_ms;

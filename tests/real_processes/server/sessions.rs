@@ -133,6 +133,23 @@ fn reply_is_not_interleaved_with_a_long_message() {
 }
 
 #[test]
+fn pending_message_does_not_stop_a_client_that_is_not_reading() {
+    let server = Process::vedette(&[]);
+    let (mut client, mut other) = (server.connect(), server.connect());
+    // Larger than the socket buffers.
+    other.line("SETRANGE large 19999999 x");
+    client.line("HELLO 3");
+    client.line("SUBSCRIBE news");
+    client.send_raw(b"GET large\r\nSET step 1\r\n");
+    eventually("the reply is waiting", || other.line("GET step").as_str() == Some("1"));
+    other.line("PUBLISH news hello");
+    client.send(&["SET", "step", "2"]);
+    eventually("the next request has run", || other.line("GET step").as_str() == Some("2"));
+    assert_eq!(client.next().unwrap().as_bytes().map(<[u8]>::len), Some(20_000_000));
+    assert_eq!([(); 3].map(|()| client.next().unwrap().is_ok()), [true, false, true]);
+}
+
+#[test]
 fn replies_are_not_written_into_the_replication_stream() {
     let server = Process::vedette(&[]);
     let (mut replica, mut writer) = (server.connect(), server.connect());

@@ -217,6 +217,22 @@ fn half_closed_client_gets_its_replies_then_eof() {
 }
 
 #[test]
+fn half_closed_client_gets_a_deferred_reply_but_cannot_block() {
+    let mut harness = Harness::new();
+    let mut client = harness.client();
+    harness.turn();
+    let outbox = harness.thread.service.outboxes.lock()[0].clone();
+    outbox.defer_reply();
+    client.write_all(b"one\r\nBLOCK\r\ntwo\r\nBLOCK\r\n").unwrap();
+    client.shutdown(std::net::Shutdown::Write).unwrap();
+    assert_eq!(harness.receive(&mut client, 9), "$3\r\none\r\n");
+    (0..10).for_each(|_| harness.turn());
+    assert!(harness.thread.turn.is_empty(), "the EOF must not keep the thread busy");
+    outbox.resume("late\r\n".into(), None);
+    assert_eq!(harness.receive(&mut client, 100), "late\r\n$3\r\ntwo\r\n");
+}
+
+#[test]
 fn acknowledgements_wait_for_the_gate_and_others_do_not_wait_for_them() {
     let mut harness = Harness::new();
     let (mut one, mut other) = (harness.client(), harness.client());

@@ -38,6 +38,8 @@ const POOLED_OUTPUT_BYTES_MAX: usize = 2 << 20;
 const AHEAD_BYTES_MAX: usize = 64 * 1024;
 /// Above this size, a buffer of unsent replies grows in steps instead of doubling.
 const UNSENT_GROWTH_STEP_BYTES: usize = 1 << 20;
+/// After this much new output, the connection writes before it runs another batch.
+const TURN_REPLY_BYTES_MAX: usize = 1 << 20;
 /// While replies wait for a commit, further requests run until this many bytes or groups of replies wait.
 const UNCOMMITTED_BYTES_MAX: usize = 256 * 1024;
 const UNCOMMITTED_PREFIXES_MAX: usize = 1024;
@@ -62,6 +64,8 @@ pub(super) struct Connection {
     is_write_blocked: bool,
     /// The client closed its sending side while replies were pending.
     is_half_closed: bool,
+    /// The client closed its sending side before a deferred reply. The EOF is read again after that reply.
+    is_eof_postponed: bool,
     /// `out` acknowledges writes and must not be sent until the write gate opens for this hold.
     gated: Option<Hold>,
     /// Prefixes of `out` that may be sent earlier, shortest first: their length and their hold. Without them, the
@@ -150,6 +154,7 @@ impl Connection {
             written: 0,
             is_write_blocked: false,
             is_half_closed: false,
+            is_eof_postponed: false,
             gated: None,
             prefixes: VecDeque::new(),
             awaits_commit: false,
@@ -232,9 +237,8 @@ impl Connection {
         self.outbox.note_output_capacity(if capacity > IDLE_BYTES_MAX { capacity } else { 0 });
     }
 
-    /// Whether to run more requests while earlier replies wait for the client to read, or for a commit. Not while
-    /// the outbox has data: it would be appended to these replies, where no output limit counts it. The end of
-    /// a blocked request is an exception, because the client may read only after the rest of its pipeline has run.
+    /// Whether to run more requests while earlier replies wait for the client to read, or for a commit. Data in the
+    /// outbox does not stop a client that is not reading, because it may read only after it has sent its whole pipeline.
     /// A replica's acknowledgements always run, or one behind a slow link would seem silent.
     fn can_run_with_unsent_replies(&self, service: &impl Service) -> bool {
         let unsent = self.out.len() - self.written;
@@ -249,12 +253,13 @@ impl Connection {
             && self.authenticated
             && !self.is_half_closed
             && (!self.outbox.has_pending()
-                || (self.is_write_blocked && (self.outbox.is_replica() || self.outbox.has_resumed())))
+                || (self.is_write_blocked && (self.outbox.is_replica() || !self.outbox.is_closing())))
     }
 
-    /// A replica's backlog stays in the outbox, where it is shared and limited, until the socket has taken `out`.
+    /// A backlog stays in the outbox, where it is shared, until the socket has taken `out` or a reply must follow it.
     fn wants_drain(&self) -> bool {
-        self.outbox.has_pending() && (self.out.is_empty() || !self.outbox.is_replica())
+        self.outbox.has_pending()
+            && (self.out.is_empty() || (!self.outbox.is_replica() && self.outbox.has_resumed()))
     }
 
     /// Reads from the socket. Returns whether there may be input to process.
@@ -264,6 +269,8 @@ impl Connection {
         }
         if self.input.is_empty() {
             self.input = buffers.inputs.pop().unwrap_or_default();
+        } else {
+            self.outbox.note_activity();
         }
         self.make_room();
         let read = self.socket.read(&mut self.input);
@@ -272,6 +279,10 @@ impl Connection {
 
     fn handle_read_result(&mut self, read: io::Result<usize>) -> Result<bool, Ended> {
         match read {
+            Ok(0) if self.blocked && self.outbox.has_deferred_reply() => {
+                self.is_eof_postponed = true;
+                Ok(false)
+            }
             // Send the pending replies before closing.
             Ok(0) if !self.out.is_empty() => {
                 self.is_half_closed = true;
@@ -301,7 +312,11 @@ impl Connection {
         // blocked on.
         let is_read_ahead_full =
             self.blocked && self.input.len() >= AHEAD_BYTES_MAX && !self.socket.is_peer_closed();
-        self.socket.is_readable() && !self.closing && self.graceful_close.is_none() && !is_read_ahead_full
+        self.socket.is_readable()
+            && !self.closing
+            && self.graceful_close.is_none()
+            && !is_read_ahead_full
+            && !self.is_eof_postponed
     }
 
     /// Drops the hold of replies that a planned switchover has released, so that newer replies can follow them.
@@ -318,6 +333,7 @@ impl Connection {
 
     fn drain_outbox(&mut self, service: &impl Service) -> Result<(), Ended> {
         let drained = self.outbox.drain(&mut self.out);
+        self.outbox.note_activity();
         self.drop_released_hold(service, drained.gated);
         self.gated = Hold::join(self.gated, drained.gated);
         match drained.close {
@@ -332,12 +348,14 @@ impl Connection {
             None => {}
         }
         self.blocked &= !drained.resumed;
+        self.is_eof_postponed &= self.blocked;
         self.has_runnable_input |= drained.resumed;
         Ok(())
     }
 
     /// Runs all complete requests in the input buffer.
     fn run_requests(&mut self, service: &impl Service, batch: &mut Batch) -> Result<(), Ended> {
+        let out_before = self.out.len();
         while !self.blocked && !self.closing && !self.has_runnable_input && !self.input.is_empty() {
             let (limits, max) = if self.authenticated {
                 (service.limits(), BATCH_REQUESTS_MAX)
@@ -349,7 +367,7 @@ impl Connection {
             match parse_result {
                 Err(error) if batch.is_empty() => self.handle_protocol_error(service, &error),
                 Ok(()) if all_ran && batch.len() < max => break,
-                _ => {}
+                _ => self.has_runnable_input |= self.out.len() > out_before + TURN_REPLY_BYTES_MAX,
             }
         }
         Ok(())

@@ -64,7 +64,12 @@ impl Connection {
                 rest => self.socket.write(rest),
             };
             match wrote {
-                Ok(count) => self.written += count,
+                Ok(count) => {
+                    self.written += count;
+                    if was_write_blocked {
+                        self.outbox.note_activity();
+                    }
+                }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     self.is_write_blocked = true;
                     self.outbox.note_untaken(self.out.len() - self.written);

@@ -30,7 +30,7 @@ impl Persistence {
         let later = flushed.is_due && !self.aof.is_on() && session.reply_mode == ReplyMode::On;
         if later {
             flushed.waiting.push(session.id);
-            cx.block(session);
+            cx.defer_reply(session);
         }
         later
     }

@@ -47,6 +47,8 @@ pub struct Snapshot {
     then_exit: bool,
     /// BGSAVE SCHEDULE arrived while the keyspace was being serialized for another purpose.
     pub(super) scheduled: bool,
+    /// Sessions whose SAVE waits for the next snapshot.
+    queued: Vec<SessionId>,
     /// The position of the file on disk, if this process has loaded or written it.
     pub(super) position: Option<Position>,
     flushed: flushed::Flushed,
@@ -128,7 +130,7 @@ impl Snapshot {
     }
 
     pub(crate) fn is_scheduled(&self) -> bool {
-        self.scheduled
+        self.scheduled || !self.queued.is_empty()
     }
 
     fn saving(&self) -> Option<&Running> {
@@ -186,6 +188,16 @@ impl Running {
 }
 
 impl Persistence {
+    /// Makes a SAVE wait for the next snapshot if an AOF rewrite, or another client's SAVE or FLUSHALL, is running, and
+    /// returns whether it did. Redis refuses SAVE only during a background save.
+    pub(crate) fn queue_save(&mut self, session: SessionId) -> bool {
+        let must_wait = self.snapshot.running.as_ref().is_some_and(|running| {
+            running.is_base || !running.waiting.is_empty() || !running.flushers.is_empty()
+        });
+        self.snapshot.queued.extend(must_wait.then_some(session));
+        must_wait
+    }
+
     /// Starts a snapshot of the keyspace, the function `libraries` and the state `records`.
     pub(crate) fn begin_save<'a>(
         &mut self,
@@ -211,11 +223,15 @@ impl Persistence {
         }
         snapshot.scheduled = false;
         snapshot.request.snapshot_began();
+        let mut waiting = std::mem::take(&mut snapshot.queued);
+        if let Requester::Sessions(sessions) = &requester {
+            waiting.extend(sessions);
+        }
         snapshot.running = Some(Running {
             position,
             dirty: cx.metrics.stats.dirty,
             is_for_move: matches!(requester, Requester::SlotMove),
-            waiting: if let Requester::Sessions(waiting) = requester { waiting } else { Vec::new() },
+            waiting,
             flushers: std::mem::take(&mut snapshot.flushed.waiting),
             is_last: snapshot.then_exit,
             ..Running::new(cx, now)
