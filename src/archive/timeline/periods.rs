@@ -73,7 +73,12 @@ impl Shard {
     /// Why this time cannot be restored.
     pub(super) fn describe_gap(&self, unix_ms: u64) -> String {
         let next = self.segments().filter(|it| it.to_ms >= unix_ms).min_by_key(|it| it.to_ms);
-        let unrecorded = || format!("no archiver recorded the position of {} at that time", self.path.shard);
+        let unrecorded = || {
+            format!(
+                "the position of {} was not recorded: its master did not answer, or no archiver was recording",
+                self.path.shard
+            )
+        };
         let Some(next) = next else { return unrecorded() };
         if let Some(first) = self.hole_before(Position { history: next.history, offset: next.start }) {
             return self.describe_hole(first);
