@@ -1,6 +1,7 @@
 //! The continuous archive: its format, recording, and the reconstruction of a past moment.
 //! `docs/internals/archive.md` describes the mechanism.
 
+pub(crate) mod failed_commands;
 pub mod format;
 pub(crate) mod io;
 pub mod moment;

@@ -1,5 +1,6 @@
-//! The arguments that several archive commands share: the URL and the keys.
+//! The arguments that several archive commands share: the URL, the keys and the handling of failed commands.
 
+use crate::archive::failed_commands::OnFailure;
 use crate::archive::io::store::{Identities, Location, Recipients};
 use crate::io::disk::text_file;
 use clap::builder::TypedValueParser;
@@ -70,6 +71,19 @@ impl IdentityOptions {
             read_keys("--identity-file", path, |key| identities.add(key))?;
         }
         Ok(identities)
+    }
+}
+
+#[derive(Args, Clone, Debug, Default)]
+pub(crate) struct ReplayOptions {
+    /// Leave out archived commands that fail in the replay, and print them with their keys
+    #[arg(long)]
+    pub(crate) skip_failed_commands: bool,
+}
+
+impl ReplayOptions {
+    pub(crate) fn on_failure(&self) -> OnFailure {
+        if self.skip_failed_commands { OnFailure::Skip } else { OnFailure::Stop }
     }
 }
 

@@ -1,22 +1,18 @@
 //! Finds transaction boundaries and the commands that matter to the archive in a replication stream. It skips keys and
 //! values, so its memory does not depend on their size.
 
+use crate::archive::failed_commands::COMMANDS;
 use crate::base::model::Offset;
 use crate::base::model::cluster::SlotSet;
 use crate::base::model::timestamp::Timestamp;
 use crate::base::stdx::number::parse_i64;
 use crate::data::rdb::{display_key, is_unsupported_kind};
-use crate::server::common::table::Table;
-use std::sync::LazyLock;
 
 const LINE_BYTES_MAX: usize = 32;
 /// Enough for the most fragmented set of slots.
 const ARGUMENT_BYTES_MAX: u64 = 128 << 10;
 const ARGUMENTS_KEPT: usize = 3;
 const RESTORE_PAYLOAD_INDEX: usize = 3;
-
-/// The commands that a replay knows.
-static COMMANDS: LazyLock<Table> = LazyLock::new(Table::new);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the replication stream is not valid RESP near offset {0}")]

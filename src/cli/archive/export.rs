@@ -1,6 +1,7 @@
 //! `vedette archive export`: writes a moment as an RDB file, without a fleet.
 
 use super::source::SourceOptions;
+use crate::archive::io::options::ReplayOptions;
 use crate::archive::io::read::{ReadError, Source};
 use crate::archive::moment::{AT_HELP, At};
 use crate::base::stdx::calendar::rfc3339;
@@ -26,8 +27,10 @@ pub(in crate::cli) struct ExportOptions {
     /// Export only the keys that match this glob pattern
     #[arg(long = "match", value_name = "PATTERN")]
     pattern: Option<OsString>,
+    #[command(flatten)]
+    replay: ReplayOptions,
     /// Write the last snapshot at or before the moment that has module values or other unsupported types, unchanged
-    #[arg(long, conflicts_with = "pattern")]
+    #[arg(long, conflicts_with_all = ["pattern", "skip_failed_commands"])]
     snapshot: bool,
     /// Replace the file if it exists
     #[arg(long)]
@@ -43,6 +46,7 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Failure> {
         return export_snapshot(options, &source, &at);
     }
     let mut moment = source.moment(&at)?;
+    moment.set_on_failure(options.replay.on_failure());
     if options.pattern.is_none()
         && let Err(error) = moment.add_shared(true, true)
     {
@@ -53,8 +57,9 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Failure> {
     }
     moment.warnings().iter().for_each(|warning| warn(warning));
     let pattern = options.pattern.clone().map(OsString::into_encoded_bytes);
-    write(options, "replaying", moment.export_bytes(), |output, progress| {
+    let written = write(options, "replaying", moment.export_bytes(), |output, progress| {
         let keys = moment.export(pattern, output, progress)?;
+        let warnings = [moment.warnings(), moment.replay_warnings()].concat();
         let report = serde_json::json!({
             "name": source.name(),
             "cluster": moment.is_cluster(),
@@ -62,10 +67,12 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Failure> {
             "time_ms": moment.unix_ms(),
             "keys": keys,
             "shared": moment.shared_counts(),
-            "warnings": moment.warnings(),
+            "warnings": warnings,
         });
         Ok((report, format!("{} of {}", counted(keys as usize, "key"), moment.describe())))
-    })
+    });
+    moment.replay_warnings().iter().for_each(|warning| warn(warning));
+    written
 }
 
 fn export_snapshot(options: &ExportOptions, source: &Source, at: &At) -> Result<(), Failure> {

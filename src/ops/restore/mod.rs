@@ -138,7 +138,7 @@ pub(crate) fn run(options: &RestoreOptions) -> Result<(), Failure> {
     let mut job = Job::open(options, origin.moment().cloned())?;
     if options.dry_run {
         let (_, report) = job.plan(&origin).map_err(unchanged)?;
-        job.show_warnings(&report);
+        job.show_warnings(&report.warnings);
         return match options.json {
             true => print_json(&report),
             false => print(format!("{}Dry run: nothing was changed.\n", report.describe_plan(&job.method))),
@@ -160,7 +160,7 @@ pub(crate) fn run(options: &RestoreOptions) -> Result<(), Failure> {
         }
     };
     let applied = shared::apply(&mut job, &mut report);
-    job.show_warnings(&report);
+    job.show_warnings(&report.warnings);
     let printed = if options.json { print_json(&report) } else { print(report.describe_result()) };
     applied.map_err(|reason| {
         Failure::new(format!(
@@ -216,14 +216,14 @@ impl Job {
     }
 
     fn show_plan(&mut self, report: &RestoreReport) {
-        self.show_warnings(report);
+        self.show_warnings(&report.warnings);
         if !std::mem::replace(&mut self.has_shown_plan, true) {
             progress::note(report.describe_plan(&self.method).trim_end());
         }
     }
 
-    fn show_warnings(&mut self, report: &RestoreReport) {
-        for warning in &report.warnings {
+    fn show_warnings(&mut self, warnings: &[String]) {
+        for warning in warnings {
             if self.shown_warnings.insert(warning.clone()) {
                 progress::warn(warning);
             }

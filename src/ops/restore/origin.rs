@@ -1,7 +1,7 @@
 //! Where the data of a restore comes from, and its verification without servers.
 
 use super::RestoreOptions;
-use crate::archive::io::options::IdentityOptions;
+use crate::archive::io::options::{IdentityOptions, ReplayOptions};
 use crate::archive::io::read::{Moment, Source};
 use crate::archive::io::store::{Location, Store};
 use crate::archive::moment::{AT_HELP, At};
@@ -28,6 +28,8 @@ pub(super) struct MomentOptions {
     archive_name: Option<String>,
     #[command(flatten)]
     identity: IdentityOptions,
+    #[command(flatten)]
+    replay: ReplayOptions,
 }
 
 pub(super) enum Origin {
@@ -43,12 +45,15 @@ pub(super) struct Verified {
 
 impl Origin {
     pub(super) fn open(options: &RestoreOptions) -> Result<Self, Failure> {
-        let MomentOptions { at, archive_name, identity, .. } = &options.moment;
+        let MomentOptions { at, archive_name, identity, replay, .. } = &options.moment;
         let Some(url) = options.file.to_str().filter(|text| Location::is_url(text)) else {
             if at.is_some() || archive_name.is_some() || identity.identity_file.is_some() {
                 return Err(Failure::usage(
                     "--at, --archive-name and --identity-file need an archive URL or directory",
                 ));
+            }
+            if replay.skip_failed_commands {
+                return Err(Failure::usage("--skip-failed-commands needs an archive URL or directory"));
             }
             return Input::open(&options.file).map(Origin::File);
         };
@@ -62,6 +67,7 @@ impl Origin {
             opened => opened?,
         };
         let mut moment = archive.moment(&at.clone().unwrap_or_default())?;
+        moment.set_on_failure(replay.on_failure());
         check_installation(&moment, options, url)?;
         let shared = options.shared;
         // The newest users are the default, so that logins which were revoked after the moment stay revoked.

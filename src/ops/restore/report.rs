@@ -56,6 +56,9 @@ fn keys(count: u64) -> String {
 impl RestoreReport {
     /// Fails if `--match` selects nothing or an archived moment is empty, which is probably a mistake.
     pub(super) fn new(job: &mut Job, verified: &Verified, target: &Target) -> Result<Self, String> {
+        let replay_warnings = job.moment.as_ref().map(|it| it.replay_warnings().to_vec()).unwrap_or_default();
+        // A skipped command may be the reason for the errors below.
+        job.show_warnings(&replay_warnings);
         let (shared_field, mut shared_warnings) = (verified.requirements.shared.clone(), Vec::new());
         let shared = shared::plan(job, &shared_field, &mut shared_warnings)?;
         let (options, requirements) = (&job.options, &verified.requirements);
@@ -84,6 +87,7 @@ impl RestoreReport {
             None => format!("The backup is valid: {}.\n", backup.summary()),
         };
         warnings.extend(requirements.skipped_modules.warning());
+        warnings.extend(replay_warnings);
         warnings.extend(shared_warnings);
         for name in requirements.conflicting_libraries.iter().filter(|_| job.replaces_all()) {
             warnings.push(format!(

@@ -13,7 +13,9 @@ use crate::data::store::Keyspace;
 use crate::server::common::table::CommandId;
 use crate::server::function::Functions;
 use crate::server::persistence::loading;
-use crate::server::replication::apply::{Applied, Progress, check_outcome, resolve_replicated_command};
+use crate::server::replication::apply::{
+    Applied, FailedCommand, Progress, check_outcome, resolve_replicated_command,
+};
 use crate::server::replication::disk_load::SyncOptions;
 use crate::server::replication::foreign::ClusterRecord;
 use crate::server::replication::handshake::{Fault, HandshakeParams, Membership};
@@ -26,6 +28,17 @@ impl Server {
     /// Applies the complete commands at the front of `buffer` and forwards their bytes to this server's
     /// replicas. A transaction is applied only once it is complete.
     pub fn link_stream(&mut self, now: Now, generation: u64, buffer: &[u8]) -> Result<Applied, LinkFault> {
+        self.apply_stream(now, generation, buffer, None)
+    }
+
+    /// With `failed`, a command that fails is added to it, and the stream continues, also within a transaction.
+    pub(crate) fn apply_stream(
+        &mut self,
+        now: Now,
+        generation: u64,
+        buffer: &[u8],
+        failed: Option<&mut Vec<FailedCommand>>,
+    ) -> Result<Applied, LinkFault> {
         let Some((mut upstream, mut progress)) =
             self.replication.begin_apply(&self.cx, now, generation, self.scripting.is_busy())?
         else {
@@ -34,7 +47,11 @@ impl Server {
         let (writes, durability) = (self.propagation.writes, progress.durability);
         let mut batch = Batch::default();
         let parsed = upstream.parse(&mut batch, buffer);
+        progress.failed = failed.is_some().then(Vec::new);
         let result = self.apply(now, upstream.session_mut(), &batch, buffer, &mut progress).and(parsed);
+        if let Some(failed) = failed {
+            failed.extend(progress.failed.take().unwrap_or_default());
+        }
         let wrote = self.propagation.writes != writes || progress.is_restore_marker;
         let applied = self.replication.end_apply(&mut self.cx, upstream, &batch, buffer, &progress, wrote);
         if progress.durability != durability {
@@ -91,6 +108,7 @@ impl Server {
                         lap = done_at;
                     }
                     Err(fault) => {
+                        let Err(fault) = progress.skip(session.db, &argv, fault) else { continue };
                         self.persistence.aof_mut().roll_back(checkpoint);
                         self.end_exec(session.db);
                         session.db = db;

@@ -2,7 +2,7 @@
 //!
 //! The offset advances only past commands and transactions that were applied in full. The first one that
 //! fails ends the link, and neither it nor anything after it is acknowledged, forwarded or written to the
-//! append-only file.
+//! append-only file. Only the replay of an archive continues after a failed command.
 
 use super::apply_error::{command_name, describe_reply, is_conditional_write, is_raised_by_script};
 use super::foreign::{ClusterRecord, UnsupportedWrite, describe_unsupported_payload};
@@ -29,6 +29,13 @@ pub struct Applied {
     pub acknowledges_fsyncs: bool,
 }
 
+/// A command of the master that failed in a replay.
+pub(crate) struct FailedCommand {
+    pub(crate) db: usize,
+    pub(crate) argv: Vec<Vec<u8>>,
+    pub(crate) fault: LinkFault,
+}
+
 /// Progress through one batch of the master's commands.
 #[derive(Default)]
 pub(crate) struct Progress {
@@ -41,6 +48,8 @@ pub(crate) struct Progress {
     pub(crate) is_partial: bool,
     /// The one applied command is the marker of a restore.
     pub(crate) is_restore_marker: bool,
+    /// `None` if a failed command ends the link.
+    pub(crate) failed: Option<Vec<FailedCommand>>,
 }
 
 impl Progress {
@@ -66,10 +75,24 @@ impl Progress {
             return Ok(None);
         };
         // Validate the whole transaction first, because a reconnect resumes at its start.
-        for index in self.done..=exec {
-            resolve_replicated_command(cx, &batch.argv(index, buffer))?;
+        if self.failed.is_none() {
+            for index in self.done..=exec {
+                resolve_replicated_command(cx, &batch.argv(index, buffer))?;
+            }
         }
         Ok(Some(exec + 1))
+    }
+
+    /// Records a failed command, or returns its fault if the stream cannot continue.
+    #[cold]
+    pub(crate) fn skip(&mut self, db: usize, argv: &[&[u8]], fault: LinkFault) -> Result<(), LinkFault> {
+        // Without one of these, other commands would have wrong effects.
+        let is_required = ["select", "swapdb", "multi", "exec"]
+            .iter()
+            .any(|name| argv[0].eq_ignore_ascii_case(name.as_bytes()));
+        let Some(failed) = self.failed.as_mut().filter(|_| !is_required) else { return Err(fault) };
+        failed.push(FailedCommand { db, argv: argv.iter().map(|word| word.to_vec()).collect(), fault });
+        Ok(())
     }
 
     pub(crate) fn note_replconf(&mut self, argv: &[&[u8]]) {

@@ -7,6 +7,7 @@ use crate::support::{Process, Wire};
 use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
+use vedette::archive::format::{ObjectKind, ObjectName, Segment};
 
 pub(super) fn exported(
     destination: &Destination,
@@ -25,6 +26,19 @@ fn before_the_flush(destination: &Destination) -> String {
     let text = destination.ok("archive list URL").stdout;
     assert_eq!(text.matches("FLUSHALL").count(), 1, "{text}");
     text[text.find("--at").expect(&text)..].to_owned()
+}
+
+/// Replaces bytes of the archived stream with others of the same length.
+fn edit_stream(destination: &Destination, old: &[u8], new: &[u8]) {
+    for path in destination.files() {
+        let name = ObjectName::parse(path.strip_prefix(destination.root()).unwrap().to_str().unwrap());
+        let Ok(ObjectName { kind: ObjectKind::Segment(name), .. }) = name else { continue };
+        let mut segment = Segment::decode(&name, &fs::read(&path).unwrap()[..]).unwrap();
+        if let Some(at) = segment.stream.windows(old.len()).position(|window| window == old) {
+            segment.stream[at..at + old.len()].copy_from_slice(new);
+            fs::write(&path, segment.encode(Vec::new()).unwrap()).unwrap();
+        }
+    }
 }
 
 #[test]
@@ -89,6 +103,17 @@ fn a_flush_is_undone_and_bad_objects_are_named() {
     }
     assert!(!destination.scratch().join("refused.rdb").exists());
     assert_eq!(destination.json("archive verify URL --json")["ok"], true);
+
+    edit_stream(&destination, b"SET\r\n$4\r\nhalf", b"NEW\r\n$4\r\nhalf");
+    let failed = "NEW on 'half' in database 99";
+    let restore = format!("restore mymaster URL --yes --sentinel 127.0.0.1:{}", fleet.sentinels[0].port);
+    both_fail(failed);
+    destination.fails(&restore, 1, "--skip-failed-commands");
+    for command in ["archive export URL -o skipped.rdb", &restore] {
+        let ended = destination.ok(&format!("{command} --skip-failed-commands --json"));
+        assert!(ended.stderr.contains(failed) && ended.stdout.contains(failed), "{ended:?}");
+        assert_eq!(ended.json()["keys"], 1);
+    }
 
     let earlier = destination.root().join("mymaster/group-earlier/mymaster/snapshots");
     fs::create_dir_all(&earlier).unwrap();

@@ -2,6 +2,7 @@
 
 use super::ReadError;
 use super::objects::{Objects, Progress};
+use crate::archive::failed_commands::OnFailure;
 use crate::archive::replay::{MergedRdb, ShardData};
 use crate::archive::timeline::{Part, Period, Plan, installation_directory};
 use crate::base::stdx::calendar::rfc3339;
@@ -10,8 +11,8 @@ use crate::data::backup::{SharedCounts, SharedRecord};
 use crate::data::store::FormatNeeds;
 use std::collections::BTreeSet;
 use std::io::{self, Cursor, Read, Write};
-use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::sync::{Arc, OnceLock};
 
 const QUEUED_CHUNKS: usize = 16;
 const ALL_FORMATS: FormatNeeds =
@@ -26,6 +27,9 @@ pub(crate) struct Moment {
     installations: Vec<(String, Period)>,
     is_latest: bool,
     warnings: Vec<String>,
+    on_failure: OnFailure,
+    /// Shared with the clone that replays.
+    replay_warnings: Arc<OnceLock<Vec<String>>>,
     /// The users and settings that the RDB carries.
     shared: Option<Arc<SharedRecord>>,
 }
@@ -39,7 +43,27 @@ impl Moment {
         is_latest: bool,
     ) -> Self {
         let (name, warnings) = (name.to_owned(), std::mem::take(&mut plan.warnings));
-        Moment { objects, name, plan: Arc::new(plan), installations, is_latest, warnings, shared: None }
+        Moment {
+            objects,
+            name,
+            plan: Arc::new(plan),
+            installations,
+            is_latest,
+            warnings,
+            on_failure: OnFailure::Stop,
+            replay_warnings: Arc::default(),
+            shared: None,
+        }
+    }
+
+    /// The caller must show the `replay_warnings`, which name the skipped commands.
+    pub(crate) fn set_on_failure(&mut self, on_failure: OnFailure) {
+        self.on_failure = on_failure;
+    }
+
+    /// Empty until an RDB has been written or read to its end.
+    pub(crate) fn replay_warnings(&self) -> &[String] {
+        self.replay_warnings.get().map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Makes the RDB carry shared users and settings. Each part is that of this moment if its argument is true, and
@@ -110,7 +134,7 @@ impl Moment {
     ) -> Result<u64, ReadError> {
         let mut needs = FormatNeeds::default();
         for part in &self.plan.parts[1..] {
-            needs = needs | self.replay(part, &mut progress)?.format_needs();
+            needs = needs | self.replay(part, &mut Vec::new(), &mut progress)?.format_needs();
         }
         self.write(pattern, needs, out, &mut progress)
     }
@@ -136,8 +160,15 @@ impl Moment {
         RdbStream { receiver, chunk: Cursor::default(), end }
     }
 
-    fn replay(&self, part: &Part, progress: &mut Progress<'_>) -> Result<ShardData, ReadError> {
-        Ok(self.objects.replay(&part.chain, progress)?.finish(part.unix_ms))
+    fn replay(
+        &self,
+        part: &Part,
+        warnings: &mut Vec<String>,
+        progress: &mut Progress<'_>,
+    ) -> Result<ShardData, ReadError> {
+        let replay = self.objects.replay(&part.chain, self.on_failure, progress)?;
+        warnings.extend(replay.skipped().warnings(&part.chain.snapshot.shard.shard));
+        Ok(replay.finish(part.unix_ms))
     }
 
     /// `later_needs` are those of all parts but the first.
@@ -149,16 +180,19 @@ impl Moment {
         progress: &mut Progress<'_>,
     ) -> Result<u64, ReadError> {
         let unwritable = |error: io::Error| ReadError::Failed(format!("cannot write the RDB: {error}"));
-        let first = &self.plan.parts[0];
-        let mut data = self.replay(first, progress)?;
+        let (first, mut warnings) = (&self.plan.parts[0], Vec::new());
+        let mut data = self.replay(first, &mut warnings, progress)?;
         let mut merged = MergedRdb::new(data.dialect(later_needs), pattern, self.unix_ms());
         if let Some(record) = &self.shared {
             merged = merged.with_shared(record);
         }
         merged = merged.add(data, first.slots.clone(), out).map_err(unwritable)?;
         for part in &self.plan.parts[1..] {
-            merged = merged.add(self.replay(part, progress)?, part.slots.clone(), out).map_err(unwritable)?;
+            let data = self.replay(part, &mut warnings, progress)?;
+            merged = merged.add(data, part.slots.clone(), out).map_err(unwritable)?;
         }
+        warnings.extend(merged.warnings());
+        self.replay_warnings.get_or_init(|| warnings);
         merged.finish(out).map_err(unwritable)
     }
 }

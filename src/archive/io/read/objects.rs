@@ -1,6 +1,7 @@
 //! Downloads, decrypts and checks objects, and feeds them to a replay.
 
 use super::ReadError;
+use crate::archive::failed_commands::OnFailure;
 use crate::archive::format::{Header, ObjectKind, ObjectName, Segment, decompress};
 use crate::archive::io::shared_records::{self, RecordName};
 use crate::archive::io::store::{DecryptError, Identities, Store, StoreError, StoreErrorKind};
@@ -106,10 +107,15 @@ impl Objects {
         })
     }
 
-    pub(super) fn replay(&self, chain: &Chain, progress: &mut Progress<'_>) -> Result<Replay, ReadError> {
+    pub(super) fn replay(
+        &self,
+        chain: &Chain,
+        on_failure: OnFailure,
+        progress: &mut Progress<'_>,
+    ) -> Result<Replay, ReadError> {
         let ObjectName { shard, created_ms, .. } = &chain.snapshot;
         let mut replay = self.snapshot(&chain.snapshot, progress, |rdb| {
-            Replay::from_snapshot(rdb, shard.is_cluster, fastrand::u64(..), *created_ms)
+            Replay::from_snapshot(rdb, shard.is_cluster, on_failure, fastrand::u64(..), *created_ms)
         })?;
         prefetch(
             &chain.steps,

@@ -2,6 +2,7 @@
 
 use super::objects::prefetch;
 use super::{Archive, ReadError};
+use crate::archive::failed_commands::OnFailure;
 use crate::archive::format::{ObjectKind, ObjectName};
 use crate::archive::io::shared_records;
 use crate::archive::moment::Target;
@@ -38,7 +39,7 @@ impl Archive {
         let hash = |name: &ObjectName| hasher.hash_one(name.to_string());
         for chain in timeline.longest_chains() {
             let names = chain.steps.iter().map(|step| &step.segment).chain([&chain.snapshot]);
-            note(self.objects.replay(&chain, &mut progress).and_then(|replay| {
+            note(self.objects.replay(&chain, OnFailure::Stop, &mut progress).and_then(|replay| {
                 replayed.extend(names.map(hash));
                 let last = chain.steps.last().map_or(&chain.snapshot, |step| &step.segment);
                 let exported = replay.finish(last.created_ms).check_export();
