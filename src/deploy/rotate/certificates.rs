@@ -158,7 +158,9 @@ impl Pems {
     fn install_when(&self, context: &Context, condition: &str) -> Result<(), Failure> {
         // The handshake does not test a daemon's CAs if it asks for no client certificate.
         let parsed = CaBundle::from_pem(self.ca.as_bytes()).zip(Chain::from_pem(self.certificate.as_bytes()));
-        let anchors = parsed.map(|(bundle, chain)| bundle.anchors_of(&chain));
+        // If this host lacks the issuer, the handshake below reports that.
+        let covered = parsed.filter(|(bundle, chain)| bundle.issuer_validity(chain).is_some());
+        let anchors = covered.map(|(bundle, chain)| bundle.anchors_of(&chain));
         context.require(&context.fleet.with_tls(self.connector()?), condition, |daemon| {
             let trusted = &daemon.info.trusted_cas;
             let is_trusted = trusted.is_empty() || anchors.as_ref()?.iter().any(|ca| trusted.contains(ca));
