@@ -41,6 +41,10 @@ pub(super) struct Details {
     pub(super) stream_ids: Vec<Vec<u8>>,
     /// A failover may have lost this write's record after a slot move had copied its effect.
     pub(super) must_stay_on_shard: bool,
+    /// This part of a fan-out gets an empty reply if its master is down or refuses it for lack of replicas or disk.
+    pub(super) is_optional: bool,
+    /// This FCALL has been sent as FCALL_RO.
+    pub(super) was_tried_as_read: bool,
 }
 
 #[derive(Clone, PartialEq)]
@@ -117,6 +121,8 @@ impl Request {
             script: None,
             stream_ids: Vec::new(),
             must_stay_on_shard: false,
+            is_optional: false,
+            was_tried_as_read: false,
         };
         self.details.as_deref().unwrap_or(&NONE)
     }

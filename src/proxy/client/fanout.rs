@@ -2,7 +2,7 @@
 
 use super::links::Links;
 use crate::proxy::cluster::{Fanout, Merged, Target};
-use crate::proxy::context::{Context, Source};
+use crate::proxy::context::{Context, PartReply, Source};
 use crate::proxy::framing::with_argv;
 use crate::proxy::request::{Delivery, Effect, Request, Route};
 use crate::proxy::topology::HOME;
@@ -26,6 +26,16 @@ impl RunningFanout {
     pub(super) fn poll(&mut self, cx: &mut Context, links: &mut Links) -> Outcome<bool> {
         while links.are_idle() {
             let mut parts = std::mem::take(&mut cx.parts);
+            let skipped = Vec::from_iter(parts.extract_if(.., |part| part.reply.is_empty()));
+            if parts.is_empty() && !skipped.is_empty() {
+                // No shard can run the request, so it waits like any other.
+                let mut request = self.request.clone();
+                request.delivery = Delivery::Part(0);
+                links.route(cx, request);
+                self.plan.note_missing_shards(skipped.len() - 1);
+                continue;
+            }
+            self.plan.note_missing_shards(skipped.len());
             self.has_run |= parts.iter().any(|part| part.source != Source::Proxy);
             if let Some(timeout) = parts.iter().find(|part| part.source == Source::Proxy) {
                 // The error would say that nothing was executed.
@@ -60,12 +70,13 @@ impl RunningFanout {
                 Target::AllShards => (Route::Shard, (0..cx.topology.shards().len()).collect()),
                 Target::Available => {
                     let shards = available_shards(&cx.topology);
+                    request.details_mut().is_optional =
+                        shards.iter().any(|&it| !cx.topology.is_master_down(&cx.topology.shards()[it].name));
                     self.plan.note_missing_shards(cx.topology.shards().len() - shards.len());
                     (Route::Shard, shards)
                 }
                 Target::Home => (Route::Home, Vec::new()),
-                Target::Written if links.written_shards().is_empty() => (Route::Shard, vec![HOME]),
-                Target::Written => (Route::Shard, links.written_shards()),
+                Target::Written => (Route::Shard, unconfirmed_shards(cx, links, &request)),
             };
             if request.route == Route::Shard {
                 shards.into_iter().for_each(|shard| links.get_or_create(cx, shard).push(request.clone()));
@@ -74,6 +85,27 @@ impl RunningFanout {
             }
         }
     }
+}
+
+/// The shards that must run this WAIT. One that has already confirmed the client's writes contributes that reply, so
+/// that its later failure does not affect writes to other shards.
+fn unconfirmed_shards(cx: &mut Context, links: &mut Links, wait: &Request) -> Vec<usize> {
+    let written = links.written_shards();
+    let (mut confirmed, mut unconfirmed) = (Vec::new(), Vec::new());
+    for &shard in &written {
+        match links.get_or_create(cx, shard).confirmation(wait) {
+            Some(reply) => {
+                confirmed.push(PartReply { part: 0, reply: reply.to_vec(), shard, source: Source::Record })
+            }
+            None => unconfirmed.push(shard),
+        }
+    }
+    // A WAIT without new writes asks for the current counts.
+    if unconfirmed.is_empty() {
+        return if written.is_empty() { vec![HOME] } else { written };
+    }
+    cx.parts.extend(confirmed);
+    unconfirmed
 }
 
 /// The shards whose master is not down. If there is none, the request waits for all.

@@ -13,7 +13,7 @@ pub(crate) enum Target {
     Owners(SlotSet),
     /// Also the shards without slots. The home shard comes first.
     AllShards,
-    /// The shards whose master is not down. For commands that libraries send before they use any key.
+    /// The shards that can run the request now. For reports, and for commands that libraries send before using a key.
     Available,
     Home,
     /// The shards to which the client has written.
@@ -64,7 +64,7 @@ impl Fanout {
 
     pub(crate) fn note_missing_shards(&mut self, count: usize) {
         if let Merge::Info { missing_shards } = &mut self.merge {
-            *missing_shards = count;
+            *missing_shards += count;
         }
     }
 

@@ -209,11 +209,12 @@ impl LinkScripts {
         })
     }
 
-    /// The server has answered this request with NOSCRIPT, so the next one restores the script.
-    pub(crate) fn note_missing(&mut self, cache: &ScriptCache, argv: &[&[u8]]) {
-        if let Some(digest) = argv.get(1).and_then(|text| parse_digest(text)) {
-            self.known.remove(&digest);
-            cache.forget_servers(&digest);
+    /// The shard lacks the script with this hexadecimal digest, so the next call restores it.
+    pub(crate) fn note_missing(&mut self, cache: &ScriptCache, digest: &[u8], shard: &str) {
+        let Some(digest) = parse_digest(digest) else { return };
+        self.known.remove(&digest);
+        if let Some(script) = cache.lock().by_digest.get_mut(&digest) {
+            script.servers.retain(|(name, _)| **name != *shard);
         }
     }
 

@@ -31,7 +31,8 @@ pub(crate) enum Signal {
 impl Request {
     fn of(command: &'static Command) -> Self {
         let name = command.spec.name;
-        let uses_scripts = name.starts_with("eval") || matches!(name, "script|load" | "script|flush");
+        let uses_scripts =
+            name.starts_with("eval") || matches!(name, "script|load" | "script|flush" | "script|exists");
         let signal = match name {
             "lpush" | "rpush" | "lmove" | "rpoplpush" | "zadd" | "xadd" => Some(Signal::Element),
             "publish" | "spublish" => Some(Signal::Message),

@@ -7,6 +7,7 @@ use crate::proxy::buffer::OutputBuffer;
 use crate::proxy::commands::{ConnectionState, LinkScripts, SettingCounts};
 use crate::proxy::context::Context;
 use crate::proxy::framing::ReplyFramer;
+use crate::proxy::replies::Sequence;
 use crate::proxy::request::Generation;
 use crate::proxy::subscriptions::LinkPushes;
 use crate::proxy::{CloseReason, LinkId};
@@ -34,6 +35,8 @@ pub(super) enum Stage {
     Opening(SessionToken),
     /// Asks a plain server what `$` means in the next XREAD.
     ResolvingIds(usize),
+    /// Runs the next request, an FCALL whose session was refused, as FCALL_RO. The request stays unsent meanwhile.
+    TryingRead(Sequence),
     Ready,
 }
 

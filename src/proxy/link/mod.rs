@@ -45,6 +45,8 @@ pub(super) struct Link {
     is_degraded: bool,
     /// The shard has run a write of the client.
     has_written: bool,
+    /// The command and reply of the last successful WAIT or WAITAOF, unless the client has written since.
+    last_wait: Option<(&'static str, Box<[u8]>)>,
     /// The epoch in which the session was last opened or resumed.
     session_epoch: u64,
     /// The epoch in which a request was last sent.
@@ -90,6 +92,7 @@ impl Link {
             is_overdue: cx.topology.is_master_overdue(&listed.name),
             is_degraded: false,
             has_written: false,
+            last_wait: None,
             session_epoch: listed.epoch,
             sent_epoch: listed.epoch,
             connection,
@@ -151,7 +154,7 @@ impl Link {
 
     /// Whether the server can send only the short replies of a handshake.
     pub(super) fn is_in_handshake(&self) -> bool {
-        !matches!(self.connection.stage, Stage::Ready | Stage::Recovering(_))
+        !matches!(self.connection.stage, Stage::Ready | Stage::Recovering(_) | Stage::TryingRead(_))
             && !self.connection.pushes.is_used()
     }
 

@@ -6,9 +6,9 @@ use super::{Link, UnconfirmedWrites};
 use crate::base::resp::Protocol;
 use crate::base::resp::proxy::Notice;
 use crate::base::resp::proxy_extensions::ACK_WANTED;
-use crate::base::resp::spec::WRITE;
+use crate::base::resp::spec::{ADMIN, WRITE};
 use crate::proxy::buffer::KEPT_BYTES;
-use crate::proxy::commands::{Class, is_refusal};
+use crate::proxy::commands::{Class, is_refusal, rejects_read_only_script};
 use crate::proxy::context::{Context, Source};
 use crate::proxy::framing::{FrameKind, ReplyFramer, elements, integer, with_argv};
 use crate::proxy::request::{Delivery, Effect, Request, Route, Step};
@@ -117,6 +117,18 @@ impl Link {
         match self.connection.stage {
             Stage::Ready => self.on_reply(cx, frame, kind == FrameKind::Error),
             Stage::Recovering(count) => self.on_stored_reply(cx, frame, count),
+            Stage::TryingRead(sequence) => {
+                self.connection.stage = Stage::Ready;
+                // The request may have timed out or moved to another shard.
+                if self.queue.next_unsent().is_some_and(|next| next.sequence == sequence)
+                    && !rejects_read_only_script(frame)
+                    && let Some(mut request) = self.queue.pop_unsent()
+                {
+                    request.effect = Effect::None;
+                    self.deliver(cx, request, frame, Source::Connection(self.connection.generation))?;
+                }
+                Ok(())
+            }
             _ => self.on_handshake_reply(cx, frame),
         }
     }
@@ -254,14 +266,20 @@ impl Link {
         if request.delivery != Delivery::Dropped && self.queue.refused().is_empty() {
             self.outage.end();
         }
-        self.has_written |= match request.effect {
+        let may_have_written = match request.effect {
             Effect::None => false,
             // Libraries load their scripts on every shard.
             Effect::Recorded => request.command.name() != "script|load",
             Effect::Unrecorded => request.command.has_flag(WRITE) || !reply.starts_with(b"-"),
         };
+        if may_have_written && request.step != Step::Queued {
+            (self.has_written, self.last_wait) = (true, None);
+            // An unknown command may write data, as those of modules do.
+            if request.command.has_flag(WRITE) || !request.command.has_flag(ADMIN) {
+                self.writes = self.writes.max(UnconfirmedWrites::OnMaster);
+            }
+        }
         if request.effect == Effect::Recorded && request.step != Step::Queued {
-            self.writes = self.writes.max(UnconfirmedWrites::OnMaster);
             self.is_degraded = false;
             // A degraded master still runs scripts that only read, and a stock one also PUBLISH.
             if request.command.has_flag(WRITE) && !reply.starts_with(b"-") {
@@ -280,9 +298,16 @@ impl Link {
             Class::Monitor if request.step == Step::Outside => self.connection.is_monitor = true,
             Class::Wait if with_argv(&request.bytes, |argv| is_wait_satisfied(argv, reply)) => {
                 self.writes = UnconfirmedWrites::None;
+                self.last_wait = Some((request.command.name(), reply.into()));
             }
             _ => {}
         }
+    }
+
+    /// An earlier reply that satisfies this WAIT or WAITAOF for all of the client's writes.
+    pub(in crate::proxy) fn confirmation(&self, wait: &Request) -> Option<&[u8]> {
+        let (_, reply) = self.last_wait.as_ref().filter(|(name, _)| *name == wait.command.name())?;
+        with_argv(&wait.bytes, |argv| is_wait_satisfied(argv, reply)).then_some(&reply[..])
     }
 
     /// A plain server goes on after a refusal. The requests behind the refused one are repeated with it, to keep their

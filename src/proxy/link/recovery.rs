@@ -5,7 +5,7 @@ use super::outage::Cause;
 use super::{Link, UnconfirmedWrites};
 use crate::base::resp::proxy::Request as Command;
 use crate::base::stdx::time::{Duration, Instant};
-use crate::proxy::context::{Context, WAIT_MIN};
+use crate::proxy::context::{Context, Source, WAIT_MIN};
 use crate::proxy::request::Effect;
 use crate::proxy::{Action, CloseReason, Counter, Outcome};
 
@@ -28,6 +28,7 @@ impl Link {
         if let Some(since) = self.down_since {
             self.check_down_master(cx, since, !may_send)?;
         }
+        self.skip_optional_part(cx)?;
         let has_pushes = cx.pushes.wants_link(cx.link_info(self.shard));
         let is_idle = self.queue.is_empty() && !has_pushes;
         // A session is resumed even without a request, or it would expire.
@@ -103,13 +104,32 @@ impl Link {
         };
         let Some(since) = asked_at.filter(|_| is_awaited).map(|at| at.max(down_since)) else { return Ok(()) };
         // An unanswered read would keep the client from using another shard.
-        let blocks_rerouting =
-            is_rerouting && self.queue.effect_in_doubt() == Effect::None && self.check_recoverable().is_ok();
-        if blocks_rerouting || self.is_due(cx.now, since + cx.wait()) {
+        let blocks_other_shards = (is_rerouting
+            || self.queue.oldest().is_some_and(|it| it.details().is_optional))
+            && self.queue.effect_in_doubt() == Effect::None
+            && self.check_recoverable().is_ok();
+        if blocks_other_shards || self.is_due(cx.now, since + cx.wait()) {
             self.fail(cx, Cause::Local("the master is down"))?;
             // A working master does not answer a blocked command either, so that gets time to resume.
             self.outage.backdate(if blocked_at.is_some() { since + WAIT_MIN } else { since });
             cx.needs_another_pass = true;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn skip_optional_part(&mut self, cx: &mut Context) -> Outcome {
+        if (self.down_since.is_some() || self.outage.is_degraded())
+            && self.queue.sent_count() == 0
+            && self.queue.next_unsent().is_some_and(|request| request.details().is_optional)
+            && let Some(request) = self.queue.pop_unsent()
+        {
+            cx.needs_another_pass = true;
+            // The refusal does not apply to the next request, which may be a read.
+            if self.down_since.is_none() {
+                self.outage.end();
+            }
+            self.queue.answer(cx, self.shard, request, &[], Source::Proxy)?;
         }
         Ok(())
     }

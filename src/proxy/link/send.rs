@@ -5,9 +5,9 @@ use super::{DISCARD, Link, UnconfirmedWrites};
 use crate::base::resp::proxy::Request as Command;
 use crate::base::stdx::time::Duration;
 use crate::proxy::cluster::SCAN_UNSUPPORTED;
-use crate::proxy::commands::{Class, Preload, ServerCache, blocking};
+use crate::proxy::commands::{Class, Preload, ServerCache, blocking, encode_request};
 use crate::proxy::context::Context;
-use crate::proxy::framing::with_argv;
+use crate::proxy::framing::{elements, integer, with_argv};
 use crate::proxy::request::{Effect, Request, Route, Step};
 use crate::proxy::{CloseReason, Counter, Outcome};
 use bytes::Bytes;
@@ -89,10 +89,34 @@ impl Link {
         if self.session.is_some() || !self.queue.is_write_next() || cx.lacks_login() {
             return true;
         }
-        if self.queue.sent_count() == 0 && !self.connection.awaits_spare {
+        if self.queue.sent_count() == 0 && !self.connection.awaits_spare && !self.try_function_as_read(cx) {
             self.start_session(cx);
         }
         self.session.is_some()
+    }
+
+    /// A function that is declared read-only needs no session, and FCALL_RO rejects any other before it starts. This
+    /// does not hold for EVAL_RO, whose script could catch the error of a write.
+    fn try_function_as_read(&mut self, cx: &Context) -> bool {
+        let Some(request) = self.queue.next_unsent_mut().filter(|_| self.outage.is_degraded()) else {
+            return false;
+        };
+        let details = request.details();
+        if request.command.name() != "fcall"
+            || request.step != Step::Outside
+            || details.was_tried_as_read
+            || details.must_stay_on_shard
+            || details.prefix.is_some()
+            || !cx.send_limits.allow(request)
+        {
+            return false;
+        }
+        request.details_mut().was_tried_as_read = true;
+        let name: &[u8] = b"FCALL_RO";
+        let call = with_argv(&request.bytes, |argv| encode_request(&[&[name], &argv[1..]].concat()));
+        self.connection.output.tail().extend_from_slice(&call);
+        self.connection.stage = Stage::TryingRead(request.sequence);
+        true
     }
 
     /// Writes can follow the REJOIN of a spare session at once, because the next master knows that session too.
@@ -232,8 +256,17 @@ impl Link {
 
     /// Learns from a reply whether the server has the request's script.
     pub(super) fn note_script_reply(&mut self, cx: &Context, request: &Request, reply: &[u8]) {
+        let mut note_missing =
+            |digest: &&[u8]| self.connection.scripts.note_missing(&cx.shared.scripts, digest, &self.name);
         if reply.starts_with(b"-NOSCRIPT") {
-            with_argv(&request.bytes, |argv| self.connection.scripts.note_missing(&cx.shared.scripts, argv));
+            with_argv(&request.bytes, |argv| argv.iter().skip(1).take(1).for_each(note_missing));
+        } else if request.command.name() == "script|exists" {
+            with_argv(&request.bytes, |argv| {
+                let answers = argv.iter().skip(2).zip(elements(reply).into_iter().flatten());
+                answers
+                    .filter(|(_, exists)| integer(exists) == Some(0))
+                    .for_each(|(digest, _)| note_missing(digest));
+            });
         } else if let Some(digest) = &request.details().script
             && request.step == Step::Outside
             && !reply.starts_with(b"-")

@@ -342,12 +342,20 @@ fn refused_write_returns_to_a_plain_server_only_if_that_is_a_master() {
 
 #[test]
 fn wait_does_not_confirm_writes_of_a_lost_plain_link() {
-    let mut script = Script::group();
-    script.request("SET a 1\nWAIT 1 0\n");
-    script.accept_plain();
-    script.reply("+OK\r\n");
-    script.cut();
-    assert_eq!((&*script.accept_plain(), script.closed), ("", Some(CloseReason::OutcomeUnknown)));
+    for write in ["SET a 1", "JSON.SET a $ 1", "MULTI\nSET a 1\nJSON.SET b $ 1\nEXEC"] {
+        let mut script = Script::group();
+        script.request(&format!("{write}\nWAIT 1 0\n"));
+        script.accept_plain();
+        for _ in write.lines() {
+            script.reply("+OK\r\n");
+        }
+        script.cut();
+        assert_eq!(
+            (&*script.accept_plain(), script.closed),
+            ("", Some(CloseReason::OutcomeUnknown)),
+            "{write}"
+        );
+    }
 }
 
 #[test]
@@ -495,6 +503,8 @@ fn a_script_is_restored_only_on_a_shard_that_may_lack_it() {
     };
     send("one", "EVAL_RO source 0\n", ":1\r\n");
     assert_eq!(send("one", &call, ":1\r\n"), call);
+    send("one", &format!("SCRIPT EXISTS {}\n", sha1::hex(b"source")), "*1\r\n:0\r\n");
+    assert!(send("one", &call, "+digest\r\n:1\r\n").contains("LOAD"));
     assert!(send("two", &call, "+digest\r\n:1\r\n").contains("LOAD"));
     assert_eq!(send("two", &call, "-NOSCRIPT\r\n"), call);
     assert!(send("two", &call, "@R NOREPLICAS\r\n").contains("LOAD"));
@@ -507,8 +517,16 @@ fn a_degraded_master_serves_functions_that_only_read_and_stays_degraded() {
     let [mut old, mut new] = [(); 2].map(|()| Script::attached(&shared));
     old.request("FCALL read 0\n");
     old.reply("+OK sync\r\n");
-    new.request("FCALL read 0\n");
-    for _ in 0..10 {
+    for (request, reply) in [("FCALL read 0\n", ":7\r\n"), ("FCALL write 0\n", "-ERR using *_ro command\r\n")]
+    {
+        new.request(request);
+        new.reply("@R NOREPLICAS\r\n");
+        new.sleep(1);
+        assert!(new.take(new.server()).contains("FCALL_RO"));
+        assert_eq!(new.reply(reply).contains("OPEN"), request.contains("write"));
+    }
+    assert_eq!(new.take(Socket::Client), ":7\r\n");
+    for _ in 0..8 {
         new.reply("@R NOREPLICAS\r\n");
         new.sleep(1);
     }
@@ -518,4 +536,38 @@ fn a_degraded_master_serves_functions_that_only_read_and_stays_degraded() {
     old.request("INCR a\n");
     old.reply("@R NOREPLICAS\r\n");
     assert!(old.take(Socket::Client).starts_with(":1\r\n-MASTERDOWN "));
+}
+
+#[test]
+fn a_failing_shard_does_not_delay_requests_that_do_not_need_it() {
+    let shard = |name: &str, slots| Shard { name: name.into(), master: master(), epoch: 1, slots };
+    let topology =
+        Topology::cluster(vec![shard("a", SlotSet::range(8192, 16383)), shard("b", SlotSet::range(0, 8191))]);
+    let mut script = Script::new(&small_buffers(), "127.0.0.1:9", topology.clone());
+    let links = ["INCR a\n", "INCR b\n"].map(|request| {
+        script.request(request);
+        script.accept(&[ATTACHED, "+OK sync\r\n", "@W\r\n:1\r\n"]);
+        script.link
+    });
+    script.take(Socket::Client);
+    for (request, replies, expected) in [
+        ("WAIT 1 0\n", [":2\r\n", ":1\r\n"], ":1\r\n"),
+        ("INCR a\n", ["@W\r\n:2\r\n", ""], ":2\r\n"),
+        ("WAIT 1 0\n", [":2\r\n", ""], ":1\r\n"),
+        ("INCR a\n", ["@W\r\n:3\r\n", ""], ":3\r\n"),
+        ("WAIT 2 0\n", [":2\r\n", ":2\r\n"], ":2\r\n"),
+        ("SCRIPT LOAD x\n", ["+digest\r\n", "@R NOREPLICAS\r\n"], "+digest\r\n"),
+        ("SCRIPT LOAD x\n", ["@R NOREPLICAS\r\n"; 2], ""),
+        ("", ["+digest\r\n", ""], "+digest\r\n"),
+        ("PUBSUB NUMPAT\n", [":3\r\n", ""], ""),
+    ] {
+        script.request(request);
+        for (link, reply) in links.into_iter().zip(replies) {
+            script.link = link;
+            script.reply(reply);
+        }
+        assert_eq!((&*script.take(Socket::Client), script.closed), (expected, None), "{request}");
+    }
+    script.handle(Input::Topology(Arc::new(topology.with_down_masters(|shard| shard.name == "b"))));
+    assert_eq!(script.take(Socket::Client), ":3\r\n");
 }

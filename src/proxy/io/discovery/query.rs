@@ -38,6 +38,8 @@ pub(super) struct Report {
     pub(super) masters: BTreeMap<String, Answer>,
     /// The groups whose master is objectively down.
     pub(super) down: BTreeSet<String>,
+    /// The synchronous groups that refuse writes for lack of replicas.
+    pub(super) refusing: BTreeSet<String>,
     /// Only for [`Scope::GroupWithReplicas`], and only if the sentinel is up to date.
     pub(super) replicas: Option<Vec<Replica>>,
     /// The sentinels of its fleet. Empty until the proxy has set its client name, and from older releases.
@@ -75,7 +77,11 @@ impl<'a> Query<'a> {
                     }
                     _ => master_of(client, &group, &replies[0], &replies[1]).await?,
                 };
-                let flags = field(&replies[0], "flags").and_then(Reply::as_str).unwrap_or_default();
+                let text = |name| field(&replies[0], name).and_then(Reply::as_str).unwrap_or_default();
+                if text("vedette-degraded") == "yes" && text("vedette-when-degraded") == "refuse" {
+                    report.refusing.insert(group.clone());
+                }
+                let flags = text("flags");
                 if flags.split(',').any(|flag| flag == "o_down") {
                     report.down.insert(group.clone());
                 }

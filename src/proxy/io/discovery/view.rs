@@ -9,7 +9,7 @@ use slog::{Logger, info, warn};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// How long the home shard's master may be down before another shard takes over. Most failovers end sooner.
+/// How long the home shard's master may be down or refuse writes before another shard takes over. Most failovers end sooner.
 const HOME_CHANGE_DELAY: Duration = Duration::from_secs(2);
 
 pub(in crate::proxy::io) struct View {
@@ -30,6 +30,7 @@ pub(in crate::proxy::io) struct View {
     wait: Duration,
     /// The shard for requests without keys. It does not change back, because subscribers can miss messages in a change.
     home: Option<String>,
+    home_failing_since: Option<Instant>,
     /// Rises whenever the topology changes.
     version: u64,
     master_changes: u64,
@@ -49,6 +50,7 @@ impl View {
             overdue: BTreeSet::new(),
             wait,
             home: None,
+            home_failing_since: None,
             version: 0,
             master_changes: 0,
         }
@@ -166,12 +168,23 @@ impl View {
         let Some(Layout::Cluster { shards, .. }) = &self.layout else { return };
         let names = || shards.iter().map(|(name, _)| name);
         let home = names().find(|name| self.home.as_ref() == Some(name)).or(names().next());
-        let down_since = home.and_then(|home| self.down_since.get(home));
-        if down_since.is_some_and(|since| now - *since >= HOME_CHANGE_DELAY)
-            && let Some(next) = names().find(|name| !self.down_since.contains_key(*name))
+        let is_down = |name: &String| self.down_since.contains_key(name);
+        let is_failing = |name: &String| {
+            is_down(name)
+                || self.reports.iter().any(|report| {
+                    report.refusing.contains(name)
+                        && matches!(report.masters.get(name), Some(Answer::Master(..)))
+                })
+        };
+        let next = names().find(|name| !is_failing(name));
+        let next = next.or_else(|| names().find(|name| home.is_some_and(is_down) && !is_down(name)));
+        let since = home.is_some_and(is_failing).then(|| self.home_failing_since.unwrap_or(now));
+        self.home_failing_since = since;
+        if since.is_some_and(|since| now - since >= HOME_CHANGE_DELAY)
+            && let Some(next) = next
         {
             info!(self.logger, "requests without keys now go to {next}");
-            self.home = Some(next.clone());
+            (self.home, self.home_failing_since) = (Some(next.clone()), None);
             self.version += 1;
         }
     }
@@ -235,6 +248,28 @@ mod tests {
             (1, 0, cluster(2, "b"), Some("b")),
             (2, 1, cluster(1, "a"), Some("b")),
             (60, 1, cluster(1, "a"), Some("b")),
+        ]);
+    }
+
+    #[test]
+    fn requests_without_keys_leave_a_shard_that_refuses_writes() {
+        let report = |refusing: &str, down: &str| {
+            let names = |letters: &str| BTreeSet::from_iter(letters.chars().map(String::from));
+            let shards = names("ab").into_iter().zip(["0", "1"].map(|it| it.parse().unwrap())).collect();
+            Report {
+                layout: Some(Layout::Cluster { revision: 1, shards }),
+                masters: ["a", "b"].into_iter().flat_map(|name| cluster(1, name).masters).collect(),
+                refusing: names(refusing),
+                down: names(down),
+                ..Report::default()
+            }
+        };
+        check(&[
+            (0, 0, report("a", ""), Some("a")),
+            (2, 0, report("a", ""), Some("b")),
+            (3, 0, report("ab", ""), Some("b")),
+            (9, 0, report("ab", ""), Some("b")),
+            (20, 0, report("a", "b"), Some("a")),
         ]);
     }
 

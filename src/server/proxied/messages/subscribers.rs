@@ -40,7 +40,14 @@ impl Messages {
             cx.hub.pubsub.remove_proxy_link(session.id);
         }
         let notice = MessageNotice::Ticket { position: position.as_bytes(), ticket: ticket.as_bytes() };
-        push(cx, session, notice.to_vec().into());
+        // Without a position it shows no write, so it need not wait for a commit that may never come.
+        if position.is_empty() {
+            session
+                .outbox
+                .push_at_once(notice.to_vec().into(), cx.hub.settings.output_bytes_max(Class::PubSub));
+        } else {
+            push(cx, session, notice.to_vec().into());
+        }
     }
 
     /// `VPROXY RESUBSCRIBE`. The missed messages follow the reply through the outbox.
