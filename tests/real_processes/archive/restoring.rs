@@ -47,7 +47,8 @@ fn a_moment_is_restored_into_any_fleet() {
     destination.await_archived(&archiver);
     assert_eq!(archiver.terminate(), Some(0));
     let cluster = Cluster::start("--shards 2 --replicas 1");
-    destination.ok(line("mycluster", cluster.sentinels[0], "").trim_end());
+    let report = destination.json(line("mycluster", cluster.sentinels[0], "").trim_end());
+    assert!(report["warnings"].to_string().contains("gets the data of another group"), "{report}");
     assert_eq!(contents(&[cluster.master("shard-1"), cluster.master("shard-2")], &[0]), before);
 
     let stock = Fleet::builder().data(Data::Stock).nodes(1).sentinels(1).start();

@@ -63,7 +63,7 @@ fn assert_one_switch(ports: &[u16], restore: impl FnOnce() + Send) {
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
     });
-        // A master holds its clients until it learns that the restore is done.
+    // A master holds its clients until it learns that the restore is done.
     crate::support::eventually("no server is loading", || ports.iter().all(|&port| size(port).is_some()));
     let new = sizes();
 
