@@ -7,6 +7,7 @@
 
 mod budget;
 mod buffer;
+mod channels;
 mod client;
 mod close_reason;
 mod cluster;
@@ -19,6 +20,7 @@ mod masters;
 mod ordering;
 mod replies;
 mod request;
+mod scan_cursors;
 mod session;
 mod shared;
 mod subscriptions;

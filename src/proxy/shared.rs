@@ -2,8 +2,8 @@
 
 use super::budget::Budget;
 use super::commands::{CommandTable, ScriptCache};
-use super::link::ScanCursors;
 use super::masters::Masters;
+use super::scan_cursors::ScanCursors;
 use crate::base::stdx::time::Duration;
 use parking_lot::Mutex;
 use std::sync::Arc;

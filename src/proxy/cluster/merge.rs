@@ -6,9 +6,9 @@ use crate::base::model::cluster::key_slot;
 use crate::base::resp::proxy_messages::SubscriptionKind;
 use crate::base::resp::{Protocol, Writer};
 use crate::base::stdx::number::parse_f64;
+use crate::proxy::channels::needs_all_shards;
 use crate::proxy::commands::ScriptCache;
 use crate::proxy::framing::{elements, integer, string};
-use crate::proxy::subscriptions::needs_all_shards;
 use std::cmp::Reverse;
 
 #[derive(Debug)]

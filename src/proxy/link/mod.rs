@@ -27,7 +27,6 @@ use connection::{Connection, Stage};
 use outage::Outage;
 use queue::RequestQueue;
 use scans::PlainScans;
-pub(super) use scans::ScanCursors;
 
 const DISCARD: &[u8] = b"*1\r\n$7\r\nDISCARD\r\n";
 

@@ -215,7 +215,7 @@ impl Link {
             if request.command.uses_scripts() {
                 self.note_script_reply(cx, &request, reply);
             } else if !self.connection.is_attached {
-                cx.shared.cursors.note_reply(&request, reply, self.sent_epoch);
+                super::scans::note_reply(&cx.shared.cursors, &request, reply, self.sent_epoch);
             }
             if !is_error {
                 self.note_success(cx, &request, reply);

@@ -6,54 +6,19 @@ use crate::base::stdx::sha1;
 use crate::proxy::commands::encode_request;
 use crate::proxy::framing::with_argv;
 use crate::proxy::request::Request;
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use crate::proxy::scan_cursors::{CursorId, ScanCursors};
 
 /// Each command, and the position of its cursor.
 const COMMANDS: [(&str, usize); 4] = [("scan", 1), ("hscan", 2), ("sscan", 2), ("zscan", 2)];
-/// Only abandoned scans accumulate.
-const CURSORS_MAX: usize = 16_384;
 
-/// Counts the scans of all clients at each cursor and epoch, because a pool can continue a scan on another connection.
-#[derive(Default)]
-pub(in crate::proxy) struct ScanCursors(Mutex<BTreeMap<(CursorId, u64), u8>>);
-
-/// A digest of the cursor and the scanned key.
-type CursorId = [u8; 20];
-
-impl ScanCursors {
-    /// Takes any reply of the master of `epoch`.
-    pub(super) fn note_reply(&self, request: &Request, reply: &[u8], epoch: u64) {
-        let Some(index) = command_index(request) else { return };
-        // The cursor is the third line, so the elements need not be parsed.
-        let lines = reply.strip_prefix(b"*2\r\n$").map(|rest| rest.split(|&byte| byte == b'\n'));
-        let Some(next) = lines.and_then(|mut lines| lines.nth(1)).map(<[u8]>::trim_ascii_end) else { return };
-        let [used, returned] = [None, Some(next)].map(|cursor| cursor_id(request, index, cursor));
-        let mut counts = self.0.lock();
-        decrement(&mut counts, (used, epoch));
-        if counts.len() >= CURSORS_MAX {
-            counts.clear();
-        }
-        if next != b"0" {
-            let count = counts.entry((returned, epoch)).or_default();
-            *count = count.saturating_add(1);
-        }
-    }
-
-    /// A stale cursor is forgotten, because the new master may return the same one through another proxy.
-    fn take_stale(&self, id: CursorId, epoch: u64) -> bool {
-        let mut counts = self.0.lock();
-        let newest = counts.range((id, 0)..=(id, epoch)).next_back().map(|(key, _)| *key);
-        let Some(stale) = newest.filter(|&(_, known)| known != epoch) else { return false };
-        decrement(&mut counts, stale);
-        true
-    }
-}
-
-fn decrement(counts: &mut BTreeMap<(CursorId, u64), u8>, key: (CursorId, u64)) {
-    if let Some(count @ 2..) = counts.remove(&key) {
-        counts.insert(key, count - 1);
-    }
+/// Takes any reply of the master of `epoch`.
+pub(super) fn note_reply(cursors: &ScanCursors, request: &Request, reply: &[u8], epoch: u64) {
+    let Some(index) = command_index(request) else { return };
+    // The cursor is the third line, so the elements need not be parsed.
+    let lines = reply.strip_prefix(b"*2\r\n$").map(|rest| rest.split(|&byte| byte == b'\n'));
+    let Some(next) = lines.and_then(|mut lines| lines.nth(1)).map(<[u8]>::trim_ascii_end) else { return };
+    let [used, returned] = [None, Some(next)].map(|cursor| cursor_id(request, index, cursor));
+    cursors.advance(used, (next != b"0").then_some(returned), epoch);
 }
 
 fn command_index(request: &Request) -> Option<usize> {

@@ -1,11 +1,11 @@
 //! A client's (un)subscribe or `CLIENT TRACKING` in progress, as a sequence of requests to shards.
 
 use super::LinkInfo;
-use super::names::needs_all_shards;
 use crate::base::model::cluster::{Slot, key_slot};
 use crate::base::resp::encode;
 use crate::base::resp::proxy_messages::{SubscriptionCommand, SubscriptionKind};
 use crate::proxy::Topology;
+use crate::proxy::channels::needs_all_shards;
 use crate::proxy::tracking::Tracking;
 use std::collections::{BTreeMap, VecDeque};
 

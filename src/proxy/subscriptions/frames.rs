@@ -1,6 +1,6 @@
 //! Separates a link's pushes from its replies, and follows the subscriber's position.
 
-use super::names::{Names, is_keyspace_channel};
+use super::names::Names;
 use super::{LinkInfo, LinkPushes, Pushes};
 use crate::base::resp::Protocol;
 use crate::base::resp::proxy::NOTICE_PREFIX;
@@ -8,6 +8,7 @@ use crate::base::resp::proxy_messages::{
     MessageNotice, MessageRequest, Resubscribe, SubscriptionCommand, SubscriptionKind,
 };
 use crate::proxy::CloseReason;
+use crate::proxy::channels::is_keyspace_channel;
 use crate::proxy::framing::{elements, is_error, string};
 use smallvec::SmallVec;
 use std::fmt;

@@ -24,7 +24,6 @@ use change::Change;
 pub(crate) use frames::Handled;
 use frames::{Cursor, NextFrame};
 use names::Names;
-pub(crate) use names::needs_all_shards;
 use requests::{Pending, SyncStep};
 use std::collections::VecDeque;
 

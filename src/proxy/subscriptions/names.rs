@@ -5,9 +5,9 @@ use crate::base::model::cluster::key_slot;
 use crate::base::resp::Writer;
 use crate::base::resp::proxy_messages::{SubscriptionCommand, SubscriptionKind};
 use crate::base::session::tracking::CHANNEL;
+use crate::proxy::channels::needs_all_shards;
 use std::collections::{BTreeMap, BTreeSet};
 
-const KEYSPACE_PREFIXES: [&[u8]; 2] = [b"__keyspace@", b"__keyevent@"];
 /// An entry of a B-tree whose nodes are half full, and the rounding of its allocation.
 const ENTRY_BYTES: usize = 48;
 
@@ -112,20 +112,4 @@ pub(super) fn belongs_on(at: LinkInfo<'_>, kind: SubscriptionKind, name: &[u8]) 
         SubscriptionKind::ShardChannel => at.owns(key_slot(name)),
         _ => at.is_home() || needs_all_shards(kind, name),
     }
-}
-
-/// Whether the subscription may receive keyspace notifications or invalidations, which stay on their shard.
-pub(crate) fn needs_all_shards(kind: SubscriptionKind, name: &[u8]) -> bool {
-    match kind {
-        SubscriptionKind::Channel => name == CHANNEL || is_keyspace_channel(name),
-        SubscriptionKind::Pattern => {
-            let literal = name.split(|byte| b"*?[\\".contains(byte)).next().unwrap_or_default();
-            is_keyspace_channel(literal) || KEYSPACE_PREFIXES.iter().any(|prefix| prefix.starts_with(literal))
-        }
-        SubscriptionKind::ShardChannel => false,
-    }
-}
-
-pub(super) fn is_keyspace_channel(name: &[u8]) -> bool {
-    KEYSPACE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }

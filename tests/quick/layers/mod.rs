@@ -88,7 +88,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ),
     (
         "proxy",
-        "close_reason buffer budget framing topology tracking commands cluster session masters shared replies request ordering subscriptions context link client io",
+        "close_reason buffer budget framing topology tracking channels scan_cursors commands cluster session masters shared replies request ordering subscriptions context link client io",
     ),
     ("archive", "format moment timeline failed_commands record replay retention io"),
     ("ops", "drill/scoring drill/run failover cluster backup restore verify migrate import"),
