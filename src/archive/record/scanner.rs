@@ -167,9 +167,30 @@ impl Scanner {
             b"restore" | b"restore-asking" if self.payload_kind.is_some_and(is_unsupported_kind) => {
                 return Effect::Unsupported(display_key(name));
             }
-            _ if COMMANDS.find(name).is_none() => return Effect::Unsupported(display_key(name)),
+            _ if COMMANDS.find(name).is_none() => return Effect::Unsupported(public_name(name)),
             _ => return Effect::Write,
         }
         Effect::None
+    }
+}
+
+/// An unknown name may be a secret from `rename-command`, and it reaches logs and alerts. Its start is enough to identify
+/// a module or a type.
+fn public_name(name: &[u8]) -> String {
+    const SHOWN_BYTES: usize = 5;
+    match name.split_at_checked(SHOWN_BYTES) {
+        Some((start, [_, ..])) => format!("{}...", display_key(start)),
+        _ => display_key(name),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::public_name;
+
+    #[test]
+    fn only_the_start_of_an_unknown_command_is_shown() {
+        assert_eq!(public_name(b"arset"), "arset");
+        assert_eq!(public_name(b"3f9a1c77d20e4b58"), "3f9a1...");
     }
 }
