@@ -148,6 +148,8 @@ pub(crate) enum MessageNotice<'a> {
     Progress(&'a [u8]),
     /// Ends the confirmations of a [`SubscriptionCommand`]. Both fields are empty if there is nothing to resume.
     Ticket { position: &'a [u8], ticket: &'a [u8] },
+    /// The ticket for a link whose subscriptions were confirmed without one. It answers no request.
+    DeferredTicket { position: &'a [u8], ticket: &'a [u8] },
     /// The next frame is a keyspace notification, which no other shard sends.
     KeyspaceEvent,
     /// Another client redirects its invalidations to this one.
@@ -168,6 +170,7 @@ impl<'a> MessageNotice<'a> {
             b'M' => Self::Message(field()),
             b'P' => Self::Progress(field()),
             b'T' => Self::Ticket { position: field(), ticket: field() },
+            b'D' => Self::DeferredTicket { position: field(), ticket: field() },
             b'E' => Self::KeyspaceEvent,
             b'I' => Self::RedirectTarget,
             b'F' => Self::Flush,
@@ -182,6 +185,7 @@ impl<'a> MessageNotice<'a> {
             Self::Message(position) => line(b'M', position),
             Self::Progress(position) => line(b'P', position),
             Self::Ticket { position, ticket } => line(b'T', [position, ticket].join(&b' ').trim_ascii()),
+            Self::DeferredTicket { position, ticket } => line(b'D', &[position, ticket].join(&b' ')),
             Self::KeyspaceEvent => Self::KEYSPACE_EVENT.to_vec(),
             Self::RedirectTarget => line(b'I', b""),
             Self::Flush => line(b'F', b""),

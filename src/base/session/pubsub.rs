@@ -22,8 +22,8 @@ struct Subscriber {
 #[derive(Debug)]
 pub(crate) struct ProxyLink {
     outbox: Arc<Outbox>,
-    /// What the link's ticket covers.
-    pub(crate) subscriptions_hash: u128,
+    /// What the link's ticket covers. `None` until it has one.
+    pub(crate) subscriptions_hash: Option<u128>,
 }
 
 #[derive(Debug, Default)]
@@ -132,8 +132,20 @@ impl PubSub {
 
     /// Returns the existing entry if there is one.
     pub(crate) fn add_proxy_link(&mut self, session: &Session) -> &mut ProxyLink {
-        let new = || ProxyLink { outbox: session.outbox.clone(), subscriptions_hash: 0 };
+        let new = || ProxyLink { outbox: session.outbox.clone(), subscriptions_hash: None };
         self.proxy_links.entry(session.id).or_insert_with(new)
+    }
+
+    pub(crate) fn proxy_link_mut(&mut self, id: SessionId) -> Option<&mut ProxyLink> {
+        self.proxy_links.get_mut(&id)
+    }
+
+    pub(crate) fn proxy_links_without_ticket(&self) -> Vec<SessionId> {
+        self.proxy_links
+            .iter()
+            .filter(|(_, link)| link.subscriptions_hash.is_none())
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     pub(crate) fn remove_proxy_link(&mut self, id: SessionId) {

@@ -107,14 +107,11 @@ impl Pushes {
             }
             Some(MessageNotice::Ticket { position, ticket }) => {
                 let handled = self.on_success(link, at);
-                let covers_all =
-                    !ticket.is_empty() && !at.topology.is_cluster() && link.names.len() == self.names.len();
-                self.cursor = covers_all.then(|| Cursor {
-                    ticket: ticket.to_vec(),
-                    position: position.into(),
-                    frames: 0,
-                });
+                self.set_cursor(link, at, position, ticket);
                 return handled;
+            }
+            Some(MessageNotice::DeferredTicket { position, ticket }) => {
+                self.set_cursor(link, at, position, ticket)
             }
             Some(notice @ (MessageNotice::RedirectTarget | MessageNotice::Flush)) => {
                 self.is_redirect_target = true;
@@ -132,6 +129,13 @@ impl Pushes {
             None | Some(MessageNotice::ClusterMessage(_)) => {}
         }
         Handled::Consumed
+    }
+
+    fn set_cursor(&mut self, link: &LinkPushes, at: LinkInfo<'_>, position: &[u8], ticket: &[u8]) {
+        let covers_all =
+            !ticket.is_empty() && !at.topology.is_cluster() && link.names.len() == self.names.len();
+        self.cursor =
+            covers_all.then(|| Cursor { ticket: ticket.to_vec(), position: position.into(), frames: 0 });
     }
 
     fn on_push(

@@ -120,6 +120,11 @@ impl Commits {
         !self.batches.is_empty() && !self.is_refusing()
     }
 
+    /// Whether a commit has timed out and is still missing.
+    pub(crate) fn is_stalled(&self) -> bool {
+        !self.batches.is_empty() && self.is_refusing()
+    }
+
     /// The batch of the newest write.
     pub(crate) fn last_write(&self) -> BatchNumber {
         self.batches.last_write()

@@ -156,7 +156,14 @@ impl Server {
     /// Scripts and some subcommands normally fail only when they try to write. A proxy cannot repeat them then, because
     /// a script can catch that error or return the same text by itself.
     fn check_possible_write(&self, now: Now, session: &Session, id: CommandId, argv: &[&[u8]]) -> Verdict {
-        let may_write = || self.may_write_data(session, &self.cx.table.entry(id).spec, argv);
+        let may_write = || {
+            let spec = &self.cx.table.entry(id).spec;
+            // A master that lacks only replicas or its disk admits the subscriber, and starts the history later.
+            let defers_history = self.starts_message_history(session, spec.name)
+                && self.replication.is_master()
+                && !self.replication.lacks_lease(now.mono);
+            !defers_history && self.may_write_data(session, spec, argv)
+        };
         refuse_with(self.attached_write_refusal(now).filter(|_| may_write()))
     }
 

@@ -162,17 +162,38 @@ impl Server {
         } else if self.cx.hub.client_ids.has_stable_id(session.id)
             && let Some(command) = SubscriptionCommand::parse(name.as_bytes())
         {
-            // A suspended script may have delivered messages that are not in the stream yet.
-            if self.starts_message_history(session, name)
-                && self.may_extend_stream(now)
-                && !self.scripting.is_busy()
-            {
-                let checkpoint = self.messages.start(&mut self.cx, now.mono);
-                self.commits.note_record();
-                self.feed_replicas(session.db, &[b"PING", &StateRecord::Messages(&checkpoint).encode()]);
-                self.log_messages();
+            if self.starts_message_history(session, name) && self.may_start_message_history(now) {
+                self.start_message_history(now, session.db);
             }
-            self.messages.issue_ticket(&mut self.cx, session, command, &argv[1..]);
+            self.messages.issue_ticket(&mut self.cx, session, command, &argv[1..], self.commits.is_stalled());
+        }
+    }
+
+    fn may_start_message_history(&self, now: Now) -> bool {
+        let is_refused = self.commits.is_active() && self.attached_write_refusal(now).is_some();
+        // A suspended script may have delivered messages that are not in the stream yet.
+        !is_refused && self.may_extend_stream(now) && !self.scripting.is_busy()
+    }
+
+    fn start_message_history(&mut self, now: Now, db: usize) {
+        let checkpoint = self.messages.start(&mut self.cx, now.mono);
+        self.commits.note_record();
+        self.feed_replicas(db, &[b"PING", &StateRecord::Messages(&checkpoint).encode()]);
+        self.log_messages();
+    }
+
+    /// Once the master accepts writes again, its subscribers must be able to continue on another link.
+    #[cold]
+    fn issue_deferred_tickets(&mut self, now: Now) {
+        if self.commits.can_commit()
+            && !self.replication.lacks_lease(now.mono)
+            && !self.persistence.is_loading()
+            && self.may_start_message_history(now)
+        {
+            if !self.messages.has_history() {
+                self.start_message_history(now, 0);
+            }
+            self.messages.issue_deferred_tickets(&mut self.cx);
         }
     }
 
@@ -252,6 +273,9 @@ impl Server {
     /// Waits for a suspended script, whose messages have positions but are not in the stream yet.
     #[inline]
     pub(super) fn end_message_turn(&mut self, now: Now) {
+        if self.messages.has_deferred_tickets(&self.cx) {
+            self.issue_deferred_tickets(now);
+        }
         if !self.messages.is_in_use() || self.scripting.is_busy() {
             return;
         }

@@ -416,6 +416,32 @@ fn group_delivers_each_message_once_and_keeps_caches_fresh() {
 }
 
 #[test]
+fn degraded_group_admits_subscribers_and_protects_them_once_it_recovers() {
+    let fleet = sync_group();
+    let (proxy, master) = (Proxy::before(&fleet, ""), fleet.master().unwrap());
+    let replicas = || fleet.data.iter().filter(|server| server.port != master);
+    let mut subscribers = Vec::new();
+    // The group has a history only in the second round.
+    for round in 0..2 {
+        replicas().for_each(|replica| replica.stop());
+        // The first write stays uncommitted, and the confirmations must not wait for it.
+        fleet.wait("writes are refused", DEADLINE, || {
+            Wire::once(master, &["SET", "k", "v"]).is_some_and(|it| text(&it).starts_with("NOREPLICAS"))
+        });
+        let mut subscriber = proxy.connect();
+        expect(&mut subscriber, "SUBSCRIBE news|PSUBSCRIBE x*", "subscribe news 1|psubscribe x* 2");
+        subscribers.push(subscriber);
+        replicas().for_each(|replica| replica.resume());
+        expect(&mut proxy.connect(), "SET k v", "OK");
+        proxy.connect().line(&format!("PUBLISH news {round}"));
+        subscribers.iter_mut().for_each(|it| expect(it, "", &format!("message news {round}")));
+    }
+    switch_over(&fleet);
+    proxy.connect().line("PUBLISH news last");
+    subscribers.iter_mut().for_each(|it| expect(it, "", "message news last"));
+}
+
+#[test]
 fn master_that_restarts_and_keeps_its_role_keeps_its_subscribers() {
     let mut fleet = group("async").nodes(1).append_only().directive("appendfsync", "always").start();
     let (proxy, master) = (Proxy::before(&fleet, ""), fleet.data[0].port);

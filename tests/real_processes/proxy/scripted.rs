@@ -571,3 +571,20 @@ fn a_failing_shard_does_not_delay_requests_that_do_not_need_it() {
     script.handle(Input::Topology(Arc::new(topology.with_down_masters(|shard| shard.name == "b"))));
     assert_eq!(script.take(Socket::Client), ":3\r\n");
 }
+
+#[test]
+fn subscriber_survives_its_link_only_after_the_deferred_ticket() {
+    for (notice, closed) in [("", Some(CloseReason::MessagesLost)), ("@D 1-a 1-b\r\n", None)] {
+        let mut script = Script::attached(&small_buffers());
+        let confirmation = "*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n";
+        script.request(if notice.is_empty() { "SUBSCRIBE a\n" } else { "SUBSCRIBE a\nSUBSCRIBE b\n" });
+        script.reply(&format!("{confirmation}@T\r\n"));
+        script.reply(notice);
+        assert_eq!(script.take(Socket::Client), confirmation, "the notice answers no request");
+        script.cut();
+        if closed.is_none() {
+            assert!(script.accept(&[ATTACHED]).contains("RESUBSCRIBE\r\n$3\r\n1-b\r\n$3\r\n1-a\r\n"));
+        }
+        assert_eq!(script.closed, closed);
+    }
+}

@@ -35,6 +35,8 @@ pub(crate) struct Messages {
     checkpoint_at: Option<Instant>,
     progress_at: Instant,
     bytes_since_progress: usize,
+    /// A subscriber of a group may still lack its ticket.
+    has_deferred_tickets: bool,
 }
 
 impl Messages {
@@ -49,8 +51,6 @@ impl Messages {
 
     /// Starts a history on a master. Returns the record that starts it on the replicas.
     pub(crate) fn start(&mut self, cx: &mut Context, now: Instant) -> Vec<u8> {
-        // Earlier subscribers get their tickets when they reconnect.
-        cx.hub.pubsub.close_proxy_links();
         let mut key = [0; 16];
         if !cx.hub.settings.port.entropy.is_some_and(|fill| fill(&mut key)) {
             cx.rng.fill(&mut key);

@@ -16,12 +16,14 @@ const NO_HISTORY: &str = "NOHISTORY the messages since this position are not ava
 
 impl Messages {
     /// Call it directly before the command runs. The ticket follows the confirmations through the outbox.
+    /// With `is_stalled`, a ticket would wait for a commit that has timed out, so a link's first one is deferred.
     pub(crate) fn issue_ticket(
-        &self,
+        &mut self,
         cx: &mut Context,
         session: &Session,
         command: SubscriptionCommand,
         names: &[&[u8]],
+        is_stalled: bool,
     ) {
         let current = subscriptions(session, command.kind);
         let changed: BTreeSet<&[u8]> = match names {
@@ -32,9 +34,14 @@ impl Messages {
         let (mut position, mut ticket) = (String::new(), String::new());
         if command.subscribes || changed.len() < total {
             let hash = &mut cx.hub.pubsub.add_proxy_link(session).subscriptions_hash;
-            if let Some(history) = &self.history {
+            if let Some(history) = &self.history
+                && (hash.is_some() || !is_stalled)
+            {
+                let hash = hash.get_or_insert_with(|| hash_of_all(history, session));
                 *hash ^= hash_of(history, command.kind, &changed);
                 (position, ticket) = (history.end().to_string(), history.ticket(*hash));
+            } else {
+                self.has_deferred_tickets = !cx.config.cluster.enabled;
             }
         } else {
             cx.hub.pubsub.remove_proxy_link(session.id);
@@ -47,6 +54,33 @@ impl Messages {
                 .push_at_once(notice.to_vec().into(), cx.hub.settings.output_bytes_max(Class::PubSub));
         } else {
             push(cx, session, notice.to_vec().into());
+        }
+    }
+
+    #[inline]
+    pub(crate) fn has_deferred_tickets(&self, cx: &Context) -> bool {
+        self.has_deferred_tickets && cx.hub.pubsub.has_proxy_links()
+    }
+
+    /// Gives a ticket to each link that has none. Its outbox already has all earlier messages.
+    pub(crate) fn issue_deferred_tickets(&mut self, cx: &mut Context) {
+        let Some(history) = &self.history else { return };
+        self.has_deferred_tickets = false;
+        let position = history.end().to_string();
+        for id in cx.hub.pubsub.proxy_links_without_ticket() {
+            // The hub lacks a session while its request runs.
+            let Some(session) = cx.hub.session(id) else {
+                self.has_deferred_tickets = true;
+                continue;
+            };
+            let hash = hash_of_all(history, session);
+            let ticket = history.ticket(hash);
+            let notice =
+                MessageNotice::DeferredTicket { position: position.as_bytes(), ticket: ticket.as_bytes() };
+            push(cx, session, notice.to_vec().into());
+            if let Some(link) = cx.hub.pubsub.proxy_link_mut(id) {
+                link.subscriptions_hash = Some(hash);
+            }
         }
     }
 
@@ -85,7 +119,7 @@ impl Messages {
         channels.iter().for_each(|name| pubsub.subscribe(session, name));
         patterns.iter().for_each(|name| pubsub.subscribe_pattern(session, name));
         shard_channels.iter().for_each(|name| pubsub.subscribe_shard(session, name));
-        pubsub.add_proxy_link(session).subscriptions_hash = hash;
+        pubsub.add_proxy_link(session).subscriptions_hash = Some(hash);
         if session.class == Class::Normal {
             session.class = Class::PubSub;
         }
@@ -108,6 +142,12 @@ fn subscriptions(session: &Session, kind: SubscriptionKind) -> &BTreeSet<Box<[u8
 /// Takes a set, because a repeated name would cancel out and so escape the ticket.
 fn hash_of(history: &History, kind: SubscriptionKind, names: &BTreeSet<&[u8]>) -> u128 {
     names.iter().fold(0, |hash, name| hash ^ history.subscription_hash(kind, name))
+}
+
+fn hash_of_all(history: &History, session: &Session) -> u128 {
+    SubscriptionKind::ALL.into_iter().fold(0, |hash, kind| {
+        hash ^ hash_of(history, kind, &subscriptions(session, kind).iter().map(|name| &**name).collect())
+    })
 }
 
 /// Sends the frames of a message in the order of their first delivery.
