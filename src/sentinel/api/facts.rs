@@ -2,6 +2,7 @@
 
 use crate::base::config::sentinel::Mode;
 use crate::base::model::durability_status::DurabilityStatus;
+use crate::base::model::server_fault::ServerFault;
 use crate::base::model::{Address, Epoch, NodeId, Offset};
 use crate::sentinel::ledger::Scheduled;
 use std::sync::Arc;
@@ -135,6 +136,7 @@ pub struct GroupFacts {
     pub notification_script: Option<String>,
     pub client_reconfig_script: Option<String>,
     pub master: InstanceFacts,
+    pub master_fault: Option<ServerFault>,
     pub replicas: Vec<ReplicaFacts>,
     pub in_sync: Vec<Address>,
     /// The replicas that have a zone.

@@ -84,7 +84,7 @@ pub(super) fn master(call: &mut Call<'_, '_>) -> Outcome {
 /// further permission. Returns false if the ordinary reply applies.
 pub(crate) fn master_for_proxy(facts: &ApiSnapshot, name: &[u8], reply: &mut Writer<'_>) -> bool {
     let Some(group) = facts.group(name).filter(|group| !withheld(facts, group)) else { return false };
-    instance::master_with_members(facts, group, reply);
+    instance::master_for_proxy(facts, group, reply);
     true
 }
 

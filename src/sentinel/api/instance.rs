@@ -3,6 +3,7 @@
 
 use super::facts::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ReplicaFacts};
 use crate::base::model::durability_status::DurabilityStatus;
+use crate::base::model::server_fault::ServerFault;
 use crate::base::resp::Writer;
 use crate::sentinel::ledger::settings::group::mode_name;
 use std::fmt::Display;
@@ -30,11 +31,15 @@ pub fn master(facts: &ApiSnapshot, group: &GroupFacts, reply: &mut Writer<'_>) {
     master_fields(facts, group).write(reply);
 }
 
-pub(super) fn master_with_members(facts: &ApiSnapshot, group: &GroupFacts, reply: &mut Writer<'_>) {
+pub(super) fn master_for_proxy(facts: &ApiSnapshot, group: &GroupFacts, reply: &mut Writer<'_>) {
     // The address of a joining sentinel is not confirmed yet.
     let members = facts.members.iter().filter(|member| member.state != "joining");
     let addresses = Vec::from_iter(members.filter_map(|member| Some(member.address.as_ref()?.to_string())));
-    master_fields(facts, group).add("vedette-members", addresses.join(",")).write(reply);
+    let refuses_writes = matches!(group.master_fault, Some(ServerFault::Disk | ServerFault::MinReplicas));
+    master_fields(facts, group)
+        .add("vedette-members", addresses.join(","))
+        .add("vedette-refuses-writes", yes_no(refuses_writes))
+        .write(reply);
 }
 
 fn master_fields(facts: &ApiSnapshot, group: &GroupFacts) -> Fields {

@@ -137,6 +137,7 @@ fn group_facts(state: &StateView<'_>, group: &Group, now: Instant) -> GroupFacts
         notification_script: script_of(node.config, group, Script::Notification),
         client_reconfig_script: script_of(node.config, group, Script::ClientReconfig),
         master: instance_facts(state, group, &group.master, now),
+        master_fault: state.registry.get(&group.master).and_then(Instance::fault),
         replicas: distinct_replicas(group, state.registry).map(replica).collect(),
         in_sync: set.members.keys().cloned().collect(),
         zones: group

@@ -82,6 +82,7 @@ fn healthy() -> ApiSnapshot {
             notification_script: None,
             client_reconfig_script: None,
             master: instance(6379, true),
+            master_fault: None,
             replicas: vec![replica(6380), replica(6381)],
             in_sync: vec![Address::new("127.0.0.1", 6380), Address::new("127.0.0.1", 6381)],
             sync_quorum: 1,

@@ -84,6 +84,11 @@ fn requests_without_keys_leave_a_hung_shard() {
     assert_eq!(show(&subscriber.next().unwrap()), "[message news 1]");
     signal(Signal::CONT);
     expect(&mut writer, "INCR b", "2");
+
+    // They also leave a shard that only refuses writes.
+    let mut new_home = Wire::connect(fleet.master(&fleet.layout()[1].0));
+    expect(&mut new_home, "CONFIG SET min-replicas-to-write 5", "OK");
+    expect(&mut writer, "PUBLISH other 1", "0");
 }
 
 fn check_scripts_for_all_keys(proxy: &Proxy) {

@@ -38,7 +38,7 @@ pub(super) struct Report {
     pub(super) masters: BTreeMap<String, Answer>,
     /// The groups whose master is objectively down.
     pub(super) down: BTreeSet<String>,
-    /// The synchronous groups that refuse writes for lack of replicas.
+    /// The groups that refuse writes for lack of replicas or because of a failing disk.
     pub(super) refusing: BTreeSet<String>,
     /// Only for [`Scope::GroupWithReplicas`], and only if the sentinel is up to date.
     pub(super) replicas: Option<Vec<Replica>>,
@@ -78,7 +78,12 @@ impl<'a> Query<'a> {
                     _ => master_of(client, &group, &replies[0], &replies[1]).await?,
                 };
                 let text = |name| field(&replies[0], name).and_then(Reply::as_str).unwrap_or_default();
-                if text("vedette-degraded") == "yes" && text("vedette-when-degraded") == "refuse" {
+                let is_degraded =
+                    text("vedette-degraded") == "yes" && text("vedette-when-degraded") == "refuse";
+                // A stock master still runs PUBLISH, so its subscribers need not be closed.
+                if is_degraded
+                    || (text("vedette-refuses-writes") == "yes" && text("vedette-bundled") == "yes")
+                {
                     report.refusing.insert(group.clone());
                 }
                 let flags = text("flags");
