@@ -70,8 +70,8 @@ fn every_documented_limit_has_the_value_of_its_constant() {
 
 #[test]
 fn every_limit_on_configuration_and_templates_is_documented() {
-    // Three only shorten messages, and one is the range of an integer type.
-    let exempt = ["LISTED_MAX", "WORD_BYTES_MAX", "WARNINGS_PER_FILE_MAX", "COUNT_MAX"];
+    // Four only shape messages, and one is the range of an integer type.
+    let exempt = ["LISTED_MAX", "WORD_BYTES_MAX", "WARNINGS_PER_FILE_MAX", "EDITS_MAX", "COUNT_MAX"];
     let rows = documented();
     let mut waiting = ["base/config", "monitoring/alerts/template"].map(PathBuf::from).to_vec();
     let mut missing = Vec::new();
