@@ -163,7 +163,15 @@ impl Server {
                 || session.is_named_sentinel()
                 || self.replication.supervision().supervisors.contains(&session.id);
         }
-        let is_probe = matches!(name, "ping" | "info") && session.is_named_sentinel();
+        // One paused query would block the lease and every order behind it on the sentinel's connection.
+        let is = |subcommand: &[u8]| argv.get(1).is_some_and(|arg| arg.eq_ignore_ascii_case(subcommand));
+        let is_query = match name {
+            "ping" | "info" | "pubsub" => true,
+            "config" => is(b"get"),
+            "acl" => is(b"list"),
+            _ => false,
+        };
+        let is_probe = is_query && session.is_named_sentinel();
         // A sentinel sends AUTH before it sets its client name, so AUTH is exempt for every client.
         self.replication.is_supervised()
             && (is_probe || name == "auth" || self.is_supervision_command(session, name, argv))

@@ -89,6 +89,14 @@ fn switchover_after_a_pause(data: Data, mode: &str, delay: Duration) {
     fleet.wait("the sentinels are back", DEADLINE, || fleet.group_status().situation == "ok");
     assert!(Wire::once(old, &["CLIENT", "PAUSE", "60000", mode]).unwrap().is_ok());
     std::thread::sleep(delay);
+    if matches!(data, Data::Bundled) {
+        // The sentinels send these queries at any time, also during a pause.
+        let mut wire = Wire::connect(old);
+        assert!(wire.line("CLIENT SETNAME sentinel-test-cmd").is_ok());
+        for query in ["CONFIG GET maxmemory", "ACL LIST", "PUBSUB NUMSUB channel"] {
+            assert!(wire.line(query).as_array().is_some(), "{query}");
+        }
+    }
     let reply = plain_failover(&fleet);
     assert!(reply.is_ok(), "{reply:?}\n{}", fleet.logs());
     let (new, _) = fleet.await_switch(old, DEADLINE);
