@@ -15,7 +15,11 @@ with Fleet() as fleet:
     stop, recover, start, _ = blocks(PAGE, "Recovering from the loss of a majority")[0].splitlines()
     output = first.run(f"{stop}\n{recover} --yes\n{start}")
     status = re.search(r"vedette status .*", output)[0]
-    wait_until("the printed status command succeeds", lambda: first.succeeds(status))
+
+    def problems():
+        return re.findall(r"^(?:CRITICAL|WARNING) +(\S+)", first.attempt(status).stdout, re.MULTILINE)
+
+    wait_until("the printed status command asks only for replacements", lambda: problems() == ["sentinels-not-replaced"])
 
     for host in others:
         host.run(blocks("docs/operations.md", "A lost directory")[0].replace("3", str(host.number)))
