@@ -180,7 +180,7 @@ impl Outbox {
         });
     }
 
-    /// Tells the connection to wait for the next [`Outbox::resume`] even if the client has closed its sending side.
+    /// Makes the connection wait for the next [`Outbox::resume`] even if the client has closed its sending side.
     pub(crate) fn defer_reply(&self) {
         self.inner.lock().has_deferred_reply = true;
     }
