@@ -114,6 +114,11 @@ impl Context {
         Duration::from_millis(start + derive_secret(&self.seed, u64::MAX) as u64 % (end - start))
     }
 
+    pub(super) fn set_idle_timeout(&mut self, seconds: Option<u64>) {
+        self.idle_timeout =
+            seconds.filter(|it| (1..=u64::from(u32::MAX)).contains(it)).map(Duration::from_secs);
+    }
+
     pub(super) fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id

@@ -1,6 +1,6 @@
 //! A client's request, with all that is needed to send it again, to the same shard or another.
 
-use super::commands::{self, Class};
+use super::commands::{self, Class, Signal};
 use super::replies::Sequence;
 use super::topology::{HOME, Topology};
 use crate::base::model::cluster::{Slot, SlotSet};
@@ -133,6 +133,11 @@ impl Request {
 
     pub(super) fn may_block(&self) -> bool {
         self.step == Step::Outside && self.command.class.is_blocking()
+    }
+
+    /// Whether this is a PUBLISH or SPUBLISH outside a transaction.
+    pub(super) fn is_message(&self) -> bool {
+        self.step == Step::Outside && self.command.signal() == Some(Signal::Message)
     }
 
     /// Turns this into a request that only makes the open transaction fail.

@@ -6,6 +6,10 @@ use super::proxy::{COMMAND, SessionToken, parse};
 
 /// The kind of the notice with which a server asks for an `ACK`.
 pub(crate) const ACK_WANTED: u8 = b'A';
+/// The kind of the notice that precedes a refusal if the master would accept messages without completion records.
+pub(crate) const UNRECORDED_ALLOWED: u8 = b'N';
+/// The kind of the notice with a cluster's changed `timeout` in seconds.
+pub(crate) const TIMEOUT_CHANGED: u8 = b'O';
 
 /// The fields that a server with these commands adds to its reply to `ATTACH`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +46,9 @@ pub(crate) enum ExtensionRequest {
     Delay { read_bytes_max: usize },
     /// Like `RESUME`, for a session without a write in doubt. It replicates nothing, and any failure is a refusal.
     Rejoin(Resume),
+    /// Whether the following messages are published without completion records. Only a server that has sent
+    /// [`UNRECORDED_ALLOWED`] knows it. No reply.
+    Unrecorded(bool),
 }
 
 impl ExtensionRequest {
@@ -59,6 +66,9 @@ impl ExtensionRequest {
                     established: parse(established)?,
                 }))
             }
+            [_, name, value] if name.eq_ignore_ascii_case(b"UNRECORDED") => {
+                Some(Self::Unrecorded(value == b"1"))
+            }
             _ => None,
         }
     }
@@ -67,6 +77,9 @@ impl ExtensionRequest {
         match self {
             Self::Delay { read_bytes_max } => {
                 encode::command(out, &[COMMAND, "DELAY", itoa::Buffer::new().format(read_bytes_max)]);
+            }
+            Self::Unrecorded(is_on) => {
+                encode::command(out, &[COMMAND, "UNRECORDED", if is_on { "1" } else { "0" }]);
             }
             Self::Rejoin(Resume { token, attempt, answered, established }) => {
                 let [attempt, answered, established] =

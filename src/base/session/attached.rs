@@ -6,7 +6,8 @@ use super::auth::AuthResult;
 use super::{Close, Hub, Refusal, Session, SessionId, is_loopback};
 use crate::base::model::cluster::SlotSet;
 use crate::base::resp::Batch;
-use crate::base::resp::proxy::{self, ADDRESS_RIGHT, AddressTrust, Credentials};
+use crate::base::resp::proxy::{self, ADDRESS_RIGHT, AddressTrust, Credentials, Notice};
+use crate::base::resp::proxy_extensions::TIMEOUT_CHANGED;
 use crate::base::stdx::time::Now;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -25,6 +26,10 @@ pub struct AttachedLink {
     /// The request that was just tried is a write that must wait for an `ACK`.
     pub(crate) needs_ack: bool,
     pub(crate) delayed: DelayedRequests,
+    /// The argument of `VPROXY UNRECORDED`.
+    pub(crate) has_unrecorded_messages: bool,
+    /// The `timeout` that the proxy of a cluster has been told.
+    pub(crate) idle_timeout_s: u64,
     /// This session runs the commands of a script that an attached link has called.
     pub(crate) runs_proxied_script: bool,
     addresses: Option<Box<Addresses>>,
@@ -151,6 +156,18 @@ impl Hub {
 
     fn may_pass_addresses(&self, user: &str) -> bool {
         self.auth.acl.user(user).is_some_and(|user| user.may_run(ADDRESS_RIGHT))
+    }
+
+    /// Sends a cluster's `timeout` to the links that have another value, because their proxies apply it.
+    pub(crate) fn announce_idle_timeout(&mut self, seconds: u64) {
+        for session in self.sessions.values_mut().flatten() {
+            if session.is_attached && session.link.idle_timeout_s != seconds {
+                session.link.idle_timeout_s = seconds;
+                let text = seconds.to_string();
+                let notice = Notice::Other { kind: TIMEOUT_CHANGED, text: text.as_bytes() };
+                session.outbox.push_at_once(notice.to_vec().into(), usize::MAX);
+            }
+        }
     }
 
     pub(crate) fn last_killed_link(&self, client: SocketAddr) -> Option<SessionId> {

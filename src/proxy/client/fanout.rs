@@ -3,7 +3,7 @@
 use super::links::Links;
 use crate::proxy::cluster::{Fanout, Merged, Target};
 use crate::proxy::context::{Context, PartReply, Source};
-use crate::proxy::framing::with_argv;
+use crate::proxy::framing::{is_error, with_argv};
 use crate::proxy::request::{Delivery, Effect, Request, Route};
 use crate::proxy::topology::HOME;
 use crate::proxy::{CloseReason, Outcome, Topology};
@@ -11,7 +11,7 @@ use crate::proxy::{CloseReason, Outcome, Topology};
 pub(super) struct RunningFanout {
     plan: Box<Fanout>,
     request: Request,
-    /// A server has run a part.
+    /// A server has run a part without an error.
     has_run: bool,
 }
 
@@ -36,7 +36,11 @@ impl RunningFanout {
                 continue;
             }
             self.plan.note_missing_shards(skipped.len());
-            self.has_run |= parts.iter().any(|part| part.source != Source::Proxy);
+            let is_answered = |part: &PartReply| part.source != Source::Proxy;
+            if parts.iter().any(|part| is_answered(part) && self.plan.is_satisfied_by(&part.reply)) {
+                parts.retain(is_answered);
+            }
+            self.has_run |= parts.iter().any(|part| is_answered(part) && !is_error(&part.reply));
             if let Some(timeout) = parts.iter().find(|part| part.source == Source::Proxy) {
                 // The error would say that nothing was executed.
                 if self.has_run && self.request.effect != Effect::None {

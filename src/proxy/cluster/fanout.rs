@@ -46,12 +46,24 @@ pub(crate) struct Fanout {
     merge: Merge,
     /// Sent if the first round succeeds.
     second_round: Option<Part>,
+    /// Sent if the first round left out shards, and none of the others had the subject of the command.
+    fallback: Option<Part>,
+    has_missing_shards: bool,
+    needs_one_success: bool,
     has_effects: bool,
 }
 
 impl Fanout {
     pub(super) fn new(parts: Vec<Part>, merge: Merge) -> Self {
-        Fanout { parts, merge, second_round: None, has_effects: false }
+        Fanout {
+            parts,
+            merge,
+            second_round: None,
+            fallback: None,
+            has_missing_shards: false,
+            needs_one_success: false,
+            has_effects: false,
+        }
     }
 
     pub(super) fn unchanged(target: Target, argv: &[&[u8]], merge: Merge) -> Self {
@@ -62,7 +74,20 @@ impl Fanout {
         Fanout { second_round: Some(Part::new(target, argv)), ..self }
     }
 
+    /// For a command that has to succeed on only one shard. Shards that are down are asked last but not left out,
+    /// because a master that runs a long script can be reported as down.
+    pub(super) fn on_any_shard(argv: &[&[u8]], ignored: &'static str) -> Self {
+        let first = Fanout::unchanged(Target::Available, argv, Merge::Any { ignored });
+        Fanout { fallback: Some(Part::new(Target::AllShards, argv)), needs_one_success: true, ..first }
+    }
+
+    /// Whether this reply makes those of unreachable shards unnecessary.
+    pub(crate) fn is_satisfied_by(&self, reply: &[u8]) -> bool {
+        self.needs_one_success && !self.merge.ignores(reply)
+    }
+
     pub(crate) fn note_missing_shards(&mut self, count: usize) {
+        self.has_missing_shards |= count > 0;
         if let Merge::Info { missing_shards } = &mut self.merge {
             *missing_shards += count;
         }
@@ -84,6 +109,11 @@ impl Fanout {
             replies.iter().map(AsRef::as_ref).partition(|reply| is_error(reply));
         self.has_effects |= values.iter().any(|value| self.merge.shows_effect(value));
         let error = errors.iter().find(|error| !self.merge.ignores(error));
+        let is_undecided = self.has_missing_shards && error.is_none() && values.is_empty();
+        if let Some(part) = self.fallback.take().filter(|_| is_undecided) {
+            self.parts.push(part);
+            return Merged::Again;
+        }
         if let Some(error) = error.or(errors.first().filter(|_| values.is_empty())) {
             self.write_error(error, out);
         } else if let Some(part) = self.second_round.take() {

@@ -79,6 +79,7 @@ fn plan_without_keys(name: &str, argv: &[&[u8]], in_multi: bool) -> Plan {
         return error("This instance has cluster support disabled");
     }
     let refuse = |reason: &str| error(&format!("{} {reason}", name.replace('|', " ").to_uppercase()));
+    let on_any_shard = |ignored| Plan::Fanout(Box::new(Fanout::on_any_shard(argv, ignored)));
     match name {
         "shutdown" => refuse("would reach only one shard of the cluster; connect to a server"),
         _ if in_multi && needs_all_shards(name) => {
@@ -98,6 +99,9 @@ fn plan_without_keys(name: &str, argv: &[&[u8]], in_multi: bool) -> Plan {
             replacing.push(if has_keyword(argv, 3, "flush") { b"FLUSH" } else { b"REPLACE" });
             install_functions(argv, &replacing)
         }
+        "script|show" => on_any_shard("NOSCRIPT"),
+        "script|kill" | "function|kill" => on_any_shard("NOTBUSY"),
+        "client|kill" if argv.len() == 3 => on_any_shard("ERR No such client"),
         _ => match fanout_rule(name, argv) {
             Some((target, merge)) => Plan::Fanout(Box::new(Fanout::unchanged(target, argv, merge))),
             None => Plan::Home,
@@ -143,8 +147,6 @@ fn fanout_rule(name: &str, argv: &[&[u8]]) -> Option<(Target, Merge)> {
         "script|exists" => {
             available(Merge::ScriptsExist(argv[2..].iter().map(|&digest| digest.into()).collect()))
         }
-        "script|show" => all(Merge::Any { ignored: "NOSCRIPT" }),
-        "script|kill" | "function|kill" => all(Merge::Any { ignored: "NOTBUSY" }),
         "function|delete" => all(Merge::Any { ignored: "ERR Library not found" }),
         "pubsub|channels" | "pubsub|shardchannels" => available(Merge::Union),
         "pubsub|numsub" => available(Merge::Subscribers),
@@ -157,7 +159,6 @@ fn fanout_rule(name: &str, argv: &[&[u8]]) -> Option<(Target, Merge)> {
         "acl|log" => available(Merge::AclLog(log_entries())),
         "client|list" => available(Merge::ClientList),
         "client|unblock" if !is_local_id(argv[2]) => all(Merge::Max),
-        "client|kill" if argv.len() == 3 => all(Merge::Any { ignored: "ERR No such client" }),
         // A client has connections to several shards, so a sum would count it several times.
         "client|kill" if !argv.windows(2).any(|pair| has_keyword(pair, 0, "id") && is_local_id(pair[1])) => {
             all(Merge::Max)

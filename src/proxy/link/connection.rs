@@ -8,7 +8,7 @@ use crate::proxy::commands::{ConnectionState, LinkScripts, SettingCounts};
 use crate::proxy::context::Context;
 use crate::proxy::framing::ReplyFramer;
 use crate::proxy::replies::Sequence;
-use crate::proxy::request::Generation;
+use crate::proxy::request::{Generation, Request};
 use crate::proxy::subscriptions::LinkPushes;
 use crate::proxy::{CloseReason, LinkId};
 use std::sync::Arc;
@@ -84,6 +84,10 @@ pub(super) struct Connection {
     pub(super) is_monitor: bool,
     /// `@W` announced the next reply.
     pub(super) is_reply_recorded: bool,
+    /// `@N` announced the next refusal.
+    pub(super) allows_unrecorded: bool,
+    /// Messages up to this request are published without completion records.
+    pub(super) last_unrecorded: Option<Sequence>,
     /// The client has been sent part of the next reply.
     pub(super) is_streaming: bool,
     /// The last reply reported a protocol error, so a close that follows is deliberate.
@@ -122,9 +126,16 @@ impl Connection {
             has_watch: false,
             is_monitor: false,
             is_reply_recorded: false,
+            allows_unrecorded: false,
+            last_unrecorded: None,
             is_streaming: false,
             has_protocol_error: false,
         }
+    }
+
+    #[inline]
+    pub(super) fn skips_record(&self, request: &Request) -> bool {
+        self.last_unrecorded.is_some_and(|last| request.sequence <= last) && request.is_message()
     }
 
     /// The server discards the connection's WATCH and MULTI.

@@ -9,7 +9,6 @@ use crate::base::resp::proxy::{
 use crate::base::resp::proxy_extensions::{ExtensionRequest, Extensions};
 use crate::base::resp::{RedisError, encode};
 use crate::base::stdx::byte_text;
-use crate::base::stdx::time::Duration;
 use crate::proxy::commands::{SettingCounts, blocking};
 use crate::proxy::context::Context;
 use crate::proxy::framing::{elements, is_error, string, with_argv};
@@ -122,10 +121,7 @@ impl Link {
                     return Err(CloseReason::Killed);
                 }
                 self.last_attached = address.zip(Some(attached.client_id));
-                cx.idle_timeout = attached
-                    .idle_timeout_s
-                    .and_then(|seconds| u32::try_from(seconds).ok())
-                    .map(|seconds| Duration::from_secs(seconds.into()));
+                cx.set_idle_timeout(attached.idle_timeout_s);
                 cx.requires_login = Some(attached.needs_login);
                 if !is_pipelined {
                     self.continue_attached(cx, extensions.is_some());

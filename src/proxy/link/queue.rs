@@ -126,7 +126,11 @@ impl RequestQueue {
     pub(super) fn take_back(&mut self, cx: &mut Context, kept: usize) {
         let before = self.unsent.len();
         let sent = self.sent.drain(kept.min(self.sent.len())..).flatten();
-        for request in self.refused.drain(..).chain(sent).rev() {
+        for mut request in self.refused.drain(..).chain(sent).rev() {
+            // The next attempt may reach a master that can record the message.
+            if request.is_message() {
+                request.effect = Effect::Recorded;
+            }
             self.unsent.push_front(request);
         }
         cx.shared.add(Counter::RequestsRepeated, (self.unsent.len() - before) as u64);

@@ -5,7 +5,7 @@ use super::outage::Cause;
 use super::{Link, UnconfirmedWrites};
 use crate::base::resp::Protocol;
 use crate::base::resp::proxy::Notice;
-use crate::base::resp::proxy_extensions::ACK_WANTED;
+use crate::base::resp::proxy_extensions::{ACK_WANTED, TIMEOUT_CHANGED, UNRECORDED_ALLOWED};
 use crate::base::resp::spec::{ADMIN, WRITE};
 use crate::proxy::buffer::KEPT_BYTES;
 use crate::proxy::commands::{Class, is_refusal, rejects_read_only_script};
@@ -156,6 +156,10 @@ impl Link {
                     session.write_ack(self.connection.output.tail());
                     cx.replies.begin_batch(cx.now);
                 }
+            }
+            Notice::Other { kind: UNRECORDED_ALLOWED, .. } => self.connection.allows_unrecorded = true,
+            Notice::Other { kind: TIMEOUT_CHANGED, text } => {
+                cx.set_idle_timeout(std::str::from_utf8(text).ok().and_then(|it| it.parse().ok()));
             }
             Notice::Other { .. } => {
                 self.offer_to_pushes(cx, line)?;

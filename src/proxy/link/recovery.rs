@@ -298,10 +298,25 @@ impl Link {
         Command::Continue.encode(self.connection.output.tail());
         self.connection.end_generation(cx);
         self.end_blocking(cx);
-        if !is_obsolete {
+        if !self.retry_messages_unrecorded() && !is_obsolete {
             self.note_failure(cx, Cause::Reply(error));
         }
         Ok(())
+    }
+
+    /// Returns whether a refused message is sent again at once without a record. That covers only the messages that
+    /// are queued now, so that later ones are recorded as soon as the master has recovered.
+    fn retry_messages_unrecorded(&mut self) -> bool {
+        let connection = &mut self.connection;
+        let retries = std::mem::take(&mut connection.allows_unrecorded)
+            && connection.stage == Stage::Ready
+            && self
+                .queue
+                .next_unsent()
+                .is_some_and(|next| next.is_message() && !connection.skips_record(next));
+        connection.last_unrecorded =
+            if retries { self.queue.iter().map(|request| request.sequence).max() } else { None };
+        retries
     }
 
     fn end_blocking(&mut self, cx: &Context) {

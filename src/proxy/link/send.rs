@@ -3,6 +3,7 @@
 use super::connection::Stage;
 use super::{DISCARD, Link, UnconfirmedWrites};
 use crate::base::resp::proxy::Request as Command;
+use crate::base::resp::proxy_extensions::ExtensionRequest;
 use crate::base::stdx::time::Duration;
 use crate::proxy::cluster::SCAN_UNSUPPORTED;
 use crate::proxy::commands::{Class, Preload, ServerCache, blocking, encode_request};
@@ -86,7 +87,11 @@ impl Link {
         if request.effect == Effect::Unrecorded && self.connection.awaits_attach {
             return false;
         }
-        if self.session.is_some() || !self.queue.is_write_next() || cx.lacks_login() {
+        if self.session.is_some()
+            || !self.queue.is_write_next()
+            || cx.lacks_login()
+            || self.connection.skips_record(request)
+        {
             return true;
         }
         if self.queue.sent_count() == 0 && !self.connection.awaits_spare && !self.try_function_as_read(cx) {
@@ -184,6 +189,7 @@ impl Link {
         if let Some(prefix) = request.details().prefix {
             self.send_own(prefix);
         }
+        let skips_record = self.connection.skips_record(&request);
         let output = &mut self.connection.output;
         if let (Route::Slots(slots), true) = (&request.route, self.connection.is_attached) {
             Command::Slots { ranges: &slots.to_string() }.encode(output.tail());
@@ -192,6 +198,11 @@ impl Link {
             let (elapsed, ids) = (cx.now.since(request.received_at), &request.details().stream_ids);
             with_argv(&request.bytes, |argv| blocking::rewrite(argv, elapsed, ids, output.tail()));
             self.connection.blocked_at = Some(cx.now);
+        } else if skips_record {
+            request.effect = Effect::Unrecorded;
+            ExtensionRequest::Unrecorded(true).encode(output.tail());
+            output.push(&request.bytes);
+            ExtensionRequest::Unrecorded(false).encode(output.tail());
         } else {
             output.push(replacement.as_ref().unwrap_or(&request.bytes));
         }

@@ -127,7 +127,10 @@ impl Server {
     pub(super) fn is_message_write(&self, session: &Session, name: &str, argv: &[&[u8]]) -> bool {
         let is_sync = self.commits.is_active();
         match published_message(name, argv) {
-            Some(_) => session.is_attached || (is_sync && self.messages.has_history()),
+            Some(_) => {
+                (session.is_attached && !session.link.has_unrecorded_messages)
+                    || (is_sync && self.messages.has_history())
+            }
             None => is_sync && self.starts_message_history(session, name),
         }
     }
@@ -211,7 +214,8 @@ impl Server {
             }
         }
         // A script that was suspended continues outside the recording.
-        let is_recorded = self.propagation.is_recording || self.cx.completions.has_session(session.id);
+        let is_recorded = self.propagation.is_recording
+            || (self.cx.completions.has_session(session.id) && !session.link.has_unrecorded_messages);
         // A replica counts it too, so that it ranks above a restarted master that has lost the message.
         if is_recorded || (is_kept && (self.commits.is_active() || session.id == 0)) {
             self.propagation.writes += 1;

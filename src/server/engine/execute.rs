@@ -160,7 +160,7 @@ impl Server {
                     continue;
                 }
                 Some(Err(Rejection::Unavailable(refusal))) => {
-                    link::refuse(session, &refusal, &mut writer);
+                    self.refuse_on_link(now, session, &refusal, &mut writer);
                     RequestOutcome::Refused
                 }
                 Some(Err(Rejection::Error(refusal))) => {

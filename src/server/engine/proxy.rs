@@ -5,7 +5,7 @@ use super::Server;
 use crate::base::model::carrier::StateRecord;
 use crate::base::resp::Writer;
 use crate::base::resp::proxy::{Notice, Request, RequestError, SessionReply};
-use crate::base::resp::proxy_extensions::{ExtensionRequest, Resume};
+use crate::base::resp::proxy_extensions::{ExtensionRequest, Resume, UNRECORDED_ALLOWED};
 use crate::base::resp::spec::{CommandSpec, MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
 use crate::base::session::outbox::Hold;
 use crate::base::session::{Close, Session, SessionId};
@@ -75,6 +75,7 @@ impl Server {
                         Ok(highest) => SessionReply::Resumed { highest, is_sync }.write(&mut out),
                         Err(error) => link::refuse(session, &error, &mut out),
                     },
+                    Some(ExtensionRequest::Unrecorded(is_on)) => session.link.has_unrecorded_messages = is_on,
                     None => self.message_command(now, session, argv, &mut out),
                 }
             }
@@ -100,7 +101,7 @@ impl Server {
             return ProxyOutcome::Done(None);
         }
         if let Some(error) = self.session_refusal(now) {
-            link::refuse(session, &error, &mut writer);
+            self.refuse_on_link(now, session, &error, &mut writer);
             return ProxyOutcome::Done(None);
         }
         if self.cx.hub.is_paused(now.mono, true) {
@@ -134,6 +135,29 @@ impl Server {
         })?;
         self.close_links(replaced);
         Ok(highest)
+    }
+
+    /// A master that lacks the replicas or the disk for a completion record may still serve the PUBLISH of a direct
+    /// client. It then lets the proxy publish without a record.
+    #[cold]
+    pub(super) fn refuse_on_link(
+        &self,
+        now: Now,
+        session: &mut Session,
+        error: &CommandError,
+        out: &mut Writer<'_>,
+    ) {
+        let text = error.to_string();
+        let is_degraded = (text.starts_with("NOREPLICAS") || text.starts_with("MISCONF"))
+            && self.replication.is_master()
+            && !self.replication.lacks_lease(now.mono);
+        let messages_need_commit =
+            self.commits.is_active() && (self.messages.has_history() || self.commits.is_stalled());
+        let has_extensions = session.link.read_bytes_max.is_some();
+        if is_degraded && !messages_need_commit && has_extensions {
+            out.raw(&Notice::Other { kind: UNRECORDED_ALLOWED, text: &[] }.to_vec());
+        }
+        link::refuse(session, error, out);
     }
 
     fn refusal_while_busy(&self) -> Option<CommandError> {
@@ -175,6 +199,7 @@ impl Server {
         if self.propagation.is_recording
             || self.scripting.is_busy()
             || !self.cx.completions.has_session(session.id)
+            || (session.link.has_unrecorded_messages && matches!(spec.name, "publish" | "spublish"))
         {
             return;
         }
@@ -238,6 +263,9 @@ impl Server {
     }
 
     pub(super) fn tick_sessions(&mut self, now: Now) {
+        if self.cx.config.cluster.enabled {
+            self.cx.hub.announce_idle_timeout(self.cx.config.timeout_s);
+        }
         let may_propagate = self.may_extend_stream(now)
             && !self.replication.lacks_lease(now.mono)
             && self.session_refusal(now).is_none();

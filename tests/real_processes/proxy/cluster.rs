@@ -53,6 +53,11 @@ fn a_cluster_answers_like_one_server() {
     assert_eq!(info_field(proxy.port, "maxmemory_human").unwrap(), "3.00G");
     let strict = Proxy::start(CLUSTER, &fleet.sentinels, "--cross-slot refuse");
     expect(&mut strict.connect(), "MSET a 1 b 2; MSET a 1 {a}2 2", "-CROSSSLOT; OK");
+
+    let [mut idle, mut admin] = [(); 2].map(|()| proxy.connect());
+    expect(&mut idle, "PING", "PONG");
+    expect(&mut admin, "CONFIG SET timeout 1", "OK");
+    assert!(idle.rest().is_empty() && admin.rest().is_empty());
 }
 
 #[test]
@@ -88,7 +93,7 @@ fn requests_without_keys_leave_a_hung_shard() {
     // They also leave a shard that only refuses writes.
     let mut new_home = Wire::connect(fleet.master(&fleet.layout()[1].0));
     expect(&mut new_home, "CONFIG SET min-replicas-to-write 5", "OK");
-    expect(&mut writer, "PUBLISH other 1", "0");
+    expect(&mut writer, "EVAL return(redis.call(unpack(ARGV))) 0 PUBLISH other 1", "0");
 }
 
 fn check_scripts_for_all_keys(proxy: &Proxy) {

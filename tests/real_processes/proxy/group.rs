@@ -128,6 +128,25 @@ fn connection_state_survives_a_change_of_master() {
 }
 
 #[test]
+fn master_that_refuses_writes_still_publishes() {
+    let fleet = sync_group();
+    let (proxy, master) = (Proxy::before(&fleet, ""), fleet.master().unwrap());
+    let [mut admin, mut subscriber] = [(); 2].map(|()| Wire::connect(master));
+    let [mut with_session, mut without_session] = [(); 2].map(|()| proxy.connect());
+    subscriber.line("SUBSCRIBE news");
+    expect(&mut with_session, "INCR n", "1");
+    expect(&mut admin, "CONFIG SET min-replicas-to-write 5", "OK");
+    for publisher in [&mut with_session, &mut without_session] {
+        publisher.send_raw(b"PUBLISH news a\r\nGET n\r\nPUBLISH news b\r\n");
+        assert_eq!([(); 3].map(|()| next(publisher)), ["1"; 3]);
+        assert_eq!([(); 2].map(|()| next(&mut subscriber)), ["message news a", "message news b"]);
+    }
+    expect(&mut admin, "CONFIG SET min-replicas-to-write 0", "OK");
+    expect(&mut with_session, "INCR n", "2");
+    expect(&mut without_session, "INCR n", "3");
+}
+
+#[test]
 fn only_subscribers_that_can_miss_notifications_are_closed() {
     let fleet = sync_group();
     let proxy = Proxy::before(&fleet, "");

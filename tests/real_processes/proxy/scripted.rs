@@ -573,6 +573,51 @@ fn a_failing_shard_does_not_delay_requests_that_do_not_need_it() {
 }
 
 #[test]
+fn script_kill_asks_a_down_shard_only_if_no_other_is_busy() {
+    let shard = |name: &str, slots| Shard { name: name.into(), master: master(), epoch: 1, slots };
+    let topology =
+        Topology::cluster(vec![shard("a", SlotSet::range(8192, 16383)), shard("b", SlotSet::range(0, 8191))]);
+    for is_reachable in [true, false] {
+        let topology = topology.clone().with_down_masters(|shard| shard.name == "b");
+        let mut script = Script::new(&small_buffers(), "127.0.0.1:9", topology);
+        script.accept(&[ATTACHED]);
+        let healthy = script.server();
+        script.request("SCRIPT KILL\n");
+        script.handle(Input::Received(healthy, b"+OK\r\n"));
+        assert_eq!(script.take(Socket::Client), "+OK\r\n");
+        script.request("SCRIPT KILL\n");
+        for _ in 0..2 {
+            script.handle(Input::Received(healthy, b"-NOTBUSY\r\n"));
+        }
+        if is_reachable {
+            script.accept(&[ATTACHED, "+OK\r\n"]);
+        }
+        script.sleep(11);
+        let reply = script.take(Socket::Client);
+        assert!(reply.starts_with(if is_reachable { "+OK" } else { "-MASTERDOWN" }), "{reply}");
+        assert_eq!(script.closed, None);
+    }
+}
+
+#[test]
+fn unrecorded_message_is_repeated_only_after_a_refusal() {
+    let refusal = "@N\r\n@R NOREPLICAS\r\n";
+    for is_refused_again in [false, true] {
+        let mut script = Script::attached(&small_buffers());
+        script.request("PUBLISH news 1\n");
+        script.reply("+OK sync\r\n");
+        assert!(script.reply(refusal).contains("UNRECORDED\r\n$1\r\n1\r\nPUBLISH news 1\n"));
+        if is_refused_again {
+            assert!(!script.reply(refusal).contains("PUBLISH"), "the next attempt follows a pause");
+            script.sleep(1);
+            assert_eq!(script.take(script.server()), "PUBLISH news 1\n");
+        }
+        script.cut();
+        assert_eq!(script.closed, (!is_refused_again).then_some(CloseReason::OutcomeUnknown));
+    }
+}
+
+#[test]
 fn subscriber_survives_its_link_only_after_the_deferred_ticket() {
     for (notice, closed) in [("", Some(CloseReason::MessagesLost)), ("@D 1-a 1-b\r\n", None)] {
         let mut script = Script::attached(&small_buffers());

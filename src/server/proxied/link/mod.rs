@@ -39,6 +39,7 @@ pub(crate) fn attach(
             return Ok(());
         }
     };
+    session.link.idle_timeout_s = cx.config.timeout_s;
     let attached = Attached {
         client_id: session.id,
         address,
