@@ -4,6 +4,7 @@
 pub(crate) mod failed_commands;
 pub mod format;
 pub(crate) mod io;
+pub(crate) mod libraries;
 pub mod moment;
 pub mod record;
 pub(crate) mod replay;

@@ -107,9 +107,13 @@ impl Requirements {
         self.libraries.len()
     }
 
+    pub(crate) fn libraries(&self) -> impl Iterator<Item = &[u8]> {
+        self.libraries.values().map(Vec::as_slice)
+    }
+
     /// The argument of FUNCTION RESTORE.
     pub(crate) fn functions_payload(&self) -> Vec<u8> {
-        rdb::dump_functions(self.libraries.values().map(Vec::as_slice))
+        rdb::dump_functions(self.libraries())
     }
 
     /// The commands that a server has if it can hold the data, each with a description of that data. Version

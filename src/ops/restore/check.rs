@@ -2,10 +2,13 @@
 
 use super::Job;
 use super::link::Link;
+use crate::archive::libraries::{LibraryFailure, load_failures};
 use crate::base::resp::{RedisError, Reply, redis_error};
+use crate::base::stdx::text::one_line;
 use crate::client::data::connection::{Connection, NodeInfo};
 use crate::client::dataset::{Dataset, Shard};
 use crate::data::backup::Requirements;
+use crate::io::net::clock;
 use indicatif::BinaryBytes;
 
 /// A group or cluster that has passed the checks.
@@ -42,6 +45,10 @@ pub(super) fn run(job: &mut Job, requirements: &Requirements) -> Result<Target, 
         shard.check_serving()?;
         keys.push(findings.check_shard(job, shard, dataset.cluster.is_some())?);
     }
+    findings.check_archive_name(job, keys.iter().any(|&count| count > 0));
+    if job.replaces_all() {
+        findings.check_libraries(job);
+    }
     if !findings.problems.is_empty() {
         let problems = findings.problems.join("\n  - ");
         return Err(format!("the backup cannot be restored into {}:\n  - {problems}", dataset.name));
@@ -50,6 +57,37 @@ pub(super) fn run(job: &mut Job, requirements: &Requirements) -> Result<Target, 
 }
 
 impl Findings<'_> {
+    /// A wrong name or URL must not replace one group's data with another's.
+    fn check_archive_name(&mut self, job: &Job, has_keys: bool) {
+        let Some(moment) = &job.moment else { return };
+        let (name, other) = (&job.options.name, one_line(moment.name()));
+        if moment.name() == name || job.options.moment.archive_name.is_some() {
+            return;
+        }
+        if has_keys {
+            self.problems.push(format!(
+                "the archive holds only {other}, and {name} is not empty; to overwrite its data with that of {other}, \
+                 give --archive-name {other}"
+            ));
+        } else {
+            self.warnings
+                .push(format!("the archive has no data of {name}, so {name} gets the data of another group"));
+        }
+    }
+
+    fn check_libraries(&mut self, job: &Job) {
+        for failure in load_failures(self.requirements.libraries(), Some(clock::mono)) {
+            let LibraryFailure { name, reason, is_conflict } = failure;
+            // A stock server may load a library that the bundled one cannot.
+            if is_conflict || job.method.is_atomic {
+                self.problems.push(format!(
+                    "the function library '{name}' does not load ({}); --match '*' restores only the keys",
+                    one_line(&reason)
+                ));
+            }
+        }
+    }
+
     /// Returns the shard's number of keys.
     fn check_shard(&mut self, job: &Job, shard: &Shard, is_cluster: bool) -> Result<u64, String> {
         let group = &shard.group;

@@ -23,9 +23,9 @@ pub(super) struct MomentOptions {
     /// Restore the moment even if it has no keys
     #[arg(long)]
     pub(super) allow_empty: bool,
-    /// The group or cluster in the archive [default: NAME, or else the only one]
+    /// The group or cluster in the archive [default: NAME, or the only one if NAME has no keys]
     #[arg(long, visible_alias = "name", value_name = "NAME")]
-    archive_name: Option<String>,
+    pub(super) archive_name: Option<String>,
     #[command(flatten)]
     identity: IdentityOptions,
     #[command(flatten)]
@@ -62,18 +62,12 @@ impl Origin {
         let identities = identity.identities().map_err(Failure::usage)?;
         let _progress = Progress::of_wait("listing the archive");
         let open = |name: Option<&str>| Source::open(store.clone(), identities.clone(), name);
-        let (archive, is_other_group) = match open(Some(archive_name.as_deref().unwrap_or(&options.name))) {
-            Err(error) if error.is_usage() && archive_name.is_none() => (open(None)?, true),
-            opened => (opened?, false),
+        let archive = match open(Some(archive_name.as_deref().unwrap_or(&options.name))) {
+            Err(error) if error.is_usage() && archive_name.is_none() => open(None)?,
+            opened => opened?,
         };
         let mut moment = archive.moment(&at.clone().unwrap_or_default())?;
         moment.set_on_failure(replay.on_failure());
-        if is_other_group {
-            let name = &options.name;
-            moment.add_warning(format!(
-                "the archive has no data of {name}, so {name} gets the data of another group"
-            ));
-        }
         check_installation(&moment, options, url)?;
         let shared = options.shared;
         // The newest users are the default, so that logins which were revoked after the moment stay revoked.

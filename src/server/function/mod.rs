@@ -19,6 +19,7 @@ use crate::base::config::server::compatibility::Compatibility;
 #[doc(hidden)]
 pub use crate::server::compat::in_function::*;
 use library::Library;
+pub(crate) use load::LoadBudget;
 use std::collections::BTreeMap;
 
 /// The server's function state.

@@ -50,6 +50,11 @@ fn a_moment_is_restored_into_any_fleet() {
     let report = destination.json(line("mycluster", cluster.sentinels[0], "").trim_end());
     assert!(report["warnings"].to_string().contains("gets the data of another group"), "{report}");
     assert_eq!(contents(&[cluster.master("shard-1"), cluster.master("shard-2")], &[0]), before);
+    let again = |flags: &str| line("mycluster", cluster.sentinels[0], flags);
+    for flags in ["", "--dry-run", "--match *"] {
+        destination.fails(&again(flags), 1, "give --archive-name mymaster");
+    }
+    destination.ok(&again("--archive-name mymaster"));
 
     let stock = Fleet::builder().data(Data::Stock).nodes(1).sentinels(1).start();
     assert_eq!(
@@ -59,4 +64,18 @@ fn a_moment_is_restored_into_any_fleet() {
     let restored = contents(&[stock.data[0].port], &[0]);
     assert!(restored.keys().eq(before.keys()), "{restored:?}");
     assert_eq!(restored["0/{large}list"], before["0/{large}list"]);
+}
+
+#[test]
+fn a_dry_run_finds_a_function_that_two_shards_define() {
+    let (cluster, destination) = (Cluster::start("--shards 2 --replicas 1"), Destination::directory());
+    for number in 1..=2 {
+        let source = format!("#!lua name=library{number}\nredis.register_function('f', function() end)");
+        Wire::once(cluster.master(&format!("shard-{number}")), &["FUNCTION", "LOAD", &source]).unwrap();
+    }
+    run(&mut Wire::connect(cluster.master("shard-1")), &["SET b 1"]);
+    destination.await_archived(&destination.archiver("mycluster", cluster.sentinels[0], &[]));
+    let line = format!("restore mycluster URL --dry-run --sentinel 127.0.0.1:{}", cluster.sentinels[0]);
+    destination.fails(&line, 1, "Function f already exists");
+    destination.ok(&format!("{line} --match *"));
 }

@@ -94,6 +94,11 @@ impl Moment {
         &self.installations
     }
 
+    /// The archived group or cluster.
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
     pub(crate) fn unix_ms(&self) -> u64 {
         self.plan.unix_ms
     }
