@@ -60,10 +60,14 @@ pub(crate) struct Expired {
 
 impl Retention {
     pub(crate) fn new(path: &ShardPath, retain_ms: u64, now_ms: u64) -> Self {
-        // A moment during a slot move can need a slightly earlier state of the source.
-        let cutoff_ms = now_ms.saturating_sub(retain_ms).saturating_sub(HANDOVER_MS_MAX.min(retain_ms / 2));
+        let cutoff_ms = Self::cutoff_ms(retain_ms, now_ms);
         let builder = ShardBuilder::new(path, now_ms);
         Retention { ages: Ages { cutoff_ms, now_ms }, builder, kept: LowestOffsets::default() }
+    }
+
+    pub(crate) fn cutoff_ms(retain_ms: u64, now_ms: u64) -> u64 {
+        // A moment during a slot move can need a slightly earlier state of the source.
+        now_ms.saturating_sub(retain_ms).saturating_sub(HANDOVER_MS_MAX.min(retain_ms / 2))
     }
 
     pub(crate) fn add(&mut self, name: ObjectName, size: u64) {

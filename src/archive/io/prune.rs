@@ -23,6 +23,18 @@ pub(crate) fn shards(store: &Store, own: &ShardPath) -> Result<Vec<String>, Read
     listing::shards(store, &installation_directory(own))
 }
 
+/// Tells without listing any segments whether `prune` is likely to delete something.
+pub(crate) fn has_expired_snapshot(
+    store: &Store,
+    shard: &ShardPath,
+    retain: Duration,
+    now_ms: u64,
+) -> Result<bool, ReadError> {
+    let cutoff_ms = Retention::cutoff_ms(u64::try_from(retain.as_millis()).unwrap_or(u64::MAX), now_ms);
+    // The newest snapshot before the cutoff is kept.
+    Ok(listing::snapshots(store, &shard.to_string())?.get(1).is_some_and(|it| it.name.created_ms < cutoff_ms))
+}
+
 /// Lists all of each shard's segments, because after a wrong clock any of them can need an old snapshot.
 pub(crate) fn prune(
     store: &Store,

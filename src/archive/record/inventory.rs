@@ -82,6 +82,10 @@ impl Inventory {
         self.snapshots.clear();
     }
 
+    pub(super) fn forget_snapshots_before(&mut self, replid: &ReplId, offset: Offset) {
+        self.snapshots.retain(|(_, it)| it.replid == *replid && it.offset >= offset);
+    }
+
     pub(crate) fn has_snapshot_for(&self, replid: &ReplId, offset: Offset) -> bool {
         !self.usable_snapshots(replid, offset).is_empty()
     }

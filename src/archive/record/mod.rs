@@ -4,6 +4,7 @@
 //! backlog, and snapshots use a second connection, so they never interrupt the stream. Every link resumes from the
 //! [`Inventory`], so a reconnect, a restart and a takeover from another archiver are the same case.
 
+mod command_check;
 mod inventory;
 mod recorder;
 mod scanner;

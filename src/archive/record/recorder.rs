@@ -44,6 +44,12 @@ pub struct Recorder {
     /// Why new writes cannot be restored until the next snapshot.
     error: Option<String>,
     unsupported_write_at: Option<Instant>,
+    /// The offset after the last command that a replay would reject. A running snapshot may precede it.
+    rejected_until: Option<Offset>,
+    /// The last snapshot has a function library that does not load.
+    has_failing_library: bool,
+    /// The libraries may differ from those of the last snapshot.
+    has_library_change: bool,
     health: Health,
     actions: Vec<Action>,
 }
@@ -81,6 +87,9 @@ impl Recorder {
             covered_ms,
             error: None,
             unsupported_write_at: None,
+            rejected_until: None,
+            has_failing_library: false,
+            has_library_change: false,
             health: Health { stored_until: age.map(|age| now.mono.earlier_by(age)), gap: None },
             actions: Vec::new(),
         }
@@ -109,6 +118,16 @@ impl Recorder {
 
     pub(crate) fn error(&self) -> Option<&str> {
         self.error.as_deref()
+    }
+
+    /// Call it before `snapshot_ended`, for a snapshot that was stored.
+    pub(crate) fn set_has_failing_library(&mut self, has_failing_library: bool) {
+        self.has_failing_library = has_failing_library;
+    }
+
+    /// Whether a replay of the latest state is known to fail.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.error.is_some() || self.has_failing_library
     }
 
     /// A position for which the store must have a snapshot and all segments, and the creation time of that
@@ -151,7 +170,12 @@ impl Recorder {
             begins: Some(Begins::Lost),
             branches: Vec::new(),
         });
-        link.segmenter = Some(Segmenter::new(start, self.settings.is_cluster, self.settings.segment_bytes));
+        let mut segmenter = Segmenter::new(start, self.settings.is_cluster, self.settings.segment_bytes);
+        // A bundled master has run its commands with the code that replays them.
+        if self.servers.master().is_some_and(|(_, master)| !master.has_timestamps) {
+            segmenter.check_commands();
+        }
+        link.segmenter = Some(segmenter);
         link.heard_at = now.mono;
     }
 
@@ -199,10 +223,14 @@ impl Recorder {
     /// `stored` has the creation time and position of the snapshot, unless it failed.
     pub fn snapshot_ended(&mut self, now: Now, stored: Option<(u64, SnapshotName)>) {
         self.snapshot_delay = (self.snapshot_delay * 2).min(SNAPSHOT_DELAY_MAX);
-        if let Some((created_ms, snapshot)) = stored {
+        let rejected_until = self.rejected_until.take().unwrap_or(0);
+        self.has_library_change |= stored.is_none();
+        if let Some((created_ms, snapshot)) = stored.filter(|(_, it)| it.offset >= rejected_until) {
             self.inventory.add(created_ms, ObjectKind::Snapshot(snapshot));
             // Each unsupported write needs another snapshot, so repeated ones back off as failures do.
-            if self.unsupported_write_at.is_none_or(|at| now.mono.since(at) > SNAPSHOT_DELAY_MAX) {
+            if !self.has_failing_library
+                && self.unsupported_write_at.is_none_or(|at| now.mono.since(at) > SNAPSHOT_DELAY_MAX)
+            {
                 self.snapshot_delay = SNAPSHOT_DELAY_MIN;
             }
             self.segmenter().into_iter().for_each(Segmenter::make_urgent);
@@ -247,7 +275,22 @@ impl Recorder {
         }
     }
 
+    /// A rejected command stays in its segment, so that a replay can skip it and restore the other writes.
+    fn apply_findings(&mut self, now: Now) {
+        let Some(Link { segmenter: Some(segmenter), .. }) = &mut self.link else { return };
+        let findings = segmenter.take_findings();
+        self.has_library_change |= findings.has_library_change;
+        if let Some((command, offset)) = findings.rejected {
+            self.inventory.forget_snapshots_before(segmenter.replid(), offset);
+            (self.rejected_until, self.unsupported_write_at) = (Some(offset), Some(now.mono));
+            self.error.get_or_insert_with(|| {
+                format!("a call of '{command}' cannot be replayed; `vedette archive verify` describes it")
+            });
+        }
+    }
+
     fn store_segments(&mut self, now: Now) {
+        self.apply_findings(now);
         let Some(segmenter) = self.segmenter() else { return };
         let segments = segmenter.take_finished();
         let unsupported_command = segmenter.take_unsupported_command();
@@ -369,10 +412,12 @@ impl Recorder {
             is_future(ms, now_ms)
                 || Duration::from_millis(now_ms.saturating_sub(ms)) >= self.settings.snapshot_every
         };
+        let may_be_repaired = self.has_failing_library && self.has_library_change;
         if *segmenter.replid() == request.replid
-            && (self.inventory.needs_snapshot() || newest_ms.is_none_or(is_outdated))
+            && (self.inventory.needs_snapshot() || may_be_repaired || newest_ms.is_none_or(is_outdated))
             && self.next_snapshot.take_if(|at| now.mono >= *at).is_some()
         {
+            self.has_library_change = false;
             self.actions.push(Action::Snapshot(request.address.clone()));
         }
     }

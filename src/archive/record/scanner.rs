@@ -1,6 +1,7 @@
 //! Finds transaction boundaries and the commands that matter to the archive in a replication stream. It skips keys and
 //! values, so its memory does not depend on their size.
 
+use super::command_check::CommandCheck;
 use crate::archive::failed_commands::COMMANDS;
 use crate::base::model::Offset;
 use crate::base::model::cluster::SlotSet;
@@ -32,7 +33,16 @@ pub(crate) enum Effect {
     Slots(SlotSet),
     Restored,
     /// A replay would fail at the command with this name.
-    Unsupported(String),
+    Unsupported {
+        name: String,
+        has_flush: bool,
+    },
+}
+
+impl Effect {
+    fn has_flush(&self) -> bool {
+        matches!(self, Effect::Flush { .. } | Effect::Unsupported { has_flush: true, .. })
+    }
 }
 
 #[derive(Default)]
@@ -52,6 +62,7 @@ pub(crate) struct Scanner {
     in_transaction: bool,
     db: Option<u32>,
     effect: Effect,
+    pub(super) check: Option<CommandCheck>,
 }
 
 impl Scanner {
@@ -84,6 +95,9 @@ impl Scanner {
                 self.payload_kind = bytes.first().copied();
             }
             self.bytes_left -= count;
+            if let Some(check) = &mut self.check {
+                check.push(bytes, self.bytes_left == 0);
+            }
             if self.bytes_left == 0 && self.end_argument() {
                 self.boundary = self.offset;
                 return Ok(Some(std::mem::take(&mut self.effect)));
@@ -136,11 +150,18 @@ impl Scanner {
         if self.arguments_left > 0 {
             return false;
         }
+        if let Some(check) = &mut self.check {
+            check.end_command(self.offset);
+        }
         let effect = self.classify();
+        let is_flushed = effect.has_flush() || self.effect.has_flush();
         let is_decided =
-            matches!(self.effect, Effect::Flush { .. } | Effect::Restored | Effect::Unsupported(_));
-        if matches!(effect, Effect::Unsupported(_)) || (effect != Effect::None && !is_decided) {
+            matches!(self.effect, Effect::Flush { .. } | Effect::Restored | Effect::Unsupported { .. });
+        if matches!(effect, Effect::Unsupported { .. }) || (effect != Effect::None && !is_decided) {
             self.effect = effect;
+        }
+        if let Effect::Unsupported { has_flush, .. } = &mut self.effect {
+            *has_flush = is_flushed;
         }
         !self.in_transaction
     }
@@ -165,9 +186,14 @@ impl Scanner {
             }
             b"ping" | b"replconf" | b"publish" | b"spublish" => {}
             b"restore" | b"restore-asking" if self.payload_kind.is_some_and(is_unsupported_kind) => {
-                return Effect::Unsupported(display_key(name));
+                return Effect::Unsupported { name: display_key(name), has_flush: false };
             }
-            _ if COMMANDS.find(name).is_none() => return Effect::Unsupported(public_name(name)),
+            _ if COMMANDS.find(name).is_none() => {
+                // Only a flush writes without a key, so this is one under a name from `rename-command`.
+                let is_mode = first.eq_ignore_ascii_case(b"async") || first.eq_ignore_ascii_case(b"sync");
+                let has_flush = self.index == 1 + usize::from(is_mode);
+                return Effect::Unsupported { name: public_name(name), has_flush };
+            }
             _ => return Effect::Write,
         }
         Effect::None

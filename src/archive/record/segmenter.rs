@@ -1,5 +1,6 @@
 //! Cuts the bytes of one link into segments, and decides which moments their marks cover.
 
+use super::command_check::{CommandCheck, Findings};
 use super::inventory::Start;
 use super::scanner::{BadStream, Effect, Scanner};
 use crate::archive::format::{Begins, BranchName, Flush, Header, Mark, Ownership, Segment, SegmentName};
@@ -113,6 +114,14 @@ impl Segmenter {
         self.unsupported_command.take()
     }
 
+    pub(super) fn check_commands(&mut self) {
+        self.scanner.check = Some(CommandCheck::default());
+    }
+
+    pub(super) fn take_findings(&mut self) -> Findings {
+        self.scanner.check.as_mut().map(|check| std::mem::take(&mut check.findings)).unwrap_or_default()
+    }
+
     pub(super) fn take_finished(&mut self) -> Vec<Segment> {
         std::mem::take(&mut self.finished)
     }
@@ -161,11 +170,11 @@ impl Segmenter {
     }
 
     fn apply(&mut self, effect: Effect, offset: Offset, now_ms: u64) {
+        let time_ms = self.previous.map_or(now_ms, |mark| mark.time_ms);
         match effect {
             Effect::None => {}
             Effect::Write => self.add_write(offset),
             Effect::Flush { all, db } => {
-                let time_ms = self.previous.map_or(now_ms, |mark| mark.time_ms);
                 self.header.flushes.push(Flush { time_ms, offset, all, db });
                 self.add_write(offset);
             }
@@ -176,8 +185,14 @@ impl Segmenter {
                 }
             }
             Effect::Restored => self.skip_transaction(offset, Begins::Restore),
-            Effect::Unsupported(command) => {
-                self.unsupported_command = Some(command);
+            Effect::Unsupported { name, has_flush } => {
+                self.header.flushes.extend(has_flush.then_some(Flush {
+                    time_ms,
+                    offset,
+                    all: false,
+                    db: None,
+                }));
+                self.unsupported_command = Some(name);
                 self.skip_transaction(offset, Begins::Unsupported);
             }
         }
@@ -300,7 +315,7 @@ impl Segmenter {
     }
 
     fn finish_segment(&mut self, end: Offset, complete: Offset) {
-        if end == self.start && !self.has_new_mark {
+        if end == self.start && !self.has_new_mark && self.header.flushes.is_empty() {
             return;
         }
         let resume = self.previous.map_or(complete, |mark| mark.offset);

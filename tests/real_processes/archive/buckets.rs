@@ -67,6 +67,23 @@ fn lowered_retention_applies_without_a_new_snapshot() {
 }
 
 #[test]
+fn a_restart_lists_only_recent_segments() {
+    let minio = Minio::start();
+    let (archive, (fleet, _, sentinel)) = (Destination::s3(&minio), start_group());
+    let full_listings =
+        || minio.proxy.requests("GET", "segments").iter().filter(|it| !it.contains("start-after")).count();
+    let uploads = || minio.proxy.requests("PUT", "/segments/").len();
+    let mut archiver = archive.archiver(GROUP, sentinel, &[]);
+    write_until(&fleet, &archiver, "the first snapshot applies retention", || {
+        full_listings() > 0 && uploads() > 0
+    });
+    archiver.restart();
+    let (listed, uploaded) = (full_listings(), uploads());
+    write_until(&fleet, &archiver, "recording resumes", || uploads() >= uploaded + 4);
+    assert_eq!(full_listings(), listed, "{}", archiver.log());
+}
+
+#[test]
 fn refused_deletion_names_its_cause_and_archiving_continues() {
     let minio = Minio::start();
     let (archive, (fleet, master, sentinel)) = (Destination::s3(&minio), start_group());

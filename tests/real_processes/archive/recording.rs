@@ -245,6 +245,81 @@ fn unsupported_data_is_a_problem_until_it_is_deleted() {
 }
 
 #[test]
+fn a_library_that_cannot_be_replayed_is_a_problem_until_it_is_deleted() {
+    let (fleet, archive) = (start(Data::Stock, 1).unwrap(), Destination::directory());
+    let (master, sentinel) = (fleet.data[0].port, fleet.sentinels[0].port);
+    let mut first = archive.archiver(GROUP, sentinel, &[]);
+    archive.await_archived(&first);
+    let version = info_field(master, "redis_version").unwrap();
+    let source = format!(
+        "#!lua name=picky\nif redis.REDIS_VERSION == '{version}' then redis.register_function('f', function() end) end"
+    );
+    fleet.write(master, &["FUNCTION", "LOAD", &source]);
+    await_log(&first, "'picky' cannot be replayed");
+    assert_eq!(first.terminate(), Some(0));
+    let second = archive.archiver(GROUP, sentinel, &[]);
+    await_log(&second, "'picky' cannot be replayed");
+    await_problem(&fleet, &second, "archive-failing", true);
+    archive.ok("archive export URL -o skipped.rdb --skip-failed-commands");
+    fleet.write(master, &["FUNCTION", "DELETE", "picky"]);
+    await_problem(&fleet, &second, "archive-failing", false);
+    archive.await_archived(&second);
+    archive.ok("archive export URL -o latest.rdb");
+}
+
+/// A stock master with these arguments of `rename-command`.
+fn start_with_renamed(renames: &[&str]) -> Fleet {
+    let builder =
+        Fleet::builder().data(Data::Stock).nodes(1).sentinels(1).directive("repl-diskless-sync-delay", "0");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, String::from_iter(renames.iter().map(|it| format!("rename-command {it}\n"))))
+        .unwrap();
+    builder.directive("include", file.path().to_str().unwrap()).start()
+}
+
+#[test]
+fn a_command_that_cannot_be_replayed_is_reported_and_starts_a_snapshot() {
+    // This gives ZADD arguments that the replay does not know.
+    let (fleet, archive) = (start_with_renamed(&["zadd unused", "rpush zadd"]), Destination::directory());
+    let master = fleet.data[0].port;
+    let archiver = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
+    archive.await_archived(&archiver);
+    let valid_only_with_data = [
+        "XADD stream 1-1 f v",
+        "XGROUP CREATE stream group 0",
+        "XREADGROUP GROUP group consumer STREAMS stream >",
+        "XSETID stream 2-2",
+        "BITFIELD bits SET u8 100000 1",
+        "COPY bits bits DB 1",
+        "DEL stream bits",
+        "SELECT 1",
+        "COPY bits bits DB 0",
+    ];
+    run(&mut Wire::connect(master), &valid_only_with_data);
+    archive.await_archived(&archiver);
+    assert!(!archiver.log().contains("cannot be replayed"), "{}", archiver.log());
+    run(&mut Wire::connect(master), &["DEL bits", "ZADD key NEWER 1 member"]);
+    await_log(&archiver, "'zadd' cannot be replayed");
+    await_problem(&fleet, &archiver, "archive-gap", true);
+    archive.await_archived(&archiver);
+    assert_eq!(exported(&archive, ""), contents(&[master], &[0]));
+}
+
+#[test]
+fn a_renamed_flush_has_a_position() {
+    let (fleet, archive) = (start_with_renamed(&["flushdb secret"]), Destination::directory());
+    let master = fleet.data[0].port;
+    let archiver = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
+    archive.await_archived(&archiver);
+    fleet.write(master, &["SET", "key", "1"]);
+    let before = contents(&[master], &[0]);
+    fleet.write(master, &["SECRET", "ASYNC"]);
+    archive.await_archived(&archiver);
+    let listed = archive.ok("archive list URL").stdout;
+    assert_eq!(exported(&archive, &listed[listed.find("--at").expect(&listed)..]), before);
+}
+
+#[test]
 fn a_standby_dates_stock_writes_during_the_takeover() {
     let Some(fleet) = start(Data::Peer(Peer::Redis8), 1) else { return };
     let (archive, master) = (Destination::directory(), fleet.data[0].port);

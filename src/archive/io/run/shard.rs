@@ -8,6 +8,7 @@ use super::snapshot::Taken;
 use super::upload::{self, Uploader};
 use super::{TICK, poll, snapshot};
 use crate::archive::format::{ObjectKind, Segment, ShardPath};
+use crate::archive::io::prune;
 use crate::archive::record::{Action, Health, Inventory, LinkRequest, Recorder, ServerState, Settings};
 use crate::base::model::Address;
 use crate::base::stdx::calendar::rfc3339;
@@ -89,11 +90,12 @@ fn list_when_active(shared: &Arc<Shared>, path: &ShardPath, events: &SyncSender<
         if shared.is_standby() {
             std::thread::sleep(TICK);
         } else if let Some(inventory) = errors.check(upload::list(shared, path, None)) {
+            let _ = events.send(Event::Listed(Box::new(inventory)));
             // A lowered --retain must not wait for the next snapshot, for which a full disk has no room.
-            if inventory.newest_snapshot_ms().is_some() {
+            let (store, retain) = (&shared.settings.store, shared.settings.retain);
+            if prune::has_expired_snapshot(store, path, retain, shared.retention_time_ms()).unwrap_or(true) {
                 shared.prune_due.lock().insert(path.clone());
             }
-            let _ = events.send(Event::Listed(Box::new(inventory)));
             return;
         } else {
             std::thread::sleep(upload::RETRY_DELAY);
@@ -117,6 +119,7 @@ struct Shard {
     link_errors: ErrorSlot,
     snapshot_errors: ErrorSlot,
     recorder_errors: ErrorSlot,
+    library_errors: ErrorSlot,
     presence: PresenceCheck,
 }
 
@@ -137,6 +140,7 @@ impl Shard {
             link_errors: ErrorSlot::new(shared),
             snapshot_errors: ErrorSlot::new(shared),
             recorder_errors: ErrorSlot::new(shared),
+            library_errors: ErrorSlot::new(shared),
             presence: PresenceCheck::new(shared, clock::mono()),
         }
     }
@@ -244,7 +248,10 @@ impl Shard {
 
     fn handle_snapshot(&mut self, now: Now, result: Result<Taken, String>) {
         let result = result.and_then(|taken| match taken {
-            Taken::Replayable(created_ms, snapshot) => Ok((created_ms, snapshot)),
+            Taken::Replayable { created_ms, snapshot, failing_library } => {
+                self.report_library(failing_library);
+                Ok((created_ms, snapshot))
+            }
             Taken::Unsupported { stored_ms } => {
                 self.raw_snapshot = stored_ms.map(|ms| (now.mono, ms)).or(self.raw_snapshot);
                 let last = self.raw_snapshot.map_or(0, |(_, ms)| ms);
@@ -256,6 +263,15 @@ impl Shard {
             }
         });
         self.recorder.snapshot_ended(now, self.snapshot_errors.check(result));
+    }
+
+    fn report_library(&mut self, failing: Option<String>) {
+        self.recorder.set_has_failing_library(failing.is_some());
+        let Some(name) = failing else { return self.library_errors.clear() };
+        self.library_errors.set(format!(
+            "the function library '{name}' cannot be replayed, so a restore needs --skip-failed-commands; replace or \
+             delete the library"
+        ));
     }
 
     fn report_no_source(&self, master: &Result<ServerState, String>) {
@@ -328,8 +344,12 @@ impl Shard {
     }
 
     fn store(&self, kind: ObjectKind, content: &[u8]) {
-        let name = self.shared.object_name(&self.path, clock::now().wall.as_millis(), kind);
-        self.uploader.push(&self.shared, name, content);
+        let mut name = self.shared.object_name(&self.path, clock::now().wall.as_millis(), kind);
+        // The next archiver reads only names. Another key fingerprint makes it take and check a snapshot.
+        if self.recorder.is_failing() {
+            name.writer ^= u32::MAX << 16;
+        }
+        self.uploader.push(&self.shared, name.to_string(), content);
     }
 
     fn start_snapshot(&mut self, address: Address) {

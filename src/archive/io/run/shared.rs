@@ -27,7 +27,7 @@ pub(super) struct Shared {
     pub(super) queued_bytes: AtomicUsize,
     /// Snapshots run one at a time, because each needs upload buffers.
     pub(super) snapshot_lock: Mutex<()>,
-    /// The shards that have a new snapshot.
+    /// The shards that have a new or an expired snapshot.
     pub(super) prune_due: Mutex<BTreeSet<ShardPath>>,
     pub(super) snapshots_stored: AtomicU64,
     /// The time that a sentinel last reported, or 0.
@@ -98,9 +98,9 @@ impl Shared {
         self.queued_bytes.load(Ordering::Relaxed) >= QUEUED_BYTES_MAX
     }
 
-    pub(super) fn object_name(&self, shard: &ShardPath, created_ms: u64, kind: ObjectKind) -> String {
+    pub(super) fn object_name(&self, shard: &ShardPath, created_ms: u64, kind: ObjectKind) -> ObjectName {
         let is_encrypted = !self.settings.recipients.is_empty() && !matches!(kind, ObjectKind::Branch(_));
-        ObjectName { shard: shard.clone(), created_ms, writer: self.writer, is_encrypted, kind }.to_string()
+        ObjectName { shard: shard.clone(), created_ms, writer: self.writer, is_encrypted, kind }
     }
 
     pub(super) fn error(&self) -> Option<String> {

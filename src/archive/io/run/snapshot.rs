@@ -3,6 +3,7 @@
 use super::link::introduce;
 use super::shared::{Shared, Stop};
 use crate::archive::format::{ObjectKind, ShardPath, SnapshotName, compress, raw_marker};
+use crate::archive::libraries::load_failures;
 use crate::base::model::{Address, ReplId};
 use crate::client::data::connection::Connection;
 use crate::client::data::snapshot_stream::SnapshotStream;
@@ -23,8 +24,8 @@ const CHUNK_BYTES: usize = 128 << 10;
 const VALKEY_VERSION: &str = "9.0.0";
 
 pub(super) enum Taken {
-    /// The snapshot's creation time and position.
-    Replayable(u64, SnapshotName),
+    /// `failing_library` is the name of a function library that a replay has to skip.
+    Replayable { created_ms: u64, snapshot: SnapshotName, failing_library: Option<String> },
     /// A key has an unsupported type. `stored_ms` is the creation time, if the snapshot was stored undecoded.
     Unsupported { stored_ms: Option<u64> },
 }
@@ -46,7 +47,7 @@ pub(super) fn take(
     let replid = ReplId::parse(&transfer.replid).ok_or_else(|| io::Error::other("invalid replication ID"))?;
     let snapshot = SnapshotName { replid, offset: transfer.offset };
     let created_ms = clock::now().wall.as_millis();
-    let name = shared.object_name(path, created_ms, ObjectKind::Snapshot(snapshot.clone()));
+    let name = shared.object_name(path, created_ms, ObjectKind::Snapshot(snapshot.clone())).to_string();
     let mut output = compress(shared.settings.recipients.encrypt(shared.settings.store.upload(&name)?)?)?;
     let (mut bytes, mut logged_at) = (0, Instant::now());
     let mut copy = |buffer: &mut [u8]| -> io::Result<usize> {
@@ -66,8 +67,10 @@ pub(super) fn take(
         }
         Ok(count)
     };
+    let mut libraries = Vec::new();
     // Decoding needs memory for the largest key, and a bundled server has only supported types.
-    let is_replayable = !is_stock || has_only_supported_types(shared, path, ReadFn(&mut copy))?;
+    let is_replayable =
+        !is_stock || has_only_supported_types(shared, path, ReadFn(&mut copy), &mut libraries)?;
     if !is_replayable && !stores_raw {
         return Ok(Taken::Unsupported { stored_ms: None });
     }
@@ -83,8 +86,16 @@ pub(super) fn take(
     info!(shared.logger, "{}: stored a snapshot of {bytes} bytes in {stored} bytes", path.shard);
     shared.prune_due.lock().insert(path.clone());
     shared.snapshots_stored.fetch_add(1, Ordering::Relaxed);
+    let mut failing_library = None;
+    for failure in load_failures(libraries, None) {
+        warn!(
+            shared.logger,
+            "{}: the function library '{}' does not load: {}", path.shard, failure.name, failure.reason
+        );
+        failing_library = Some(failure.name);
+    }
     Ok(match is_replayable {
-        true => Taken::Replayable(created_ms, snapshot),
+        true => Taken::Replayable { created_ms, snapshot, failing_library },
         false => Taken::Unsupported { stored_ms: Some(created_ms) },
     })
 }
@@ -97,15 +108,25 @@ impl<F: FnMut(&mut [u8]) -> io::Result<usize>> Read for ReadFn<F> {
     }
 }
 
-fn decode(rdb: impl Read) -> Result<(), RdbError> {
+fn decode(rdb: impl Read, libraries: &mut Vec<Vec<u8>>) -> Result<(), RdbError> {
     let mut reader = Reader::new(rdb)?;
-    while !matches!(reader.next_item()?, Item::End) {}
-    Ok(())
+    loop {
+        match reader.next_item()? {
+            Item::Function(source) => libraries.push(source),
+            Item::End => return Ok(()),
+            Item::Aux { .. } | Item::Entry(_) => {}
+        }
+    }
 }
 
 /// Reads up to the first unsupported key. Only the log names it, because errors reach status and alerts.
-fn has_only_supported_types(shared: &Shared, path: &ShardPath, rdb: impl Read) -> io::Result<bool> {
-    match decode(rdb) {
+fn has_only_supported_types(
+    shared: &Shared,
+    path: &ShardPath,
+    rdb: impl Read,
+    libraries: &mut Vec<Vec<u8>>,
+) -> io::Result<bool> {
+    match decode(rdb, libraries) {
         Ok(()) => Ok(true),
         Err(error) if error.is_unsupported_type() || matches!(error, RdbError::UnknownType { .. }) => {
             warn!(shared.logger, "{}: {error}", path.shard);

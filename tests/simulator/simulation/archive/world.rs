@@ -128,7 +128,8 @@ impl World {
             let padding = "x".repeat(if self.rng.u8(..20) == 0 { 2500 } else { 1 });
             let commands = [
                 "MULTI".into(),
-                format!("SET {key} 0 {padding}"),
+                format!("SET {key} 0"),
+                format!("DEL {padding}"),
                 format!("SET {key} {value}"),
                 "EXEC".into(),
             ];
