@@ -624,6 +624,27 @@ mod tests {
         }
 
         #[test]
+        fn bgsave_follows_save_or_flushall_and_is_in_progress_meanwhile() {
+            for first in [&["SAVE"][..], &["FLUSHALL"], &["MULTI", "FLUSHALL", "EXEC"]] {
+                let mut fixture = Fixture::new(ServerConfig::default());
+                first.iter().for_each(|name| _ = fixture.send(&[name.as_bytes()]));
+                let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 6));
+                fixture.client =
+                    fixture.server.open(fixture.now, address, address, Arc::default()).unwrap().0;
+                let last_save = fixture.send(&[b"LASTSAVE"]);
+                assert_eq!(fixture.send(&[b"BGSAVE"]).0, "+Background saving started\r\n", "{first:?}");
+                for (ms, is_pending) in [(1_001_000, true), (1_002_000, false)] {
+                    fixture.now = Now::at_millis(ms);
+                    assert_eq!(fixture.snapshot_steps(), ["begin", "end"]);
+                    assert_eq!(fixture.send(&[b"BGSAVE"]).0.starts_with('+'), is_pending);
+                    fixture.snapshot_ends(Ok(()));
+                    assert_eq!(fixture.send(&[b"INFO"]).0.contains("rdb_bgsave_in_progress:1"), is_pending);
+                    assert_eq!(fixture.send(&[b"LASTSAVE"]) == last_save, is_pending);
+                }
+            }
+        }
+
+        #[test]
         fn flushall_without_save_points_writes_no_snapshot() {
             let mut fixture = Fixture::new(ServerConfig { save: Vec::new(), ..ServerConfig::default() });
             assert_eq!(fixture.send(&[b"FLUSHALL"]), ("+OK\r\n".into(), Stop::No));
@@ -638,6 +659,7 @@ mod tests {
             fixture.send(&[b"SET", b"a", b"1"]);
             assert_eq!(fixture.send(&[b"EXEC"]), ("*2\r\n+OK\r\n+OK\r\n".into(), Stop::No));
             assert_eq!(fixture.keys_being_saved(), Some(1));
+            assert_eq!(fixture.send(&[b"SAVE"]), HELD_BACK);
         }
     }
 }

@@ -19,7 +19,7 @@ impl Persistence {
             .field("current_save_keys_processed", processed)
             .field("current_save_keys_total", total)
             .field("rdb_changes_since_last_save", cx.metrics.stats.dirty)
-            .field("rdb_bgsave_in_progress", u8::from(snapshot.is_running()))
+            .field("rdb_bgsave_in_progress", u8::from(snapshot.is_running() || snapshot.is_bgsave_queued))
             .field("rdb_last_save_time", snapshot.last_saved.as_millis() / 1000)
             .field("rdb_last_bgsave_status", if snapshot.failing { "err" } else { "ok" })
             .field("rdb_last_bgsave_time_sec", snapshot.last_took_s())

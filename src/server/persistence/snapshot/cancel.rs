@@ -7,8 +7,9 @@ use crate::server::Action;
 use crate::server::context::Context;
 
 pub(super) fn cancel(snapshot: &mut Snapshot, cx: &mut Context, out: &mut Writer<'_>) -> Done {
-    let Some(running) = snapshot.running.as_mut().filter(|running| !running.is_base) else {
-        if !std::mem::take(&mut snapshot.scheduled) {
+    let was_queued = std::mem::take(&mut snapshot.is_bgsave_queued);
+    let Some(running) = snapshot.running.as_mut().filter(|running| !running.is_base && !was_queued) else {
+        if !std::mem::take(&mut snapshot.scheduled) && !was_queued {
             return Err("ERR Background saving is currently not in progress or scheduled".into());
         }
         out.simple("Scheduled background saving cancelled");

@@ -47,6 +47,8 @@ pub struct Snapshot {
     then_exit: bool,
     /// BGSAVE SCHEDULE arrived while the keyspace was being serialized for another purpose.
     pub(super) scheduled: bool,
+    /// A BGSAVE waits for the next snapshot. Backup scripts poll INFO or LASTSAVE, so both show it as in progress.
+    pub(super) is_bgsave_queued: bool,
     /// Sessions whose SAVE waits for the next snapshot.
     queued: Vec<SessionId>,
     /// The position of the file on disk, if this process has loaded or written it.
@@ -112,6 +114,8 @@ struct Running {
     is_last: bool,
     /// Only a slot move needs it. A failure ends the move, and must not stop the writes of clients.
     is_for_move: bool,
+    /// Redis would have no background save now, so SAVE and BGSAVE wait for the next snapshot instead of failing.
+    queues_saves: bool,
 }
 
 impl Snapshot {
@@ -130,7 +134,7 @@ impl Snapshot {
     }
 
     pub(crate) fn is_scheduled(&self) -> bool {
-        self.scheduled || !self.queued.is_empty()
+        self.scheduled || self.is_bgsave_queued || !self.queued.is_empty()
     }
 
     fn saving(&self) -> Option<&Running> {
@@ -188,12 +192,11 @@ impl Running {
 }
 
 impl Persistence {
-    /// Makes a SAVE wait for the next snapshot if an AOF rewrite, or another client's SAVE or FLUSHALL, is running, and
-    /// returns whether it did. Redis refuses SAVE only during a background save.
+    /// Makes a SAVE wait for the next snapshot if a file is being written, and returns whether it did. Redis refuses SAVE
+    /// only during a background save.
     pub(crate) fn queue_save(&mut self, session: SessionId) -> bool {
-        let must_wait = self.snapshot.running.as_ref().is_some_and(|running| {
-            running.is_base || !running.waiting.is_empty() || !running.flushers.is_empty()
-        });
+        let must_wait =
+            self.snapshot.running.as_ref().is_some_and(|running| running.is_base || running.queues_saves);
         self.snapshot.queued.extend(must_wait.then_some(session));
         must_wait
     }
@@ -227,10 +230,13 @@ impl Persistence {
         if let Requester::Sessions(sessions) = &requester {
             waiting.extend(sessions);
         }
+        let is_background = std::mem::take(&mut snapshot.is_bgsave_queued)
+            || (matches!(requester, Requester::Background) && waiting.is_empty());
         snapshot.running = Some(Running {
             position,
+            queues_saves: !is_background && !snapshot.then_exit,
             dirty: cx.metrics.stats.dirty,
-            is_for_move: matches!(requester, Requester::SlotMove),
+            is_for_move: matches!(requester, Requester::SlotMove) && !is_background,
             waiting,
             flushers: std::mem::take(&mut snapshot.flushed.waiting),
             is_last: snapshot.then_exit,
@@ -365,7 +371,9 @@ impl Persistence {
         let reply = match &result {
             Ok(()) => {
                 cx.metrics.stats.dirty -= running.dirty.min(cx.metrics.stats.dirty);
-                self.snapshot.last_saved = now.wall;
+                if !self.snapshot.is_bgsave_queued {
+                    self.snapshot.last_saved = now.wall;
+                }
                 self.snapshot.saves += 1;
                 self.snapshot.last_took = Some(took);
                 cx.log(Level::Info, format!("snapshot is on disk after {} ms", took.as_millis()));
@@ -457,9 +465,15 @@ impl Persistence {
         let walking = cx.keyspace.is_snapshot_running() || self.snapshot.is_walking();
         // A snapshot must not capture a partial transaction.
         let is_postponed = in_exec || schedule && walking && !self.snapshot.is_running();
+        let is_queued = match &self.snapshot.running {
+            Some(running) => running.queues_saves,
+            // Redis counts a full sync as a background save.
+            None => schedule && walking,
+        };
         self.snapshot.scheduled |= is_postponed;
+        self.snapshot.is_bgsave_queued |= is_queued;
         out.simple(if is_postponed { "Background saving scheduled" } else { "Background saving started" });
-        Ok(!is_postponed)
+        Ok(!is_postponed && !is_queued)
     }
 }
 
