@@ -90,6 +90,8 @@ struct Inner {
     due_bytes: usize,
     /// The conditions that the gated bytes in the queue wait for.
     gated: Option<Hold>,
+    /// At most this many of the connection's unsent bytes came from the queue. The others are replies.
+    drained_bytes: usize,
     /// Total bytes ever queued.
     appended: u64,
     /// The holds of queued messages, each with the value of `appended` at their end. With one hold for the whole
@@ -149,7 +151,8 @@ impl Outbox {
     pub(crate) fn push_message(&self, message: &Bytes, bytes_max: usize) {
         let hold = self.open_batch.get().and_then(|batch| batch.hold());
         self.change(|inner| {
-            if inner.memory_bytes() + self.unsent_bytes() + message.len() > bytes_max {
+            let drained = inner.drained_bytes.min(self.unsent_bytes());
+            if inner.memory_bytes() + drained + message.len() > bytes_max {
                 return inner.kill(Close::Now);
             }
             inner.append(hold, |queue| queue.push_message(message));
@@ -361,6 +364,7 @@ impl Outbox {
             out.extend_from_slice(&bytes);
         }
         inner.due_bytes = inner.due_bytes.saturating_sub(out.len() - begin).min(inner.queue.len());
+        inner.drained_bytes = inner.drained_bytes.min(self.unsent_bytes()) + (out.len() - begin);
         let messages = inner.take_message_holds();
         inner.is_partly_drained = !inner.queue.is_empty();
         if inner.is_partly_drained {
@@ -594,10 +598,13 @@ mod tests {
     }
 
     #[test]
-    fn drained_but_unsent_bytes_count_against_the_message_limit() {
+    fn unsent_messages_count_against_the_message_limit_but_replies_do_not() {
         let outbox = Outbox::default();
-        outbox.note_untaken(1000);
-        outbox.push_message(&Bytes::from_static(b"x"), 1000);
-        assert!(outbox.is_closed_now());
+        outbox.note_untaken(1_000_000);
+        for is_closed in [false, false, true] {
+            outbox.push_message(&Bytes::from(vec![0; 4000]), 10_000);
+            assert_eq!(outbox.is_closed_now(), is_closed);
+            outbox.drain_all(&mut Vec::new());
+        }
     }
 }

@@ -116,8 +116,7 @@ impl PubSub {
             let form = &mut forms[usize::from(has_notice)][usize::from(listener.protocol == Protocol::Resp3)];
             let notice = if has_notice { notice } else { &[] };
             let bytes = form.get_or_insert_with(|| encode_message(notice, parts, listener.protocol));
-            // A request of the subscriber moves its backlog to the connection, where it still counts.
-            listener.outbox.push_message(bytes, bytes_max.saturating_sub(listener.outbox.unsent_bytes()));
+            listener.outbox.push_message(bytes, bytes_max);
         }
         listeners.len()
     }

@@ -65,6 +65,20 @@ fn request_larger_than_query_buffer_closes_connection() {
 }
 
 #[test]
+fn backlog_of_a_subscriber_that_pings_counts_once() {
+    let server = Process::vedette(&[]);
+    let (mut slow, mut publisher) = (named(&server, "slow"), server.connect());
+    slow.line("SUBSCRIBE news");
+    publisher.ask(&["PUBLISH", "news", &"m".repeat(26 << 20)]);
+    slow.send(&["PING"]).unwrap();
+    eventually("PING has moved the backlog to the connection", || {
+        client_line(&server, "slow").is_some_and(|line| line.contains("cmd=ping"))
+    });
+    publisher.line("PUBLISH news last");
+    (0..3).for_each(|_| assert!(slow.next().is_some()));
+}
+
+#[test]
 fn soft_limit_closes_stalled_subscriber_but_not_reader() {
     let server = Process::vedette(&["--client-output-buffer-limit", "pubsub 0 1mb 1"]);
     let mut lazy = named(&server, "lazy");
