@@ -2,7 +2,7 @@
 
 use super::Server;
 use crate::base::model::carrier::StateRecord;
-use crate::base::resp::spec::{CommandSpec, Flags, MAY_REPLICATE, READONLY, STALE, WRITE};
+use crate::base::resp::spec::{CommandSpec, DENYOOM, Flags, MAY_REPLICATE, READONLY, STALE, WRITE};
 use crate::base::resp::{Argv, Protocol, Writer};
 use crate::base::session::{Close, Session, SessionId};
 use crate::base::stdx::time::{Instant, Now};
@@ -174,7 +174,13 @@ impl Server {
         let Some(declared) = declared.filter(|declared| !declared.compatible) else { return spec.flags };
         // A script with a `#!lua` line is refused where it could not run to its end, and so is its transaction.
         let flags = if declared.allow_stale { spec.flags } else { spec.flags & !STALE };
-        if declared.no_writes || spec.has(READONLY) { flags & !MAY_REPLICATE } else { flags | WRITE }
+        if declared.no_writes || spec.has(READONLY) {
+            flags & !MAY_REPLICATE
+        } else if declared.allow_oom {
+            flags | WRITE
+        } else {
+            flags | WRITE | DENYOOM
+        }
     }
 
     /// Whether this is a sentinel request that is served while a script is suspended. The write lease must

@@ -2,6 +2,7 @@
 //! client requests, commands queued in MULTI and commands called by scripts. The first failing check
 //! determines the error.
 
+use crate::base::config::server::compatibility::Compatibility;
 use crate::base::model::Address;
 use crate::base::resp::command::Command;
 use crate::base::resp::spec::{
@@ -241,15 +242,18 @@ pub(crate) fn check_memory(
     session: &Session,
     candidate: &Candidate<'_>,
 ) -> Verdict {
-    if cx.config.memory.max_bytes == 0 {
+    if !memory.is_out_of_memory(&cx.config) {
         return Ok(());
     }
+    let may_grow = candidate.command.with_subcommand_oom_flag(candidate.flags, candidate.argv) & DENYOOM != 0;
     let needs_memory = match candidate.origin {
-        Origin::Script(script) => candidate.has(DENYOOM) && !script.allows_oom,
-        // Any command queued in MULTI uses memory, whatever its flags.
+        Origin::Script(script) => may_grow && !script.allows_oom,
+        // Redis 7.0 queues nothing in MULTI. Current servers let a transaction read, and free memory.
         _ => {
-            candidate.has(DENYOOM)
-                || session.multi.is_some() && !super::transaction::bypasses_queue(candidate.name)
+            may_grow
+                || cx.config.compatibility == Compatibility::Redis7_0
+                    && session.multi.is_some()
+                    && !super::transaction::bypasses_queue(candidate.name)
         }
     };
     if needs_memory { refuse_with(memory.refuse_for_memory()) } else { Ok(()) }

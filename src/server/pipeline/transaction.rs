@@ -189,7 +189,7 @@ impl Transactions {
             out.simple("QUEUED");
             return;
         }
-        transaction.flags |= flags;
+        transaction.flags |= cx.table.entry(command).command.with_subcommand_oom_flag(flags, argv);
         let subcommand = cx.table.entry(command).command.subcommand(argv);
         transaction.lacking_flags |= !(flags | subcommand.map_or(0, |row| row.spec.flags));
         let arg_bytes: usize = argv.iter().map(|arg| size_of::<Box<[u8]>>() + arg.len()).sum();

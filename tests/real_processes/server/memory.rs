@@ -102,7 +102,7 @@ fn replication_and_persistence_buffers_cause_no_eviction() {
 #[test]
 fn without_eviction_commands_that_need_memory_are_refused_inside_multi_too() {
     const OOM: &str = "OOM command not allowed when used memory > 'maxmemory'.";
-    let server = Process::vedette(&[]);
+    let server = Process::vedette(&["--redis-compatibility", "7.0"]);
     let mut wire = server.connect();
     assert!(wire.line("SET a 1").is_ok());
     assert!(wire.line("MULTI").is_ok());
@@ -120,6 +120,29 @@ fn without_eviction_commands_that_need_memory_are_refused_inside_multi_too() {
     assert_eq!(wire.line("SET c 3").error(), Some(OOM));
     assert!(operator.line("CONFIG SET maxmemory 0").is_ok());
     assert!(wire.line("SET c 3").is_ok());
+}
+
+#[test]
+fn full_server_runs_transactions_and_subcommands_that_need_no_memory() {
+    let server = Process::vedette(&[]);
+    let mut wire = server.connect();
+    for line in ["SET a 1", "XGROUP CREATE s g 0 MKSTREAM", "CONFIG SET maxmemory 1", "XGROUP SETID s g 0"] {
+        assert!(wire.line(line).is_ok(), "{line}");
+    }
+    for (last, runs) in [
+        (&["SET", "b", "1"][..], false),
+        (&["XGROUP", "CREATE", "s", "h", "0"], false),
+        (&["EVAL", "#!lua\nreturn 1", "0"], false),
+        (&["FUNCTION", "LOAD", "#!lua name=l"], false),
+        (&["XGROUP", "DESTROY", "s", "g"], true),
+        (&["EVAL", "#!lua flags=allow-oom\nreturn 1", "0"], true),
+    ] {
+        assert!(wire.line("MULTI").is_ok());
+        assert_eq!(wire.line("DEL a").as_str(), Some("QUEUED"));
+        wire.ask(last);
+        assert_eq!(wire.line("EXEC").as_array().is_some(), runs, "{last:?}");
+        assert_eq!(number(&wire.line("EXISTS a")) == 0, runs, "{last:?}");
+    }
 }
 
 #[test]

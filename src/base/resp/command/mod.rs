@@ -214,6 +214,12 @@ impl Command {
         self.subcommands.iter().find(|known| name.eq_ignore_ascii_case(known.short_name().as_bytes()))
     }
 
+    /// Replaces DENYOOM in `flags` with that of the subcommand, if any: XGROUP CREATE needs memory, and XGROUP DESTROY frees it.
+    pub(crate) fn with_subcommand_oom_flag(&self, flags: Flags, argv: &[&[u8]]) -> Flags {
+        use crate::base::resp::spec::DENYOOM;
+        self.subcommand(argv).map_or(flags, |row| (flags & !DENYOOM) | (row.spec.flags & DENYOOM))
+    }
+
     /// The flags that COMMAND reports. As in Redis, a container that cannot run alone has none.
     pub fn reported_flags(&self) -> Flags {
         let is_container = self.is_documented() && !self.subcommands.is_empty();
