@@ -2,7 +2,7 @@
 //! ones. Servers and sentinels write it, and `vedette rotate` reads it.
 
 use super::info::{Info, InfoWriter};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -21,6 +21,23 @@ pub(crate) fn fingerprint(password: &[u8]) -> String {
 pub(crate) fn fingerprint_of_hash(mut hash: String) -> String {
     hash.truncate(FINGERPRINT_DIGITS);
     hash
+}
+
+/// What a daemon tells the sentinels, so that they can report an unfinished rotation. It reveals no secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RotationState {
+    pub(crate) accepts_both_passwords: bool,
+    /// The TLS port also accepts plaintext.
+    pub(crate) allows_plaintext: bool,
+    /// Fingerprints of a sentinel's CAs. Empty if they are not compared.
+    pub(crate) trusted_cas: BTreeSet<String>,
+}
+
+impl RotationState {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

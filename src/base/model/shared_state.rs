@@ -2,6 +2,7 @@
 //! See `docs/internals/shared-state.md`.
 
 use super::Address;
+use super::rotation::RotationState;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -296,6 +297,8 @@ pub(crate) struct ServerReport {
     pub overridden: Vec<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_aclfile: bool,
+    #[serde(skip_serializing_if = "RotationState::is_empty")]
+    pub rotation: RotationState,
     /// The id of the open [`UserRequest`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request: Option<u64>,

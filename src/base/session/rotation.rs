@@ -13,6 +13,16 @@ impl Hub {
         self.last_plaintext = Some((session.created, session.peer));
     }
 
+    /// Whether the extra passwords are the main one and another, as they are from the first step of a rotation to
+    /// the last. A list without the main password is meant to stay.
+    pub(crate) fn is_rotating_password(&self) -> bool {
+        let (Some(extra), Some(user)) = (self.auth.extra_passwords(), self.auth.acl.user("default")) else {
+            return false;
+        };
+        let is_main = |hash: String| user.hashes().any(|main| main == hash);
+        extra.hashes().count() > 1 && extra.hashes().any(is_main)
+    }
+
     /// Adds this port's fields for the client `asking`, which is not counted itself.
     pub(crate) fn complete_rotation_info(&self, info: &mut RotationInfo, asking: &Session, now: Instant) {
         for session in self.others().filter(|session| session.is_plaintext) {

@@ -1,13 +1,14 @@
 //! Compares the settings that each sentinel takes from its own file, and that apply only while it leads.
 //!
-//! Sentinels exchange a digest of each setting when they connect. These settings change only with a restart, so that
-//! is enough. The digests stay in memory: the status shows only which sentinels agree.
+//! Sentinels exchange a digest of each setting when they connect. The message also carries the state of a rotation,
+//! and is repeated when that changes. The digests stay in memory: the status shows only which sentinels agree.
 
 use super::peer::PeerMessage;
 use crate::base::config::hooks::{HookConfig, HookKind, HooksConfig};
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::config::webhook::WebhookConfig;
 use crate::base::model::NodeId;
+use crate::base::model::rotation::RotationState;
 use crate::base::model::settings::{LocalSetting, SentinelDifference};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -25,6 +26,7 @@ const DIFFERENCES_MAX: usize = 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LocalSettings {
     digests: BTreeMap<(LocalSetting, String), u32>,
+    pub(crate) rotation: RotationState,
 }
 
 impl LocalSettings {
@@ -75,7 +77,7 @@ impl LocalSettings {
 
     pub(crate) fn message(&self) -> PeerMessage {
         let entries = self.digests.iter().map(|((setting, name), digest)| json!([setting, name, digest]));
-        let text = Value::Array(entries.collect()).to_string();
+        let text = Value::Array(entries.chain([json!({ "rotation": self.rotation })]).collect()).to_string();
         let words = std::iter::once(COMMAND).chain(text.as_bytes().chunks(WORD_BYTES));
         PeerMessage::Forward { id: 0, argv: words.map(<[u8]>::to_vec).collect() }
     }
@@ -84,20 +86,22 @@ impl LocalSettings {
     pub(crate) fn parse(argv: &[Vec<u8>]) -> Option<Self> {
         let (_, words) = argv.split_first().filter(|(first, _)| first.as_slice() == COMMAND)?;
         let entries: Vec<Value> = serde_json::from_slice(&words.concat()).ok()?;
+        let rotation: Option<RotationState> =
+            entries.iter().find_map(|entry| serde_json::from_value(entry.get("rotation")?.clone()).ok());
         let digests = entries.into_iter().take(SETTINGS_MAX).filter_map(|entry| {
             let (setting, name, digest): (LocalSetting, String, u32) = serde_json::from_value(entry).ok()?;
             // Names are printed on terminals.
             let is_printable = name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control);
             is_printable.then_some(((setting, name), digest))
         });
-        Some(LocalSettings { digests: digests.collect() })
+        Some(LocalSettings { digests: digests.collect(), rotation: rotation.unwrap_or_default() })
     }
 }
 
 /// The settings that these sentinels do not all have with the same definition.
 pub(super) fn differences(sentinels: &BTreeMap<NodeId, LocalSettings>) -> Vec<SentinelDifference> {
     // This runs for every status, and usually all are equal.
-    if sentinels.values().zip(sentinels.values().skip(1)).all(|(one, next)| one == next) {
+    if sentinels.values().zip(sentinels.values().skip(1)).all(|(one, next)| one.digests == next.digests) {
         return Vec::new();
     }
     let keys: BTreeSet<_> = sentinels.values().flat_map(|settings| settings.digests.keys()).collect();

@@ -5,6 +5,7 @@
 
 use super::local_settings::{self, LocalSettings};
 use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::rotation::RotationState;
 use crate::base::model::settings::SentinelDifference;
 use crate::base::model::software::is_version;
 use crate::base::model::{Address, NodeId, RunId};
@@ -89,6 +90,11 @@ impl Peers {
 
     pub(crate) fn record_settings(&mut self, id: NodeId, settings: LocalSettings) {
         self.settings.insert(id, settings);
+    }
+
+    /// Includes this sentinel's own state.
+    pub(crate) fn rotation_states(&self) -> impl Iterator<Item = (NodeId, &RotationState)> {
+        self.settings.iter().map(|(id, settings)| (*id, &settings.rotation))
     }
 
     pub(crate) fn setting_differences(&self) -> Vec<SentinelDifference> {

@@ -5,11 +5,14 @@ use crate::base::model::certificate::{CertificateFile, ServerCertificate};
 use crate::base::model::commit_stats::CommitState;
 use crate::base::model::problems::{self, GroupContext, Problem, ProblemKind};
 use crate::base::model::proxy_status::ProxyStatus;
+use crate::base::model::rotation::RotationState;
 use crate::base::model::status::{Status, WebhookStatus};
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::api::status;
-use crate::sentinel::ledger::Group;
+use crate::sentinel::fleet::local_settings::LocalSettings;
+use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL};
+use crate::sentinel::monitor::configuration::shared_report;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::{Action, PeerMessage};
@@ -33,11 +36,13 @@ pub(crate) struct ProcessReport {
     pub webhooks: Vec<WebhookStatus>,
     pub config_path: Option<String>,
     pub proxies: Vec<ProxyStatus>,
+    pub rotation: RotationState,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct ProblemInputs {
     process: ProcessReport,
+    is_rotation_report_due: bool,
     reached_client_limit: Option<usize>,
     /// The limit that each peer has reached, and when it last said so.
     peer_client_limits: BTreeMap<NodeId, (u64, Instant)>,
@@ -63,6 +68,7 @@ impl Sentinel {
     }
 
     pub(crate) fn note_process_report(&mut self, report: ProcessReport) {
+        self.problem_inputs.is_rotation_report_due |= report.rotation != self.problem_inputs.process.rotation;
         self.problem_inputs.process = report;
     }
 
@@ -86,6 +92,34 @@ impl Sentinel {
         }
     }
 
+    pub(crate) fn local_settings(&self) -> LocalSettings {
+        let mut settings = LocalSettings::new(&self.config);
+        settings.rotation.clone_from(&self.problem_inputs.process.rotation);
+        settings
+    }
+
+    fn report_rotation(&mut self, actions: &mut Vec<Action>) {
+        if !std::mem::take(&mut self.problem_inputs.is_rotation_report_due) {
+            return;
+        }
+        let settings = self.local_settings();
+        for (id, peer) in self.peers.iter() {
+            if peer.connected && peer.log_version >= LAST_COPY_LEVEL {
+                actions.push(Action::SendPeer { to: *id, message: settings.message() });
+            }
+        }
+        self.peers.record_settings(self.config.id, settings);
+    }
+
+    fn rotation_problem(&self) -> Option<Problem> {
+        let monitored = self.monitor.registry().iter().filter(|(_, instance)| !instance.retired);
+        let servers = monitored.filter_map(|(address, instance)| {
+            let state = &shared_report(instance.current()?)?.rotation;
+            (!state.is_empty()).then_some((address, state))
+        });
+        problems::of_rotation(&Vec::from_iter(self.peers.rotation_states()), &Vec::from_iter(servers))
+    }
+
     /// Fills in the problems of an otherwise complete snapshot, so that they agree with its other fields.
     pub(crate) fn list_problems(&self, status: &mut Status) {
         status.reached_client_limit = self.problem_inputs.reached_client_limit;
@@ -93,6 +127,7 @@ impl Sentinel {
         status.proxies.clone_from(&self.problem_inputs.process.proxies);
         status.problems = problems::derive(status);
         status.problems.extend(self.problem_inputs.of_peers());
+        status.problems.extend(self.rotation_problem());
         if status.fresh && !view!(self).is_active_leader() {
             let alerts = self.ledger.alerts.values().map(|open| &open.alert);
             let of_leader =
@@ -159,6 +194,7 @@ impl Sentinel {
             return;
         }
         self.report_client_limit(actions);
+        self.report_rotation(actions);
         self.problem_inputs
             .peer_client_limits
             .retain(|_, (_, at)| now.mono.since(*at) < CLIENT_LIMIT_AGE_MAX);
@@ -175,6 +211,7 @@ impl Sentinel {
         }
         let mut found = problems::of_fleet(&status);
         found.extend(self.problem_inputs.of_peers());
+        found.extend(self.rotation_problem());
         let has_outage = |shard: &str| self.problems.of_group(shard).iter().any(Problem::is_outage);
         for (cluster, warnings) in self.described_clusters(now.mono) {
             found.extend(problems::of_cluster(&cluster, Some(&warnings), status.time_ms, &has_outage));

@@ -19,6 +19,7 @@ mod users;
 
 use crate::base::config::server::ServerConfig;
 use crate::base::config::server::share_users::ShareUsers;
+use crate::base::model::rotation::RotationState;
 use crate::base::model::shared_state::{
     RequestOutcome, Revision, ServerReport, SharedState, TombstoneQuery, Update, UserSharing,
 };
@@ -400,6 +401,11 @@ impl GroupState {
             takes_updates: true,
             overridden: if is_admin { self.users.overridden() } else { Vec::new() },
             has_aclfile: cx.hub.auth.acl.has_file,
+            rotation: RotationState {
+                accepts_both_passwords: cx.hub.is_rotating_password(),
+                allows_plaintext: cx.config.tls_port != 0 && cx.config.tls.allow_plaintext,
+                ..RotationState::default()
+            },
         };
         serde_json::to_string(&report).unwrap_or_default()
     }

@@ -100,7 +100,7 @@ fn assert_rotation_works(process: &Daemon, pass: &Path, extra: &Path) {
     assert!(!process.log().contains("-secret"), "{}", process.log());
 }
 
-fn fingerprint(password: &str) -> String {
+pub(super) fn fingerprint(password: &str) -> String {
     use sha2::Digest;
     hex::encode(sha2::Sha256::digest(password))[..4].to_owned()
 }
@@ -121,6 +121,47 @@ fn sentinel_rotates_its_password() {
     let one = sentinel(dir.path(), 1, &free_ports(1), &text);
     await_reply(&one.process);
     assert_rotation_works(&one.process, &pass, &extra);
+}
+
+#[test]
+fn status_names_the_daemons_that_have_not_finished_a_rotation() {
+    let temporary = tempfile::tempdir().unwrap();
+    let (dir, ports) = (temporary.path(), free_ports(5));
+    let (pass, extra) = password_files(dir, "old-secret\nnew-secret\n");
+    let passwords =
+        format!("requirepass-file: {}\nrequirepass-extra-file: {}\n", pass.display(), extra.display());
+    let data = server(dir, "data", ports[2], &passwords.replace(": ", " "));
+    let (old_ca, ca) = (Authority::new(dir, "old"), Authority::new(dir, "new"));
+    let (own, both) = (ca.issue("host"), dir.join("both.crt"));
+    fs::write(&both, [&old_ca.ca, &ca.ca].map(|path| fs::read_to_string(path).unwrap()).concat()).unwrap();
+    let mut admin = login(&data, "old-secret");
+    assert_eq!(ask(&mut admin, &format!("CONFIG SET {}", tls_directives(&ca, &own, data.port))), "OK");
+    let settings = |tls_port: u16, cas: &Path| {
+        format!(
+            "tls-port: {tls_port}\ntls-cert-file: {}\ntls-key-file: {}\ntls-ca-cert-file: {}\nauth-pass-file: {}\n\
+             masters: [{{ name: m, quorum: 2, address: '127.0.0.1:{}' }}]\n",
+            own.certificate.display(),
+            own.key.display(),
+            cas.display(),
+            pass.display(),
+            data.port,
+        )
+    };
+    let first = sentinel(dir, 1, &ports[..2], &settings(ports[3], &ca.ca));
+    let second = sentinel(dir, 2, &ports[..2], &(settings(ports[4], &both) + &passwords));
+    first.await_status(&format!("password are accepted by sentinel 2 and 127.0.0.1:{}.", data.port));
+    first.await_status(&format!("TLS port is accepted by 127.0.0.1:{}.", data.port));
+    first.await_status("is trusted by sentinel 2.");
+
+    // Extra passwords without the main one are no rotation.
+    fs::write(&extra, "one\ntwo\n").unwrap();
+    fs::copy(&ca.ca, &both).unwrap();
+    [&data, &second.process].into_iter().for_each(hangup);
+    assert_eq!(ask(&mut admin, &format!("CONFIG SET tls-port 0 port {}", data.port)), "OK");
+    eventually("the problem ends", || {
+        let status = first.status();
+        !status.is_empty() && !status.contains("rotation-unfinished")
+    });
 }
 
 #[test]

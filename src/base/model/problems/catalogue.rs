@@ -98,6 +98,9 @@ kinds! {
     TooManyProblems "too-many-problems" Critical [Inspect "Run `vedette status` to list all problems"];
     CertificateExpiring "certificate-expiring" Notice [Configure "Renew it"];
     CertificateInvalid "certificate-invalid" Warning [Configure "Renew it"];
+    RotationUnfinished "rotation-unfinished" Notice
+        [Configure "Run the remaining steps of the rotation on every host, the last one after the applications have switched"]
+        [Inspect "To see the clients that still use an old password or plaintext, run" ("rotate" "status")];
 
     // The master
     Unknown "unknown" Critical

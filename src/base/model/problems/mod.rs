@@ -11,6 +11,7 @@ mod login;
 mod lost_servers;
 mod replicas;
 mod restore;
+mod rotation;
 mod tracker;
 mod zones;
 
@@ -18,6 +19,7 @@ pub(crate) use catalogue::ProblemKind;
 pub(crate) use cluster::of_cluster;
 pub(crate) use fleet::{client_limit, is_seen_only_by_leader, of_fleet, of_proxy};
 pub(crate) use group::{GroupContext, of_group};
+pub(crate) use rotation::of_rotation;
 pub(crate) use tracker::Tracker;
 
 use super::Address;

@@ -152,6 +152,10 @@ impl Clients {
         self.hub.auth.set_extra_passwords(passwords);
     }
 
+    pub(super) fn is_rotating_password(&self) -> bool {
+        self.hub.is_rotating_password()
+    }
+
     /// Closes unauthenticated clients that take too much time or memory. Call it periodically.
     pub(super) fn close_unauthenticated(&mut self, now: Now) {
         self.hub.close_late_logins(now.mono, AUTH_TIMEOUT);

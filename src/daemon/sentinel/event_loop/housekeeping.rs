@@ -1,6 +1,7 @@
 //! Per-iteration housekeeping: reacts to changes in the core's state, and refreshes the status page, the
 //! metrics and the systemd status line when they are due.
 
+use crate::base::model::rotation::RotationState;
 use crate::base::model::status::Status;
 use crate::base::stdx::time::{Duration, Now};
 use crate::daemon::sentinel::{Fatal, Shell, bootstrap};
@@ -10,8 +11,20 @@ use slog::{info, warn};
 /// Maximum age of the status page and metrics when nothing changes.
 const STATUS_EVERY: Duration = Duration::from_secs(1);
 const PROBLEMS_NAMED_MAX: usize = 5;
+/// A larger file is a system's bundle of public CAs, which differs between hosts without any rotation.
+const CAS_COMPARED_MAX: usize = 16;
 
 impl Shell {
+    fn rotation_state(&self) -> RotationState {
+        let config = self.core.config();
+        let cas = config.tls_ca_cert_file.iter().map(|file| self.tls.certificates.cas_in(file));
+        RotationState {
+            accepts_both_passwords: self.clients.is_rotating_password(),
+            allows_plaintext: config.tls_port != 0 && config.tls_allow_plaintext,
+            trusted_cas: cas.filter(|cas| cas.len() <= CAS_COMPARED_MAX).flatten().collect(),
+        }
+    }
+
     /// Handles core state changes that produce no action: the cluster name, membership, log lines and the
     /// status.
     pub(crate) fn housekeeping(&mut self, now: Now) -> Result<(), Fatal> {
@@ -97,6 +110,7 @@ impl Shell {
                 webhooks: self.alert_status.borrow().clone(),
                 config_path: self.config_file.path(),
                 proxies: self.clients.proxies(now.mono, &self.served),
+                rotation: self.rotation_state(),
             });
             for (peer, silence) in self.peers.silences() {
                 self.core.peer_lives(peer, now.mono.earlier_by(silence));

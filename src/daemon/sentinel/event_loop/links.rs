@@ -8,7 +8,6 @@ use crate::daemon::sentinel::lifecycle::restart::Restart;
 use crate::daemon::sentinel::{Fatal, Shell};
 use crate::io::net::peer_link::{self, Refusal};
 use crate::io::net::probe_link::LinkEvent;
-use crate::sentinel::fleet::local_settings::LocalSettings;
 use crate::sentinel::ledger::LAST_COPY_LEVEL;
 use crate::sentinel::{Auth, Input, LinkError, LoginResult, PeerMessage};
 use slog::{debug, error, info, warn};
@@ -24,7 +23,7 @@ impl Shell {
                 // The handshake has a fixed layout, and an older peer closes the link on an unknown message.
                 if log_version >= LAST_COPY_LEVEL {
                     let _ = self.peers.send(id, &PeerMessage::Version(env!("CARGO_PKG_VERSION").to_owned()));
-                    let _ = self.peers.send(id, &LocalSettings::new(self.core.config()).message());
+                    let _ = self.peers.send(id, &self.core.local_settings().message());
                 }
                 self.input(now, Input::PeerUp { id, uuid, run_id, address, log_version })
             }
