@@ -2,9 +2,10 @@
 
 use super::fleet::{Fleet, Progress, State, is_in_sync, note};
 use super::source::Source;
-use super::{HostOptions, retire, voters};
+use super::{HostOptions, retire, revoked_users, voters};
 use crate::base::config::policy::Policy;
 use crate::base::model::Address;
+use crate::base::model::status::GroupStatus;
 use crate::client::{Failure, SentinelOptions, print_result};
 use crate::deploy::init::host::Host;
 use crate::deploy::rotate::revoked;
@@ -27,7 +28,7 @@ pub(super) struct JoinOptions {
     before_start: bool,
 }
 
-fn parse_pair(text: &str) -> Result<(String, u16), &'static str> {
+pub(super) fn parse_pair(text: &str) -> Result<(String, u16), &'static str> {
     let pair =
         text.split_once('=').and_then(|(group, number)| Some((group.to_owned(), number.parse().ok()?)));
     pair.ok_or("expected GROUP=NUMBER")
@@ -48,6 +49,14 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
     if join.before_start {
         fleet.check_data_password(&state)?;
         revoked::check(&source.path(""), &SentinelOptions::from_config(source.cli_config()?))?;
+        for (name, port) in &join.server {
+            let Some(group) = state.group(name) else { continue };
+            let is_known = group.servers().any(|server| server.address == host.with_port(*port));
+            if !is_known && let Some(reason) = maintenance(group) {
+                return Err(Failure::new(reason));
+            }
+            revoked_users::check(&mut fleet, &source, group, *port)?;
+        }
         let fixed = fleet.numbers("sync-quorum")?;
         for (group, quorum) in kept.filter(|(group, _)| !fixed.contains_key(group)) {
             fleet.session.request(&["SENTINEL", "SET", group, "sync-quorum", &quorum.to_string()])?;
@@ -112,6 +121,16 @@ fn move_zones(fleet: &mut Fleet, join: &JoinOptions, old: &Host) -> Result<(), F
     Ok(())
 }
 
+/// The sentinels give a new server no role while its group is in maintenance.
+fn maintenance(group: &GroupStatus) -> Option<String> {
+    let name = &group.name;
+    group
+        .policy
+        .paused
+        .is_some()
+        .then(|| format!("{name} is in maintenance, so no server can join it; run `vedette resume {name}`"))
+}
+
 fn attach(fleet: &Fleet, state: &State, name: &str, address: &Address) -> Progress {
     let Some(group) = state.group(name) else {
         note(&format!("{name} is no longer monitored, so {address} is not needed"));
@@ -146,8 +165,7 @@ fn attach(fleet: &Fleet, state: &State, name: &str, address: &Address) -> Progre
     if info.replication().is_syncing || info.number("loading") > 0 {
         return Progress::Syncing(format!("{address} is copying the data of {name}"));
     }
-    Progress::Waiting(format!(
-        "{address} is not in sync; see `journalctl -u vedette-server@{}`",
-        address.port
-    ))
+    Progress::Waiting(maintenance(group).unwrap_or_else(|| {
+        format!("{address} is not in sync; see `journalctl -u vedette-server@{}`", address.port)
+    }))
 }

@@ -9,6 +9,7 @@ mod join;
 mod placement;
 mod prepare;
 mod retire;
+mod revoked_users;
 mod server_settings;
 mod source;
 mod voters;

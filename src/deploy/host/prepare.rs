@@ -3,6 +3,7 @@
 use super::HostOptions;
 use super::files::{NewHost, TlsOptions};
 use super::fleet::{Fleet, State};
+use super::join::parse_pair;
 use super::placement::{self, Server};
 use super::server_settings::{Choice, OldServer};
 use super::source::Source;
@@ -107,7 +108,9 @@ impl<'a> Preparation<'a> {
         let mut raised = self.raised_sync_quorums(&servers, role.zone.as_deref())?;
         // The size of a group is the same after a replacement, so its applications must not need a higher WAIT meanwhile.
         let temporary = if old.is_some() { std::mem::take(&mut raised) } else { BTreeMap::new() };
-        let kept_sync_quorums = temporary.into_iter().map(|(group, quorum)| (group, quorum - 1)).collect();
+        let mut kept_sync_quorums =
+            old.map(|old| self.sync_quorums_kept_earlier(old)).transpose()?.unwrap_or_default();
+        kept_sync_quorums.extend(temporary.into_iter().map(|(group, quorum)| (group, quorum - 1)));
         let old_servers = old.map(|old| self.old_servers(old, &servers)).transpose()?.unwrap_or_default();
         let without_zone = match role.zone {
             Some(_) => BTreeMap::new(),
@@ -200,6 +203,26 @@ impl<'a> Preparation<'a> {
         let own = self.options.dir.join(host.as_str());
         let others = Source::all_in(&self.options.dir)?.into_iter().filter(|other| other.path("") != own);
         Ok(others.fold(next, |next, other| next.max(other.id + 1)))
+    }
+
+    /// The sync quorums that an unfinished replacement of `old` has fixed. Only its script tells them from those
+    /// that the operator has set.
+    fn sync_quorums_kept_earlier(&self, old: &Host) -> Result<BTreeMap<String, usize>, Failure> {
+        let (fixed, replaces) = (self.fleet.numbers("sync-quorum")?, format!("--replaces={old}"));
+        let mut kept = BTreeMap::new();
+        for folder in Source::all_in(&self.options.dir)? {
+            let script = folder.read("install").unwrap_or_default();
+            let words = || script.split([' ', '\'']);
+            // A folder with a lower id replaced an earlier host at this address.
+            let is_later = self.state.sentinel_on(old).is_none_or(|peer| peer.id < folder.id);
+            if is_later && words().any(|word| word == replaces) {
+                let pairs =
+                    words().filter_map(|word| parse_pair(word.strip_prefix("--keep-sync-quorum=")?).ok());
+                kept.extend(pairs.map(|(group, quorum)| (group, usize::from(quorum))));
+            }
+        }
+        kept.retain(|group, quorum| fixed.get(group) == Some(&*quorum));
+        Ok(kept)
     }
 
     /// The asynchronous groups whose automatic sync quorum rises with the new server, each with its new value.

@@ -231,6 +231,22 @@ pub(super) fn renew(context: &Context, dir: &Path) -> Result<Outcome, Failure> {
     ))
 }
 
+/// A further CA may issue the applications' certificates, and no daemon would notice its loss.
+fn refuse_lost_cas(context: &Context, dir: &Path, installed: &str, new: &str) -> Result<(), Failure> {
+    let bundles = CaBundle::from_pem(installed.as_bytes()).zip(CaBundle::from_pem(new.as_bytes()));
+    let lost = bundles.map_or(0, |(installed, new)| installed.count_missing_in(&new));
+    if lost <= 1 {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "nothing was changed, because this step would remove {lost} CAs from {}, and clients with their \
+         certificates would fail. Append each CA that should stay to {}. To remove them all, add --force once \
+         `vedette rotate ca use` has run on every host",
+        context.host.path(CA).display(),
+        dir.join("ca.crt").display()
+    )))
+}
+
 pub(super) fn replace_ca(context: &Context, step: &CaStep) -> Result<Outcome, Failure> {
     let installed = Pems::installed(context)?;
     let command = |step: &str, dir: &Path| context.command(&["ca", step, &dir.to_string_lossy()]);
@@ -255,14 +271,18 @@ pub(super) fn replace_ca(context: &Context, step: &CaStep) -> Result<Outcome, Fa
             ..renew(context, dir)?
         }),
         CaStep::Finish { dir } => {
-            let pems = Pems { ca: Pems::for_this_host(context, dir)?.ca, ..installed };
+            let ca = Pems::for_this_host(context, dir)?.ca;
+            if context.timeout.is_some() {
+                refuse_lost_cas(context, dir, &installed.ca, &ca)?;
+            }
+            let pems = Pems { ca, ..installed };
             let condition =
                 "every daemon has a certificate from the new CA (`vedette rotate ca use` on every host)";
             pems.install_when(context, condition)?;
             Ok(Outcome::new(
                 with_exceptions(
                     context,
-                    "Within 2 s, this host trusts only the new CA.",
+                    "Within 2 s, this host no longer trusts the old CA.",
                     "tls-ca-cert-file",
                     CA,
                 )?,

@@ -84,6 +84,12 @@ pub(super) struct Members {
     servers: BTreeMap<Address, String>,
 }
 
+impl Members {
+    pub(super) fn has_server(&self, address: &Address) -> bool {
+        self.servers.contains_key(address)
+    }
+}
+
 /// The credentials for the fleet's daemons.
 pub(super) struct Fleet {
     target: Target,

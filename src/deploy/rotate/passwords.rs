@@ -83,6 +83,20 @@ impl Rotation<'_> {
             (daemon.kind == self.kind && !accepted.any(|known| *known == wanted))
                 .then(|| format!("does not; on its host, run: {}", self.command("add FILE")))
         })?;
+        // A changed `requirepass-file` replaces all passwords of the user, so its clients would get no time to switch.
+        self.require("the user default has no password that this step would remove", |daemon| {
+            let info = &daemon.info;
+            let lost = info.passwords.iter().find(|password| !info.extra_passwords.contains(password))?;
+            let will_change = daemon.kind == self.kind
+                && info.extra_passwords.contains(&wanted)
+                && !info.passwords.contains(&wanted);
+            will_change.then(|| {
+                format!(
+                    "also has the password {lost}; move its clients to the new password or another user, and \
+                     remove it with `ACL SETUSER default <PASSWORD`"
+                )
+            })
+        })?;
         self.write("pass", &[new])?;
         Ok(Outcome::new(
             format!(
@@ -106,6 +120,11 @@ impl Rotation<'_> {
             if daemon.kind == self.kind && !daemon.info.passwords.contains(&wanted) {
                 return Some(format!("has another password; on its host, run: {command}"));
             }
+let is_old = |password: &&String| **password != wanted && daemon.info.extra_passwords.contains(password);
+if daemon.kind == self.kind && let Some(old) = daemon.info.passwords.iter().find(is_old) {
+return Some(format!("would still accept the old password ({old}), because an ACL rule lists it; remove it with \
+                     `ACL SETUSER default <PASSWORD`, and from the files"));
+}
             let has_old_login = daemon.info.login_passwords.iter().any(|login| *login != wanted);
             (self.kind == Kind::Server && has_old_login).then(|| {
                 let stored = match daemon.kind {

@@ -1,5 +1,5 @@
-//! Refuses a new host whose files were written before a rotation finished. Such a host would work, but would also
-//! accept what the fleet has revoked.
+//! Refuses a new host whose files were written before a step of a rotation. Such a host would accept what the
+//! fleet has revoked, or refuse what the fleet already uses.
 
 use super::certificates::CA;
 use super::fleet::{Fleet, Kind};
@@ -47,13 +47,29 @@ pub(in crate::deploy) fn check(config_dir: &Path, to: &SentinelOptions) -> Resul
     {
         revoked.push("plaintext".to_owned());
     }
-    if revoked.is_empty() {
-        return Ok(());
+    let mut missing = Vec::new();
+    for (name, daemons) in [("data", &servers), ("sentinel", &sentinels)] {
+        let own = ["pass", "extra"]
+            .map(|kind| passwords::fingerprints_in(&host, &format!("secrets/{name}.{kind}")))
+            .concat();
+        let knows = |list: &[String]| list.iter().any(|password| own.contains(password));
+        if daemons.iter().any(|info| knows(&info.extra_passwords) && !knows(&info.passwords)) {
+            missing.push(format!("the new {name} password"));
+        }
     }
+    if settings("tls-port").is_empty() && sentinels.iter().any(|info| info.connects_with_tls) {
+        missing.push("TLS".to_owned());
+    }
+    let finding = if !revoked.is_empty() {
+        format!("accept what the fleet no longer accepts: {}", revoked.join(", "))
+    } else if !missing.is_empty() {
+        format!("refuse what the fleet already uses: {}", missing.join(", "))
+    } else {
+        return Ok(());
+    };
     Err(Failure::new(format!(
-        "this host would accept what the fleet no longer accepts: {}. Its folder is older than the last rotation; \
-         write it again with `vedette host add` or `replace`",
-        revoked.join(", ")
+        "this host would {finding}. Its folder is older than the last rotation; \
+         write it again with `vedette host add` or `replace`"
     )))
 }
 

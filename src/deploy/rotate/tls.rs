@@ -122,12 +122,13 @@ fn apply(context: &Context, fleet: &Fleet, step: &Step) -> Result<(), Failure> {
         let address = Address::new(config.get("replica-announce-ip").unwrap_or("127.0.0.1"), port);
         servers.push((name, address, config.with(&settings), settings));
     }
+    let members = context.timeout.map(|_| context.fleet.members()).transpose()?;
     for (name, address, text, settings) in servers {
         let pairs = settings.iter().flat_map(|(key, value)| [*key, value.as_deref().unwrap_or("no")]);
         let command: Vec<&str> = ["CONFIG", "SET"].into_iter().chain(pairs).collect();
         let mut connection = fleet.connect(Kind::Server, &address);
-        // With --force, a stopped server gets the settings from its file.
-        if context.timeout.is_some() || connection.is_listening() {
+        // A stopped server gets the settings from its file if it has left the fleet, or with --force.
+        if members.as_ref().is_some_and(|members| members.has_server(&address)) || connection.is_listening() {
             connection.call(&command).map_err(|why| {
                 Failure::new(format!("{why}; {name} is unchanged, and the step can be repeated"))
             })?;

@@ -1,6 +1,6 @@
 //! `vedette rotate` in a fleet whose groups have different passwords.
 
-use super::rotation::{accepts, ask, await_reply, login, server, tls_directives};
+use super::rotation::{accepts, ask, await_reply, fingerprint, login, server, tls_directives};
 use super::tls_server::hangup;
 use crate::support::fleet::Daemon;
 use crate::support::{Authority, eventually, free_ports, vedette};
@@ -18,10 +18,20 @@ fn rotate(dir: &Path, line: &str, status: i32) -> String {
     text
 }
 
+/// Runs the checks of a new host's `install` script on the folder `joining`.
+#[track_caller]
+fn join(dir: &Path, flags: &[&str], status: i32) -> String {
+    let line = "host join 127.0.0.2 --before-start --config-dir joining";
+    let output = Command::new(vedette()).current_dir(dir).args(line.split(' ')).args(flags).output().unwrap();
+    let text = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(status), "{text}");
+    text
+}
+
 #[test]
 fn step_checks_only_the_groups_that_use_the_secret() {
     let temporary = tempfile::tempdir().unwrap();
-    let (dir, ports) = (temporary.path(), free_ports(5));
+    let (dir, ports) = (temporary.path(), free_ports(6));
     let write = |name: &str, text: &str| {
         let path = dir.join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -85,10 +95,34 @@ fn step_checks_only_the_groups_that_use_the_secret() {
     let refusal = rotate(dir, "data-password use --timeout 0", 1);
     assert!(names(&refusal, 1) && !names(&refusal, 2) && !names(&refusal, 3), "{refusal}");
     assert_eq!(ask(&mut login(&servers[1], "old"), "ACL SETUSER default >new"), "OK");
-    for step in ["use", "finish"] {
+    eventually("the new password is accepted", || accepts(&servers[0], "new"));
+    let mut main = login(&servers[0], "old");
+    assert_eq!(ask(&mut main, "CONFIG SET share-users no"), "OK");
+    // Each step refuses while an ACL rule gives the user a password that the step would wrongly remove or keep.
+    let mut take_step = |step: &str, password: &str, reason: &str| {
+        assert_eq!(ask(&mut main, &format!("ACL SETUSER default >{password}")), "OK");
+        let refusal = rotate(dir, &format!("data-password {step} --timeout 0"), 1);
+        assert!(refusal.contains(reason), "{refusal}");
+        assert_eq!(ask(&mut main, &format!("ACL SETUSER default <{password}")), "OK");
         assert!(rotate(dir, &format!("data-password {step}"), 0).contains("not asked: own, own-user."));
         [&servers[0], &sentinel].into_iter().for_each(hangup);
-    }
+        eventually("the new password is the main one", || {
+            ask(&mut main, "INFO rotation").contains(&format!("\npasswords:{}", fingerprint("new")))
+        });
+    };
+    take_step("use", "second", "also has the password");
+    assert_eq!(ask(&mut login(&servers[2], "own"), "ACL LOG"), "");
+
+    // A new host must accept the password that the fleet uses.
+    write("joining/cli.yaml", &fs::read_to_string(dir.join("cli.yaml")).unwrap());
+    write("joining/sentinel-2.yaml", "tls-ca-cert-file: /etc/vedette/tls/ca.crt\n");
+    write("joining/secrets/data.pass", "old\n");
+    assert!(join(dir, &[], 1).contains("the new data password"));
+    write("joining/secrets/data.pass", "new\n");
+    // A host with an outdated password cannot tell which groups have their own.
+    assert_eq!(ask(&mut login(&servers[2], "own"), "ACL LOG RESET"), "OK");
+
+    take_step("finish", "old", "would still accept the old password");
     eventually("the old password is refused", || !accepts(&servers[0], "old"));
     assert!(accepts(&servers[0], "new"));
     assert_eq!(ask(&mut login(&servers[2], "own"), "ACL LOG"), "", "it was sent another group's password");
@@ -109,17 +143,24 @@ fn step_checks_only_the_groups_that_use_the_secret() {
     assert!(rotate(dir, "certificate tls", 0).contains("does not apply to sentinel-1.yaml"));
 
     // A new host may not bring back what the fleet has revoked.
-    write("joining/cli.yaml", &fs::read_to_string(dir.join("cli.yaml")).unwrap());
-    write("joining/sentinel-2.yaml", "tls-ca-cert-file: /etc/vedette/tls/ca.crt\n");
+    write("joining/users.acl", "user watcher on >own\nuser deleted on >own\nuser disabled off >own\n");
+    for (line, status, expected) in [
+        ("aclfile /etc/vedette/users.acl", 1, "accepts: deleted."),
+        ("user watcher on >revoked", 1, "accepts: watcher."),
+        ("user watcher on >own", 0, ""),
+    ] {
+        write("joining/server-1.conf", line);
+        assert!(join(dir, &["--server=shared=1"], status).contains(expected), "{line}");
+    }
+    assert_eq!(ask(&mut operator, "SENTINEL PAUSE shared"), "OK");
+    assert!(join(dir, &["--server=shared=1"], 1).contains("vedette resume shared"));
+    assert_eq!(ask(&mut operator, "SENTINEL RESUME shared"), "OK");
     for (extra, ca, is_current) in
         [("new\n", &ca, true), ("revoked\nnew\n", &Authority::new(dir, "old-ca"), false)]
     {
         write("joining/secrets/data.extra", extra);
         write("joining/tls/ca.crt", &fs::read_to_string(&ca.ca).unwrap());
-        let line = "host join 127.0.0.2 --before-start --config-dir joining";
-        let output = Command::new(vedette()).current_dir(dir).args(line.split(' ')).output().unwrap();
-        let text = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.success(), is_current, "{text}");
+        let text = join(dir, &[], i32::from(!is_current));
         assert!(
             is_current || text.contains("a password in secrets/data.extra, a CA in tls/ca.crt"),
             "{text}"
@@ -136,6 +177,10 @@ fn step_checks_only_the_groups_that_use_the_secret() {
     rotate(dir, "ca add next-tls", 0);
     let refusal = rotate(dir, "ca use next-tls --timeout 0", 1);
     assert!(refusal.contains(&format!("sentinel 127.0.0.1:{} does not trust", ports[0])), "{refusal}");
+    let with_clients = [&ca.ca, &next_ca.ca, &Authority::new(dir, "clients").ca]
+        .map(|path| fs::read_to_string(path).unwrap());
+    write("tls/ca.crt", &with_clients.concat());
+    assert!(rotate(dir, "ca finish next-tls --timeout 0", 1).contains("would remove 2 CAs"));
     write("tls/ca.crt", &fs::read_to_string(&ca.ca).unwrap());
 
     // Even --force leaves no host with a certificate that its own CA file does not cover.
@@ -165,7 +210,10 @@ fn step_checks_only_the_groups_that_use_the_secret() {
     rotate(dir, "certificate next-tls --force", 0);
 
     write("archive-main.env", "");
-    assert!(rotate(dir, "tls add tls --force", 0).contains("vedette-sentinel@1 vedette-archive@main"));
+    // A retired server leaves its file behind.
+    let retired = write("server-retired.conf", &format!("port {}\n", ports[5]));
+    assert!(rotate(dir, "tls add tls", 0).contains("vedette-sentinel@1 vedette-archive@main"));
+    assert!(fs::read_to_string(retired).unwrap().contains("tls-port"));
 
     drop(servers);
     assert!(rotate(dir, "status", 1).contains("--server-tls"));

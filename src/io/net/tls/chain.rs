@@ -13,6 +13,7 @@ use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Bounds the work for a chain whose certificates name each other as issuers.
@@ -75,6 +76,16 @@ impl CaBundle {
 
     pub(crate) fn fingerprints(&self) -> Vec<String> {
         self.certificates.iter().filter_map(|(_, der)| Some(Parsed::new(der)?.fingerprint())).collect()
+    }
+
+    /// The number of CAs that `other` lacks. An intermediate CA does not count beside its issuer.
+    pub(crate) fn count_missing_in(&self, other: &CaBundle) -> usize {
+        let kept = other.fingerprints();
+        let cas = Vec::from_iter(self.certificates.iter().filter_map(|(_, der)| Parsed::new(der)));
+        let roots = cas
+            .iter()
+            .filter(|ca| ca.fields.subject == ca.fields.issuer || issuer_of(&ca.fields, &cas).is_none());
+        BTreeSet::from_iter(roots.map(Parsed::fingerprint).filter(|ca| !kept.contains(ca))).len()
     }
 
     /// The fingerprints of `chain` and of its issuers in this bundle. A verifier must trust one of them.
