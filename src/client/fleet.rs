@@ -37,6 +37,7 @@ pub(crate) struct FleetClient {
     interrupt: Interrupt,
     /// The error reply to the last command of `send`, or empty.
     last_error: String,
+    is_outcome_unknown: bool,
     /// The start of the last wait that was reported to the user.
     reported_wait: Option<Instant>,
 }
@@ -74,6 +75,7 @@ impl FleetClient {
             timeout: None,
             interrupt: Interrupt::default(),
             last_error: String::new(),
+            is_outcome_unknown: false,
             reported_wait: None,
         }
     }
@@ -275,6 +277,7 @@ impl FleetClient {
                 Ok(reply) => Sent::Accepted(reply),
             },
         };
+        self.is_outcome_unknown = matches!(sent, Sent::Unknown(_));
         if matches!(sent, Sent::Retry(_) | Sent::Unknown(_)) {
             self.use_next_sentinel();
         }
@@ -302,7 +305,7 @@ impl FleetClient {
         let mut is_in_doubt = false;
         loop {
             let sent = self.send_with(call, args);
-            is_in_doubt |= matches!(sent, Sent::Unknown(_));
+            is_in_doubt |= self.is_outcome_unknown;
             match sent {
                 Sent::Accepted(_) => return Ok(()),
                 Sent::Refused(failure) => return Err(failure),
@@ -313,6 +316,11 @@ impl FleetClient {
                 }
             }
         }
+    }
+
+    /// Whether the last command failed but may still take effect.
+    pub(crate) fn is_outcome_unknown(&self) -> bool {
+        self.is_outcome_unknown
     }
 
     /// Why the sentinel refused the last command, if its reply is a known message.

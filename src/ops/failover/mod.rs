@@ -28,6 +28,8 @@ const RETRY_GRACE: Duration = Duration::from_secs(2);
 const FORCE_GRACE: Duration = Duration::from_secs(5);
 /// Replicas normally follow the new master within this time.
 const NOTICE_AFTER: Duration = Duration::from_secs(3);
+/// Once there is a leader, a request whose reply was lost is committed within this time, if it arrived.
+const COMMIT_WAIT: Duration = Duration::from_secs(5);
 const FOLLOW_SECONDS: u64 = 180;
 
 #[derive(clap::Args, Clone, Debug)]
@@ -144,6 +146,7 @@ fn execute(session: &mut FleetClient, name: Option<&str>, options: &Request) -> 
     // A switchover that started and was rolled back is reported below, with its reason.
     if let Err(failure) = session.request_once(&args)
         && !matches!(session.last_refusal(), Some(Message::FailoverAborted { .. }))
+        && !(session.is_outcome_unknown() && was_committed(session, &before, group, options))
     {
         return Err(failure);
     }
@@ -215,6 +218,24 @@ fn execute(session: &mut FleetClient, name: Option<&str>, options: &Request) -> 
         }
         session.pause(started)?;
     }
+}
+
+/// Whether the status shows a request whose reply was lost, as when leadership moves. Repeating it instead could move
+/// the master twice.
+fn was_committed(session: &mut FleetClient, before: &Status, group: &GroupStatus, options: &Request) -> bool {
+    let mut cursor = EventCursor::from_now(before);
+    let cause = if options.force { "forced" } else { "manual" };
+    let shows_request = |status: &Status| match &options.at {
+        Some(at) => find_group(status, &group.name).is_ok_and(|now| {
+            now.scheduled_ms != group.scheduled_ms && now.scheduled_ms.map(u64::cast_signed) == unix_ms(at)
+        }),
+        None => cursor.take_new(status).iter().any(|event| {
+            event.group == group.name
+                && event.kind == EventKind::TryFailover
+                && event.detail("cause") == Some(cause)
+        }),
+    };
+    session.status().is_ok() && session.poll(COMMIT_WAIT, shows_request).is_ok_and(|(_, is_shown)| is_shown)
 }
 
 /// Falls back to naming the master if newer incidents have displaced this one from the status.

@@ -4,7 +4,8 @@
 use crate::support::fleet::{Data, Fleet, GROUP};
 use crate::support::{DEADLINE, Wire, spawn_vedette};
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -239,4 +240,28 @@ fn command_names_the_new_master_while_it_waits_for_replicas() {
     assert!(command.wait().unwrap().success(), "{notice}");
     let new = fleet.await_switch(old, DEADLINE).0;
     assert!(notice.contains(&format!("127.0.0.1:{new} is the master; waiting")), "{notice}");
+}
+
+#[test]
+fn command_follows_a_switchover_whose_reply_was_lost() {
+    let fleet = Fleet::start();
+    let old = fleet.master().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let relay = listener.local_addr().unwrap().to_string();
+    let command = spawn_vedette(["failover", GROUP, "--timeout", "60s", "--sentinel", &relay]);
+    let mut client = listener.accept().unwrap().0;
+    drop(listener);
+    let mut sentinel = TcpStream::connect(("127.0.0.1", fleet.sentinels[0].port)).unwrap();
+    let (mut from, mut to) = (sentinel.try_clone().unwrap(), client.try_clone().unwrap());
+    std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+    let mut request = [0; 1024];
+    while let Ok(length @ 1..) = client.read(&mut request) {
+        if String::from_utf8_lossy(&request[..length]).contains("FAILOVER") {
+            client.shutdown(Shutdown::Both).unwrap();
+        }
+        sentinel.write_all(&request[..length]).unwrap();
+    }
+    let output = command.wait_with_output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    fleet.await_switch(old, DEADLINE);
 }
