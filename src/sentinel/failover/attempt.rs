@@ -217,11 +217,15 @@ impl FailoverAttempt {
             out.send(view, master, Request::ResumeWrites);
         }
         self.resume_pings(view, out, failover);
+        let reason: String = reason.into();
+        if failover.standby.is_some() {
+            self.switchover.rollback = Some((kind, reason.clone()));
+        }
         out.propose(Decision::Abort {
             group: view.group.name.clone(),
             epoch: failover.epoch,
             kind,
-            reason: reason.into(),
+            reason,
             untouched: self.switchover.untouched(),
         });
     }

@@ -3,8 +3,8 @@
 //!
 //! A server starts in the role that its file gives. With a stale role there, a power cut after a failover
 //! would make every server sync from the old master and lose the writes since. Invariant: no file records a
-//! failover's freeze address or the managed `min-replicas-to-write`. A refusal is not fatal, since a server
-//! without a file has nothing to persist.
+//! failover's freeze address, a switchover's ping period or the managed `min-replicas-to-write`. A refusal is
+//! not fatal, since a server without a file has nothing to persist.
 
 use super::min_replicas::set_min_replicas;
 use crate::base::model::Address;
@@ -19,6 +19,11 @@ pub(crate) fn persist_role(view: &GroupView, out: &mut Output, address: &Address
     let overridden = view.group.managed.get(address).filter(|managed| managed.own != managed.value).cloned();
     if let Some(managed) = &overridden {
         set_min_replicas(view, out, address, managed.own);
+    }
+    // A server that was unreachable at the end of a switchover still has its PINGs suspended.
+    let was_master = view.group.may_restart_as_master(address) || view.group.managed.contains_key(address);
+    if was_master && view.group.settings.manage_min_replicas {
+        out.send(view, address, Request::SetPingPeriod);
     }
     let sent = out.send(view, address, Request::RewriteConfig);
     if let Some(managed) = overridden.filter(|_| *address == view.group.master && !view.group.failing_over())

@@ -26,7 +26,11 @@ fn fail(world: &mut World, ports: &[u16], fault: ServerFault, ms: u64) {
 }
 
 fn force(world: &mut World, options: &str) {
-    let args: Vec<&[u8]> = options.split_whitespace().chain(["FORCE"]).map(str::as_bytes).collect();
+    switch_over(world, &format!("{options} FORCE"));
+}
+
+fn switch_over(world: &mut World, options: &str) {
+    let args: Vec<&[u8]> = options.split_whitespace().map(str::as_bytes).collect();
     world.command(&Command::Failover { name: "m".into(), wish: FailoverRequest::parse(&args).unwrap() });
 }
 
@@ -254,4 +258,65 @@ fn an_interrupted_switchover_leaves_a_stock_master_its_role() {
         let period = world.transcript.iter().rfind(|line| line.contains("repl-ping-replica-period"));
         assert!(period.is_some_and(|line| line.ends_with(" 1")), "{:#?}", world.transcript);
     }
+}
+
+#[test]
+fn a_stock_master_is_not_demoted_after_its_pause_has_expired() {
+    // A single sentinel is still the leader after a stall.
+    let mut world = World::new(1, 2, false, "safe", 1, 0);
+    world.run(3000);
+    switch_over(&mut world, "TO 127.0.0.1:6380");
+    run_until_logged(&mut world, "6380 <- SLAVEOF NO ONE");
+    world.run(1);
+    world.sleep(7000);
+    node(&mut world, 6379).offset += 100;
+    world.run(8000);
+    assert_logged(&world, "6379 <- SLAVEOF", 0);
+    assert_master(&world, 6379);
+}
+
+#[test]
+fn a_rollback_is_final_before_it_is_committed() {
+    let mut world = running(false, "safe");
+    let options = vec![("down-after-milliseconds".into(), "10000".into())];
+    world.command(&Command::Set { name: "m".into(), options });
+    world.run(100);
+    switch_over(&mut world, "TO 127.0.0.1:6380");
+    run_until_logged(&mut world, "6380 <- SLAVEOF NO ONE");
+    node(&mut world, 6380).paused = true;
+    world.run(1980);
+    world.isolate(world.leader());
+    run_until_logged(&mut world, "6379 <- CLIENT UNPAUSE");
+    node(&mut world, 6380).paused = false;
+    world.run(60);
+    world.heal_partitions();
+    world.run(5000);
+    assert_logged(&world, "6379 <- SLAVEOF", 0);
+    assert_master(&world, 6379);
+}
+
+#[test]
+fn a_long_switchover_timeout_does_not_wait_for_a_dead_server() {
+    for (bundled, port) in [(true, 6379), (true, 6380), (false, 6379), (false, 6380)] {
+        let mut world = running(bundled, "safe");
+        switch_over(&mut world, "TO 127.0.0.1:6380 TIMEOUT 60000");
+        run_until_logged(&mut world, "6379 <- CLIENT PAUSE");
+        world.kill(&Address::new("127.0.0.1", port));
+        world.run(5000);
+        assert_logged(&world, "-switchover-rolled-back", 1);
+        assert_logged(&world, "+switch-master", usize::from(port == 6379));
+    }
+}
+
+#[test]
+fn an_old_master_that_missed_the_end_of_a_switchover_does_not_store_its_ping_period() {
+    let mut world = running(false, "safe");
+    switch_over(&mut world, "");
+    run_until_logged(&mut world, "6379 <- SLAVEOF");
+    node(&mut world, 6379).hidden = true;
+    world.run(4000);
+    world.transcript.clear();
+    node(&mut world, 6379).hidden = false;
+    run_until_logged(&mut world, "6379 <- CONFIG REWRITE");
+    assert_logged(&world, "6379 <- CONFIG SET repl-ping-replica-period 1", 1);
 }

@@ -8,7 +8,7 @@ use crate::base::model::{Address, Offset, ReplId, RunId};
 use crate::base::stdx::time::Duration;
 use crate::sentinel::failover::attempt::FailoverAttempt;
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
-use crate::sentinel::ledger::{Failover, StandBy};
+use crate::sentinel::ledger::{Failover, LAST_COPY_LEVEL, StandBy};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::request::Request;
@@ -37,9 +37,12 @@ fn is_master_or_frozen(info: &InstanceInfo) -> bool {
 
 /// A paused stock master still sends PINGs, and one that the standby misses by its promotion forces a full sync of
 /// every other server. If `resume_pings` does not reach a managed master, `MinReplicasManager` restores the period.
+/// On a former master `persist_role` does, which needs the feature level that records them.
 /// A slow master keeps its PINGs, which show that it is alive.
 fn may_suspend_pings(view: &GroupView) -> bool {
-    view.group.managed.contains_key(&view.group.master) && view.group.slow_switchover().is_none()
+    view.feature_level >= LAST_COPY_LEVEL
+        && view.group.managed.contains_key(&view.group.master)
+        && view.group.slow_switchover().is_none()
 }
 
 impl FailoverAttempt {
@@ -227,7 +230,7 @@ impl FailoverAttempt {
             // A stock server does not show who promoted it, so it must hold everything that the old master
             // had.
             None => {
-                let stopped = self.switchover.refusal.is_none() || self.stopped_master.is_some();
+                let stopped = self.is_stock_master_stopped(view, failover);
                 let goal = self.switchover.goal.is_some_and(|(goal, _)| stopped && branched && from >= goal);
                 let old = view.master_info();
                 let yielded = old.is_some_and(|old: &InstanceInfo| old.follows(&standby.address));
@@ -239,6 +242,17 @@ impl FailoverAttempt {
             .as_ref()
             .map_or(from, |old_master| if branched { from } else { old_master.offset });
         done.then_some(PromotedStandby { run_id, history, from, bundled: info.bundled.is_some() })
+    }
+
+    /// Whether a stock master has taken no write since its final offset was read. Its pause can expire while this
+    /// leader is stalled or lacks quorum contact.
+    fn is_stock_master_stopped(&self, view: &GroupView, failover: &Failover) -> bool {
+        if self.switchover.refusal.is_some() {
+            return self.stopped_master.is_some();
+        }
+        let limit = failover.pause_limit(self) + promotion_limit(self);
+        self.switchover.demotion_sent
+            || self.switchover.stopped_since.is_some_and(|since| view.now.since(since) <= limit)
     }
 
     pub(super) fn commit_switch(
@@ -253,7 +267,8 @@ impl FailoverAttempt {
         let still_master = view.info(old).is_some_and(is_master_or_frozen);
         // A stock master is only paused, so it must follow the new master before the pause ends.
         if !view.group.bundled && still_master && self.should_send(view, old) {
-            out.send(view, old, Request::ReplicaOf { master: standby.address.clone() });
+            self.switchover.demotion_sent |=
+                out.send(view, old, Request::ReplicaOf { master: standby.address.clone() });
             out.request_info(view, old);
         }
         let since = self.switchover.goal.map(|(_, at)| at);

@@ -56,7 +56,11 @@ pub(super) struct SwitchoverAttempt {
     goal: Option<(Offset, Instant)>,
     fenced: bool,
     promote_sent_at: Option<Instant>,
+    /// The stock master was told to follow the standby.
+    demotion_sent: bool,
     released: bool,
+    /// A rollback resumes writes before it is committed, so it is final even if the standby then answers.
+    pub(super) rollback: Option<(AbortKind, String)>,
 }
 
 impl SwitchoverAttempt {
@@ -85,15 +89,20 @@ impl SwitchoverAttempt {
 }
 
 impl Failover {
-    /// The longest allowed write pause. The default scales with the round-trip time, because pausing, reading
-    /// the master's offset, reading the standby's offset and fencing each take a round trip.
+    /// The longest allowed write pause.
     fn pause_limit(&self, attempt: &FailoverAttempt) -> Duration {
         if self.timeout_ms == 0 {
-            attempt.timeout(PAUSE_LIMIT, 10)
+            default_pause_limit(attempt)
         } else {
             Duration::from_millis(self.timeout_ms)
         }
     }
+}
+
+/// Scales with the round-trip time, because pausing, reading the master's offset, reading the standby's offset and
+/// fencing each take a round trip.
+fn default_pause_limit(attempt: &FailoverAttempt) -> Duration {
+    attempt.timeout(PAUSE_LIMIT, 10)
 }
 
 fn promotion_limit(attempt: &FailoverAttempt) -> Duration {
@@ -116,6 +125,10 @@ impl FailoverAttempt {
         deps: &mut Dependencies,
         failover: &Failover,
     ) -> bool {
+        if let Some((kind, reason)) = self.switchover.rollback.take() {
+            self.abort(view, out, failover, kind, reason);
+            return true;
+        }
         let master = &view.group.master;
         let gone = !can_hand_over(view);
         let is_slow = view.group.slow_switchover().is_some();
@@ -195,6 +208,16 @@ impl FailoverAttempt {
         if view.now.since(since) > failover.pause_limit(self) {
             let reason = self.timeout_reason(view, deps.refusals, failover, standby);
             self.abort(view, out, failover, AbortKind::RolledBack, reason);
+            return true;
+        }
+        // A timeout above the default is for catching up. Waiting that long for a server that is down would only prolong
+        // the pause, or delay the failover.
+        if failover.cause != Cause::Forced
+            && view.now.since(since) > default_pause_limit(self)
+            && (view.group.odown || view.group.down.contains(&standby.address))
+        {
+            let server = if view.group.odown { master } else { &standby.address };
+            self.abort(view, out, failover, AbortKind::RolledBack, format!("{server} is down"));
             return true;
         }
         self.stop_writes(view, out, failover);
