@@ -8,6 +8,7 @@ use crate::base::model::Address;
 use crate::base::model::cluster::SlotSet;
 use crate::base::model::restore::RestorePhase;
 use crate::base::model::status::GroupStatus;
+use crate::base::stdx::text::one_line;
 use crate::client::Failure;
 use crate::client::data::connection::{Access, Connection, in_parallel};
 use crate::client::data::snapshot_stream::is_sending_snapshot;
@@ -68,6 +69,12 @@ pub(crate) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
                 .warnings
                 .push(format!("{} has no replica, so its master sent the snapshot", shard.group.name));
         }
+    }
+    if let Some(restore) = dataset.restore().filter(|it| it.phase == RestorePhase::Incomplete) {
+        let source = one_line(&restore.source);
+        report
+            .warnings
+            .push(format!("the restore from {source} is incomplete, so this backup may hold partial data"));
     }
     let text =
         report.render(&format!("Backed up {} to {}", dataset.name, backup.output.name), options.json)?;

@@ -120,7 +120,9 @@ struct Pending {
 
 impl Output {
     pub(crate) fn create(path: &Path, may_replace: bool) -> Result<Self, Failure> {
-        let is_stream = is_standard_stream(path);
+        // These names lead to an existing file if the shell has redirected the output.
+        let aliases = ["/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"].map(Path::new);
+        let is_stream = is_standard_stream(path) || aliases.contains(&path);
         let name = if is_stream { "standard output".to_owned() } else { path.display().to_string() };
         let unwritable = |error: io::Error| Failure::usage(format!("cannot write {name}: {error}"));
         let (file, pending) = match fs::metadata(path) {
