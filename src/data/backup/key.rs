@@ -11,6 +11,9 @@ use crate::data::store::{HashSeed, SnapshotSink, Value, footprint};
 /// A larger value is sent in several commands. One RESTORE would block the master and its replicas, and could
 /// exceed `proto-max-bulk-len`, which may be as low as 1 MiB.
 const RESTORE_BYTES_MAX: usize = 256 * 1024;
+/// A string up to this length is written with one SET.
+const WHOLE_STRING_BYTES: usize = 1024 * 1024;
+const STRING_PIECE_BYTES: usize = 64 * 1024;
 
 pub(crate) struct Selector {
     pattern: Option<Vec<u8>>,
@@ -99,10 +102,14 @@ impl Key {
         size_of::<crate::data::store::Entry>() + footprint::of_value(&self.value, usize::MAX)
     }
 
+    pub(super) fn needs_several_commands(&self) -> bool {
+        self.memory_bytes() > RESTORE_BYTES_MAX
+    }
+
     /// The name under which to build a value that needs several commands. It has the same prefix for ACL patterns and
     /// the same slot, and is the same in every run, so that a rollback or a repeated restore removes what is left.
     pub(crate) fn temporary_name(&self) -> Option<Vec<u8>> {
-        if self.memory_bytes() <= RESTORE_BYTES_MAX {
+        if !self.needs_several_commands() {
             return None;
         }
         let mut name = [&self.name[..], b":vedette-restore-"].concat();
@@ -133,7 +140,7 @@ impl Key {
         &mut self,
         mut send: impl FnMut(&[u8], &[u8], usize) -> Result<(), E>,
     ) -> Result<(), E> {
-        if self.memory_bytes() <= RESTORE_BYTES_MAX {
+        if !self.needs_several_commands() {
             let mut out = self.restore_command();
             let restore_bytes = out.len();
             if let Value::Hash(hash) = &self.value
@@ -147,7 +154,12 @@ impl Key {
         let mut delete = Vec::new();
         encode::command(&mut delete, &[&b"UNLINK"[..], &self.name]);
         send(&self.name, &delete, 1)?;
-        let mut sink = CommandSink::new();
+        if let Value::Str(string) = &self.value
+            && string.len() > WHOLE_STRING_BYTES
+        {
+            return self.encode_long_string(string.bytes(&mut itoa::Buffer::new()), send);
+        }
+        let mut sink = CommandSink::for_client();
         sink.entry(0, &self.name, &mut self.value, self.expires_at_ms, None);
         loop {
             let out = sink.take_bytes();
@@ -158,6 +170,28 @@ impl Key {
             sink.catch_up();
         }
         self.read_counter_commands().try_for_each(|command| send(&self.name, &command, 1))
+    }
+
+    /// Starts at the end, so that the server allocates the string once. A growing string keeps spare capacity, with
+    /// which the data may exceed `maxmemory`. An eviction between two pieces leaves a shorter string.
+    fn encode_long_string<E>(
+        &self,
+        bytes: &[u8],
+        mut send: impl FnMut(&[u8], &[u8], usize) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut send_command = |args: &[&[u8]]| {
+            let mut out = Vec::new();
+            encode::command(&mut out, args);
+            send(&self.name, &out, 1)
+        };
+        for (index, piece) in bytes.chunks(STRING_PIECE_BYTES).enumerate().rev() {
+            let offset = (index * STRING_PIECE_BYTES).to_string();
+            send_command(&[b"SETRANGE", &self.name, offset.as_bytes(), piece])?;
+        }
+        if let Some(at_ms) = self.expires_at_ms {
+            send_command(&[b"PEXPIREAT", &self.name, at_ms.to_string().as_bytes()])?;
+        }
+        Ok(())
     }
 
     /// The sink creates a stream's groups before its entries, and Redis then drops or lowers their read counters.

@@ -11,6 +11,8 @@ pub(crate) struct Requirements {
     pub(crate) expired_keys: u64,
     pub(crate) highest_db: u64,
     pub(crate) longest_string: usize,
+    /// The commands that tell whether its large values have arrived whole.
+    pub(crate) length_commands: BTreeSet<&'static str>,
     pub(crate) skipped_modules: SkippedModules,
     pub(crate) shared: SharedField,
     /// The names of libraries whose code differs between shards.
@@ -28,6 +30,7 @@ impl Default for Requirements {
             expired_keys: 0,
             highest_db: 0,
             longest_string: 0,
+            length_commands: BTreeSet::new(),
             skipped_modules: SkippedModules::default(),
             shared: SharedField::default(),
             conflicting_libraries: BTreeSet::new(),
@@ -80,6 +83,9 @@ impl Requirements {
         let slot = key_slot(&key.name);
         self.count_key(key.db, slot);
         self.longest_string = self.longest_string.max(key.longest_string);
+        if key.needs_several_commands() {
+            self.length_commands.insert(key.length().0);
+        }
         self.formats = self.formats | key.value.format_needs();
         self.slots[usize::from(slot)].1 += key.memory_bytes() as u64;
     }

@@ -11,6 +11,9 @@ use crate::data::backup::Requirements;
 use crate::io::net::clock;
 use indicatif::BinaryBytes;
 
+/// What a master needs below its `maxmemory` for the buffers of a restore.
+const HEADROOM_BYTES: u64 = 512 * 1024;
+
 /// A group or cluster that has passed the checks.
 pub(super) struct Target {
     pub(super) dataset: Dataset,
@@ -164,6 +167,39 @@ impl Findings<'_> {
         } else if limit > 0 && needed.saturating_mul(2).saturating_add(used) > limit {
             // Allocator overhead, buffers and the encodings of stock servers are not in the estimate.
             self.warnings.push(format!("the keys for {address} may not fit: they need {sizes}"));
+            let counted = info.number("used_memory").saturating_sub(info.number("mem_not_counted_for_evict"));
+            if !job.method.is_atomic && counted.saturating_add(HEADROOM_BYTES) > limit {
+                self.check_full_master(job, master, info)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// On a master at its `maxmemory`, a rollback would fail for the same reason as the restore.
+    fn check_full_master(
+        &mut self,
+        job: &Job,
+        master: &mut Connection,
+        info: &NodeInfo,
+    ) -> Result<(), String> {
+        let address = master.address.clone();
+        if info.text("maxmemory_policy") == "noeviction" {
+            if job.method.saves {
+                self.problems.push(format!(
+                    "{address} is at its maxmemory, so it has no room for a rollback; raise maxmemory, or give \
+                     --no-save to restore without one"
+                ));
+            }
+            return Ok(());
+        }
+        for &command in &self.requirements.length_commands {
+            let reply = master.exchange(&[command, "vedette-permission-check"])?;
+            if reply.error().is_some_and(redis_error::denies_command) {
+                self.problems.push(format!(
+                    "{address} evicts keys, so large values must be checked; give the user +{}, or raise maxmemory",
+                    command.to_lowercase()
+                ));
+            }
         }
         Ok(())
     }

@@ -135,6 +135,36 @@ fn current_peers_keep_field_expiry() {
 }
 
 #[test]
+fn stock_restore_keeps_idempotent_ids_of_removed_entries_and_the_size_of_strings() {
+    if Peer::Redis8.server_program().is_none() {
+        return;
+    }
+    let fleet = start(Data::Peer(Peer::Redis8), 1);
+    let (operator, master) = (Operator::of(&fleet), fleet.data[0].port);
+    let mut wire = Wire::connect(master);
+    let add_all = |wire: &mut Wire| {
+        let value = "x".repeat(10_000);
+        Vec::from_iter(
+            (0..60).map(|n| wire.line(&format!("XADD events MAXLEN 50 IDMP p{} m{n} * f {value}", n % 3))),
+        )
+    };
+    run(
+        &mut wire,
+        &["CONFIG SET stream-idmp-duration 86400", "SETRANGE text 1100000 end", "SETRANGE text 0 start"],
+    );
+    let ids = add_all(&mut wire);
+    run(&mut wire, &[&format!("XDEL events {}", ids[30].as_str().unwrap())]);
+    let (expected, text_bytes) =
+        (contents(&[master], &[0]), wire.line("MEMORY USAGE text").as_integer().unwrap());
+
+    operator.ok("backup -o all.rdb");
+    operator.ok("restore mymaster all.rdb --yes --no-save");
+    assert_eq!(add_all(&mut wire), ids);
+    assert_eq!(contents(&[master], &[0]), expected);
+    assert!(wire.line("MEMORY USAGE text").as_integer().unwrap() < text_bytes + 1000);
+}
+
+#[test]
 fn backup_is_no_replica_and_waits_for_a_failover() {
     let mut fleet = start(Data::Bundled, 3);
     let (dir, master) = (tempfile::tempdir().unwrap(), fleet.data[0].port);

@@ -59,6 +59,7 @@ fn failed_restore_is_rolled_back_or_reported() {
     run(&mut wire, &["ACL SETUSER default resetkeys ~v*"]);
     operator.fails("restore mymaster new.rdb --yes", 1, "INCOMPLETE");
     await_phase(&fleet, RestorePhase::Incomplete);
+    assert!(operator.ok("backup -o partial.rdb").stderr.contains("may hold partial data"));
     let saved = fleet.group_status().restore.unwrap().saved.unwrap();
     run(&mut wire, &["ACL SETUSER default allkeys"]);
     operator.ok(&format!("restore mymaster {saved} --yes --no-save"));
@@ -83,6 +84,21 @@ fn full_cache_may_evict_a_few_keys() {
     let ended = operator.ok("restore mymaster new.rdb --yes --no-save --match key:???");
     assert!(ended.stderr.contains("is at its maxmemory and evicted"), "{ended:?}");
     operator.fails("restore mymaster new.rdb --yes --no-save --match key:*", 1, "raise its maxmemory");
+}
+
+#[test]
+fn full_master_is_left_alone_if_a_rollback_would_fail() {
+    let fleet = start(Data::Stock, 1);
+    let (operator, master) = (Operator::of(&fleet), fleet.data[0].port);
+    let mut wire = Wire::connect(master);
+    run(&mut wire, &["SETRANGE large 400000 x", "SETRANGE other 4000000 x"]);
+    operator.ok("backup -o all.rdb");
+    let (restore, old) = ("restore mymaster all.rdb --yes --match large", contents(&[master], &[0]));
+    run(&mut wire, &["CONFIG SET maxmemory 4mb"]);
+    operator.fails(restore, 1, "no room for a rollback");
+    run(&mut wire, &["CONFIG SET maxmemory-policy volatile-lru", "ACL SETUSER default -strlen"]);
+    operator.fails(restore, 1, "give the user +strlen");
+    assert_eq!(contents(&[master], &[0]), old);
 }
 
 #[test]

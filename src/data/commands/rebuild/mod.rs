@@ -41,6 +41,8 @@ enum Target {
     /// A connection that has selected the database.
     #[default]
     Connection,
+    /// The same for an ordinary client, whose commands a server checks more strictly than replicated ones.
+    Client,
     /// The file selects databases. It has no RESTORE, whose payload would tie it to an RDB version.
     Aof,
 }
@@ -267,7 +269,7 @@ fn write_string_piece(out: &mut Vec<u8>, key: &[u8], view: &mut StringView, targ
     if view.is_one_piece() {
         return view.read_piece(|bytes| encode::command(out, &[b"SET", key, bytes]));
     }
-    if target == Target::Connection {
+    if target != Target::Aof {
         return view.read_piece(|piece| encode::command(out, &[b"APPEND", key, piece]));
     }
     let mut set_range = |offset: usize, bytes: &[u8]| {
@@ -335,6 +337,10 @@ impl Rest {
 impl CommandSink {
     pub fn new() -> Self {
         CommandSink::default()
+    }
+
+    pub(crate) fn for_client() -> Self {
+        CommandSink { target: Target::Client, ..CommandSink::default() }
     }
 
     /// `head` is the start of the output.

@@ -10,7 +10,7 @@ use crate::data::commands::stream::trim::max_deleted_arg;
 use crate::data::store::pieces::Piece;
 use crate::data::store::stream::StreamMarks;
 use crate::data::store::stream::group::{ConsumerId, Pending};
-use crate::data::store::stream::idempotence::{Idempotence, IdempotenceCounters};
+use crate::data::store::stream::idempotence::IdempotenceCounters;
 use crate::data::store::stream::node::EntryView;
 use crate::data::store::{Stream, StreamId, Value};
 use std::collections::{BTreeMap, VecDeque};
@@ -74,15 +74,23 @@ fn release_args(key: &[u8], group: &[u8], id: StreamId, deliveries: u64) -> Vec<
 /// Splits the idempotence state into an empty stream and the records that commands add to it. No command sets
 /// the counters, so they travel in the stream, which needs one record for its payload to include them.
 /// An AOF has no payload and loses the counters, as in Redis.
-fn split_idempotence(idempotence: &Idempotence, target: Target) -> (Box<Stream>, VecDeque<Record>) {
-    let records = idempotence.producers().flat_map(|(name, producer)| {
-        producer.records().map(move |(iid, id)| (Arc::clone(name), Arc::clone(iid), id))
-    });
-    let mut records: VecDeque<Record> = records.collect();
+fn split_idempotence(stream: &Stream, target: Target) -> (Box<Stream>, VecDeque<Record>) {
+    let idempotence = stream.idempotence();
+    let mut records = VecDeque::<Record>::new();
     let mut empty = Box::<Stream>::default();
     let copy = empty.idempotence_mut();
     *copy = idempotence.without_records();
-    if let Some((producer, iid, id)) = records.pop_front_if(|_| target == Target::Connection) {
+    for (name, producer) in idempotence.producers() {
+        let first = records.len();
+        for (iid, id) in producer.records() {
+            records.push_back((Arc::clone(name), Arc::clone(iid), id));
+            // A client cannot record a trimmed or deleted entry. The producer's earlier records must stay before it.
+            if target == Target::Client && !stream.contains(id) {
+                records.drain(first..).for_each(|(_, iid, id)| copy.record(name, &iid, id));
+            }
+        }
+    }
+    if let Some((producer, iid, id)) = records.pop_front_if(|_| target != Target::Aof) {
         copy.record(&producer, &iid, id);
     }
     let counters = idempotence.counters();
@@ -121,7 +129,7 @@ impl StreamCopy {
         }
         // The stable sort only has to merge one sorted run per group.
         pending.sort_by_key(|&(id, ..)| id);
-        let (empty, records) = split_idempotence(stream.idempotence(), target);
+        let (empty, records) = split_idempotence(stream, target);
         StreamCopy {
             target,
             empty: Some(empty),
@@ -168,7 +176,7 @@ impl StreamCopy {
     }
 
     fn write_empty(&self, out: &mut Vec<u8>, key: &[u8], empty: Box<Stream>) {
-        if self.target == Target::Connection {
+        if self.target != Target::Aof {
             let payload = crate::data::rdb::dump(&Value::Stream(empty));
             return encode::command(out, &[b"RESTORE", key, b"0", &payload, b"REPLACE"]);
         }
