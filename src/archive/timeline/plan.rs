@@ -3,7 +3,7 @@
 use super::marks::{Marked, PRECISION_MS};
 use super::shard::{Position, Shard};
 use super::{Chain, Headers, Timeline};
-use crate::archive::format::Ownership;
+use crate::archive::format::{ObjectKind, Ownership};
 use crate::archive::moment::{FlushId, POSITION_PREFIX, Target};
 use crate::base::model::Offset;
 use crate::base::model::cluster::SlotSet;
@@ -22,6 +22,22 @@ pub struct Plan {
     pub unix_ms: u64,
     pub parts: Vec<Part>,
     pub warnings: Vec<String>,
+}
+
+impl Plan {
+    /// For the latest state: the time until which every shard was archived. An idle shard is not behind.
+    pub(crate) fn complete_until_ms(&self) -> u64 {
+        let ends = self.parts.iter().filter(|part| part.slots.is_some()).map(|Part { chain, .. }| {
+            let last = chain.steps.last().map_or(&chain.snapshot, |step| &step.segment);
+            match &last.kind {
+                ObjectKind::Segment(segment) if segment.period().is_some() => segment.to_ms,
+                _ => last.created_ms,
+            }
+        });
+        ends.filter(|&ms| ms.saturating_add(SEGMENT_DELAY_MS_MAX) < self.unix_ms)
+            .min()
+            .unwrap_or(self.unix_ms)
+    }
 }
 
 #[derive(Clone, Debug)]

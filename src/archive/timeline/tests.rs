@@ -319,3 +319,16 @@ fn retention_keeps_every_kept_moment_with_two_archivers() {
         assert_eq!(pruned.parts(Target::Latest), objects.parts(Target::Latest), "seed {seed}");
     }
 }
+
+#[test]
+fn the_latest_state_is_complete_only_until_the_end_of_a_late_shard() {
+    for (end_ms, expected_ms) in [(70_000, 100_000), (2000, 2000)] {
+        let mut objects = Objects::default();
+        for (shard, slots, end_ms) in [("a", "0-99", 100_000), ("b", "100-16383", end_ms)] {
+            objects.shard = shard;
+            objects.snapshot(1, 1000, 0);
+            objects.segment(1, &[(1000, 0), (end_ms, 100)]).ownership = vec![owns(0, 1, slots)];
+        }
+        assert_eq!(objects.plan(Target::Latest).unwrap().complete_until_ms(), expected_ms);
+    }
+}

@@ -195,7 +195,7 @@ impl Drill<'_> {
         moment.warnings().iter().for_each(|warning| warn(warning));
         self.record.group = Some(name);
         self.record.moment = Some(rfc3339(Wall(moment.unix_ms())));
-        self.record.age_ms = Some(self.record.started_ms.saturating_sub(moment.unix_ms()));
+        self.record.age_ms = Some(self.record.started_ms.saturating_sub(moment.complete_until_ms()));
         Ok(moment)
     }
 

@@ -103,6 +103,11 @@ impl Moment {
         self.plan.unix_ms
     }
 
+    /// Earlier than `unix_ms` if the archive of one shard ends before the others.
+    pub(crate) fn complete_until_ms(&self) -> u64 {
+        if self.is_latest { self.plan.complete_until_ms() } else { self.plan.unix_ms }
+    }
+
     pub(crate) fn describe(&self) -> String {
         format!("{} at {}", self.name, rfc3339(Wall(self.unix_ms())))
     }
