@@ -233,12 +233,13 @@ impl Timeline {
         headers: &mut Headers<'_>,
     ) -> Result<Vec<Loss>, String> {
         let mut distinct = BTreeMap::new();
-        for &(shard, segment) in segments {
+        // Newest first, because a reader may stop at the first segment that is encrypted to an earlier key.
+        for &(shard, segment) in segments.iter().rev() {
             for flush in headers(&self.shards[shard].name_of(segment))?.flushes {
                 let position = Position { history: segment.history, offset: flush.offset };
                 let cause = if flush.all { Cause::FlushAll } else { Cause::FlushDb(flush.db) };
                 let loss = ShardLoss { shard, position, time_ms: flush.time_ms, cause };
-                distinct.entry((shard, position.history, position.offset)).or_insert(loss);
+                distinct.insert((shard, position.history, position.offset), loss);
             }
         }
         Ok(self.events(distinct.into_values().collect(), FLUSH_PAUSE_MS_MAX))

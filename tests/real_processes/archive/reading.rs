@@ -144,3 +144,20 @@ fn one_position_undoes_the_flush_of_every_shard() {
     destination.await_archived(&archiver);
     assert_eq!(exported(&destination, &before_the_flush(&destination), &[0]), before);
 }
+
+#[test]
+fn a_flush_is_listed_without_the_key_of_an_earlier_one() {
+    let fleet = crate::support::fleet::Fleet::builder().nodes(1).sentinels(1).down_after_ms(10_000).start();
+    let destination = Destination::directory();
+    for (key, flush) in [("old.key", "FLUSHDB"), ("new.key", "FLUSHALL")] {
+        let recipient = destination.key_pair(key);
+        let mut archiver =
+            destination.archiver(GROUP, fleet.sentinels[0].port, &["--encrypt-to", &recipient]);
+        destination.await_archived(&archiver);
+        fleet.write(fleet.data[0].port, &[flush]);
+        destination.await_archived(&archiver);
+        archiver.terminate();
+    }
+    let ended = destination.ok("archive list URL --identity-file new.key");
+    assert!(ended.stdout.contains("FLUSHALL") && ended.stderr.contains("another key"), "{ended:?}");
+}
