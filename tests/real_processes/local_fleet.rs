@@ -344,3 +344,28 @@ fn a_counter_through_the_proxy_survives_a_kill_and_a_restart_keeps_the_proxy() {
     assert_eq!(up.summary()["proxy"].1, port);
     assert_eq!(ask(port, &["GET", "n"]).unwrap(), "3");
 }
+
+#[test]
+fn a_restart_keeps_edited_files_and_waits_for_a_repair() {
+    let root = tempfile::tempdir().unwrap();
+    let (first, moved, base) = (root.path().join("first"), root.path().join("moved"), fleet_port_base());
+    let mut up = start_up(&first, base, "");
+    let sentinel = up.summary()["sentinel-1"].1;
+    let set_maxmemory = |size: &str| {
+        let args = ["config", "set", "mymaster", "maxmemory", size];
+        eventually("maxmemory is set", || operate(sentinel, &args).0 == Some(0));
+    };
+    set_maxmemory("1kb");
+    up.stop(Signal::INT);
+
+    std::fs::rename(&first, &moved).unwrap();
+    let read = |name: &str| std::fs::read_to_string(moved.join(name)).unwrap();
+    let edited = read("sentinel-1.yaml") + "# An edit.\n";
+    std::fs::write(moved.join("sentinel-1.yaml"), &edited).unwrap();
+    let mut up = start_up(&moved, base, "--durability sync");
+    up.wait_for("It keeps running");
+    assert_eq!(read("sentinel-1.yaml"), edited.replace("/first/", "/moved/"));
+    assert!(read("sentinel-2.yaml").contains("durability: sync") && !first.exists());
+    set_maxmemory("0");
+    up.summary();
+}

@@ -251,13 +251,21 @@ impl Plan {
 
     /// Writes `fleet.json` and the sentinels' configurations, and makes each process' directory.
     pub(crate) fn lay_out(&self, dir: &Path) -> std::io::Result<()> {
+        self.lay_out_except(dir, &[])
+    }
+
+    /// Like [`Self::lay_out`], but does not write the sentinels' configurations in `kept`.
+    pub(in crate::deploy) fn lay_out_except(&self, dir: &Path, kept: &[PathBuf]) -> std::io::Result<()> {
         std::fs::create_dir_all(dir.join("log"))?;
         for index in 0..self.data.len() {
             std::fs::create_dir_all(node_dir(dir, "server", index))?;
         }
         for index in 0..self.sentinels.len() {
             std::fs::create_dir_all(node_dir(dir, "sentinel", index))?;
-            std::fs::write(self.config_path(dir, index), self.sentinel_yaml(dir, index))?;
+            let path = self.config_path(dir, index);
+            if !kept.contains(&path) {
+                std::fs::write(path, self.sentinel_yaml(dir, index))?;
+            }
         }
         let text = match self.cluster {
             None => serde_json::to_string_pretty(&PlanFile { version: GROUP_VERSION, plan: self }),
@@ -351,14 +359,14 @@ impl Plan {
         self.data.iter().copied().chain(sentinels).chain(self.proxy)
     }
 
-    fn config_path(&self, dir: &Path, index: usize) -> PathBuf {
+    pub(in crate::deploy) fn config_path(&self, dir: &Path, index: usize) -> PathBuf {
         dir.join(format!("sentinel-{}.yaml", index + 1))
     }
 
-    fn sentinel_yaml(&self, dir: &Path, index: usize) -> String {
+    pub(in crate::deploy) fn sentinel_yaml(&self, dir: &Path, index: usize) -> String {
         let own = self.sentinels[index];
         let mut yaml = format!(
-            "# Read by sentinel {id}. `vedette up` rewrites this file at every start, so edits are lost.\n\
+            "# Read by sentinel {id}. `vedette up` keeps your edits, except to dir.\n\
              id: {id}\nbind: {HOST}\nport: {port}\n\
              http: {HOST}:{http}\ndir: {dir}\npeers:\n",
             id = index + 1,

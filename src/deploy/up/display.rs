@@ -226,6 +226,11 @@ impl FleetDisplay {
         self.view.processes.iter().all(|process| process.pid.is_some())
     }
 
+    /// Whether every process has run without interruption.
+    pub(in crate::deploy) fn has_no_restarts(&self) -> bool {
+        self.all_running() && self.view.processes.iter().all(|process| process.restarts == 0)
+    }
+
     /// Describes why the fleet is not ready.
     pub(in crate::deploy) fn not_ready_reason(&self) -> String {
         let down: Vec<&str> =

@@ -7,6 +7,7 @@ mod archive;
 mod cluster;
 mod display;
 mod durability;
+mod edited_files;
 mod fleet_dir;
 mod readiness;
 
@@ -15,6 +16,7 @@ use super::durability::DurabilityOptions;
 use crate::base::model::Address;
 use crate::base::model::drill::Scenario;
 use crate::base::model::status::Status;
+use crate::client::output::render;
 use crate::client::sentinel::client::Client;
 use crate::client::{Failure, duration, print};
 use crate::deploy::local_fleet::plan::{ClusterSpec, FleetSpec, Node, Plan};
@@ -30,6 +32,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
+/// The problems of an ordinary restart end sooner.
+const SHOW_PROBLEMS_AFTER: Duration = Duration::from_secs(10);
 const REFRESH: Duration = Duration::from_millis(200);
 /// The processes of a killed `vedette up` take a moment to exit.
 const LEFTOVERS_END_WITHIN: Duration = Duration::from_secs(5);
@@ -144,7 +148,8 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Failure> {
 async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Failure> {
     let shutdown = Shutdown::on_signals_and_hangup()?;
     let dir = &fleet_dir.dir.clone();
-    let is_restart = Plan::load(dir)?.is_some();
+    let previous = Plan::load(dir)?;
+    let is_restart = previous.is_some();
     let (mut plan, mut moved) = plan(options, dir).await?;
     if options.json && plan.cluster.is_none() {
         return Err(Failure::usage("--json describes a cluster; start one with --shards N"));
@@ -160,10 +165,15 @@ async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Fail
         )?);
     }
     let messages = if options.json { Messages::Stderr } else { Messages::Stdout };
-    plan.lay_out(dir)
+    let edited = edited_files::prepare(&plan, previous.as_ref(), dir)?;
+    plan.lay_out_except(dir, &edited)
         .map_err(|error| Failure::usage(format!("cannot write into {}: {error}", dir.display())))?;
     for notice in moved {
         messages.print(&(notice + "\n"))?;
+    }
+    for path in edited {
+        messages
+            .print(&format!("keeping the edited {}; delete it to restore the default\n", path.display()))?;
     }
 
     // A temporary directory needs no AOF.
@@ -331,33 +341,60 @@ impl Running<'_> {
     /// Returns the status once every process runs and the sentinels report a healthy fleet, or `None` if the
     /// user stops it. On timeout, the error includes the last lines of each log.
     async fn wait_until_ready(&mut self) -> Result<Option<Status>, Failure> {
-        let deadline = Instant::now() + READY_WITHIN;
+        let mut deadline = Instant::now() + READY_WITHIN;
+        let mut show_problems_at = Some(Instant::now() + SHOW_PROBLEMS_AFTER);
         let mut tick = tokio::time::interval(REFRESH);
         loop {
             tokio::select! {
-                           _ = self.shutdown.requested() => return Ok(None),
-                           Some(event) = self.events.recv() => self.display.on_process_event(event),
-                           _ = tick.tick() => {
-                               let status = self.fetch_status().await;
-                               let healthy = status.clone().filter(|status| self.is_healthy(status));
-                               self.display.on_status(status);
-                               if let Some(status) = healthy
-                                   && self.commit_durability().await
-                                   && durability::is_in_force(self.plan, self.durability, &status)
-                                   && self.is_cluster_ready(&status).await
-            && crate::deploy::local_fleet::proxy::is_ready(self.plan).await
-                               {
-                                   return Ok(Some(status));
-                               }
-                               if self.display.refresh()? {
-                                   return Ok(None);
-                               }
-                           }
-                       }
+                _ = self.shutdown.requested() => return Ok(None),
+                Some(event) = self.events.recv() => {
+                    self.display.on_process_event(event);
+                    continue;
+                }
+                _ = tick.tick() => {}
+            }
+            let status = self.fetch_status().await;
+            self.display.on_status(status.clone());
+            if let Some(status) = status {
+                if self.is_ready(&status).await {
+                    return Ok(Some(status));
+                }
+                if self.waits_for_user(&status) {
+                    deadline = Instant::now() + READY_WITHIN;
+                    if show_problems_at.take_if(|at| Instant::now() >= *at).is_some() {
+                        self.messages.print(&format!(
+                            "\n{}\nThe fleet is not ready. It keeps running, so that you can apply a remedy in another \
+                             terminal.\n",
+                            render::status(&status, false)
+                        ))?;
+                    }
+                }
+            }
+            if self.display.refresh()? {
+                return Ok(None);
+            }
             if Instant::now() > deadline {
                 return Err(Failure::new(self.why_not_ready()));
             }
         }
+    }
+
+    async fn is_ready(&mut self, status: &Status) -> bool {
+        self.is_healthy(status)
+            && self.commit_durability().await
+            && durability::is_in_force(self.plan, self.durability, status)
+            && self.is_cluster_ready(status).await
+            && crate::deploy::local_fleet::proxy::is_ready(self.plan).await
+    }
+
+    /// An earlier run may have left a problem, such as a low maxmemory, whose remedy needs a running fleet. A script that
+    /// waits for the JSON line gets a timeout instead.
+    fn waits_for_user(&self, status: &Status) -> bool {
+        self.is_restart
+            && self.messages == Messages::Stdout
+            && status.fresh
+            && self.display.has_no_restarts()
+            && !readiness::is_healthy(self.plan, status, self.is_restart)
     }
 
     /// Returns whether the options are committed. A failure is retried, because the sentinels may still be

@@ -1,7 +1,7 @@
 //! Decides whether the servers that `vedette up` starts are healthy. The user may have added or removed groups and
 //! replicas in an earlier run, which must not prevent the next start.
 
-use crate::base::model::problems::{self, Problem};
+use crate::base::model::problems::{self, Problem, ProblemKind};
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
 use crate::deploy::local_fleet::plan::Plan;
 
@@ -32,6 +32,8 @@ pub(super) fn is_healthy(plan: &Plan, status: &Status, is_restart: bool) -> bool
         |problem: &Problem| match problem.group.as_deref().and_then(|name| find(status, name)) {
             // An earlier run may have left a gap or another archive.
             _ if problem.is_about_archive() => false,
+            // Edits of the files can cause these, and the fleet works regardless.
+            _ if problem.is(ProblemKind::SentinelsDiffer) || problem.is(ProblemKind::WebhookFailing) => false,
             Some(group) if !group.servers().all(|server| is_own(plan, server)) => {
                 is_own(plan, &group.master) && problem.is_outage()
             }
