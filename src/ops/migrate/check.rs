@@ -3,6 +3,7 @@
 use super::group::{Group, replica_with_run_id};
 use super::users::UserList;
 use crate::base::model::status::GroupStatus;
+use crate::base::session::acl::catalogue;
 use crate::client::data::connection::{Connection, NodeInfo};
 use crate::client::data::types;
 use crate::client::operator::Operator;
@@ -61,11 +62,15 @@ pub(super) fn run(
         joining += usize::from(!is_member);
         match why_unusable(server, &info, is_member, status)? {
             Some(problem) => findings.problems.push(format!("{} {problem}", server.address)),
-            None => findings.check_settings(&mut old, server)?,
+            None => {
+                findings.check_master_password(&old, server)?;
+                findings.check_users(&old, server, group.options.allow_different_logins)?;
+                findings.check_settings(&mut old, server)?;
+            }
         }
     }
     if let Some(first) = servers.first_mut().filter(|_| findings.problems.is_empty()) {
-        findings.check_commands(&old, first)?;
+        findings.check_commands(&mut old, first)?;
         if first.directive("replica-priority")?.as_deref() == Some("0") {
             findings
                 .problems
@@ -80,6 +85,31 @@ pub(super) fn run(
     findings.problems.extend(types::find_unsupported(&mut old.connection, progress)?);
     findings.check_sync_quorum(group, status, joining);
     Ok(findings)
+}
+
+/// After the switchover, the command may be repeated, but it attaches no further server.
+pub(super) fn require_members(group: &Group, status: &GroupStatus) -> Result<(), String> {
+    let mut absent = Vec::new();
+    for address in &group.options.servers {
+        if status.servers().any(|server| server.address == *address) {
+            continue;
+        }
+        let info = group.connect(address).info()?;
+        if !status.servers().any(|server| server.run_id.as_deref() == Some(info.text("run_id"))) {
+            absent.push(address.to_string());
+        }
+    }
+    if absent.is_empty() {
+        return Ok(());
+    }
+    let (name, master) = (&status.name, &status.master.address);
+    Err(format!(
+        "{name} already has a Vedette master, so these servers were not added: {}; to add an empty server as a \
+         replica, send it REPLICAOF {} {}",
+        join(absent),
+        master.host,
+        master.port
+    ))
 }
 
 /// A new server must hold nothing, because the first sync replaces its data.
@@ -116,8 +146,6 @@ fn join(names: impl IntoIterator<Item = String>) -> String {
 impl Findings {
     fn check_settings(&mut self, old: &mut OldMaster, new: &mut Connection) -> Result<(), String> {
         let address = new.address.clone();
-        self.check_master_password(old, new)?;
-        self.check_users(old, new)?;
         let number = |text: Option<String>| text.and_then(|text| text.parse::<u64>().ok());
         let used = old.info.keys_by_db().into_keys().max().map(|db| u64::from(db) + 1);
         let needed = number(old.connection.directive("databases")?).or(used).unwrap_or(0);
@@ -139,7 +167,12 @@ impl Findings {
         Ok(())
     }
 
-    fn check_users(&mut self, old: &OldMaster, new: &mut Connection) -> Result<(), String> {
+    fn check_users(
+        &mut self,
+        old: &OldMaster,
+        new: &mut Connection,
+        allow_different_logins: bool,
+    ) -> Result<(), String> {
         let found = UserList::read(new)?.compare(&old.users);
         let address = &new.address;
         if !found.missing.is_empty() {
@@ -149,11 +182,17 @@ impl Findings {
             ));
         }
         if !found.logins.is_empty() {
-            self.problems.push(format!(
-                "{address} accepts other logins than the master for the users {}; give it the passwords and the on or \
-                 off flags that ACL LIST shows on the master",
+            let finding = format!(
+                "{address} accepts other logins than the master for the users {}",
                 join(found.logins)
-            ));
+            );
+            match allow_different_logins {
+                true => self.warnings.push(finding),
+                false => self.problems.push(format!(
+                    "{finding}; give it the passwords and the on or off flags that ACL LIST shows on the master, or add \
+                     --allow-different-logins if the difference is intended"
+                )),
+            }
         }
         if !found.rules.is_empty() {
             self.warnings.push(format!(
@@ -190,10 +229,16 @@ impl Findings {
         Ok(())
     }
 
-    fn check_commands(&mut self, old: &OldMaster, new: &mut Connection) -> Result<(), String> {
+    fn check_commands(&mut self, old: &mut OldMaster, new: &mut Connection) -> Result<(), String> {
         let mut missing = Vec::new();
         for (name, counts) in old.info.prefixed("cmdstat_") {
-            if !counts.starts_with("calls=0,") && !new.has_command(name)? {
+            if counts.starts_with("calls=0,") || new.has_command(name)? {
+                continue;
+            }
+            // INFO counts a renamed command under its original name, which COMMAND INFO does not know.
+            let is_renamed_on_both =
+                catalogue::find(name).is_some() && matches!(old.connection.has_command(name), Ok(false));
+            if !is_renamed_on_both {
                 missing.push(name.to_ascii_uppercase().replace('|', " ").escape_default().to_string());
             }
         }

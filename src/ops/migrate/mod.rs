@@ -43,10 +43,8 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<(), Failure> {
         Action::Confirm => report.stopped = retire::stop_all(&mut group, Kind::Stock, &operator)?,
         Action::Cancel => report.stopped = retire::stop_all(&mut group, Kind::Bundled, &operator)?,
         Action::Rollback => roll_back(&mut group, &operator)?,
-        Action::Migrate if !group.status()?.master.bundled => {
-            migrate(options, &mut group, &mut operator, &mut report)?;
-        }
-        Action::Migrate | Action::Show => {}
+        Action::Migrate => migrate(options, &mut group, &mut operator, &mut report)?,
+        Action::Show => {}
     }
     report.print(&group.status()?, options)
 }
@@ -58,6 +56,9 @@ fn migrate(
     report: &mut Report,
 ) -> Result<(), Failure> {
     let status = group.status()?;
+    if status.master.bundled {
+        return check::require_members(group, &status).map_err(Failure::new);
+    }
     let mut servers: Vec<Connection> = options.servers.iter().map(|address| group.connect(address)).collect();
     let findings = check::run(group, &status, &mut servers, operator)
         .map_err(|reason| Failure::new(format!("{reason}; nothing was changed")))?;

@@ -42,6 +42,9 @@ pub(crate) struct MigrateOptions {
     /// Do not read and compare the data before the switchover
     #[arg(long, requires = "servers")]
     pub(super) skip_comparison: bool,
+    /// Only warn if a user has other passwords on a new server, or is enabled on only one side
+    #[arg(long, requires = "servers")]
+    pub(super) allow_different_logins: bool,
     /// Switch over without asking on a terminal
     #[arg(long, short)]
     pub(super) yes: bool,

@@ -76,14 +76,13 @@ impl Phase {
     fn describe(self, status: &GroupStatus, options: &MigrateOptions) -> (&'static str, String) {
         let (name, servers) = (status.name.as_str(), new_servers(status, options));
         let command = |purpose: &str, words: &[&str]| format!("{purpose:<16}{}\n", options.command(words));
+        let mut migrate = vec![name, "--servers", servers.as_str()];
+        migrate.extend(options.allow_different_logins.then_some("--allow-different-logins"));
         match self {
-            Phase::NotStarted => {
-                ("runs on stock servers", command("To migrate:", &[name, "--servers", &servers]))
-            }
+            Phase::NotStarted => ("runs on stock servers", command("To migrate:", &migrate)),
             Phase::Attached => (
                 "has a stock master, and new servers follow it",
-                command("To switch over:", &[name, "--servers", &servers])
-                    + &command("To give up:", &["cancel", name]),
+                command("To switch over:", &migrate) + &command("To give up:", &["cancel", name]),
             ),
             Phase::Switched => (
                 "has a Vedette master, and the old servers follow it",
@@ -125,8 +124,14 @@ impl Report {
         let (state, next_steps) = phase.describe(status, options);
         let mut text = format!("{} {state}.\n", status.name);
         let width = servers.iter().map(|server| server.address.to_string().len()).max().unwrap_or(0);
-        for Server { address, bundled, role, in_sync } in servers {
-            let kind = if bundled { "Vedette" } else { "stock" };
+        for (Server { address, bundled, role, in_sync }, server) in servers.into_iter().zip(status.servers())
+        {
+            let kind = match (bundled, server.reachable) {
+                (true, _) => "Vedette",
+                (false, true) => "stock",
+                // A sentinel learns that a server is bundled only from its replies.
+                (false, false) => "unreachable",
+            };
             let note = if in_sync { "" } else { ", not in sync" };
             text += &format!("  {:<width$}  {kind} {role}{note}\n", address.to_string());
         }

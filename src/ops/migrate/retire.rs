@@ -31,12 +31,21 @@ pub(super) fn stop_all(group: &mut Group, kind: Kind, operator: &Operator) -> Re
             let _ = group.request("RESUME", &["INSTANCE", &address]);
             return Err(failure);
         }
-        if kind == Kind::Stock
-            && let Err(failure) = group.request("RETIRE", &[&address])
-        {
-            operator.note(&format!("warning: {address} is not watched for a restart: {}", failure.message));
+        // SENTINEL RESET has also removed the servers that were already stopped.
+        let after = group.status()?;
+        let was_removed = |address: &&Address| {
+            **address == server.address || after.servers().all(|member| member.address != **address)
+        };
+        let leaving = status.replicas.iter().filter(|replica| Kind::of(replica) == kind);
+        for address in leaving.map(|replica| &replica.address).filter(was_removed) {
+            if kind == Kind::Stock
+                && let Err(failure) = group.request("RETIRE", &[&address.to_string()])
+            {
+                operator
+                    .note(&format!("warning: {address} is not watched for a restart: {}", failure.message));
+            }
+            stopped.push(address.clone());
         }
-        stopped.push(server.address.clone());
     }
 }
 

@@ -175,3 +175,32 @@ fn incompatibilities_and_different_data_stop_a_migration() {
     assert_eq!(migrate(&fleet, &["--cancel"]).unwrap()["phase"], "not-started");
     assert_eq!(fleet.master(), Some(fleet.data[0].port));
 }
+
+#[test]
+fn renamed_commands_and_intended_login_changes_do_not_stop_a_migration() {
+    let plan = Fleet::builder().data(Data::Stock).nodes(2).extra(PATIENT_RAFT);
+    let mut fleet =
+        plan.directive("repl-diskless-sync-delay", "0").directive("rename-command KEYS", "list-keys").start();
+    let new = Process::vedette(&["--rename-command", "KEYS", "list-keys"]);
+    run(&mut Wire::connect(fleet.data[0].port), &["list-keys *", "ACL SETUSER app on >current >previous"]);
+    run(&mut new.connect(), &["ACL SETUSER app on >current"]);
+    let error = migrate(&fleet, &["--servers", &new.address()]).unwrap_err();
+    assert!(error.contains("--allow-different-logins"), "{error}");
+    let result = migrate(&fleet, &["--servers", &new.address(), "--allow-different-logins"]).unwrap();
+    assert!(result["warnings"].to_string().contains("accepts other logins"), "{result}");
+
+    assert_eq!(migrate(&fleet, &["--servers", &new.address()]).unwrap()["phase"], "switched");
+    let late = Process::vedette(&[]);
+    assert!(migrate(&fleet, &["--servers", &late.address()]).unwrap_err().contains("were not added"));
+
+    for server in &mut fleet.data {
+        let _ = Wire::once(server.port, &["SHUTDOWN", "NOSAVE"]);
+        crate::support::eventually("the old server exits", || server.ended().is_some());
+    }
+    fleet.wait("the old servers are unreachable", DEADLINE, || {
+        let sentinel = format!("127.0.0.1:{}", fleet.sentinels[0].port);
+        let output = Command::new(vedette()).args(["migrate", "--sentinel", &sentinel]).output().unwrap();
+        String::from_utf8_lossy(&output.stdout).matches("unreachable replica").count() == 2
+    });
+    assert_eq!(migrate(&fleet, &["--confirm"]).unwrap()["stopped"].as_array().unwrap().len(), 2);
+}
