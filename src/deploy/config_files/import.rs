@@ -71,6 +71,8 @@ pub(crate) fn run(
             missing.push((path, text, 0o600));
         }
     }
+    std::fs::create_dir_all(folder)
+        .map_err(|error| Failure::new(format!("cannot create {}: {error}", folder.display())))?;
     for (path, text, mode) in &missing {
         write(path, text, *mode)?;
     }
@@ -178,6 +180,7 @@ mod tests {
         import("one.yaml", "first").unwrap();
         import("one.yaml", "first").unwrap();
         import("two.yaml", "first").unwrap();
+        import("new/one.yaml", "second").unwrap();
         let refused = import("three.yaml", "second").unwrap_err().message;
         assert!(refused.contains("m.pass") && refused.contains("another directory"), "{refused}");
         assert!(!dir.path().join("three.yaml").exists());

@@ -66,6 +66,9 @@ impl NewServer {
             format!("is not empty (keys: {}); use an empty server", info.keys())
         } else if info.number("number_of_libraries") > 0 {
             "has functions, which the import would replace; send it FUNCTION FLUSH".to_owned()
+        } else if connection.directive("require-supervision")?.is_none() {
+            "refuses CONFIG, which the import needs; allow it under that name until the import ends"
+                .to_owned()
         } else {
             let run_id = info.text("run_id").to_owned();
             return Ok(NewServer {

@@ -257,6 +257,8 @@ fn refusals_and_failures_change_nothing_and_allow_another_try() {
     setup.assert_unchanged(&with_third(setup.old[3].port), "is not a Vedette server");
     let standalone = Process::vedette(&[]);
     setup.assert_unchanged(&with_third(standalone.port), "is not in cluster mode");
+    let without_config = Process::vedette(&["--cluster-enabled", "yes", "--rename-command", "CONFIG", ""]);
+    setup.assert_unchanged(&with_third(without_config.port), "refuses CONFIG");
     ok(&standalone, "SET mine 1");
     ok(&standalone, "SAVE");
     let mut full = Process::vedette(&["--cluster-enabled", "yes"]);
