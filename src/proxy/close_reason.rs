@@ -71,7 +71,9 @@ impl CloseReason {
             Self::StateLost => "the connection's state could not be restored on the master",
             Self::BadReply => "the server sent a malformed or unexpected reply",
             Self::BufferLimit => "the client's requests or replies exceed the proxy's buffers",
-            Self::RepeatLimit => "several masters in a row failed during its request, which may be the cause",
+            Self::RepeatLimit => {
+                "several masters or links in a row failed during its request, which may be the cause"
+            }
         }
     }
 

@@ -45,6 +45,8 @@ pub(super) struct Details {
     pub(super) is_optional: bool,
     /// This FCALL has been sent as FCALL_RO.
     pub(super) was_tried_as_read: bool,
+    /// A degraded plain master has stopped this script at its first write.
+    pub(super) needs_write_check: bool,
 }
 
 #[derive(Clone, PartialEq)]
@@ -123,6 +125,7 @@ impl Request {
             must_stay_on_shard: false,
             is_optional: false,
             was_tried_as_read: false,
+            needs_write_check: false,
         };
         self.details.as_deref().unwrap_or(&NONE)
     }

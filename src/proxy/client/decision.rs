@@ -70,7 +70,6 @@ impl Decision {
                 return Self::Forward(fixed.or_else(|| first_slot(cx, next.following)));
             }
             Class::Unwatch => return Self::Forward(fixed),
-            Class::Watch if in_multi => return Self::Forward(fixed),
             _ => {}
         }
         match cluster::plan(command, &next.argv, plan_options(cx, in_multi)) {
@@ -81,6 +80,10 @@ impl Decision {
             },
             Plan::Slot(slot) => Self::Forward(Some(slot)),
             Plan::Home => Self::Forward(fixed.filter(|_| in_multi)),
+            // The home shard comes first, and changes when it fails.
+            Plan::AnyOwner => {
+                Self::Forward(cx.topology.shards().iter().find_map(|it| it.slots.iter().next()))
+            }
             Plan::Reply(reply) => Self::Reply(reply),
             Plan::Fanout(fanout) => Self::Fanout(fanout),
         }

@@ -120,7 +120,7 @@ impl Dispatcher {
             return Ok(true);
         }
         if let Some(fanout) = &mut self.fanout
-            && fanout.poll(cx, links)?
+            && fanout.poll(cx, links)
         {
             self.fanout = None;
         }

@@ -1,29 +1,27 @@
 //! Runs a request that goes to several shards. It is the client's only request until its parts are answered.
 
 use super::links::Links;
+use crate::proxy::Topology;
 use crate::proxy::cluster::{Fanout, Merged, Target};
 use crate::proxy::context::{Context, PartReply, Source};
-use crate::proxy::framing::{is_error, with_argv};
-use crate::proxy::request::{Delivery, Effect, Request, Route};
+use crate::proxy::framing::with_argv;
+use crate::proxy::request::{Delivery, Request, Route};
 use crate::proxy::topology::HOME;
-use crate::proxy::{CloseReason, Outcome, Topology};
 
 pub(super) struct RunningFanout {
     plan: Box<Fanout>,
     request: Request,
-    /// A server has run a part without an error.
-    has_run: bool,
 }
 
 impl RunningFanout {
     pub(super) fn start(cx: &mut Context, links: &mut Links, plan: Box<Fanout>, request: Request) -> Self {
-        let mut fanout = RunningFanout { plan, request, has_run: false };
+        let mut fanout = RunningFanout { plan, request };
         fanout.send_round(cx, links);
         fanout
     }
 
     /// Returns whether the client has its reply.
-    pub(super) fn poll(&mut self, cx: &mut Context, links: &mut Links) -> Outcome<bool> {
+    pub(super) fn poll(&mut self, cx: &mut Context, links: &mut Links) -> bool {
         while links.are_idle() {
             let mut parts = std::mem::take(&mut cx.parts);
             let skipped = Vec::from_iter(parts.extract_if(.., |part| part.reply.is_empty()));
@@ -40,26 +38,18 @@ impl RunningFanout {
             if parts.iter().any(|part| is_answered(part) && self.plan.is_satisfied_by(&part.reply)) {
                 parts.retain(is_answered);
             }
-            self.has_run |= parts.iter().any(|part| is_answered(part) && !is_error(&part.reply));
-            if let Some(timeout) = parts.iter().find(|part| part.source == Source::Proxy) {
-                // The error would say that nothing was executed.
-                if self.has_run && self.request.effect != Effect::None {
-                    return Err(CloseReason::OutcomeUnknown);
-                }
-                cx.replies.complete(self.request.sequence, &timeout.reply);
-                return Ok(true);
-            }
+            // A part that timed out has not run, so it counts like one that a server rejected.
             parts.sort_by_key(|part| (part.part, part.shard));
             let replies = Vec::from_iter(parts.into_iter().map(|part| part.reply));
             let mut reply = Vec::new();
             if let Merged::Done = self.plan.merge(&replies, &cx.shared.scripts, &mut reply) {
                 drop(replies);
                 cx.replies.complete(self.request.sequence, &reply);
-                return Ok(true);
+                return true;
             }
             self.send_round(cx, links);
         }
-        Ok(false)
+        false
     }
 
     fn send_round(&mut self, cx: &mut Context, links: &mut Links) {

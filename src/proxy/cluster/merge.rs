@@ -24,6 +24,8 @@ pub(super) enum Merge {
     Sum,
     Min,
     Max,
+    /// Like `Max`, for a command that kills or unblocks the clients that it counts.
+    AffectedClients,
     /// Pairs of a channel and its number of subscribers.
     Subscribers,
     Concatenate,
@@ -47,7 +49,8 @@ pub(super) enum Merge {
 impl Merge {
     /// Whether a shard that gave this successful reply has changed.
     pub(super) fn shows_effect(&self, reply: &[u8]) -> bool {
-        matches!(self, Merge::Applied | Merge::Any { .. } | Merge::Deleted) && integer(reply) != Some(0)
+        matches!(self, Merge::Applied | Merge::Any { .. } | Merge::Deleted | Merge::AffectedClients)
+            && integer(reply) != Some(0)
     }
 
     pub(super) fn ignores(&self, error: &[u8]) -> bool {
@@ -63,7 +66,7 @@ impl Merge {
             Merge::Applied | Merge::Any { .. } => out.raw(first),
             Merge::Sum | Merge::Deleted => reduce(replies, i64::saturating_add, out)?,
             Merge::Min => reduce(replies, i64::min, out)?,
-            Merge::Max => reduce(replies, i64::max, out)?,
+            Merge::Max | Merge::AffectedClients => reduce(replies, i64::max, out)?,
             Merge::Subscribers => count_subscribers(replies, out)?,
             Merge::Concatenate => write_array(&all_elements(replies)?, out),
             Merge::Union => {

@@ -19,7 +19,7 @@ use crate::proxy::commands::{Request, has_keyword};
 pub(crate) const SCAN_UNSUPPORTED: &[u8] =
     b"-ERR SCAN of a cluster through the proxy needs newer servers; upgrade all shards\r\n";
 
-/// The owner of this slot answers for the cluster's functions. A shard gets them only with its first slot.
+/// The owner of this slot checks new functions against the existing ones.
 const FUNCTIONS_SLOT: Slot = 0;
 
 /// The entries that SLOWLOG GET and ACL LOG return without a count.
@@ -39,6 +39,8 @@ pub(crate) enum Plan {
     Slot(Slot),
     /// Any shard can answer.
     Home,
+    /// Any shard that owns a slot can answer. A shard gets the functions only with its first slot.
+    AnyOwner,
     /// Answer with this error.
     Reply(Vec<u8>),
     Fanout(Box<Fanout>),
@@ -90,9 +92,7 @@ fn plan_without_keys(name: &str, argv: &[&[u8]], in_multi: bool) -> Plan {
             let cursor = parse_scan_cursor(argv[1].trim_ascii_start(), false);
             Plan::Slot(scan_slot(cursor.unwrap_or_default()))
         }
-        "fcall" | "fcall_ro" | "function|list" | "function|dump" | "function|stats" => {
-            Plan::Slot(FUNCTIONS_SLOT)
-        }
+        "fcall" | "fcall_ro" | "function|list" | "function|dump" | "function|stats" => Plan::AnyOwner,
         "function|load" => install_functions(argv, &[argv[0], argv[1], b"REPLACE", argv[argv.len() - 1]]),
         "function|restore" => {
             let mut replacing = Argv::from_slice(&argv[..3]);
@@ -158,10 +158,10 @@ fn fanout_rule(name: &str, argv: &[&[u8]]) -> Option<(Target, Merge)> {
         "acl|log" if has_keyword(argv, 2, "reset") => all(Merge::Applied),
         "acl|log" => available(Merge::AclLog(log_entries())),
         "client|list" => available(Merge::ClientList),
-        "client|unblock" if !is_local_id(argv[2]) => all(Merge::Max),
+        "client|unblock" if !is_local_id(argv[2]) => all(Merge::AffectedClients),
         // A client has connections to several shards, so a sum would count it several times.
         "client|kill" if !argv.windows(2).any(|pair| has_keyword(pair, 0, "id") && is_local_id(pair[1])) => {
-            all(Merge::Max)
+            all(Merge::AffectedClients)
         }
         _ => None,
     }

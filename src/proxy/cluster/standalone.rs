@@ -4,7 +4,7 @@ use super::plan::is_local_id;
 use crate::base::resp::{Protocol, Writer};
 use crate::proxy::framing::{elements, string};
 use crate::server::admin::memory;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The fields of INFO that are totals of the shards. The others describe the home shard.
 const SUMMED_FIELDS: &[&str] = &[
@@ -30,6 +30,13 @@ const SUMMED_FIELDS: &[&str] = &[
 /// Flags that clients poll after BGSAVE or BGREWRITEAOF, which run on every shard.
 const PROGRESS_FIELDS: &[&str] =
     &["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled"];
+
+/// These are `ok` only if they are on every shard.
+const STATUS_FIELDS: &[&str] =
+    &["rdb_last_bgsave_status", "aof_last_bgrewrite_status", "aof_last_write_status"];
+
+/// The fields of CLIENT LIST that show whether a client is in use.
+const ACTIVITY_FIELDS: &[&str] = &["idle", "flags", "cmd"];
 
 type Fields<'a> = BTreeMap<&'a str, &'a str>;
 
@@ -66,18 +73,37 @@ pub(super) fn write_info(replies: &[&[u8]], missing_shards: usize, out: &mut Wri
 
 /// Lists the connections of the home shard, and the proxies' clients that use only other shards.
 pub(super) fn write_client_list(replies: &[&[u8]], out: &mut Writer<'_>) -> Option<()> {
-    let (mut listed, mut merged) = (BTreeSet::new(), String::new());
-    let texts = texts(replies)?;
-    for (shard, text) in texts.iter().enumerate() {
+    let (mut ids, mut lines) = (Vec::new(), BTreeMap::<&str, Vec<&str>>::new());
+    for (shard, text) in texts(replies)?.into_iter().enumerate() {
         for line in text.lines() {
-            let id = line.strip_prefix("id=")?.split(' ').next()?;
-            if (shard == 0 || !is_local_id(id.as_bytes())) && listed.insert(id) {
-                merged.extend([line, "\n"]);
+            let id = client_field(line, "id")?;
+            if shard == 0 || !is_local_id(id.as_bytes()) {
+                ids.push(id);
+                lines.entry(id).or_default().push(line);
             }
         }
     }
+    let clients = ids.into_iter().filter_map(|id| lines.remove(id));
+    let merged = clients.map(|lines| client_line(&lines)).collect::<Option<String>>()?;
     write_text_like(replies.first()?, &merged, out);
     Some(())
+}
+
+/// Combines the lines of one client's links. A client that is blocked or busy on any shard must not look idle.
+fn client_line(lines: &[&str]) -> Option<String> {
+    let active = lines.iter().min_by_key(|line| {
+        let is_waiting = client_field(line, "flags").is_some_and(|flags| flags.contains(['b', 'P']));
+        (!is_waiting, client_field(line, "idle").and_then(|idle| idle.parse::<u64>().ok()))
+    })?;
+    let fields = lines.first()?.split(' ').map(|field| {
+        let name = field.split('=').next().filter(|name| ACTIVITY_FIELDS.contains(name));
+        name.and_then(|name| active.split(' ').find(|it| it.split('=').next() == Some(name))).unwrap_or(field)
+    });
+    Some(Vec::from_iter(fields).join(" ") + "\n")
+}
+
+fn client_field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    line.split(' ').find_map(|field| field.strip_prefix(name)?.strip_prefix('='))
 }
 
 /// The first line of a frame.
@@ -105,6 +131,12 @@ fn merged_field(name: &str, shards: &[Fields<'_>]) -> Option<String> {
     match name {
         "redis_mode" => Some("standalone".to_owned()),
         "cluster_enabled" => Some("0".to_owned()),
+        "rdb_last_save_time" => Some(values().min()?.to_string()),
+        _ if STATUS_FIELDS.contains(&name) => shards
+            .iter()
+            .filter_map(|fields| fields.get(name).copied())
+            .find(|&it| it != "ok")
+            .map(String::from),
         _ if PROGRESS_FIELDS.contains(&name) => Some(values().max()?.to_string()),
         _ if SUMMED_FIELDS.contains(&base) => {
             let is_unlimited = base == "maxmemory" && values().any(|limit| limit == 0);

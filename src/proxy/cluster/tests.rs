@@ -90,3 +90,23 @@ fn info_counts_the_keys_of_all_shards() {
         bulk("cluster_enabled:0;maxmemory:0;used_memory:6;;# Keyspace;db0:keys=11,expires=4,avg_ttl=400;")
     );
 }
+
+#[test]
+fn info_reports_a_failed_save_on_any_shard() {
+    let good = "$50;rdb_last_bgsave_status:ok;rdb_last_save_time:10;;";
+    let failed = "$50;rdb_last_bgsave_status:err;rdb_last_save_time:5;;";
+    assert_eq!(merged("INFO", &[good, failed]), failed);
+}
+
+#[test]
+fn a_client_is_idle_only_if_it_is_on_every_shard() {
+    let list = |fields: &str| {
+        let line = format!("id=5000000000000000 {fields}\n");
+        format!("${};{line};", line.len())
+    };
+    let home = list("age=9 idle=5 flags=N cmd=ping");
+    for activity in ["idle=0 flags=N cmd=get", "idle=5 flags=b cmd=blpop"] {
+        let other = list(&format!("age=7 {activity}"));
+        assert_eq!(merged("CLIENT LIST", &[&home, &other]), list(&format!("age=9 {activity}")));
+    }
+}

@@ -37,6 +37,8 @@ pub(super) enum Stage {
     ResolvingIds(usize),
     /// Runs the next request, an FCALL whose session was refused, as FCALL_RO. The request stays unsent meanwhile.
     TryingRead(Sequence),
+    /// Asks a plain server whether it accepts writes, before this script is sent again.
+    CheckingWrites(Sequence),
     Ready,
 }
 

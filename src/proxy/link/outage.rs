@@ -57,6 +57,10 @@ impl Outage {
         }
     }
 
+    pub(super) fn is_at_restart_limit(&self) -> bool {
+        self.restarts == RESTARTS_MAX
+    }
+
     pub(super) fn backdate(&mut self, since: Instant) {
         self.since = Some(self.begin(since).min(since));
     }

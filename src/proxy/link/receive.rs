@@ -195,7 +195,7 @@ impl Link {
             // A server sends an error of its own accord only before it closes the connection.
             return if is_error { Ok(()) } else { Err(CloseReason::BadReply) };
         }
-        let Some(request) = self.pop_answered(cx, reply) else {
+        let Some(mut request) = self.pop_answered(cx, reply) else {
             // Without its CLIENT CACHING, the client would cache a value that the server does not track.
             let is_prefix = self.queue.awaited().is_some_and(|next| next.details().prefix.is_some());
             return if is_error && is_prefix { Err(CloseReason::StateLost) } else { Ok(()) };
@@ -205,6 +205,12 @@ impl Link {
                 cx.shared.add(Counter::Refusals, 1);
                 self.note_failure(cx, Cause::Reply(reply));
                 self.refused_by.clone_from(&self.connection.address);
+            }
+            if request.command.uses_scripts()
+                && request.step == Step::Outside
+                && reply.starts_with(b"-NOREPLICAS")
+            {
+                request.details_mut().needs_write_check = true;
             }
             self.queue.push_refused(request);
             let kept = &mut self.connection.refused_replies;

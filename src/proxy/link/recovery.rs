@@ -177,6 +177,15 @@ impl Link {
         if self.connection.has_protocol_error {
             return Err(CloseReason::ProtocolError);
         }
+        // A plain server does not say that it closes on purpose, as it does for a reply above its output limit.
+        if !self.connection.is_attached
+            && self.connection.stage == Stage::Ready
+            && self.outage.is_at_restart_limit()
+            && self.queue.sent().any(|request| !request.may_block())
+        {
+            self.check_recoverable()?;
+            return Err(CloseReason::RepeatLimit);
+        }
         self.fail(cx, Cause::Local("the connection to the master failed"))
     }
 

@@ -31,16 +31,9 @@ impl Change {
     pub(super) fn new(argv: &[&[u8]], topology: &Topology) -> Self {
         let request = encoded(argv);
         let mut steps = VecDeque::from([(Target::Home, request.clone())]);
-        let mut needs_sync = false;
-        let to_other_shards = |request: Vec<u8>| {
-            topology
-                .shards()
-                .iter()
-                .skip(1)
-                .map(move |shard| (Target::Shard(shard.name.clone()), request.clone()))
-        };
-        let names = &argv[1..];
-        match SubscriptionCommand::parse(argv[0]) {
+        let (mut needs_sync, mut for_other_shards) = (false, None);
+        let (command, names) = (SubscriptionCommand::parse(argv[0]), &argv[1..]);
+        match command {
             _ if !topology.is_cluster() => {}
             Some(_) if names.is_empty() => needs_sync = true,
             Some(command) if command.kind == SubscriptionKind::ShardChannel => {
@@ -50,14 +43,25 @@ impl Change {
                 let shared: Vec<_> =
                     names.iter().copied().filter(|it| needs_all_shards(command.kind, it)).collect();
                 if !shared.is_empty() {
-                    steps.extend(to_other_shards(subscription_request(command, &shared)));
+                    for_other_shards = Some(subscription_request(command, &shared));
                 }
             }
             // No client of the cluster as a whole has such an ID, so the server's error for an unknown ID applies.
             None if Tracking::after(None, argv).is_some_and(|tracking| tracking.has_local_target()) => {
                 steps[0].1 = encoded(&["CLIENT", "TRACKING", "ON", "REDIRECT", "-1"]);
             }
-            None => steps.extend(to_other_shards(request.clone())),
+            None => for_other_shards = Some(request.clone()),
+        }
+        if let Some(request) = for_other_shards {
+            let adds = command.map_or_else(|| Tracking::after(None, argv).is_some(), |it| it.subscribes);
+            for shard in topology.shards().iter().skip(1) {
+                // A late removal loses no message, so the client need not wait for a shard that is down.
+                if adds || !topology.is_master_down(&shard.name) {
+                    steps.push_back((Target::Shard(shard.name.clone()), request.clone()));
+                } else {
+                    needs_sync = true;
+                }
+            }
         }
         Change { request, needs_sync, is_sent: false, steps }
     }

@@ -69,6 +69,9 @@ fn requests_without_keys_leave_a_hung_shard() {
     expect(&mut subscriber, "SUBSCRIBE news", "[subscribe news 1]");
     let mut reader = proxy.connect();
     expect(&mut reader, "GET b; SCRIPT LOAD return", &format!("1; {}", sha1::hex(b"return")));
+    assert_eq!(show(&proxy.connect().ask(&["FUNCTION", "LOAD", LIBRARY])), "lib");
+    let mut tracker = proxy.connect();
+    expect(&mut tracker, "CLIENT TRACKING ON", "OK");
     let home = Some(fleet.layout().remove(0).0);
     let ports = fleet.servers.iter().filter(|&&port| info_field(port, "vedette_group") == home);
     let pids = Vec::from_iter(ports.map(|&port| info_field(port, "process_id").unwrap().parse().unwrap()));
@@ -80,6 +83,8 @@ fn requests_without_keys_leave_a_hung_shard() {
         pids.iter().copied().map(i32::unsigned_abs).all(all_threads_stopped)
     });
     expect(&mut writer, "PING; INCR a", "PONG; 2");
+    expect(&mut tracker, "PING", "PONG");
+    expect(&mut tracker, "CLIENT TRACKING OFF; FCALL name 0", "OK; nil");
     expect(&mut reader, "SET {a}2 1; WAIT 1 0", "OK; 1");
     expect(&mut proxy.connect(), "CLIENT SETNAME new; GET a", "OK; 2");
     assert_eq!(subscriber.rest(), b"", "only a closed connection shows that messages may be missing");
@@ -174,6 +179,7 @@ fn check_transactions(proxy: &Proxy) {
     expect(wire, "FLUSHDB; MULTI; EXEC", "OK; OK; []");
     for key in KEYS {
         expect(wire, &format!("MULTI; PING; INCR {key}; EXEC"), "OK; QUEUED; QUEUED; [PONG 1]");
+        expect(wire, &format!("MULTI; WATCH {key}; DISCARD"), "OK; -ERR; OK");
         expect(wire, &format!("WATCH {key}"), "OK");
         expect(other, &format!("INCR {key}"), "2");
         expect(wire, &format!("MULTI; INCR {key}; EXEC"), "OK; QUEUED; nil");

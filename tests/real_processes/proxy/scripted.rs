@@ -633,3 +633,52 @@ fn subscriber_survives_its_link_only_after_the_deferred_ticket() {
         assert_eq!(script.closed, closed);
     }
 }
+
+#[test]
+fn a_split_write_that_misses_a_shard_is_answered() {
+    let shard = |name: &str, master, slots| Shard { name: name.into(), master, epoch: 1, slots };
+    let shards =
+        vec![shard("a", master(), SlotSet::range(8192, 16383)), shard("b", None, SlotSet::range(0, 8191))];
+    let mut script = Script::new(&small_buffers(), "127.0.0.1:9", Topology::cluster(shards));
+    script.request("INCR a\n");
+    script.accept(&[ATTACHED, "+OK sync\r\n", "@W\r\n:1\r\n"]);
+    script.take(Socket::Client);
+    for (request, reply, error) in [
+        ("DEL a b\n", "@W\r\n:1\r\n", "-PARTIAL "),
+        ("DEL a b\n", ":0\r\n", "-MASTERDOWN "),
+        ("CLIENT KILL USER app\n", ":1\r\n", "-PARTIAL "),
+    ] {
+        script.request(request);
+        script.reply(reply);
+        script.sleep(11);
+        assert_eq!(script.closed, None);
+        assert!(script.take(Socket::Client).starts_with(error), "{request}");
+    }
+}
+
+#[test]
+fn a_refused_script_runs_again_only_when_a_plain_master_accepts_writes() {
+    let refusal = "-NOREPLICAS Not enough good replicas to write.";
+    let mut script = Script::group();
+    script.request("EVAL x 0\n");
+    script.accept_plain();
+    script.reply(&format!("{refusal} script: 1f, on @user_script:1.\r\n"));
+    script.accept_plain();
+    let check = script.reply("*2\r\n$4\r\nrole\r\n$6\r\nmaster\r\n");
+    assert!(check.contains("#!lua"), "{check}");
+    script.reply(&format!("{refusal}\r\n"));
+    script.sleep(1);
+    assert_eq!(script.take(script.server()), check);
+    assert_eq!(script.reply("$-1\r\n"), "EVAL x 0\n");
+}
+
+#[test]
+fn a_read_that_breaks_every_plain_link_closes_its_client() {
+    let mut script = Script::group();
+    script.request("GET large\n");
+    for _ in 0..9 {
+        assert_eq!((&*script.accept_plain(), script.closed), ("GET large\n", None));
+        script.cut();
+    }
+    assert_eq!(script.closed, Some(CloseReason::RepeatLimit));
+}

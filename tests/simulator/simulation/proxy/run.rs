@@ -374,7 +374,9 @@ impl<'a> Run<'a> {
                     && plan.cut_period_ms > 0;
                 may_have_lost_write || may_have_moved || plan.has_short_wait || plan.has_plain_links
             }
-            CloseReason::RepeatLimit => self.has_reached_repeat_limit(id),
+            CloseReason::RepeatLimit => {
+                self.has_reached_repeat_limit(id) || (plan.has_plain_links && plan.cut_period_ms > 0)
+            }
             CloseReason::StateLost => plan.has_short_wait,
             CloseReason::MessagesLost if self.context.is_cluster() => self.connections[&id].was_interrupted,
             CloseReason::MessagesLost => {

@@ -18,6 +18,8 @@ pub struct Compared {
     last_number: u64,
     /// When the `WATCH` in force was sent.
     watch_us: Option<u64>,
+    /// The reference cannot tell which keys a partial write has changed, so the client finishes unchecked.
+    has_partial_write: bool,
 }
 
 impl Compared {
@@ -43,6 +45,7 @@ impl Compared {
             steps_left,
             last_number: 0,
             watch_us: None,
+            has_partial_write: false,
         };
         let login = [LOGINS[context.rng.usize(..LOGINS.len())]];
         let start = if role == Role::Scripted { &SCRIPTED[..] } else { &login };
@@ -121,6 +124,16 @@ impl Application for Compared {
                 });
                 return Ok(());
             }
+            ("MSET" | "DEL", Reply::Error(text))
+                if context.plan.has_short_wait && text.starts_with("PARTIAL") =>
+            {
+                (self.has_partial_write, self.steps_left) = (true, self.steps_left.min(1));
+                return Ok(());
+            }
+            ("SCRIPT", Reply::Error(text)) if context.plan.has_short_wait && text.starts_with("PARTIAL") => {
+                execute(request);
+                return Ok(());
+            }
             ("EXEC", Reply::Null) if may_have_lost_watch => {
                 execute("DISCARD");
                 execute(null_array)
@@ -133,7 +146,7 @@ impl Application for Compared {
         };
         context.counts.count(self.role.counter());
         // The reply to HELLO has the connection's ID.
-        if expected == frame || (command == "HELLO" && expected[0] == frame[0]) {
+        if expected == frame || (command == "HELLO" && expected[0] == frame[0]) || self.has_partial_write {
             return Ok(());
         }
         Err(format!("I44: the true reply is {}", excerpt(&expected)))
