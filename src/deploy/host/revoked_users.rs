@@ -41,8 +41,8 @@ pub(super) fn check(
     }
     Err(Failure::new(format!(
         "server-{port}.conf or its aclfile defines logins that no server of {} accepts: {}. If they were revoked, \
-         write this host's folder again with `vedette host add` or `replace`. If they are new, add them after \
-         the host has joined",
+         write this host's folder again with `vedette host add` or `replace`. If they are new, first create them \
+         on a running server with `ACL SETUSER`",
         group.name,
         enumerate(own.keys(), "and")
     )))

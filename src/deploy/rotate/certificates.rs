@@ -247,6 +247,14 @@ fn refuse_lost_cas(context: &Context, dir: &Path, installed: &str, new: &str) ->
     )))
 }
 
+/// The folder of a host that joined during the rotation has both CAs. That is no error, because a repeated step
+/// with a further CA looks the same.
+fn cas_if_none_is_removed(installed: &str, new: &str) -> Option<usize> {
+    let installed = CaBundle::from_pem(installed.as_bytes())?.fingerprints();
+    let kept = CaBundle::from_pem(new.as_bytes())?.fingerprints();
+    (kept.len() > 1 && installed.iter().all(|ca| kept.contains(ca))).then_some(kept.len())
+}
+
 pub(super) fn replace_ca(context: &Context, step: &CaStep) -> Result<Outcome, Failure> {
     let installed = Pems::installed(context)?;
     let command = |step: &str, dir: &Path| context.command(&["ca", step, &dir.to_string_lossy()]);
@@ -275,19 +283,24 @@ pub(super) fn replace_ca(context: &Context, step: &CaStep) -> Result<Outcome, Fa
             if context.timeout.is_some() {
                 refuse_lost_cas(context, dir, &installed.ca, &ca)?;
             }
+            let (summary, next) = match cas_if_none_is_removed(&installed.ca, &ca) {
+                Some(count) => (
+                    format!(
+                        "No CA was removed. This host trusts all {count} CAs in {}.",
+                        dir.join("ca.crt").display()
+                    ),
+                    "If the old CA is one of them, remove it from that file and repeat this step.",
+                ),
+                None => (
+                    "Within 2 s, this host no longer trusts the old CA.".to_owned(),
+                    "After this step on every host, the replacement is complete.",
+                ),
+            };
             let pems = Pems { ca, ..installed };
             let condition =
                 "every daemon has a certificate from the new CA (`vedette rotate ca use` on every host)";
             pems.install_when(context, condition)?;
-            Ok(Outcome::new(
-                with_exceptions(
-                    context,
-                    "Within 2 s, this host no longer trusts the old CA.",
-                    "tls-ca-cert-file",
-                    CA,
-                )?,
-                "After this step on every host, the replacement is complete.",
-            ))
+            Ok(Outcome::new(with_exceptions(context, &summary, "tls-ca-cert-file", CA)?, next))
         }
     }
 }

@@ -120,11 +120,16 @@ impl Rotation<'_> {
             if daemon.kind == self.kind && !daemon.info.passwords.contains(&wanted) {
                 return Some(format!("has another password; on its host, run: {command}"));
             }
-let is_old = |password: &&String| **password != wanted && daemon.info.extra_passwords.contains(password);
-if daemon.kind == self.kind && let Some(old) = daemon.info.passwords.iter().find(is_old) {
-return Some(format!("would still accept the old password ({old}), because an ACL rule lists it; remove it with \
-                     `ACL SETUSER default <PASSWORD`, and from the files"));
-}
+            let is_old =
+                |password: &&String| **password != wanted && daemon.info.extra_passwords.contains(password);
+            if daemon.kind == self.kind
+                && let Some(old) = daemon.info.passwords.iter().find(is_old)
+            {
+                return Some(format!(
+                    "would still accept the old password ({old}), because an ACL rule lists it; remove it \
+                     with `ACL SETUSER default <PASSWORD`, and from the files"
+                ));
+            }
             let has_old_login = daemon.info.login_passwords.iter().any(|login| *login != wanted);
             (self.kind == Kind::Server && has_old_login).then(|| {
                 let stored = match daemon.kind {

@@ -53,7 +53,12 @@ pub(in crate::deploy) fn check(config_dir: &Path, to: &SentinelOptions) -> Resul
             .map(|kind| passwords::fingerprints_in(&host, &format!("secrets/{name}.{kind}")))
             .concat();
         let knows = |list: &[String]| list.iter().any(|password| own.contains(password));
-        if daemons.iter().any(|info| knows(&info.extra_passwords) && !knows(&info.passwords)) {
+        // The new password is listed last. A daemon that has missed a step must not block its own replacement.
+        let is_ahead = |info: &&RotationInfo| {
+            let Some((new, earlier)) = info.extra_passwords.split_last() else { return false };
+            knows(earlier) && !own.contains(new) && !knows(&info.passwords)
+        };
+        if daemons.iter().any(is_ahead) {
             missing.push(format!("the new {name} password"));
         }
     }

@@ -98,6 +98,15 @@ fn step_checks_only_the_groups_that_use_the_secret() {
     eventually("the new password is accepted", || accepts(&servers[0], "new"));
     let mut main = login(&servers[0], "old");
     assert_eq!(ask(&mut main, "CONFIG SET share-users no"), "OK");
+    assert_eq!(ask(&mut login(&servers[2], "own"), "ACL LOG"), "");
+
+    // A server that has missed `use` does not block a host with the new password.
+    write("joining/cli.yaml", &fs::read_to_string(dir.join("cli.yaml")).unwrap());
+    write("joining/sentinel-2.yaml", "tls-ca-cert-file: /etc/vedette/tls/ca.crt\n");
+    write("joining/secrets/data.pass", "new\n");
+    join(dir, &[], 0);
+    assert_eq!(ask(&mut login(&servers[2], "own"), "ACL LOG RESET"), "OK");
+
     // Each step refuses while an ACL rule gives the user a password that the step would wrongly remove or keep.
     let mut take_step = |step: &str, password: &str, reason: &str| {
         assert_eq!(ask(&mut main, &format!("ACL SETUSER default >{password}")), "OK");
@@ -114,8 +123,6 @@ fn step_checks_only_the_groups_that_use_the_secret() {
     assert_eq!(ask(&mut login(&servers[2], "own"), "ACL LOG"), "");
 
     // A new host must accept the password that the fleet uses.
-    write("joining/cli.yaml", &fs::read_to_string(dir.join("cli.yaml")).unwrap());
-    write("joining/sentinel-2.yaml", "tls-ca-cert-file: /etc/vedette/tls/ca.crt\n");
     write("joining/secrets/data.pass", "old\n");
     assert!(join(dir, &[], 1).contains("the new data password"));
     write("joining/secrets/data.pass", "new\n");
@@ -189,6 +196,14 @@ fn step_checks_only_the_groups_that_use_the_secret() {
     {
         rotate(dir, &format!("{step} next-tls --force"), status);
     }
+
+    // The folder of a host that joined during the rotation still has the old CA.
+    for name in ["tls/ca.crt", "next-tls/ca.crt"] {
+        write(name, &with_clients[..2].concat());
+    }
+    assert!(rotate(dir, "ca finish next-tls --force", 0).contains("No CA was removed"));
+    write("next-tls/ca.crt", &with_clients[1]);
+    assert!(rotate(dir, "ca finish next-tls --force", 0).contains("no longer trusts"));
 
     // Daemons that verify clients need a certificate with clientAuth.
     let mut parameters = rcgen::CertificateParams::new(["127.0.0.1", "localhost"].map(String::from)).unwrap();
