@@ -296,7 +296,9 @@ impl NewHost<'_> {
                 && let Some(Value::Mapping(zones)) = config.get_mut("zones")
                 && let Some(zone) = zones.remove(old.with_port(server.port).to_string().as_str())
             {
-                zones.entry(address.to_string().into()).or_insert(zone);
+                let changed =
+                    self.state.changed_zone(old, self.role.zone.as_deref()).filter(|_| old != self.host);
+                zones.entry(address.to_string().into()).or_insert(changed.map_or(zone, Value::from));
             }
             addresses.push(address);
         }

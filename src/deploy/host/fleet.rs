@@ -181,6 +181,12 @@ impl State {
         self.status.tolerance.as_ref()?.sentinels.iter().find(|known| known.id == peer.id)?.zone.as_deref()
     }
 
+    /// The zone of the host that replaces `old`, if it is not that of `old`.
+    pub(super) fn changed_zone(&self, old: &Host, zone: Option<&str>) -> Option<String> {
+        let before = self.sentinel_on(old).and_then(|peer| self.zone_of(peer));
+        zone.filter(|_| zone != before).map(str::to_owned)
+    }
+
     /// The zones of the sentinels.
     pub(super) fn zones(&self) -> BTreeSet<&str> {
         // After a takeover, only the servers of the old site are known.
@@ -252,6 +258,15 @@ impl State {
 
 pub(super) fn is_in_sync(replica: &InstanceStatus) -> bool {
     replica.in_sync_set && replica.reachable && !replica.sdown
+}
+
+/// Whether the server is known to be Redis or Valkey. One that has never answered is judged by its group.
+pub(super) fn is_stock(group: &GroupStatus, server: &InstanceStatus) -> bool {
+    if server.run_id.is_some() { !server.bundled } else { is_stock_group(group) }
+}
+
+pub(super) fn is_stock_group(group: &GroupStatus) -> bool {
+    group.servers().any(|server| server.run_id.is_some()) && !group.servers().any(|server| server.bundled)
 }
 
 /// Reports progress. A closed terminal must not end a change halfway.

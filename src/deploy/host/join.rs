@@ -82,7 +82,7 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
         fleet.step(|fleet, state| Ok(attach(fleet, state, group, &host.with_port(*port))))?;
     }
     if let Some(old) = old {
-        move_zones(&mut fleet, join, old)?;
+        move_zones(&mut fleet, join, old, state.changed_zone(old, source.zone().as_deref()))?;
     }
     let retired = old.map(|old| retire::retire(&mut fleet, &source, old)).transpose()?;
     let fixed = fleet.numbers("sync-quorum")?;
@@ -104,13 +104,18 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
 }
 
 /// The sentinels assign zones by address, so `prefer-zone` would no longer apply to the new servers.
-fn move_zones(fleet: &mut Fleet, join: &JoinOptions, old: &Host) -> Result<(), Failure> {
+fn move_zones(
+    fleet: &mut Fleet,
+    join: &JoinOptions,
+    old: &Host,
+    changed: Option<String>,
+) -> Result<(), Failure> {
     let mut groups = fleet.zones()?;
     for (group, port) in &join.server {
         let Some(zones) = groups.get_mut(group) else { continue };
         let Some(zone) = zones.remove(&old.with_port(*port)) else { continue };
         let address = join.host.with_port(*port);
-        let zone = zones.entry(address.clone()).or_insert(zone).clone();
+        let zone = zones.entry(address.clone()).or_insert(changed.clone().unwrap_or(zone)).clone();
         let text = Policy { zones: zones.clone(), ..Policy::default() }.zones_text();
         fleet.session.request(&["SENTINEL", "SET", group.as_str(), "zones", text.as_str()])?;
         note(&format!(

@@ -1,6 +1,6 @@
 //! Chooses the data servers of a new host.
 
-use super::fleet::State;
+use super::fleet::{State, is_stock_group};
 use crate::base::model::status::GroupStatus;
 use crate::client::Failure;
 use crate::client::dataset::find_group;
@@ -25,14 +25,16 @@ pub(super) fn for_addition<'a>(
     Ok(assign_ports(groups?))
 }
 
-/// The servers of `old`. If the sentinels have forgotten them, a replica of each group that lacks one.
+/// The servers of `old`, except those of stock groups. If the sentinels have forgotten them, a replica of each group
+/// that lacks one.
 pub(super) fn for_replacement<'a>(state: &'a State, old: &Host, zone: Option<&str>) -> Vec<Server<'a>> {
     let known = state.servers_on(old.as_str());
     if known.is_empty() {
         let is_short = |server: &Server| state.servers_in_site(server.group, zone).len() < SERVERS_PER_SHARD;
         return smallest_groups(state, zone).into_iter().filter(is_short).collect();
     }
-    known.into_iter().map(|(group, server)| Server { group, port: server.address.port }).collect()
+    let bundled = known.into_iter().filter(|(group, _)| !is_stock_group(group));
+    bundled.map(|(group, server)| Server { group, port: server.address.port }).collect()
 }
 
 /// As many as the busiest host has. Groups that run on other machines or on stock servers are left alone.

@@ -2,7 +2,7 @@
 
 use super::HostOptions;
 use super::files::{NewHost, TlsOptions};
-use super::fleet::{Fleet, State};
+use super::fleet::{Fleet, State, is_stock_group, note};
 use super::join::parse_pair;
 use super::placement::{self, Server};
 use super::server_settings::{Choice, OldServer};
@@ -58,9 +58,30 @@ pub(super) fn replace(
     let state = &preparation.state;
     let role = role.inheriting(state, old, preparation.files_of(old)?.as_ref())?;
     role.require_zone(state, new)?;
+    check_stock_servers(state, old, new)?;
     let zone = role.zone.as_deref();
     let servers = if role.witness { Vec::new() } else { placement::for_replacement(state, old, zone) };
     preparation.write(new, Some(old), &role, servers, tls)
+}
+
+/// The new host gets no stock server, so retiring one that runs would leave its group with fewer copies.
+fn check_stock_servers(state: &State, old: &Host, new: &Host) -> Result<(), Failure> {
+    for (group, server) in
+        state.servers_on(old.as_str()).into_iter().filter(|(group, _)| is_stock_group(group))
+    {
+        let (name, address) = (&group.name, &server.address);
+        if server.reachable && new != old {
+            return Err(Failure::usage(format!(
+                "{address} is a running stock server, which this command cannot move. Use `vedette host add \
+                 {new}`, start a replica of {name} there, and then use `vedette host remove {old}`"
+            )));
+        }
+        note(&format!(
+            "{address} is a stock server, so the folder does not include it. Once {new} has joined, start a \
+             replica of {name} there."
+        ));
+    }
+    Ok(())
 }
 
 impl<'a> Preparation<'a> {

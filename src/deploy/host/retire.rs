@@ -1,6 +1,6 @@
 //! Takes a host out of the fleet. A server is stopped only while the rest of its group can confirm writes.
 
-use super::fleet::{Fleet, Progress, State, is_in_sync, note};
+use super::fleet::{Fleet, Progress, State, is_in_sync, is_stock, note};
 use super::source::Source;
 use super::{HostOptions, voters};
 use crate::base::model::Address;
@@ -31,6 +31,9 @@ pub(super) struct Retired {
 
 impl Retired {
     pub(super) fn instructions(&self) -> String {
+        if self.units.is_empty() {
+            return format!("{} has left the fleet, and keeps its files.\n", self.host);
+        }
         let effect =
             if self.servers.is_empty() { "sentinel would start again" } else { "servers would rejoin" };
         format!(
@@ -130,11 +133,18 @@ pub(super) fn retire(fleet: &mut Fleet, source: &Source, host: &Host) -> Result<
     let servers = Vec::from_iter(leaving.iter().map(|(_, server)| server.address.clone()));
     let mut units = Vec::from_iter(source.proxies().map(proxy::unit));
     units.extend(source.archives().map(|name| format!("vedette-archive@{name}")));
-    units.extend(servers.iter().map(|address| format!("vedette-server@{}", address.port)));
+    for (group, server) in &leaving {
+        match is_stock(group, server) {
+            true => note(&format!("{} is a stock server; also disable its service.", server.address)),
+            false => units.push(format!("vedette-server@{}", server.address.port)),
+        }
+    }
     match state.sentinel_on(host) {
         Some(peer) => units.push(format!("vedette-sentinel@{}", peer.id)),
-        // An interrupted run may have removed it, and the fleet then no longer lists its id.
-        None => note(&format!("If {host} has a unit vedette-sentinel@N, disable that too.")),
+        // An interrupted run may have removed it and some servers, which the fleet then no longer lists.
+        None => {
+            note(&format!("If {host} has other vedette-sentinel or vedette-server units, disable them too."))
+        }
     }
     Ok(Retired { host: host.to_string(), servers, units })
 }
@@ -201,10 +211,11 @@ fn retire_server(
         }
         if server.reachable && !is_stopped {
             if let Err(why) = shut_down(fleet, server) {
-                return Ok(Progress::Waiting(format!(
-                    "{why}; stop vedette-server@{} on its host",
-                    address.port
-                )));
+                let service = match is_stock(group, server) {
+                    true => "this server".to_owned(),
+                    false => format!("vedette-server@{}", address.port),
+                };
+                return Ok(Progress::Waiting(format!("{why}; stop {service} on its host")));
             }
             is_stopped = true;
         }
@@ -215,13 +226,15 @@ fn retire_server(
     Ok(())
 }
 
-/// Among the replicas with the best priority, the one whose host has the fewest masters.
+/// Ranks the replicas by priority, then by `prefer-zone`, and then by the number of masters on their host.
 fn successor<'a>(state: &State, group: &'a GroupStatus) -> Option<&'a InstanceStatus> {
     let masters_on = |host: &str| state.groups().filter(|group| group.master.address.host == host).count();
+    let is_elsewhere =
+        |replica: &InstanceStatus| group.prefer_zone.is_some() && replica.zone != group.prefer_zone;
     let others = group.replicas.iter().filter(|replica| replica.address.host != group.master.address.host);
     others
         .filter(|replica| is_in_sync(replica) && replica.paused.is_none() && replica.priority != Some(0))
-        .min_by_key(|replica| (replica.priority, masters_on(&replica.address.host)))
+        .min_by_key(|replica| (replica.priority, is_elsewhere(replica), masters_on(&replica.address.host)))
 }
 
 /// The server exits with status 0, so systemd does not restart it.
