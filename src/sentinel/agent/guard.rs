@@ -14,6 +14,7 @@ impl Agent {
     pub(super) fn on_lease_reply(
         &mut self,
         now: Instant,
+        sentinel: Peer,
         asked_at: Instant,
         reply: &Reply,
         actions: &mut Vec<Action>,
@@ -25,16 +26,19 @@ impl Agent {
         else {
             return;
         };
-        if epoch < self.epoch {
+        // A sentinel that is behind has never reported the highest epoch. If one that has now reports a lower
+        // one, the fleet was rebuilt or restored, and may never reach that epoch again.
+        let previous = std::mem::replace(&mut self.link(sentinel).epoch, epoch);
+        if epoch < self.epoch && previous != self.epoch {
             return;
         }
         self.epoch = epoch;
+        // The lease must expire before the sentinels declare the master down. Both sides see a partition for
+        // the same time.
+        self.lease = self.plan.lease.min(Duration::from_millis(down_after_ms) / 2);
         match verdict {
             "master" => {
-                // The lease must expire before the sentinels declare the master down. Both sides see a
-                // partition for the same time.
-                let lease = self.plan.lease.min(Duration::from_millis(down_after_ms) / 2);
-                self.lease_until = self.lease_until.max(asked_at + lease);
+                self.lease_until = self.lease_until.max(asked_at + self.lease);
                 self.ever_vouched = true;
             }
             "other" if self.lease_until > now => {
@@ -63,7 +67,9 @@ impl Agent {
                 let text = format!("{} is guarded now", self.plan.announced);
                 actions.push(Action::Tell { warning: false, text });
             }
-            let released = self.fenced || (self.inherited && self.epoch > 0);
+            // The grace period at startup lifts no pause, because a failover or switchover may depend on it.
+            let is_confirmed = self.epoch > 0 && (self.ever_vouched || self.replica);
+            let released = self.fenced || (self.inherited && is_confirmed);
             if released && self.server.up {
                 self.send_request(now, Peer::Server, RequestKind::Release, actions);
                 if self.fenced {

@@ -96,12 +96,16 @@ struct Link {
     hang_ups: u32,
     /// The last message logged about this link; cleared on recovery.
     last_logged: Option<String>,
+    /// The epoch in this sentinel's last reply.
+    epoch: Epoch,
 }
 
 pub struct Agent {
     plan: Plan,
     server: Link,
     sentinels: Vec<Link>,
+    /// The configured lease, capped by the group's down-after once that is known.
+    lease: Duration,
     /// Expiry time of the write lease.
     lease_until: Instant,
     /// Highest epoch reported by any sentinel. Replies with an older epoch are ignored.
@@ -138,10 +142,12 @@ impl Agent {
             refused,
             hang_ups: 0,
             last_logged: told,
+            epoch: 0,
         };
         Agent {
             sentinels: vec![link.clone(); plan.sentinels.len()],
             server: link,
+            lease: plan.lease,
             lease_until: now + plan.lease,
             plan,
             epoch: 0,

@@ -12,7 +12,7 @@ const FENCE_DURATION: Duration = Duration::from_secs(60);
 
 impl Agent {
     pub(super) fn poll_interval(&self) -> Duration {
-        (self.plan.lease / 5).clamp(Duration::from_millis(20), Duration::from_secs(1))
+        (self.lease / 5).clamp(Duration::from_millis(20), Duration::from_secs(1))
     }
 
     pub(super) fn reply_timeout(&self) -> Duration {
@@ -96,7 +96,7 @@ impl Agent {
                 }
                 None => {
                     (link.error, link.refused, link.last_logged) = (None, Some(false), None);
-                    self.on_lease_reply(now, asked.at, reply, actions);
+                    self.on_lease_reply(now, whom, asked.at, reply, actions);
                 }
             },
             RequestKind::Role => {

@@ -12,6 +12,7 @@ struct Harness {
     now: u64,
     /// Each sentinel's reply. `None` is no reply; a negative epoch is an error reply.
     sentinel_replies: Vec<Option<(&'static str, i64)>>,
+    down_after_ms: i64,
     role: &'static str,
     reachable: bool,
     /// Time until which the server pauses writes.
@@ -32,6 +33,7 @@ impl Harness {
             agent: Agent::new(plan, Instant::from_millis(1000)),
             now: 1000,
             sentinel_replies: vec![Some(("master", 5)); 3],
+            down_after_ms: 5000,
             role: "master",
             reachable: true,
             paused_until: 0,
@@ -73,7 +75,11 @@ impl Harness {
                 if epoch < 0 {
                     return Some(Reply::Error(word.into()));
                 }
-                Some(Reply::Array(vec![text(word), Reply::Integer(epoch), Reply::Integer(5000)]))
+                Some(Reply::Array(vec![
+                    text(word),
+                    Reply::Integer(epoch),
+                    Reply::Integer(self.down_after_ms),
+                ]))
             }
             Peer::Server if !self.reachable => None,
             Peer::Server => match words[0].as_str() {
@@ -178,6 +184,43 @@ fn inherited_fence_is_lifted_on_first_lease() {
     harness.paused_until = 50_000;
     harness.run(1000);
     assert!(harness.accepts_writes());
+}
+
+#[test]
+fn a_start_during_a_failover_lifts_no_pause() {
+    let mut harness = Harness::new();
+    harness.paused_until = 50_000;
+    harness.sentinel_replies = vec![Some(("undecided", 5)); 3];
+    harness.run(500);
+    assert!(!harness.accepts_writes());
+    harness.role = "slave";
+    harness.run(400);
+    assert_eq!(harness.paused_until, 0);
+}
+
+#[test]
+fn a_rebuilt_fleet_grants_leases_with_a_lower_epoch() {
+    let mut harness = Harness::new();
+    harness.run(2000);
+    harness.sentinel_replies = vec![None; 3];
+    harness.run(2000);
+    harness.sentinel_replies = vec![Some(("master", 2)), Some(("master", 2)), None];
+    harness.run(2000);
+    assert!(harness.accepts_writes(), "{:?}", harness.logged);
+
+    harness.sentinel_replies[0] = Some(("other", 3));
+    harness.run(2000);
+    harness.sentinel_replies[0] = None;
+    harness.run(2000);
+    assert!(!harness.accepts_writes(), "a sentinel that is behind is still ignored");
+}
+
+#[test]
+fn a_lease_capped_by_down_after_is_renewed_in_time() {
+    let mut harness = Harness::new();
+    harness.down_after_ms = 300;
+    harness.run(5000);
+    assert!(harness.logged.is_empty(), "{:?}", harness.logged);
 }
 
 const NO_GROUP: Option<(&str, i64)> = Some(("ERR No such master with that name", -1));

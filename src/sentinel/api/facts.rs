@@ -154,6 +154,8 @@ pub struct GroupFacts {
     pub scheduled: Option<Scheduled>,
     /// An operator requested the running failover.
     pub failover_forced: bool,
+    /// A planned switchover waits for its pre-failover hook, so the master still takes writes.
+    pub switchover_awaits_hook: bool,
     pub durability: DurabilityStatus,
 }
 

@@ -211,9 +211,9 @@ pub(super) fn vouch(call: &mut Call<'_, '_>) -> Outcome {
     let port = std::str::from_utf8(call.argv[4]).ok().and_then(|port| port.parse().ok());
     let is_master = master.host.as_bytes() == call.argv[3] && Some(master.port) == port;
     let verdict: &[u8] = match (&group.failover_state, is_master) {
-        (Some(_), _) => b"undecided",
-        (None, true) => b"master",
-        (None, false) => b"other",
+        (Some(_), _) if !group.switchover_awaits_hook => b"undecided",
+        (_, true) => b"master",
+        (_, false) => b"other",
     };
     call.reply.array(3);
     call.reply.bulk(verdict);

@@ -4,16 +4,17 @@
 use super::peers::member_facts;
 use super::state_view::{StateView, distinct_replicas, ms};
 use super::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ProcessFacts, ReplicaFacts};
+use crate::base::config::hooks::HookKind;
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::model::event::EventKind;
 use crate::base::model::{Address, RunId};
 use crate::base::stdx::time::Instant;
 use crate::sentinel::fleet::secrets::sentinel_login;
 use crate::sentinel::fleet::view::NodeView;
-use crate::sentinel::hooks::job::{Script, script_of};
-use crate::sentinel::ledger::Group;
-use crate::sentinel::ledger::decision::Stage;
+use crate::sentinel::hooks::job::{Script, hook_of, script_of};
+use crate::sentinel::ledger::decision::{Cause, Stage};
 use crate::sentinel::ledger::settings::fleet::{self, FleetSettings};
+use crate::sentinel::ledger::{Group, Phase};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::servers::naming;
@@ -154,8 +155,18 @@ fn group_facts(state: &StateView<'_>, group: &Group, now: Instant) -> GroupFacts
         failover_state: active_failover.map(|failover| failover.phase_name().to_owned()),
         scheduled: group.scheduled.clone(),
         failover_forced: active_failover.is_some_and(|failover| failover.cause.planned()),
+        switchover_awaits_hook: switchover_awaits_hook(node.config, group),
         durability: super::durability::status(group, state.registry, now),
     }
+}
+
+/// The standby is committed after the hook has answered and before writes are paused. A switchover whose master is
+/// down continues without one.
+fn switchover_awaits_hook(config: &SentinelConfig, group: &Group) -> bool {
+    let has_no_standby = group.failover.as_ref().is_some_and(|failover| {
+        failover.cause == Cause::Manual && failover.phase == Phase::Begun && failover.standby.is_none()
+    });
+    has_no_standby && !group.odown && hook_of(config, &group.name, HookKind::PreFailover).is_some()
 }
 
 fn instance_facts(state: &StateView<'_>, group: &Group, address: &Address, now: Instant) -> InstanceFacts {

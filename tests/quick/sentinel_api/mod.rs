@@ -92,6 +92,7 @@ fn healthy() -> ApiSnapshot {
             failover_state: None,
             scheduled: None,
             failover_forced: false,
+            switchover_awaits_hook: false,
             durability: Default::default(),
         }],
         peers: vec![peer(2), peer(3)],

@@ -165,6 +165,25 @@ fn veto_ends_manual_failover_and_its_record() {
     assert_eq!(ends, [r#""aborted" "not before noon""#; 2]);
 }
 
+#[test]
+fn agents_get_leases_while_a_switchover_waits_for_its_hook() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = dir.path().join("running");
+    let text = format!("touch '{0}'; while [ -e '{0}' ]; do sleep 0.05; done; exit 1", running.display());
+    let extra = format!(
+        "hooks:\n  pre-failover: {{ program: {}, deadline-milliseconds: 30000 }}\n{PATIENT_RAFT}",
+        program(dir.path(), "waits", &text).display()
+    );
+    let fleet = Fleet::builder().extra(extra).down_after_ms(5000).start();
+    let (leader, master) = (fleet.sentinels[fleet.leader()].port, fleet.master().unwrap().to_string());
+    let request = std::thread::spawn(move || Wire::once(leader, &["SENTINEL", "FAILOVER", GROUP]));
+    fleet.wait("the hook runs", DEADLINE, || running.exists());
+    let reply = Wire::once(leader, &["SENTINEL", "VOUCH", GROUP, "127.0.0.1", &master]).unwrap();
+    assert_eq!(reply.as_array().unwrap()[0].as_str(), Some("master"));
+    std::fs::remove_file(&running).unwrap();
+    request.join().unwrap();
+}
+
 /// A hung sentinel must trigger a notification, not only a flag change.
 #[test]
 fn hung_sentinel_is_reported_and_fleet_is_unhealthy_until_it_resumes() {
