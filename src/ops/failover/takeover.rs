@@ -8,7 +8,7 @@ use crate::base::model::Address;
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
-use crate::client::fleet::{FleetClient, LEADER_WAIT};
+use crate::client::fleet::{FleetClient, LEADER_WAIT, Sent};
 use crate::client::sentinel::client::Client;
 use crate::client::sentinel::options::Target;
 use crate::client::{Failure, SentinelOptions, print_result};
@@ -190,7 +190,16 @@ fn refusal(status: &Status) -> Option<String> {
 }
 
 fn recover(session: &mut FleetClient) -> Result<(), Failure> {
-    session.call(&["SENTINEL", "TAKEOVER", "MAIN-SITE-IS-DOWN"])?;
+    match session.send(&["SENTINEL", "TAKEOVER", "MAIN-SITE-IS-DOWN"].map(String::from)) {
+        Sent::Accepted(_) => {}
+        Sent::Retry(failure) | Sent::Refused(failure) => return Err(failure),
+        Sent::Unknown(_) => {
+            return Err(Failure::new(
+                "the sentinel did not reply, as when it restarts for another operator's takeover; \
+                 check vedette status, and repeat the command if a group still has no master",
+            ));
+        }
+    }
     let since = Instant::now();
     while since.elapsed() < LEADER_WAIT {
         match session.status_once() {
