@@ -50,7 +50,7 @@ pub mod aof {
 
     #[deprecated = "the server builds its table from the command rows"]
     pub const COMMANDS: &[&[crate::server::ServerCommand]] =
-        &[commands!(engine::persistence::REWRITE_ROWS), commands!(engine::persistence::WAIT_ROWS)];
+        &[commands!(engine::aof::REWRITE_ROWS), commands!(engine::aof::WAIT_ROWS)];
 
     #[deprecated = "moved to `server::persistence::aof::base`"]
     pub mod base {
@@ -78,7 +78,7 @@ pub mod aof {
         pub use crate::server::persistence::aof::rewrite::Rewrites;
 
         #[deprecated = "the server builds its table from the command rows"]
-        pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::persistence::REWRITE_ROWS);
+        pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::aof::REWRITE_ROWS);
     }
 
     #[deprecated = "moved to `server::persistence::aof::waits`"]
@@ -86,7 +86,7 @@ pub mod aof {
         pub use crate::server::persistence::aof::waits::Waits;
 
         #[deprecated = "the server builds its table from the command rows"]
-        pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::persistence::WAIT_ROWS);
+        pub const COMMANDS: &[crate::server::ServerCommand] = commands!(engine::aof::WAIT_ROWS);
     }
 }
 

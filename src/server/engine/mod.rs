@@ -3,8 +3,10 @@
 
 pub(super) mod admin;
 mod admit;
+pub(super) mod aof;
 mod apply;
 pub(super) mod blocking;
+mod call;
 pub(super) mod cluster;
 pub(super) mod commands;
 mod connections;
@@ -25,6 +27,7 @@ pub(super) mod shutdown;
 mod startup;
 pub(super) mod supervision;
 pub(super) mod transaction;
+mod verify;
 
 use crate::base::config::server::oom::OomConfig;
 use crate::base::stdx::time::{Instant, Now};
