@@ -192,6 +192,8 @@ impl Connection {
                 self.out = out;
                 self.close_after_write = drained.close.is_some();
                 if drained.close == Some(Close::Now) {
+                    // Tries once to send the TLS `close_notify` alert.
+                    let _ = Pin::new(&mut self.stream).poll_shutdown(context);
                     return Poll::Ready(Err(Ended));
                 }
                 if self.out.is_empty() {

@@ -168,6 +168,18 @@ fn flush_tls(tls: &mut Connection, wire: &mut RawSocket) -> io::Result<()> {
     Ok(())
 }
 
+impl Drop for Socket {
+    /// TLS libraries report an EOF without `close_notify` as a protocol error. The alert is left out if it would follow
+    /// buffered replies, because the reply gate may no longer allow those.
+    fn drop(&mut self) {
+        // A proxy resets the links that it abandons.
+        let is_accepted = matches!(self.tls.as_deref(), Some(Connection::Server(_)));
+        if is_accepted && !self.has_buffered_output() && !self.is_peer_closed() {
+            self.shutdown();
+        }
+    }
+}
+
 impl AsFd for Socket {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.wire.socket.as_fd()
