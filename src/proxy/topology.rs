@@ -28,17 +28,25 @@ pub struct Topology {
     down: BTreeSet<String>,
     /// The shards whose master has been down for all of `--wait`.
     overdue: BTreeSet<String>,
+    /// The shards to whose master this proxy cannot connect. Their existing links may still work.
+    unreachable: BTreeSet<String>,
 }
 
 impl Topology {
     /// No sentinel has said yet whether the name is a group or a cluster.
     pub fn unknown() -> Self {
-        Topology { shards: Vec::new(), owners: Vec::new(), down: BTreeSet::new(), overdue: BTreeSet::new() }
+        Topology {
+            shards: Vec::new(),
+            owners: Vec::new(),
+            down: BTreeSet::new(),
+            overdue: BTreeSet::new(),
+            unreachable: BTreeSet::new(),
+        }
     }
 
     pub fn group(master: Option<Address>, epoch: u64) -> Self {
         let shard = Shard { name: String::new(), master, epoch, slots: SlotSet::all() };
-        Topology { shards: vec![shard], owners: Vec::new(), down: BTreeSet::new(), overdue: BTreeSet::new() }
+        Topology { shards: vec![shard], ..Self::unknown() }
     }
 
     /// `shards` includes those without slots, which may still have completion records. The first gets the requests
@@ -48,7 +56,7 @@ impl Topology {
         for (index, shard) in (0..NO_OWNER).zip(&shards) {
             shard.slots.iter().for_each(|slot| owners[usize::from(slot)] = index);
         }
-        Topology { shards, owners, down: BTreeSet::new(), overdue: BTreeSet::new() }
+        Topology { shards, owners, ..Self::unknown() }
     }
 
     pub fn from_map(map: &ClusterMap) -> Self {
@@ -72,6 +80,15 @@ impl Topology {
     pub(super) fn with_overdue_masters(mut self, is_overdue: impl Fn(&Shard) -> bool) -> Self {
         self.overdue = self.shards.iter().filter(|it| is_overdue(it)).map(|it| it.name.clone()).collect();
         self
+    }
+
+    pub(super) fn with_unreachable_masters(self, shards: BTreeSet<String>) -> Self {
+        Topology { unreachable: shards, ..self }
+    }
+
+    /// Whether a request that can do without this shard should still go to it.
+    pub(super) fn is_master_available(&self, shard: &str) -> bool {
+        !self.down.contains(shard) && !self.unreachable.contains(shard)
     }
 
     pub(super) fn is_master_overdue(&self, shard: &str) -> bool {

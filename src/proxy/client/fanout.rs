@@ -102,10 +102,10 @@ fn unconfirmed_shards(cx: &mut Context, links: &mut Links, wait: &Request) -> Ve
     unconfirmed
 }
 
-/// The shards whose master is not down. If there is none, the request waits for all.
+/// The shards whose master is neither down nor unreachable. If there is none, the request waits for all.
 fn available_shards(topology: &Topology) -> Vec<usize> {
     let all = 0..topology.shards().len();
     let available =
-        Vec::from_iter(all.clone().filter(|&it| !topology.is_master_down(&topology.shards()[it].name)));
+        Vec::from_iter(all.clone().filter(|&it| topology.is_master_available(&topology.shards()[it].name)));
     if available.is_empty() { all.collect() } else { available }
 }

@@ -46,6 +46,8 @@ pub(super) struct Discovery {
     report: Mutex<ProxyStatus>,
     /// The master of each group that is not down. `None` if the sentinels name no master for it.
     live_masters: Mutex<Vec<Option<Address>>>,
+    /// Those that have failed several checks in a row.
+    unreachable_masters: Mutex<Vec<Address>>,
 }
 
 impl Discovery {
@@ -65,6 +67,7 @@ impl Discovery {
                 ..ProxyStatus::default()
             }),
             live_masters: Mutex::default(),
+            unreachable_masters: Mutex::default(),
         })
     }
 
@@ -94,6 +97,7 @@ impl Discovery {
                 sentinels.push(address);
                 view.add_sentinel();
             }
+            view.set_unreachable(&self.unreachable_masters.lock());
             view.update(index, report, Instant::now());
             publish(&view);
             *self.live_masters.lock() = view.live_masters();

@@ -1,4 +1,4 @@
-//! Checks that this proxy reaches the masters that the sentinels reach, and reports the result to the sentinels.
+//! Checks that this proxy reaches the masters that the sentinels reach, for routing and for its own status.
 
 use super::Discovery;
 use super::query::DEADLINE;
@@ -6,6 +6,7 @@ use crate::base::model::Address;
 use crate::io::net::client::{Client, ClientError};
 use crate::io::net::tls::Connector;
 use futures_util::future::join_all;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -27,19 +28,30 @@ pub(in crate::proxy::io) enum Probe<'a> {
 impl Discovery {
     /// Runs forever.
     pub(in crate::proxy::io) async fn check_masters(&self, probe: Probe<'_>) {
-        let mut failures = 0;
+        let mut failures = BTreeMap::<Option<Address>, u32>::new();
         loop {
             match probe {
-                _ if failures > 0 => sleep(RETRY_INTERVAL).await,
+                _ if !failures.is_empty() => sleep(RETRY_INTERVAL).await,
                 Probe::Request(_) => sleep(INTERVAL).await,
                 Probe::ConnectAfter(failure) => failure.notified().await,
             }
             let masters = self.live_masters.lock().clone();
             let results = join_all(masters.iter().map(|master| self.check(master.as_ref(), probe))).await;
-            let error =
-                results.into_iter().find_map(Result::err).filter(|_| masters == *self.live_masters.lock());
-            failures = if error.is_some() { FAILURES_MIN.min(failures + 1) } else { 0 };
-            self.update_report(|report| report.error = error.filter(|_| failures == FAILURES_MIN));
+            let earlier = std::mem::take(&mut failures);
+            let (mut unreachable, mut first_error) = (Vec::new(), None);
+            for (master, result) in masters.into_iter().zip(results) {
+                let Some(error) = result.err().filter(|_| self.live_masters.lock().contains(&master)) else {
+                    continue;
+                };
+                let count = earlier.get(&master).map_or(1, |count| FAILURES_MIN.min(count + 1));
+                if count == FAILURES_MIN {
+                    unreachable.extend(master.clone());
+                    first_error.get_or_insert(error);
+                }
+                failures.insert(master, count);
+            }
+            *self.unreachable_masters.lock() = unreachable;
+            self.update_report(|report| report.error = first_error);
         }
     }
 

@@ -9,7 +9,8 @@ use slog::{Logger, info, warn};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// How long the home shard's master may be down or refuse writes before another shard takes over. Most failovers end sooner.
+/// How long the home shard's master may be down, be unreachable or refuse writes before another shard takes over.
+/// Most failovers end sooner.
 const HOME_CHANGE_DELAY: Duration = Duration::from_secs(2);
 
 pub(in crate::proxy::io) struct View {
@@ -27,6 +28,8 @@ pub(in crate::proxy::io) struct View {
     down_since: BTreeMap<String, Instant>,
     /// The groups whose master has been down for `wait`.
     overdue: BTreeSet<String>,
+    /// The groups to whose master this proxy cannot connect.
+    unreachable: BTreeSet<String>,
     wait: Duration,
     /// The shard for requests without keys. It does not change back, because subscribers can miss messages in a change.
     home: Option<String>,
@@ -48,6 +51,7 @@ impl View {
             replicas: InSyncReplicas::default(),
             down_since: BTreeMap::new(),
             overdue: BTreeSet::new(),
+            unreachable: BTreeSet::new(),
             wait,
             home: None,
             home_failing_since: None,
@@ -84,6 +88,7 @@ impl View {
                 Topology::cluster(shards)
                     .with_down_masters(|shard| self.down_since.contains_key(&shard.name))
                     .with_overdue_masters(|shard| self.overdue.contains(&shard.name))
+                    .with_unreachable_masters(self.unreachable.clone())
             }
         }
     }
@@ -108,6 +113,15 @@ impl View {
     pub(super) fn add_sentinel(&mut self) {
         self.reports.push(Report::default());
         self.choices.values_mut().for_each(Choice::add_sentinel);
+    }
+
+    pub(super) fn set_unreachable(&mut self, masters: &[Address]) {
+        let is_listed =
+            |choice: &Choice| choice.route().master.as_ref().is_some_and(|it| masters.contains(it));
+        let groups = self.choices.iter().filter(|(_, choice)| is_listed(choice));
+        let groups = BTreeSet::from_iter(groups.map(|(group, _)| group.clone()));
+        self.version += u64::from(self.unreachable != groups);
+        self.unreachable = groups;
     }
 
     pub(super) fn update(&mut self, sentinel: usize, report: Report, now: Instant) {
@@ -168,7 +182,7 @@ impl View {
         let Some(Layout::Cluster { shards, .. }) = &self.layout else { return };
         let names = || shards.iter().map(|(name, _)| name);
         let home = names().find(|name| self.home.as_ref() == Some(name)).or(names().next());
-        let is_down = |name: &String| self.down_since.contains_key(name);
+        let is_down = |name: &String| self.down_since.contains_key(name) || self.unreachable.contains(name);
         let is_failing = |name: &String| {
             is_down(name)
                 || self.reports.iter().any(|report| {
@@ -271,6 +285,30 @@ mod tests {
             (9, 0, report("ab", ""), Some("b")),
             (20, 0, report("a", "b"), Some("a")),
         ]);
+    }
+
+    #[test]
+    fn requests_without_keys_leave_a_shard_that_only_the_sentinels_reach() {
+        let shards = Vec::from(
+            [("a", "0"), ("b", "1")].map(|(name, slots)| (name.to_owned(), slots.parse().unwrap())),
+        );
+        let report = Report {
+            layout: Some(Layout::Cluster { revision: 1, shards }),
+            masters: ["a", "b"].into_iter().flat_map(|name| cluster(1, name).masters).collect(),
+            ..Report::default()
+        };
+        let mut view = View::new("c", 1, Duration::MAX, &Logger::root(slog::Discard, slog::o!()));
+        let start = Instant::now();
+        for (second, hosts, home) in
+            [(0, "", "a"), (1, "a b", "a"), (9, "a b", "a"), (10, "a", "b"), (20, "", "b")]
+        {
+            view.set_unreachable(&Vec::from_iter(hosts.split_whitespace().map(|host| Address::new(host, 1))));
+            view.update(0, report.clone(), start + Duration::from_secs(second));
+            let topology = view.topology();
+            assert_eq!(topology.shards()[0].name, home, "second {second}");
+            assert_eq!(topology.is_master_available("a"), hosts.is_empty());
+            assert!(!topology.is_master_down("a"), "links that still work must be kept");
+        }
     }
 
     #[test]
