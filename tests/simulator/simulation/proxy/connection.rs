@@ -38,6 +38,8 @@ pub struct Connection {
     pub wakeup_us: u64,
     /// A link has ended, or the topology has changed.
     pub was_interrupted: bool,
+    /// When links ended while the client was still connected.
+    pub link_ends_us: Vec<u64>,
     id: usize,
     core: Client,
     links: BTreeMap<LinkId, Link>,
@@ -57,6 +59,7 @@ impl Connection {
             close_reason: None,
             planned_cut: None,
             was_interrupted: false,
+            link_ends_us: Vec::new(),
             wakeup_us: context.now_us,
             id,
             core: Client::new(shell.shared.clone(), peer, seed, shell.topology.clone(), now),
@@ -151,7 +154,10 @@ impl Connection {
 
     fn close_link(&mut self, id: LinkId, shell: &mut Shell, context: &mut Context) {
         let Some(link) = self.links.remove(&id) else { return };
-        self.was_interrupted |= self.close_reason.is_none();
+        if self.close_reason.is_none() {
+            self.was_interrupted = true;
+            self.link_ends_us.push(context.now_us);
+        }
         self.application.pipeline.interrupted_us = context.now_us;
         match link.cut().map(|cut| cut.direction) {
             Some(Direction::ToServer) => context.counts.count("cut_requests"),

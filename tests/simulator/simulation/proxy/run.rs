@@ -349,10 +349,15 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Whether one shard has changed its master often enough since the client's oldest unfinished request.
+    /// Whether one shard has changed its master, or plain links have ended, often enough since the client's oldest
+    /// unfinished request.
     fn has_reached_repeat_limit(&self, id: usize) -> bool {
         let pipeline = &self.connections[&id].application.pipeline;
         let Some((_, sent_us)) = pipeline.unfinished().next() else { return false };
+        let link_ends = self.connections[&id].link_ends_us.iter().filter(|at_us| *at_us >= sent_us);
+        if self.context.plan.has_plain_links && link_ends.count() >= 9 {
+            return true;
+        }
         let may_hang = |request: &str| ["EVAL", "FCALL", "KEYS"].iter().any(|name| request.starts_with(name));
         let limit = if pipeline.unfinished().any(|(request, _)| may_hang(request)) { 2 } else { 5 };
         self.epoch_changes_us
@@ -374,9 +379,7 @@ impl<'a> Run<'a> {
                     && plan.cut_period_ms > 0;
                 may_have_lost_write || may_have_moved || plan.has_short_wait || plan.has_plain_links
             }
-            CloseReason::RepeatLimit => {
-                self.has_reached_repeat_limit(id) || (plan.has_plain_links && plan.cut_period_ms > 0)
-            }
+            CloseReason::RepeatLimit => self.has_reached_repeat_limit(id),
             CloseReason::StateLost => plan.has_short_wait,
             CloseReason::MessagesLost if self.context.is_cluster() => self.connections[&id].was_interrupted,
             CloseReason::MessagesLost => {

@@ -18,8 +18,12 @@ pub struct Compared {
     last_number: u64,
     /// When the `WATCH` in force was sent.
     watch_us: Option<u64>,
-    /// The reference cannot tell which keys a partial write has changed, so the client finishes unchecked.
-    has_partial_write: bool,
+    /// The keys of partial `MSET`s, whose values the reference does not know.
+    unknown_keys: Vec<String>,
+    /// The new values, if the previous request was a partial `MSET`.
+    partial_values: Option<[String; 2]>,
+    /// The open transaction uses one of `unknown_keys`.
+    has_unknown_exec_reply: bool,
 }
 
 impl Compared {
@@ -45,7 +49,9 @@ impl Compared {
             steps_left,
             last_number: 0,
             watch_us: None,
-            has_partial_write: false,
+            unknown_keys: Vec::new(),
+            partial_values: None,
+            has_unknown_exec_reply: false,
         };
         let login = [LOGINS[context.rng.usize(..LOGINS.len())]];
         let start = if role == Role::Scripted { &SCRIPTED[..] } else { &login };
@@ -104,6 +110,19 @@ impl Application for Compared {
         let Exchange { request, reply, frame, .. } = *exchange;
         let command = request.split(' ').next().unwrap();
         let may_have_lost_watch = self.watch_us.is_some_and(|watch_us| watch_us <= exchange.interrupted_us);
+        if let (Some(values), "MGET", Some(found)) = (self.partial_values.take(), command, reply.as_array())
+            && values
+                .iter()
+                .zip(found)
+                .filter(|(value, found)| found.as_str() == Some(value.as_str()))
+                .count()
+                != 1
+        {
+            return Err("I44: a partial MSET must set exactly one of its two keys".into());
+        }
+        let is_unknown = request.split(' ').any(|word| self.unknown_keys.iter().any(|key| key == word))
+            || (command == "EXEC" && self.has_unknown_exec_reply);
+        self.has_unknown_exec_reply = command != "MULTI" && (self.has_unknown_exec_reply || is_unknown);
         match command {
             "WATCH" => self.watch_us = Some(exchange.sent_us),
             "EXEC" | "UNWATCH" => self.watch_us = None,
@@ -127,7 +146,15 @@ impl Application for Compared {
             ("MSET" | "DEL", Reply::Error(text))
                 if context.plan.has_short_wait && text.starts_with("PARTIAL") =>
             {
-                (self.has_partial_write, self.steps_left) = (true, self.steps_left.min(1));
+                self.steps_left = self.steps_left.min(1);
+                if command == "MSET" {
+                    let word = |index: usize| request.split(' ').nth(index).unwrap().to_owned();
+                    self.unknown_keys.extend([1, 3].map(word));
+                    self.partial_values = Some([2, 4].map(word));
+                } else if execute(request) != b":1\r\n" && !is_unknown {
+                    // Only one of its keys can exist.
+                    return Err("I44: a partial DEL had nothing to delete".into());
+                }
                 return Ok(());
             }
             ("SCRIPT", Reply::Error(text)) if context.plan.has_short_wait && text.starts_with("PARTIAL") => {
@@ -146,7 +173,7 @@ impl Application for Compared {
         };
         context.counts.count(self.role.counter());
         // The reply to HELLO has the connection's ID.
-        if expected == frame || (command == "HELLO" && expected[0] == frame[0]) || self.has_partial_write {
+        if expected == frame || (command == "HELLO" && expected[0] == frame[0]) || is_unknown {
             return Ok(());
         }
         Err(format!("I44: the true reply is {}", excerpt(&expected)))
