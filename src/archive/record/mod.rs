@@ -16,6 +16,7 @@ use crate::base::model::{Address, Offset, ReplId};
 use crate::base::stdx::time::{Duration, Instant};
 pub use inventory::Inventory;
 pub use recorder::Recorder;
+pub(crate) use recorder::SnapshotBackoff;
 pub(crate) use scanner::{Effect, Scanner};
 pub use servers::ServerState;
 

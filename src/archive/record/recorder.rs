@@ -54,6 +54,15 @@ pub struct Recorder {
     actions: Vec<Action>,
 }
 
+/// The delay of snapshots after writes that cannot be replayed. Such writes make standbys take over in turn, so an
+/// archiver keeps this while it stands by.
+pub(crate) struct SnapshotBackoff {
+    next_snapshot: Instant,
+    delay: Duration,
+    unsupported_write_at: Instant,
+    error: Option<String>,
+}
+
 struct Link {
     request: LinkRequest,
     /// Until the server accepts a request to resume.
@@ -106,6 +115,33 @@ impl Recorder {
         servers.forget_marks_before(inventory.last_mark_ms());
         let segment_interval = self.segment_interval;
         *self = Recorder { servers, segment_interval, ..Recorder::new(now, self.settings, inventory) };
+    }
+
+    pub(crate) fn snapshot_backoff(&self, now: Now) -> Option<SnapshotBackoff> {
+        Some(SnapshotBackoff {
+            next_snapshot: self.next_snapshot.unwrap_or(now.mono + self.snapshot_delay),
+            delay: self.snapshot_delay,
+            unsupported_write_at: self.unsupported_write_at?,
+            error: self.error.clone(),
+        })
+    }
+
+    /// Call it after `resume`.
+    pub(crate) fn resume_backoff(&mut self, now: Now, backoff: SnapshotBackoff) {
+        if now.mono.since(backoff.unsupported_write_at) > SNAPSHOT_DELAY_MAX {
+            return;
+        }
+        (self.next_snapshot, self.snapshot_delay) = (Some(backoff.next_snapshot), backoff.delay);
+        self.unsupported_write_at = Some(backoff.unsupported_write_at);
+        // The last archiver was failing too, so the archive must not look current while the snapshot waits.
+        if self.inventory.needs_snapshot() {
+            self.covered_ms = self.inventory.newest_snapshot_ms();
+            let age =
+                self.covered_ms.map(|ms| Duration::from_millis(now.wall.as_millis().saturating_sub(ms)));
+            self.health.stored_until = age.map(|age| now.mono.earlier_by(age));
+            self.inventory.forget_snapshots();
+            self.error = backoff.error.or_else(|| Some("a recent write cannot be replayed".to_owned()));
+        }
     }
 
     pub fn take_actions(&mut self) -> Vec<Action> {
@@ -467,5 +503,27 @@ mod tests {
             Settings { is_cluster: false, snapshot_every: Duration::from_secs(60), segment_bytes: 1000 };
         let recorder = Recorder::new(Now { mono: Instant::ZERO, wall: Wall(1100) }, settings, inventory);
         assert_eq!(recorder.covered_ms, None);
+    }
+
+    #[test]
+    fn a_takeover_keeps_the_backoff_only_after_a_recent_unsupported_write() {
+        let at =
+            |seconds| Now { mono: Instant::ZERO + Duration::from_secs(seconds), wall: Wall(seconds * 1000) };
+        let settings =
+            Settings { is_cluster: false, snapshot_every: Duration::from_secs(60), segment_bytes: 1000 };
+        let mut first = Recorder::new(at(10), settings, Inventory::default());
+        (0..8).for_each(|_| first.snapshot_ended(at(10), None));
+        assert!(first.snapshot_backoff(at(10)).is_none());
+        first.unsupported_write_at = Some(at(10).mono);
+        for (takeover, next_snapshot, is_failing) in [(20, 74, true), (400, 400, false)] {
+            let mut inventory = Inventory::default();
+            inventory.require_snapshot();
+            let mut second = Recorder::new(at(takeover), settings, inventory);
+            second.resume_backoff(at(takeover), first.snapshot_backoff(at(10)).unwrap());
+            assert_eq!(
+                (second.next_snapshot, second.is_failing()),
+                (Some(at(next_snapshot).mono), is_failing)
+            );
+        }
     }
 }

@@ -155,6 +155,9 @@ impl Shard {
                 Ok(Event::Polled(at, address, state)) => self.recorder.observe(at, &address, state.ok()),
                 Ok(Event::Listed(inventory)) => {
                     self.recorder.resume(clock::now(), *inventory);
+                    if let Some(backoff) = self.shared.snapshot_backoffs.lock().remove(&self.path) {
+                        self.recorder.resume_backoff(clock::now(), backoff);
+                    }
                     self.had_link_at = clock::mono();
                     return true;
                 }
@@ -184,6 +187,9 @@ impl Shard {
         }
         self.recorder.disconnect(clock::now());
         self.execute_actions();
+        if let Some(backoff) = self.recorder.snapshot_backoff(clock::now()) {
+            self.shared.snapshot_backoffs.lock().insert(self.path.clone(), backoff);
+        }
         drop((events, self.pollers));
         let snapshot = self.snapshot.map(|(thread, _)| thread);
         self.uploader.finish();

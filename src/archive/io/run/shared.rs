@@ -3,7 +3,7 @@
 use super::Settings;
 use super::fleet::Topology;
 use crate::archive::format::{CLOCK_SKEW_MS, ObjectKind, ObjectName, ShardPath};
-use crate::archive::record::Health;
+use crate::archive::record::{Health, SnapshotBackoff};
 use crate::client::data::connection::Access;
 use crate::io::net::clock;
 use parking_lot::Mutex;
@@ -27,6 +27,8 @@ pub(super) struct Shared {
     pub(super) queued_bytes: AtomicUsize,
     /// Snapshots run one at a time, because each needs upload buffers.
     pub(super) snapshot_lock: Mutex<()>,
+    /// Kept from the last time that this archiver was active.
+    pub(super) snapshot_backoffs: Mutex<BTreeMap<ShardPath, SnapshotBackoff>>,
     /// The shards that have a new or an expired snapshot.
     pub(super) prune_due: Mutex<BTreeSet<ShardPath>>,
     pub(super) snapshots_stored: AtomicU64,
@@ -47,6 +49,7 @@ impl Shared {
             health: Mutex::default(),
             queued_bytes: AtomicUsize::new(0),
             snapshot_lock: Mutex::default(),
+            snapshot_backoffs: Mutex::default(),
             prune_due: Mutex::default(),
             snapshots_stored: AtomicU64::new(0),
             fleet_time_ms: AtomicU64::new(0),
