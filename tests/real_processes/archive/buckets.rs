@@ -67,6 +67,18 @@ fn lowered_retention_applies_without_a_new_snapshot() {
 }
 
 #[test]
+fn objects_that_expire_after_a_restart_are_deleted_without_a_new_snapshot() {
+    let (archive, (fleet, _, sentinel)) = (Destination::directory(), start_group());
+    let mut first = archive.archiver(GROUP, sentinel, &["--snapshot-every", "1s"]);
+    write_until(&fleet, &first, "snapshots are stored", || {
+        first.log().matches("stored a snapshot").count() >= 3
+    });
+    assert_eq!(first.terminate(), Some(0));
+    let second = archive.archiver(GROUP, sentinel, &["--retain", "3s"]);
+    write_until(&fleet, &second, "old objects are deleted", || second.log().contains("old objects with"));
+}
+
+#[test]
 fn a_restart_lists_only_recent_segments() {
     let minio = Minio::start();
     let (archive, (fleet, _, sentinel)) = (Destination::s3(&minio), start_group());

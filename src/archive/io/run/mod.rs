@@ -133,6 +133,9 @@ fn wait_for(threads: &[JoinHandle<()>], limit: Duration) {
 fn apply_retention(shared: &Arc<Shared>) {
     let Settings { store, retain, .. } = &shared.settings;
     let errors = ErrorSlot::new(shared);
+    let interval = PRUNE_INTERVAL.min(*retain);
+    // On a full disk, no new snapshot starts the first pass.
+    let first_deadline = Instant::now() + interval;
     // The first pass is complete too, in case the archiver restarts more often than the interval.
     let (mut next_complete, mut not_before, mut retry_delay) = (None, Instant::now(), Duration::ZERO);
     loop {
@@ -144,7 +147,7 @@ fn apply_retention(shared: &Arc<Shared>) {
         };
         let began = Instant::now();
         let has_due = !shared.prune_due.lock().is_empty();
-        if began < not_before || !(has_due || next_complete.is_some_and(|at| began >= at)) {
+        if began < not_before || !(has_due || began >= next_complete.unwrap_or(first_deadline)) {
             continue;
         }
         let due = std::mem::take(&mut *shared.prune_due.lock());
@@ -171,7 +174,7 @@ fn apply_retention(shared: &Arc<Shared>) {
         };
         retry_delay = Duration::ZERO;
         if is_complete {
-            next_complete = Some(began + PRUNE_INTERVAL.min(*retain));
+            next_complete = Some(began + interval);
         }
         if pruned.objects > 0 {
             info!(shared.logger, "deleted {} old objects with {} bytes", pruned.objects, pruned.bytes);
