@@ -45,8 +45,10 @@ impl Backend for Directory {
     }
 
     fn directories(&self, directory: &str) -> Result<Vec<String>, StoreError> {
-        let entries = sorted_entries(&self.root.join(directory))?;
-        Ok(entries.iter().filter_map(|name| name.strip_suffix('/')).map(str::to_owned).collect())
+        let path = self.root.join(directory);
+        let mut entries = sorted_entries(&path)?;
+        entries.retain(|name| name.ends_with('/') || links_to_other_directory(&path, name));
+        Ok(entries.iter().map(|name| name.trim_end_matches('/').to_owned()).collect())
     }
 
     fn delete(&self, names: &[String]) -> Result<(), StoreError> {
@@ -134,6 +136,13 @@ fn sorted_entries(path: &Path) -> Result<Vec<String>, StoreError> {
     }
     names.sort_unstable();
     Ok(names)
+}
+
+/// A link to a sibling does not count, because that archive would appear twice.
+fn links_to_other_directory(parent: &Path, name: &str) -> bool {
+    let link = parent.join(name);
+    fs::read_dir(&link).is_ok()
+        && link.canonicalize().is_ok_and(|target| target.parent() != parent.canonicalize().ok().as_deref())
 }
 
 fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {

@@ -56,6 +56,19 @@ fn listing_is_sorted_by_full_name_from_any_offset() {
 }
 
 #[test]
+fn a_linked_directory_is_found_once() {
+    let [root, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let store = open(root.path());
+    store.put("a/b", Bytes::new()).unwrap();
+    for (target, name) in
+        [(other.path(), "moved"), (Path::new("a"), "alias"), (Path::new("absent"), "broken")]
+    {
+        std::os::unix::fs::symlink(target, root.path().join(name)).unwrap();
+    }
+    assert_eq!(store.directories("").unwrap(), ["a", "moved"]);
+}
+
+#[test]
 fn object_is_private_and_appears_only_when_finished() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("new");
