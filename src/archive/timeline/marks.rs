@@ -68,8 +68,11 @@ impl Shard {
     /// Whether a replaced master returned to its role, and only then supplied a segment for the time of `other`.
     fn is_recorded_after_return(&self, one: &SegmentEntry, other: &SegmentEntry) -> bool {
         let successor = self.histories[one.history].successor;
-        let mut lineage = self.lineage(Position { history: other.history, offset: 0 });
-        one.created_ms > other.created_ms && !lineage.any(|at| Some(at.history) == successor)
+        let mut lineage = self.lineage(Position { history: other.history, offset: Offset::MAX });
+        // Marks before the branch are older than `other`, even if a clock that was ahead dated them later.
+        let is_before_branch = |at: Position| at.history == one.history && one.resume < at.offset;
+        one.created_ms > other.created_ms
+            && !lineage.any(|at| Some(at.history) == successor || is_before_branch(at))
     }
 
     /// The segments that cover this time, best first.

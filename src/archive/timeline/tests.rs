@@ -168,6 +168,21 @@ fn a_time_that_occurred_twice_keeps_its_first_state_and_names_the_second() {
 }
 
 #[test]
+fn a_rollback_does_not_change_a_time_that_two_masters_recorded() {
+    let mut objects = Objects::default();
+    objects.snapshot(1, 1000, 0);
+    objects.segment(1, &[(1000, 0), (2000, 100), (3000, 200)]);
+    objects.segment(1, &[(1200, 200), (1500, 300)]);
+    objects.branch(2, 1800, 300);
+    objects.segment(2, &[(1500, 300), (2000, 400), (2500, 500)]);
+    assert_eq!(objects.end(2100).unwrap(), "@id1:100");
+    let rollback = BranchName { replid: id(3), parent: id(1), offset: 250 };
+    objects.add(9000, ObjectKind::Branch(rollback), Header::default());
+    objects.segment(3, &[(9000, 250), (9500, 350)]);
+    assert_eq!(objects.end(2100).unwrap(), "@id1:100");
+}
+
+#[test]
 fn a_clock_that_jumped_ahead_hides_no_later_write() {
     let mut objects = Objects::default();
     objects.snapshot(1, 1000, 0);
