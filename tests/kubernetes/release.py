@@ -41,7 +41,9 @@ class Release:
         result = attempt(*self.helm_command())
         (LOGS / "helm.log").write_text(result.stdout + result.stderr)
         assert result.returncode == 0, result.stderr + run("kubectl", "get", "pods,jobs", "-o", "wide")
-        assert "warning" not in result.stderr.lower(), result.stderr
+        # Helm's Kubernetes client can log this when Helm cancels a watch that it no longer needs.
+        messages = [line for line in result.stderr.splitlines() if "watch ended with error" not in line]
+        assert not any("warning" in line.lower() for line in messages), result.stderr
         self.wait_until_healthy()
 
     def roll_back(self, revision):
