@@ -57,6 +57,13 @@ def old_records(history, samples, faults):
     return proven
 
 
+def earliest_reply(record: list) -> float:
+    """When the write itself may have been acknowledged. Its record includes up to 0.6 s of a WAIT that confirmed nothing."""
+    if record[0] in ("set", "stubborn") or record[7]:
+        return record[4]
+    return max(record[3], record[4] - 0.6)
+
+
 def astray(records, history, loose, behind_s=1.25):
     """Of these acknowledgements, which are lost or were an old master's, those that came when none may. In the times
     of `loose` they may: a master is cut off and has not noticed yet, or is back and not demoted yet. What was
@@ -64,8 +71,8 @@ def astray(records, history, loose, behind_s=1.25):
     allowed = allowance(history, loose)
     behind = lambda when: any(since - behind_s <= when <= since for since, _ in loose)
     # One that is both lost and an old master's counts once.
-    once = {(record[4], record[6]) for record in records}
-    return sum(not behind(when) and not allowed(when, server) for when, server in once)
+    once = {(earliest_reply(record), record[4], record[6]) for record in records}
+    return sum(not behind(when) and not allowed(when, server) and not allowed(earliest, server) for earliest, when, server in once)
 
 
 def outage_s(history, side, begin, end):

@@ -158,6 +158,13 @@ class Masters(unittest.TestCase):
             stray = record("set", "k", 1, when, when)
             self.assertEqual(masters.astray([stray], answers + [stray], loose), strays, when)
 
+    def test_a_wait_timeout_does_not_count_against_an_old_master(self):
+        answer = record("read", "r", "", 10.1, 10.1)
+        for kind, invoked, returned, strays in (("setw", 16.9, 17.4, 0), ("setw", 17.2, 17.7, 1), ("setw", 16.9, 18, 1),
+                                                ("set", 16.9, 17.4, 1)):
+            write = record(kind, "k", 1, invoked, returned, waited=False)
+            self.assertEqual(masters.astray([write], [answer, write], [(10, 7)]), strays, write)
+
 
 class Promises(unittest.TestCase):
     def test_each_system_is_held_to_its_own(self):
