@@ -3,7 +3,7 @@
 import os
 import sys
 
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "benches"))
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "benches", "lib"))
 
 from programs import PEER_HELP, PEERS, ROOT, VEDETTE, build_vedette, peer_version, select_peer  # noqa: E402, F401
 from resp import Connection, ReplyError, ask, pairs, wait_for, write_between  # noqa: E402, F401
