@@ -32,22 +32,22 @@ def wait_until(what, condition, seconds=90):
     return result
 
 
-def blocks(page, heading):
-    """The ```sh blocks between a heading of `page` (such as docs/install.md) and the next heading."""
+def blocks(page, heading, wanted="sh"):
+    """The code blocks in the language `wanted` between a heading of `page` (such as docs/install.md) and the next heading."""
     found, inside, language, lines = [], False, None, []
     for line in (ROOT / page).read_text().splitlines():
         fence = re.fullmatch(r"( *)```(\w*)", line)
         if fence and language is None:
             indent, language, lines = fence[1], fence[2], []
         elif fence:
-            if inside and language == "sh":
+            if inside and language == wanted:
                 found.append("\n".join(lines) + "\n")
             language = None
         elif language is not None:
             lines.append(line.removeprefix(indent))
         elif title := re.fullmatch(r"#+ (.*)", line):
             inside = title[1] == heading
-    assert found, f"{page} has no sh block under the heading {heading!r}"
+    assert found, f"{page} has no {wanted} block under the heading {heading!r}"
     return found
 
 

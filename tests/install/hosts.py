@@ -5,7 +5,7 @@ import json
 from harness import wait_until
 from rotation import HOSTS, status
 
-PAGE = "docs/operations.md"
+PAGE = "docs/hosts.md"
 
 
 def printed(output, start):

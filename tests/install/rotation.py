@@ -1,4 +1,4 @@
-"""An application that writes during the recipes of docs/security.md, and helpers for those scenarios."""
+"""An application that writes during the recipes of docs/rotation.md and docs/tls.md, and helpers for those scenarios."""
 
 import contextlib
 import json
@@ -10,7 +10,8 @@ from dataclasses import dataclass, replace
 
 from harness import wait_until
 
-PAGE = "docs/security.md"
+PAGE = "docs/rotation.md"
+TLS_PAGE = "docs/tls.md"
 HOSTS = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
 SENTINEL_PORT = 26379
 
@@ -194,10 +195,10 @@ class Application:
         self.check(writes=20)
         self._in_outage = False
 
-    def on_each_host(self, heading, index, halfway=None):
+    def on_each_host(self, heading, index, halfway=None, page=PAGE):
         """Runs one block of a recipe on every host. `halfway` runs after the first one."""
         for host in self._fleet.hosts:
-            host.recipe(PAGE, heading, index)
+            host.recipe(page, heading, index)
             self.check()
             if halfway and host is self._fleet.hosts[0]:
                 halfway()
@@ -258,16 +259,16 @@ def has_extra_passwords(fleet):
 def turn_on_tls(fleet, application, init_options="", halfway=None, before_finish=None):
     heading, first, old = "Turning on TLS", fleet.hosts[0], application.settings
     before = addresses(fleet)
-    first.recipe(PAGE, heading, 0)
+    first.recipe(TLS_PAGE, heading, 0)
     assert_refused(first, "tls add vedette-fleet/10.0.0.2/tls", "do not work for this host")
-    application.on_each_host(heading, 1, lambda: assert_refused(first, "tls use", "10.0.0.2:6379 does not"))
-    application.on_each_host(heading, 2, halfway)
+    application.on_each_host(heading, 1, lambda: assert_refused(first, "tls use", "10.0.0.2:6379 does not"), TLS_PAGE)
+    application.on_each_host(heading, 2, halfway, TLS_PAGE)
     if before_finish:
         before_finish()
     assert_refused(first, "tls finish", "from 10.0.0.254")
     assert "from 10.0.0.254" in first.recipe(PAGE, "Rotating passwords and certificates")
     application.configure(ca=first.read("vedette-fleet/ca/ca.crt"))
-    application.on_each_host(heading, 3)
+    application.on_each_host(heading, 3, page=TLS_PAGE)
     fleet.wait_until_healthy()
 
     assert addresses(fleet) == before

@@ -93,7 +93,7 @@ sentinel:
   # removed sentinel is never reused.
   ids: []
   # Holds the feature level, so that `helm rollback` can undo an upgrade. Set it together with the new image.
-  # 0: no hold. See docs/operations.md#upgrading.
+  # 0: no hold. See docs/containers.md#rolling-updates.
   featureLevelMax: 0
   # Top-level keys for sentinel.yaml, which override the chart's own. For example `webhooks`.
   config: {}

@@ -1,10 +1,11 @@
-"""Follows the recipes of docs/operations.md on a fleet with TLS and passwords."""
+"""Follows the recipes of docs/settings.md and docs/hosts.md on a fleet with TLS and passwords."""
 
 import json
 
 from harness import Fleet, wait_until
 
-PAGE = "docs/operations.md"
+SETTINGS_PAGE = "docs/settings.md"
+PAGE = "docs/hosts.md"
 
 with Fleet() as fleet:
     fleet.install("--tls")
@@ -18,13 +19,13 @@ with Fleet() as fleet:
         return len(groups()[name]["sync_set"])
 
     for host in fleet.hosts:
-        host.recipe(PAGE, "Change a setting", index=0)
+        host.recipe(SETTINGS_PAGE, "Change a setting", index=0)
     assert second.attempt("vedette config diff").returncode == 1
-    second.recipe(PAGE, "Change a setting", index=1)
+    second.recipe(SETTINGS_PAGE, "Change a setting", index=1)
     second.run("vedette config diff")
     assert groups()["mymaster"]["down_after_ms"] == 3000
 
-    third.recipe(PAGE, "Change a setting without editing the files")
+    third.recipe(SETTINGS_PAGE, "Change a setting without editing the files")
     assert "mymaster parallel-syncs" in third.run("vedette status")
     third.run("vedette config apply && vedette config diff")
 

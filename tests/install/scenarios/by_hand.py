@@ -1,9 +1,9 @@
-"""Follows "Installing by hand" in docs/install.md."""
+"""Follows "Installing by hand" in docs/install-by-hand.md."""
 
 from harness import Fleet, blocks
 
 with Fleet(binary=False) as fleet:
-    secrets, install = blocks("docs/install.md", "Installing by hand")
+    secrets, install = blocks("docs/install-by-hand.md", "Installing by hand")
     first = fleet.hosts[0]
     first.run(secrets)
     for host in fleet.hosts:

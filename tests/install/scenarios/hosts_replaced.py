@@ -63,7 +63,7 @@ with Fleet(spare=3) as fleet:
 
         print("The last original host loses its directories. Its files name no other current host.")
         with application.outage():
-            third.run(blocks(PAGE, "A lost directory")[0])
+            third.run(blocks("docs/install-by-hand.md", "A lost directory")[0])
             fleet.wait_until_healthy()
             third.run("systemctl stop vedette-server@6379; rm -r /var/lib/vedette/server-6379/*")
             third.power_on()

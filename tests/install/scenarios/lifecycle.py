@@ -24,7 +24,7 @@ def presented_certificate(host):
 
 def renew_certificates():
     heading = "Renewing certificates"
-    first.run(blocks("docs/security.md", heading)[0].replace(first.address, fourth.address))
+    first.run(blocks("docs/rotation.md", heading)[0].replace(first.address, fourth.address))
     application.on_each_host(heading, 1)
     issued = {host: first.read(f"vedette-fleet/{host.address}/tls/host.crt") for host in fleet.hosts}
     wait_until("the new certificates are in use", lambda: all(presented_certificate(h) == issued[h] for h in issued))
@@ -40,7 +40,7 @@ def upgrade():
     """Installs the same release again. tests/upgrade covers the change from earlier ones."""
     for host in fleet.hosts:
         host.install_binary()
-        host.recipe("docs/install.md", "Checking configuration files")
+        host.recipe("docs/install-by-hand.md", "Checking configuration files")
     fourth.run("sudo vedette upgrade hold")
     for host in fleet.hosts:
         restart(host, "vedette-sentinel@*")

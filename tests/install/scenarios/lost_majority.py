@@ -22,6 +22,6 @@ with Fleet() as fleet:
     wait_until("the printed status command asks only for replacements", lambda: problems() == ["sentinels-not-replaced"])
 
     for host in others:
-        host.run(blocks("docs/operations.md", "A lost directory")[0].replace("3", str(host.number)))
+        host.run(blocks("docs/install-by-hand.md", "A lost directory")[0].replace("3", str(host.number)))
     wait_until("every sentinel votes", lambda: first.attempt("vedette peer list").stdout.count(" voter ") == 2)
     fleet.wait_until_healthy()

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from harness import Fleet, Host, wait_until
 from hosts import assert_settled, dismiss, install, master_host
-from rotation import PAGE, Connection, ReplyError, Settings, status
+from rotation import PAGE, TLS_PAGE, Connection, ReplyError, Settings, status
 
 PORT = 6378
 UNIT = "vedette-proxy@mycluster"
@@ -97,10 +97,10 @@ def presents_installed_certificate(host: Host) -> bool:
     return False
 
 
-def on_each_host(heading: str, *blocks: int) -> None:
+def on_each_host(heading: str, *blocks: int, page: str = PAGE) -> None:
     for block in blocks:
         for host in fleet.hosts:
-            host.recipe(PAGE, heading, block)
+            host.recipe(page, heading, block)
 
 
 def kill_master() -> None:
@@ -125,9 +125,9 @@ with Fleet(spare=1) as fleet:
         fleet.wait_until_healthy()
     assert "vedette_proxy_ready 1" in first.run("curl -fsS http://10.0.0.3:26378/metrics", quiet=True)
 
-    first.recipe(PAGE, "Turning on TLS", 0)
+    first.recipe(TLS_PAGE, "Turning on TLS", 0)
     for step in (1, 2, 3):
-        on_each_host("Turning on TLS", step)
+        on_each_host("Turning on TLS", step, page=TLS_PAGE)
         assert settings(third).works(third.address, PORT)
         assert settings(third, tls=False).works(third.address, PORT) == (step < 3)
     first.run(f"vedette init --hosts 10.0.0.1,10.0.0.2,10.0.0.3 {options} --tls --dir expected")

@@ -15,17 +15,17 @@ with Fleet() as fleet:
     first, *others = fleet.hosts
     assert first.run(f"printf 'SET greeting hello\\nWAIT 2 30000\\n' | {CLI}").split() == ["OK", "2"]
 
-    first.recipe("docs/security.md", "Changing the data password", 0)
+    first.recipe("docs/rotation.md", "Changing the data password", 0)
     for step in (1, 2, 3):
         for host in fleet.hosts:
-            host.recipe("docs/security.md", "Changing the data password", step)
+            host.recipe("docs/rotation.md", "Changing the data password", step)
 
     first.run("scp -r vedette-fleet 10.0.0.2:; rm -r 10.0.0.1")
     first.power_off()
     wait_until("a replica is promoted", lambda: any(role(host) == "master" for host in others))
     first.run("rm -r /etc/vedette /etc/credstore /var/lib/vedette /var/lib/private/vedette")
     first.reconnect()
-    steps = others[0].recipe("docs/install.md", "Rebuilding a host")
+    steps = others[0].recipe("docs/hosts.md", "Rebuilding a host")
     others[0].run(printed(steps, "scp "))
     first.run(printed(steps, "sudo ./"))
     fleet.wait_until_healthy()

@@ -1,7 +1,7 @@
 """A host is down during a password rotation and while TLS is turned on, and catches up when it returns."""
 
 from harness import Fleet
-from rotation import PAGE, Application, assert_refused
+from rotation import PAGE, TLS_PAGE, Application, assert_refused
 
 RESTART = "systemctl restart 'vedette-sentinel@*'"
 STEPS = [
@@ -17,7 +17,7 @@ with Fleet() as fleet:
     fleet.install()
     first, second, absent = fleet.hosts
     first.recipe(PAGE, "Changing the data password", 0)
-    first.recipe(PAGE, "Turning on TLS", 0)
+    first.recipe(TLS_PAGE, "Turning on TLS", 0)
     with Application(fleet) as application, application.outage():
         absent.power_off()
         assert_refused(first, "tls add tls", "10.0.0.3:26379 does not answer")

@@ -1,4 +1,4 @@
-"""Follows the recipes for passwords and the cluster secret in docs/security.md, while an application writes."""
+"""Follows the recipes for passwords and the cluster secret in docs/rotation.md, while an application writes."""
 
 from harness import Fleet, wait_until
 from rotation import (

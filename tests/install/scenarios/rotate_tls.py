@@ -1,4 +1,4 @@
-"""Turns on TLS, renews the certificates and replaces the CA as docs/security.md says, while an application writes."""
+"""Turns on TLS, renews the certificates and replaces the CA as the manual says, while an application writes."""
 
 import ssl
 from contextlib import closing
