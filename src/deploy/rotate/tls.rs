@@ -211,7 +211,7 @@ fn file_setting(
 
 fn edit_by_hand(context: &Context, name: &str, reason: &str) -> Failure {
     Failure::usage(format!(
-        "cannot change {}: {reason}; docs/security.md#rotating-passwords-and-certificates lists the settings to change by hand",
+        "cannot change {}: {reason}; docs/tls.md#settings lists the settings to change by hand",
         context.host.path(name).display()
     ))
 }
