@@ -1,6 +1,6 @@
 # Configuration of a Vedette agent. The agent runs on the host of one Redis or Valkey server. It pauses
 # the server's writes unless a sentinel with a majority confirms that the server is the master.
-# See docs/failover.md#fencing-stock-servers and docs/reference/configuration.md.
+# See docs/stock-servers.md#fencing and docs/reference/configuration.md.
 #
 # Start: vedette agent --config agent.yaml
 #

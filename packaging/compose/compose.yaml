@@ -53,7 +53,7 @@ x-sentinel-environment: &sentinel-environment
   VEDETTE_SENTINEL_MASTERS__0__NAME: mymaster
   VEDETTE_SENTINEL_MASTERS__0__ADDRESS: server-1:6379
   VEDETTE_SENTINEL_MASTERS__0__REPLICAS: server-2:6379,server-3:6379
-  # Initial values. Later, use `vedette config set mymaster durability sync`. See docs/failover.md#durability.
+  # Initial values. Later, use `vedette config set mymaster durability sync`. See docs/durability.md.
   VEDETTE_SENTINEL_MASTERS__0__DURABILITY: ${DURABILITY:-async}
   VEDETTE_SENTINEL_MASTERS__0__WHEN_DEGRADED: ${WHEN_DEGRADED:-refuse}
   # A failover must end before clients of a proxy time out and repeat a write. redis-py does so after 5 s.

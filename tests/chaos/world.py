@@ -6,7 +6,7 @@ from collections import namedtuple
 from fleets import DOWN_AFTER_MS
 
 # The bounds of stock masters, as documented. One that is back is demoted "some tenths of a second" later (README.md);
-# one that is cut off with clients stops down-after + 5 s later (docs/failover.md#min-replicas-to-write).
+# one that is cut off with clients stops down-after + 5 s later (docs/stock-servers.md#min-replicas-to-write).
 DEMOTED_WITHIN_S = 1
 SILENT_WITHIN_S = DOWN_AFTER_MS / 1000 + 5
 

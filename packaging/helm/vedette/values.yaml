@@ -29,7 +29,7 @@ group:
   # Group keys of sentinel.yaml, for the group or for every shard. For example:
   #   down-after-milliseconds: 3000
   #   sync-quorum: 1
-  #   durability: sync        # async (default), sync or sync-disk; see docs/failover.md#durability
+  #   durability: sync        # async (default), sync or sync-disk; see docs/durability.md
   #   when-degraded: refuse   # refuse (default) or continue
   settings: {}
 

@@ -199,7 +199,7 @@ pub(super) const VOUCH_HELP: &[&str] = &[
     "    Whether this server is the committed master. Returns master, other or undecided; epoch; down-after.",
 ];
 
-/// Used by the agents that run next to stock servers; see docs/failover.md#fencing-stock-servers.
+/// Used by the agents that run next to stock servers; see docs/stock-servers.md#fencing.
 /// Replies `master`, `other` or, during a failover, `undecided`. Requires quorum contact in every group mode.
 pub(super) fn vouch(call: &mut Call<'_, '_>) -> Outcome {
     let Some(index) = call.known_group() else { return Outcome::Replied };

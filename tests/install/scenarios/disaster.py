@@ -1,4 +1,4 @@
-"""Follows docs/disaster.md for a group and a cluster. Only a MinIO bucket and the files that the page lists survive."""
+"""Follows docs/backup.md#all-machines-are-lost for a group and a cluster. Only a MinIO bucket and the listed files survive."""
 
 import json
 import os
@@ -12,7 +12,7 @@ from pathlib import Path
 
 from harness import ROOT, Fleet, Host, blocks, wait_until
 
-PAGE = "docs/disaster.md"
+PAGE = "docs/backup.md"
 MINIO = Path(os.environ.get("MINIO_BIN", ROOT / "target/peers/minio/bin")) / "minio"
 # The scenario's address on the bridge. Each host forwards its loopback endpoint there.
 BUCKET_ADDRESS = "10.0.0.254:9000"
