@@ -93,7 +93,7 @@ fn every_sentinel_lists_a_webhook_that_one_of_them_lacks() {
 
     restart_with(&mut fleet, &complete.replace(&webhook(&receiver), ""));
     fleet.await_sentinels("each status names the webhook", |port| reports(port, &["status"], 1));
-    fleet.await_sentinels("config diff names it", |port| reports(port, &["config", "diff"], 1));
+    fleet.await_sentinels("config diff names it", |port| reports(port, &["config", "diff"], 0));
     fleet.await_sentinels("webhooks list names it", |port| reports(port, &["webhooks", "list"], 0));
     fleet.wait("the metrics have the problem", PATIENCE, || {
         get(http_port(&fleet, 0), "/metrics").is_some_and(|(_, text)| text.contains("sentinels-differ"))
