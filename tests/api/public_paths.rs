@@ -1,5 +1,3 @@
 //! Every public path of each release. Removing or renaming one is a compile error.
 
-include!("0395119/public-paths.inc");
-include!("6960f0bb/public-paths.inc");
-include!("34b65939/public-paths.inc");
+include!("public-paths.inc");

@@ -1,4 +1,4 @@
-"""Runs the old command line, agent, proxy and archiver against a new fleet that uses the features added since."""
+"""Runs the command line, agent, proxy and archiver of one version against a fleet of the other."""
 
 import contextlib
 import json
@@ -9,7 +9,7 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 from .fleet import CLUSTER, GROUP, PASSWORD, ClusterFleet
-from .node import DEADLINE_SECONDS, HOST, PORTS, Connection, Node, check
+from .node import DEADLINE_SECONDS, HOST, PORTS, Connection, ErrorReply, Node, check
 from .proxy import Counter
 from .scenarios import SWITCHOVER_TIMEOUT, Upgrade
 
@@ -63,6 +63,8 @@ class FullFleet(ClusterFleet):
 
 
 class ReleasedPrograms(Upgrade):
+    """The old programs, on a new fleet that uses the features added since."""
+
     fleet_type = FullFleet
 
     def __init__(self, directory, *arguments):
@@ -70,10 +72,15 @@ class ReleasedPrograms(Upgrade):
         self.directory = directory
         self.addresses = [f"{HOST}:{sentinel.port}" for sentinel in self.fleet.sentinels]
         self.sentinel_option = ("--sentinel", ",".join(self.addresses))
-        password = directory / "password"
-        password.touch(mode=0o600)
-        password.write_text(PASSWORD)
-        self.login = ("--server-password-file", password)
+        self.password_file = directory / "password"
+        self.password_file.touch(mode=0o600)
+        self.password_file.write_text(PASSWORD)
+        self.login = ("--server-password-file", self.password_file)
+
+    @property
+    def programs(self):
+        """The version whose programs are tested."""
+        return self.old
 
     def run(self):
         with HTTPServer((HOST, self.fleet.webhook_port), RejectingReceiver) as receiver:
@@ -88,22 +95,25 @@ class ReleasedPrograms(Upgrade):
 
     def steps(self):
         self.use_new_features()
+        self.run_programs()
+
+    def run_programs(self):
         self.run_queries()
         self.run_changes()
-        if self.old_help("proxy"):
+        if self.help("proxy"):
             self.run_relay()
-        if "transparent" in self.old_help("proxy"):
-            self.run_transparent_proxies(self.old)
-        if self.old_help("archive"):
-            self.run_archiver(self.old)
+        if "transparent" in self.help("proxy"):
+            self.run_transparent_proxies(self.programs)
+        if self.help("archive"):
+            self.run_archiver(self.programs, self.login)
         self.run_agent()
 
     def conclude(self):
         self.verify()
 
-    def old_help(self, command):
-        """Empty if the old version lacks the command."""
-        return subprocess.run([self.old, command, "--help"], capture_output=True, text=True, check=False).stdout
+    def help(self, command):
+        """Empty if the tested version lacks the command."""
+        return subprocess.run([self.programs, command, "--help"], capture_output=True, text=True, check=False).stdout
 
     def add_node(self, name, password=PASSWORD):
         self.fleet.others.append(Node(name, self.directory, password))
@@ -144,7 +154,7 @@ class ReleasedPrograms(Upgrade):
         self.report_difference()
         self.crash_master()
         self.run_transparent_proxies(self.new)
-        self.run_archiver(self.new)
+        self.run_archiver(self.new, self.login)
         self.cli("upgrade", "hold")
         fleet.wait_for("a dead letter", lambda: self.status(self.new)["webhooks"][0]["dead"])
         self.degrade()
@@ -182,27 +192,27 @@ class ReleasedPrograms(Upgrade):
         check(fleet.master("shard-1").call("GETDEL", "b") == file.name, "the key was not restored")
 
     def run_queries(self):
-        queries = [query for query in (*QUERIES, ("incident", min(self.incidents))) if self.old_help(query[0])]
-        print(f"  run {len(queries)} queries with the old command line")
+        queries = [query for query in (*QUERIES, ("incident", min(self.incidents))) if self.help(query[0])]
+        print(f"  run {len(queries)} queries with the {self.label(self.programs)} command line")
         for query in queries:
-            self.query(self.old, *query)
+            self.query(self.programs, *query)
 
     def run_changes(self):
-        self.cli("pause", GROUP, binary=self.old)
-        self.cli("resume", GROUP, binary=self.old)
+        self.cli("pause", GROUP, binary=self.programs)
+        self.cli("resume", GROUP, binary=self.programs)
         self.switch_over()
-        if self.old_help("backup"):
-            self.back_up_and_restore(self.old)
-        if self.old_help("cluster"):
-            self.cli("cluster", "move", CLUSTER, "--slots", "0-9", "--to", "shard-1", binary=self.old)
-        if self.old_help("verify"):
-            self.cli("verify", GROUP, *self.login, binary=self.old)
-            self.cli("config", "set", GROUP, "maxmemory", "2gb", binary=self.old)
+        if self.help("backup"):
+            self.back_up_and_restore(self.programs)
+        if self.help("cluster"):
+            self.cli("cluster", "move", CLUSTER, "--slots", "0-9", "--to", "shard-1", binary=self.programs)
+        if self.help("verify"):
+            self.cli("verify", GROUP, *self.login, binary=self.programs)
+            self.cli("config", "set", GROUP, "maxmemory", "2gb", binary=self.programs)
 
     def switch_over(self):
-        print("  switch over with the old command line")
+        print(f"  switch over with the {self.label(self.programs)} command line")
         master = self.fleet.master(GROUP)
-        self.cli("failover", GROUP, *SWITCHOVER_TIMEOUT, binary=self.old)
+        self.cli("failover", GROUP, *SWITCHOVER_TIMEOUT, binary=self.programs)
         self.verify()
         check(self.fleet.master(GROUP) is not master, "the switchover did not move the master")
 
@@ -213,18 +223,18 @@ class ReleasedPrograms(Upgrade):
         self.fleet.wait_for(proxy.name, lambda: proxy.call("PING"))
         return proxy
 
-    def run_relay(self):
-        print("  run the old relay")
-        proxy = self.start_proxy(self.old, GROUP)
+    def run_relay(self, *login):
+        print(f"  run the {self.label(self.programs)} relay")
+        proxy = self.start_proxy(self.programs, GROUP, *login)
         self.switch_over()
         self.fleet.wait_for("a write through the relay", lambda: proxy.call("SET", "relayed", "yes"))
         check(self.fleet.master(GROUP).call("GET", "relayed") == "yes", "the relay wrote to another server")
         proxy.stop()
 
-    def run_transparent_proxies(self, binary):
+    def run_transparent_proxies(self, binary, *login):
         print(f"  run the {self.label(binary)} transparent proxy")
         for name, change in ((GROUP, self.crash_master), (CLUSTER, self.move_counter)):
-            proxy = self.start_proxy(binary, name, "--mode", "transparent", "--wait", "50")
+            proxy = self.start_proxy(binary, name, "--mode", "transparent", "--wait", "50", *login)
             counter = Counter(proxy.port, f"{{a}}:{proxy.name}")
             counter.start()
             counter.verify_progress(self.fleet)
@@ -239,11 +249,12 @@ class ReleasedPrograms(Upgrade):
         for shard in ("shard-1", "shard-2"):
             self.cli("cluster", "move", CLUSTER, "--slots", str(slot), "--to", shard)
 
-    def run_archiver(self, binary):
+    def run_archiver(self, binary, login):
+        """Returns the archive's URL."""
         print(f"  run the {self.label(binary)} archiver")
         fleet, archiver = self.fleet, self.add_node(f"{self.label(binary)}-archiver")
         url, export = (archiver.directory.as_uri(), archiver.directory.with_suffix(".rdb"))
-        archiver.arguments = ["archive", "run", GROUP, "--to", url, *self.sentinel_option, *self.login]
+        archiver.arguments = ["archive", "run", GROUP, "--to", url, *self.sentinel_option, *login]
         archiver.start(binary)
 
         def is_recording():
@@ -260,17 +271,19 @@ class ReleasedPrograms(Upgrade):
         fleet.wait_for("a write", lambda: fleet.master(GROUP).call("SET", "archived", archiver.name))
         fleet.wait_for("the write in the archive", has_the_write)
         archiver.stop()
+        return url
 
-    def run_agent(self):
-        print("  run the old agent")
+    def run_agent(self, server_options=(), login=None):
+        print(f"  run the {self.label(self.programs)} agent")
         fleet, server, agent = (self.fleet, self.add_node("stock-server", None), self.add_node("agent"))
-        server.arguments = ["--bind", HOST, "--port", str(server.port), "--dir", server.directory]
+        server.arguments = ["--bind", HOST, "--port", str(server.port), "--dir", server.directory, *server_options]
         server.start("redis-server")
         address, config = f"{HOST}:{server.port}", agent.directory / "agent.yaml"
         self.cli("group", "add", STOCK_GROUP, address, "--timeout", str(DEADLINE_SECONDS))
-        config.write_text(json.dumps({"group": STOCK_GROUP, "server": address, "sentinels": self.addresses}))
+        settings = {"group": STOCK_GROUP, "server": address, "sentinels": self.addresses}
+        config.write_text(json.dumps(settings | (login or {})))
         agent.arguments = ["agent", "--config", config]
-        agent.start(self.old)
+        agent.start(self.programs)
 
         def holds_writes():
             with contextlib.closing(Connection(server.port)) as writer:
@@ -284,3 +297,57 @@ class ReleasedPrograms(Upgrade):
             sentinel.process.send_signal(signal.SIGCONT)
         fleet.wait_for("the agent to allow writes", lambda: server.call("SET", "key", "allowed"))
         agent.stop()
+
+
+class NewPrograms(ReleasedPrograms):
+    """The new programs on an old fleet, which is how an upgrade begins."""
+
+    required_option = "--archive"
+
+    @property
+    def programs(self):
+        return self.new
+
+    def set_up(self):
+        self.start_fleet(self.old)
+        self.crash_master()
+
+    def steps(self):
+        self.compare_exit_statuses()
+        self.back_up_shared_user()
+        self.command("config", "set", GROUP, "durability", "sync-disk")
+        self.cli("cluster", "move", CLUSTER, "--slots", "0-9", "--to", "shard-2")
+        self.cli("upgrade", "hold")
+        self.run_programs()
+        self.cli("group", "remove", STOCK_GROUP, "--yes")
+        self.cli("upgrade", "confirm")
+
+    def compare_exit_statuses(self):
+        """Scripts wait for these commands, and the fleet has not changed when the program is replaced."""
+        for query in (("status",), ("config", "diff"), ("rotate", "status")):
+
+            def is_same(query=query):
+                old, new = (self.cli(*query, binary=binary, status=None) for binary in (self.old, self.new))
+                if old.returncode != new.returncode:
+                    raise ErrorReply(f"{new.returncode} instead of {old.returncode}: {new.stdout}{new.stderr}")
+                return True
+
+            self.fleet.wait_for(f"the old exit status of {query}", is_same)
+
+    def back_up_shared_user(self):
+        """The cluster keeps its user for the backup and the restore that follow."""
+        print("  back up a group that has a shared user")
+        fleet, file = self.fleet, self.directory / "group.rdb"
+        for group in (GROUP, "shard-1"):
+            fleet.wait_for("a user", lambda group=group: fleet.master(group).call("ACL", "SETUSER", "shop", "on", ">pw"))
+        self.cli("backup", GROUP, "--output", file, *self.login)
+        # The old version must be able to restore it if the upgrade is abandoned.
+        result = subprocess.run([self.old, "backup", "--verify", file, "--json"], capture_output=True, check=False)
+        check(result.returncode == 0 and json.loads(result.stdout)["keys"], f"the old version reads {result}")
+
+    def run_archiver(self, binary, login):
+        url = super().run_archiver(binary, login)
+        archived = self.fleet.master(GROUP).call("GETDEL", "archived")
+        self.cli("restore", GROUP, url, "--match", "archived", "--yes", *login)
+        check(self.fleet.master(GROUP).call("GET", "archived") == archived, "the archived key was not restored")
+        return url

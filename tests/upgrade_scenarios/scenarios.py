@@ -43,7 +43,7 @@ class Upgrade:
             self.fleet.kill_all()
 
     def conclude(self):
-        self.verify_level_rises()
+        self.verify_final_level()
         self.crash_master()
 
     def sentinels_running(self, binary):
@@ -121,16 +121,12 @@ class Upgrade:
 
     def verify_level_is_unchanged(self):
         for sentinel in self.sentinels_running(self.new):
-            if self.fleet.log_version(sentinel) > self.old_level:
-                level = self.fleet.feature_level(sentinel)
-                check(level == self.old_level, f"{sentinel.name} is at level {level} in a mixed fleet")
+            level = self.fleet.feature_level(sentinel)
+            check(level == self.old_level, f"{sentinel.name} is at level {level} in a mixed fleet")
 
-    def verify_level_rises(self):
+    def verify_final_level(self):
         fleet = self.fleet
         level = fleet.log_version(fleet.sentinels[0])
-        if level == self.old_level:
-            print(f"  both versions have log version {level}: the feature level has nothing to rise to")
-            return
 
         def reached():
             return all(fleet.feature_level(node) == level for node in fleet.sentinels)
@@ -140,7 +136,7 @@ class Upgrade:
             return len(ids) == 1 and all(ids)
 
         fleet.wait_for(f"feature level {level}", reached)
-        print(f"  the feature level rose from {self.old_level} to {level}")
+        print(f"  the feature level was {self.old_level}, and is {level}")
         if fleet.bundled and level >= GROUP_ID_LEVEL:
             fleet.wait_for("one id per group", lambda: all(map(share_an_id, fleet.groups.values())))
             print("  all servers of a group have the same group id")

@@ -19,6 +19,20 @@ mod shared_state;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+/// The commit of each release, oldest first.
+fn releases() -> Vec<&'static str> {
+    include_str!("../../released/commits").lines().collect()
+}
+
+#[test]
+fn every_release_has_fixtures_and_an_api_guard() {
+    for commit in releases() {
+        assert!(released_path(commit).join("reply-values.json").exists(), "{commit} has no fixtures");
+        let is_guarded = include_str!("../../api/definitions.inc").contains(&format!("\"{commit}/"));
+        assert!(is_guarded, "run tests/api/generate {commit}");
+    }
+}
+
 fn released_path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name)
 }
