@@ -1,19 +1,16 @@
 """Shared by `command_cost` and `memory_cost`: the compared servers, pre-encoded pipelines and tables of ratios."""
 
-import os
 import re
 import select
 import socket
 import statistics
 from collections.abc import Iterable, Sequence
 
-from programs import ROOT, select_peer
+from programs import select_peer
 from resp import ReplyError
 
-PAGE = os.path.join(ROOT, "docs/internals/performance.md")
 SERVERS = ("vedette", "redis-server", "valkey-server")
 HIGH_RATIO = 1.5
-PUBLISHED_ROWS = 10
 TIMEOUT_SECONDS = 120
 MARKER = b"end of the pipeline"
 # Replies are searched and not parsed, because parsing would take far longer than the server does.

@@ -13,7 +13,7 @@ import time
 
 import resp
 from programs import ROOT, VEDETTE  # noqa: F401
-from resp import ReplyError, pairs, wait_for, write_between  # noqa: F401
+from resp import ReplyError, pairs, wait_for  # noqa: F401
 
 GROUP = "mymaster"
 

@@ -1,5 +1,5 @@
-"""One RESP2 connection with a deadline on every call, waiting for a condition, and how a result is put into a
-document. Shared by the benches and by `tests/chaos`; Python's standard library only."""
+"""One RESP2 connection with a deadline on every call, and waiting for a condition.
+Shared by the benches and by `tests/chaos`; Python's standard library only."""
 
 import socket
 import time
@@ -72,16 +72,6 @@ def pairs(reply):
 def info(address, section, password=None):
     text = ask(address, "INFO", section, password=password) or ""
     return dict(line.split(":", 1) for line in text.split("\r\n") if ":" in line)
-
-
-def write_between(path, mark, text):
-    """Replaces what stands between `<!-- mark:begin -->` and `<!-- mark:end -->`."""
-    with open(path) as file:
-        whole = file.read()
-    begin, end = "<!-- %s:begin -->" % mark, "<!-- %s:end -->" % mark
-    head, rest = whole.split(begin, 1)
-    with open(path, "w") as file:
-        file.write(head + begin + "\n" + text + end + rest.split(end, 1)[1])
 
 
 def wait_for(what, condition, seconds):

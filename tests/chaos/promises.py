@@ -11,7 +11,7 @@ ALSO = {"switchover": ("lost",), "power-cut-always": ("lost",)}
 # only the last one is in `astray`.
 EXCUSED = {"power-cut": ("lost_waited", "registers_unkept", "fences_reused")}
 # A stock replica may take over the nothing of an emptied master before the sentinels stop it, and confirm what is
-# written to it then (docs/internals/reliability.md). Those writes still have to fall into the time that `astray` allows.
+# written to it then. Those writes still have to fall into the time that `astray` allows.
 STOCK_EXCUSED = {"restart-empty": ("lost_waited",)}
 
 

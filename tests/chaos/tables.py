@@ -1,4 +1,4 @@
-"""What a run found, in words: a line a trial for the terminal, and the tables of docs/internals/reliability.md."""
+"""What a run found, in words: a line a trial for the terminal, and the tables of the whole run."""
 
 import csv
 

@@ -6,7 +6,7 @@ import sys
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "benches", "lib"))
 
 from programs import PEER_HELP, PEERS, ROOT, VEDETTE, build_vedette, peer_version, select_peer  # noqa: E402, F401
-from resp import Connection, ReplyError, ask, pairs, wait_for, write_between  # noqa: E402, F401
+from resp import Connection, ReplyError, ask, pairs, wait_for  # noqa: E402, F401
 import resp  # noqa: E402
 
 PASSWORD = "only-for-chaos"
