@@ -1,5 +1,5 @@
 //! The continuous archive: its format, recording, and the reconstruction of a past moment.
-//! `docs/internals/archive.md` describes the mechanism.
+//! `docs/internals/proxy-and-archive.md#the-archive` describes the mechanism.
 
 pub(crate) mod failed_commands;
 pub mod format;

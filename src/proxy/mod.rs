@@ -1,5 +1,5 @@
 //! The core of the transparent proxy: one state machine per client, without sockets or clocks.
-//! `docs/internals/proxy.md` describes it.
+//! `docs/internals/proxy-and-archive.md` describes it.
 //!
 //! - Replies reach the client in the order of its requests.
 //! - A request is sent again only if it is known to have had no effect.

@@ -2,6 +2,10 @@
 //!
 //! Several segments can cover a time: after a rollback, after a clock was set back, or with two archivers. The one that
 //! was recorded first wins, so that later objects never change a moment.
+//!
+//! The data for a moment can still change in three cases: an archiver delivers segments late for a time that
+//! another has covered less exactly, a second failover brings back writes that the first discarded before they were
+//! archived, or a clock is set back to a time during an earlier outage.
 
 use super::Headers;
 use super::shard::{Position, SegmentEntry, Shard, is_future};

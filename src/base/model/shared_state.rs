@@ -1,5 +1,5 @@
 //! The users and settings that all servers of a group or cluster share, and the messages that carry them.
-//! See `docs/internals/shared-state.md`.
+//! See `docs/internals/data-server.md#shared-users-and-settings`.
 
 use super::Address;
 use super::rotation::RotationState;

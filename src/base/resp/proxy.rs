@@ -1,5 +1,5 @@
 //! The protocol between the transparent proxy and a bundled server: the `VPROXY` commands, their replies, and
-//! notices. `docs/internals/proxy.md#attached-links` specifies it.
+//! notices. `docs/internals/proxy-and-archive.md#attached-links` specifies it.
 //!
 //! A notice is a line that starts with `@`. No RESP frame does, so neither a value nor a script can forge one.
 //! Parsers of replies ignore further fields at the end of a line, which later versions may add.

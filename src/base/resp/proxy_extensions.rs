@@ -1,5 +1,5 @@
 //! The `VPROXY` commands that release 0.2.0 lacks. A server announces them in its reply to `ATTACH`.
-//! `docs/internals/proxy.md#completion-records` specifies them.
+//! `docs/internals/proxy-and-archive.md#completion-records` specifies them.
 
 use super::encode;
 use super::proxy::{COMMAND, SessionToken, parse};

@@ -1,4 +1,4 @@
-//! The `VPROXY` commands and notices for pub/sub and client tracking. `docs/internals/proxy.md#subscriptions-and-client-tracking` specifies
+//! The `VPROXY` commands and notices for pub/sub and client tracking. `docs/internals/proxy-and-archive.md#subscriptions-and-client-tracking` specifies
 //! them. Positions and tickets are opaque to the proxy.
 
 use super::encode;

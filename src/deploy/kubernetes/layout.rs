@@ -1,4 +1,6 @@
 //! The members of a release, as the chart's template `vedette.layout` describes them.
+//!
+//! Hooks of old revisions read the applied layout in a rollback, so fields may be added but not removed.
 
 use super::tls_step::TlsStep;
 use crate::base::model::{Address, NodeId};

@@ -1,5 +1,5 @@
 //! `vedette kubernetes`: what the Helm chart runs in its pods, which have no shell. The commands are hidden, and
-//! change together with the chart. docs/internals/installation.md#the-helm-chart explains the design.
+//! change together with the chart. docs/internals/architecture.md#the-helm-chart explains the design.
 
 mod drain;
 mod files;

@@ -1,6 +1,6 @@
 //! The atomic restore: stages the backup on the servers, and asks the sentinels to switch all shards to it.
 //!
-//! Nothing changes before the commit, and the command only watches after it. docs/internals/archive.md#the-all-or-nothing-restore has the
+//! Nothing changes before the commit, and the command only watches after it. docs/internals/proxy-and-archive.md#the-all-or-nothing-restore has the
 //! protocol.
 
 use super::origin::{Origin, Verified};

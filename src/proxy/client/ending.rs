@@ -1,4 +1,7 @@
 //! What happens to a client's remaining requests when it leaves, or when the proxy drains it.
+//!
+//! A client that closes late has probably timed out and retried elsewhere. Its requests are therefore dropped if
+//! they are refused, if the link fails, or if the master changes or is down.
 
 use super::Client;
 use super::reader::RequestReader;

@@ -1,5 +1,8 @@
 //! MULTI and WATCH as the client sees them, up to its last dispatched request. In a cluster, the watched keys and the
 //! transaction's keys must share one slot, because any two slots can be moved apart.
+//!
+//! MULTI succeeds without a master, because the commands pipelined behind it would otherwise run outside a
+//! transaction.
 
 use crate::base::model::cluster::Slot;
 use crate::proxy::commands::Class;

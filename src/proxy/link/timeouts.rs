@@ -2,6 +2,9 @@
 //!
 //! Once an outage has lasted that long, new requests fail at once. Each would otherwise hold its connection, and the
 //! replies behind it, for another `--wait`.
+//!
+//! The outage is measured across all clients, because a client with a short timeout disconnects before `--wait` has
+//! passed.
 
 use super::Link;
 use super::connection::Stage;

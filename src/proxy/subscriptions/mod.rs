@@ -1,4 +1,4 @@
-//! A client's subscriptions and tracking, and the pushes that result. See `docs/internals/proxy.md#subscriptions-and-client-tracking`.
+//! A client's subscriptions and tracking, and the pushes that result. See `docs/internals/proxy-and-archive.md#subscriptions-and-client-tracking`.
 //!
 //! [`Pushes`] holds what was confirmed to the client, and each [`LinkPushes`] what one server has confirmed. A link
 //! that differs is brought up to date before it carries another request of the client. A client's own [`change`]

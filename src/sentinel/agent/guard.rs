@@ -1,4 +1,7 @@
 //! The lease that the agent holds for its server, and the fence while there is none.
+//!
+//! The fence is `CLIENT PAUSE`, which changes neither configuration nor replication, allows reads, and expires by
+//! itself. A raised `min-replicas-to-write` would outlast a dead agent.
 
 use super::{Action, Agent, Peer, RequestKind};
 use crate::base::resp::Reply;

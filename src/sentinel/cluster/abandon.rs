@@ -1,4 +1,8 @@
 //! Decides `SENTINEL CLUSTER ABANDON-SHARD`, which gives up the keys of a shard whose servers are gone for good.
+//!
+//! If the target of a move has confirmed the last write, it gets those slots with their keys. Any other attempt is
+//! aborted, because its copy may end in the middle of a value. The layout version jumps, so that no map of the lost
+//! shard counts as newer.
 
 use super::planner::{self, PlanShard};
 use super::view::{ClusterView, has_map, projected};

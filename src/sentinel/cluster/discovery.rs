@@ -1,4 +1,6 @@
 //! Monitors the shards that a server's slot map names and the ledger lacks, so that the map can be adopted.
+//!
+//! Such a shard gets the quorum and timeouts of another shard, and the fleet's default credentials.
 
 use super::view::ClusterView;
 use crate::base::model::Address;

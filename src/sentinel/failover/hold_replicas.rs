@@ -5,6 +5,9 @@
 //! either gets them back or is frozen too.
 //!
 //! `reconcile` unfreezes the servers once the master is back unchanged, confirmed or replaced.
+//!
+//! A frozen master serves no syncs, so replicas that have moved to new addresses cannot be discovered. If the
+//! replicas are absent, the master is therefore frozen only if it is empty or the leader has seen a higher offset.
 
 use super::loss::OffsetHistory;
 use super::restarted_master::may_lack_writes;

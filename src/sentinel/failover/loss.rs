@@ -1,6 +1,9 @@
 //! Estimates the data that a promotion would lose by comparing the master's sampled offsets with the
 //! successor's offset. Writes after the last sample are not included, because no surviving node knows of
 //! them.
+//!
+//! A leader that started after the master died has no samples of its offset, and refuses the promotion if a loss
+//! limit is set.
 
 use crate::base::model::{Offset, ReplId};
 use crate::base::stdx::time::{Duration, Instant};

@@ -6,6 +6,9 @@
 //! data is unknown until then. The group moves only to a server that belongs to it: one that the file lists,
 //! or one that sentinels of this group assigned as the configured master's upstream. A group counts as new
 //! again when its servers show that later decisions were lost. This module sends no commands to servers.
+//!
+//! A link from the configured master to any other server is not followed, because a new system is often filled as a
+//! replica of an old one.
 
 use crate::base::model::{Address, Epoch, ReplId};
 use crate::sentinel::failover::unknown_master::ReportedEpochs;

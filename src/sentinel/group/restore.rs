@@ -1,4 +1,4 @@
-//! Drives one group through a restore (P19); see `docs/internals/archive.md#the-all-or-nothing-restore`. The phase is in the ledger and the
+//! Drives one group through a restore (P19); see `docs/internals/proxy-and-archive.md#the-all-or-nothing-restore`. The phase is in the ledger and the
 //! progress is in the servers' INFO, so a new leader continues at the same step.
 
 use crate::base::model::Address;

@@ -12,6 +12,9 @@
 //! Bundled servers, and stock servers with links outside the group, are classified earlier (`servers`).
 //! Invariants: this module sends no command that changes data, and a server that cannot be classified counts as
 //! foreign if it has keys.
+//!
+//! The freeze follows the commit of `+foreign-data`. A frozen server without a replication ID otherwise counts as a
+//! member, so the committed report is what protects its data after the sentinels restart.
 
 use super::refusals::Refusals;
 use crate::base::model::Address;

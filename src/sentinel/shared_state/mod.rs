@@ -1,6 +1,6 @@
 //! Keeps the shared users and settings of bundled servers equal to the ledger's. [`SharedStates`] holds only queues
 //! and timers, and schedules nothing while all servers are up to date and no tombstone is left.
-//! See `docs/internals/shared-state.md`.
+//! See `docs/internals/data-server.md#shared-users-and-settings`.
 //!
 //! | file | job |
 //! |---|---|

@@ -1,4 +1,7 @@
 //! Arguments that describe a new master in REPLICAOF and in the sentinels' orders.
+//!
+//! A host is an IP address or a name without spaces or separators. Redis accepts any text, which can inject lines
+//! into INFO.
 
 use crate::base::model::{Address, Offset, ReplId};
 use crate::data::commands::CommandError;

@@ -1,6 +1,9 @@
 //! Decides whether a command from the master failed on this replica, and describes the failure.
 //!
 //! The description goes to INFO, and from there to events and webhooks. It never contains a key or a value.
+//!
+//! Besides error replies, a conditional write that has no effect counts as a failure, such as `RPUSHX` to a key
+//! that the replica has evicted.
 
 use crate::data::rdb::RdbError;
 

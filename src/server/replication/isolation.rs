@@ -3,6 +3,9 @@
 //!
 //! A lost lease alone is not enough. While every replica that could be promoted still follows this master, only
 //! the sentinels are missing and its data is current.
+//!
+//! If a replica outside the sync set is promoted, the master keeps serving reads, because it cannot tell that from
+//! an outage of the sentinels. Only `--force` and `available` mode promote such a replica.
 
 use super::Replicator;
 use crate::base::config::server::ServerConfig;

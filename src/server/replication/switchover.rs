@@ -2,6 +2,10 @@
 //!
 //! The paused master reports whether replies are still pending, and the leader fences it once none is. The fence
 //! then keeps the replies that clients have not received yet, and their connections close only after them.
+//!
+//! Sending those replies after the fence is safe, because the master could have sent them before it, and clients
+//! cannot tell the difference from a network delay. Blocked clients are disconnected without an error reply,
+//! because some job queues exit on the first error.
 
 use super::Replicator;
 use crate::base::model::safeguard::Safeguard;

@@ -1,4 +1,7 @@
 //! The work of a restore that runs outside the engine: verifying an upload, and loading the staged file.
+//!
+//! The allocations of staging are counted separately. That gives the real memory need, and keeps staging from
+//! evicting live keys.
 
 use crate::base::model::restore::RestoreId;
 use crate::data::rdb::{self, LoadOptions, Loaded};

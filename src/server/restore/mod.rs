@@ -1,4 +1,4 @@
-//! A server's part in an all-or-nothing restore (P19); see `docs/internals/archive.md#the-all-or-nothing-restore`.
+//! A server's part in an all-or-nothing restore (P19); see `docs/internals/proxy-and-archive.md#the-all-or-nothing-restore`.
 //!
 //! No client reaches the data between the switch and the end of the restore. Switching twice therefore gives the
 //! same data, and the staged file is the only state that must survive a restart.

@@ -1,5 +1,7 @@
 //! The script sandbox: Lua's base library without access to the outside, plus the Redis API. No script can
 //! change the environment of the next.
+//!
+//! `package`, `io` and `debug` do not exist, and `os` has only `clock` (CVE-2022-0543).
 
 use super::channel::Link;
 use super::lua::libraries;

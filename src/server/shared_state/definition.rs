@@ -1,4 +1,4 @@
-//! The text of one shared user. Its format is in `docs/internals/shared-state.md`.
+//! The text of one shared user. Its format is in `docs/internals/formats.md#the-stored-shared-state`.
 
 use crate::base::config::server::ServerConfig;
 use crate::base::model::shared_state::{SharedState, SharedUser};

@@ -1,4 +1,8 @@
 //! Selects the installations of one name, and lists as much of them as a command needs.
+//!
+//! The listed range starts at the last snapshot that is an hour older than the moment, so that a restore can warn
+//! about a recent flush. If that gives no plan, everything is listed, which finds objects that were named by a
+//! wrong clock.
 
 use super::losses::RECENT_MS;
 use super::objects::{Objects, prefetch};

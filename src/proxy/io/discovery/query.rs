@@ -1,4 +1,7 @@
 //! The requests to one sentinel, and what their replies mean.
+//!
+//! One pipeline reads each group's epoch and master, and then the slots, so the slots are never older than the
+//! masters.
 
 use super::Scope;
 use super::choice::Answer;

@@ -12,6 +12,8 @@
 //!
 //! A promise is made once and is never withdrawn automatically. Node IDs follow the sorted run IDs, so all
 //! members derive the same voters. This module does not depend on Raft, sockets or group state.
+//!
+//! A promise does not expire, because a timeout would need a shared clock.
 
 pub mod hello;
 pub mod statement;

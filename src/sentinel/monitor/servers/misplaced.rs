@@ -1,4 +1,8 @@
 //! Recognises a server of this fleet at another server's address or host name.
+//!
+//! If the server belongs to another group, the leader commits one `swap-addresses` entry. Both groups keep their
+//! records and sync sets under the exchanged addresses, so the rules for restarted and missing servers apply
+//! unchanged.
 
 use crate::base::model::Address;
 use crate::base::model::remedy::{Action, Finding, Step};

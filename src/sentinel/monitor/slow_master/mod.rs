@@ -3,6 +3,9 @@
 //! A healthy group has no state here and gets no extra probes. One late reply or slow fsync starts a measurement
 //! of all the group's servers, which lasts as long as the symptom. `failover::switchover::slow_master` counts the
 //! resulting reports of all sentinels.
+//!
+//! A master whose CPU quota is above about a fifth of a core counts as loaded and not as slow, because its replicas
+//! probably have the same quota.
 
 mod delays;
 mod measurement;

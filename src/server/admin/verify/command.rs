@@ -1,4 +1,4 @@
-//! `VEDETTE VERIFY`, as specified in `docs/internals/replication.md#verification`.
+//! `VEDETTE VERIFY`, as specified in `docs/internals/formats.md#verification-commands`.
 
 use super::sink::ChecksumSink;
 use super::{State, Verification, VerifyRun};

@@ -1,4 +1,6 @@
 //! Estimates from samples how much memory a move needs, and how much its target can free by eviction.
+//!
+//! If a sample misses a rare large key, or clients add data, the move fails later, when no evictable key is left.
 
 use super::copy::count_keys;
 use crate::base::model::cluster::{Slot, SlotSet};

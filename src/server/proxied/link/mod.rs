@@ -1,5 +1,5 @@
 //! Serves attached links, on which a transparent proxy runs the requests of one client. See
-//! `docs/internals/proxy.md#attached-links`.
+//! `docs/internals/proxy-and-archive.md#attached-links`.
 //!
 //! Invariant: a request gets a refusal notice only if it has not run, and nothing runs after it until the proxy
 //! continues. A request that has run gets its reply or a closed connection.

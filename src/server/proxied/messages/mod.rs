@@ -1,5 +1,5 @@
 //! Keeps a group's recent pub/sub messages, so that a subscriber behind the transparent proxy can continue on another
-//! link or server. See `docs/internals/proxy.md#subscriptions-and-client-tracking`.
+//! link or server. See `docs/internals/proxy-and-archive.md#subscriptions-and-client-tracking`.
 //!
 //! The history holds exactly the messages of the replication stream, in its order, so every server computes the
 //! same positions. It exists only while the master has, or recently had, such a subscriber.

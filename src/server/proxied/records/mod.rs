@@ -1,5 +1,5 @@
 //! Completion records, from which the transparent proxy learns which of a client's requests have run, and their
-//! replies. `docs/internals/proxy.md#completion-records` describes the mechanism.
+//! replies. `docs/internals/proxy-and-archive.md#completion-records` describes the mechanism.
 //!
 //! - If the table has a session, its `highest` number is that of the session's last request whose effects are in this
 //!   server's data. The engine therefore propagates a record in the transaction of its effects, and clears the table

@@ -2,6 +2,8 @@
 //!
 //! Invariants: a script cannot load bytecode, crash the process through these functions, or change the
 //! garbage collector's settings for later scripts.
+//!
+//! Bytecode allowed CVE-2022-24735 and older escapes, and the collector's settings allowed CVE-2024-46981.
 
 use super::interrupt::create_coroutine;
 use super::{closure, fail, stock};
