@@ -4,7 +4,7 @@ use clap::Command;
 
 pub(super) const WIDTH_MAX: usize = 100;
 
-const GROUPS: [(&str, &[&str]); 8] = [
+pub(super) const GROUPS: [(&str, &[&str]); 8] = [
     ("Set up", &["up", "init", "host", "check", "completions", "man"]),
     ("Run a daemon", &["sentinel", "server", "agent", "proxy"]),
     ("Inspect", &["status", "watch", "explain", "incidents", "incident", "health", "verify"]),

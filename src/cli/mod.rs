@@ -17,6 +17,8 @@ mod help;
 mod inspect;
 mod lock;
 mod man;
+#[cfg(test)]
+mod reference_pages;
 mod small_heap;
 
 use crate::client::{Failure, SentinelOptions, print};

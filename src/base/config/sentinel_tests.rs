@@ -15,64 +15,30 @@ masters:
     address: 127.0.0.1:6379
 ";
 
-/// The annotated file as shipped, and with its commented-out examples enabled.
-fn annotated() -> (String, String) {
-    let shipped = include_str!("../../../sentinel.yaml").to_owned();
-    let all_on = shipped
-        .lines()
-        .filter(|line| !line.ends_with(": []"))
-        .map(|line| match line.trim_start().strip_prefix('#') {
-            Some(setting) if setting.starts_with(|c: char| c.is_ascii_lowercase() || c == ' ') => {
-                let indent = &line[..line.len() - line.trim_start().len()];
-                // Prose is "# Text"; inside the webhooks block "#  - name" is a setting.
-                if setting.starts_with(' ') && !setting.starts_with("  ") {
-                    line.to_owned()
-                } else {
-                    format!("{indent}{setting}")
-                }
-            }
-            _ => line.to_owned(),
-        })
-        .collect::<Vec<_>>()
-        .join("\n");
-    (shipped, all_on)
+#[test]
+fn the_shipped_file_has_a_fleet_a_webhook_and_a_drill() {
+    let config = parse(include_str!("../../../sentinel.yaml")).unwrap();
+    assert_eq!(warnings(&config), Vec::<String>::new());
+    assert_eq!(config.webhooks.len(), 1);
+    // By default, only this scenario can run on servers of other hosts, and on stock servers.
+    assert_eq!(Vec::from_iter(config.drills.iter().map(|drill| drill.scenario.as_str())), ["planned"]);
+    let fleet = SentinelConfig { http: None, webhooks: Vec::new(), drills: Vec::new(), ..config };
+    assert_eq!(fleet, parse(MINIMAL).unwrap());
 }
 
 #[test]
-fn the_annotated_file_shows_the_defaults() {
-    let (shipped, _) = annotated();
-    assert_eq!(parse(&shipped).unwrap(), parse(MINIMAL).unwrap());
-    assert_eq!(warnings(&parse(&shipped).unwrap()), Vec::<String>::new());
-}
-
-#[test]
-fn the_annotated_file_names_every_key() {
-    let (_, all_on) = annotated();
-    let config = parse(&all_on).unwrap();
-    assert!(config.http.is_some() && config.requirepass_file.is_some());
-    assert!(config.cluster_secret_file.is_some());
-    assert!(config.masters[0].auth_user.is_some() && config.masters[0].auth_pass_file.is_some());
-    // Every key of the types must appear in the file, so an undocumented setting fails here.
-    let keys = |value: &serde_yaml::Value| -> Vec<String> {
-        let map = value.as_mapping().unwrap();
-        map.keys().map(|key| key.as_str().unwrap().to_owned()).collect()
-    };
-    let types = serde_yaml::to_value(&config).unwrap();
-    let file: serde_yaml::Value = serde_yaml::from_str(&all_on).unwrap();
-    for path in ["", "raft", "masters", "webhooks", "peers", "drills", "clusters", "http-users", "nat-map"] {
-        let at = |root: &serde_yaml::Value| match root.get(path) {
-            None => root.clone(),
-            Some(value) => value.as_sequence().map_or(value.clone(), |items| items[0].clone()),
-        };
-        let missing: Vec<String> =
-            keys(&at(&types)).into_iter().filter(|key| !keys(&at(&file)).contains(key)).collect();
-        assert!(missing.is_empty(), "{path}: {missing:?} are missing from sentinel.yaml");
+fn examples_of_the_reference_pages_are_valid() {
+    for page in [
+        include_str!("../../../docs/reference/configuration.md"),
+        include_str!("../../../docs/reference/webhooks.md"),
+    ] {
+        let examples =
+            Vec::from_iter(page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next()));
+        assert!(!examples.is_empty());
+        for example in examples {
+            assert_eq!(parse(&format!("{MINIMAL}{example}")).err(), None, "{example}");
+        }
     }
-    // No single hook shows all keys, but together they must.
-    let of_hooks = |root: &serde_yaml::Value| -> std::collections::BTreeSet<String> {
-        root["hooks"].as_mapping().unwrap().values().flat_map(keys).collect()
-    };
-    assert_eq!(of_hooks(&types), of_hooks(&file), "hooks");
 }
 
 #[test]

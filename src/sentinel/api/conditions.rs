@@ -1,7 +1,7 @@
 //! Lists the conditions of the guarantees that a group does not meet, as far as a sentinel can see them.
 //!
 //! To add one, write a function, list it in [`CHECKS`], and add its name to `base::model::problems::catalogue` and
-//! `docs/troubleshooting.md`.
+//! `docs/reference/problems.md`.
 
 use super::state_view::distinct_replicas;
 use crate::base::model::condition::{

@@ -94,7 +94,10 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ("ops", "drill/scoring drill/run failover cluster backup restore verify migrate import"),
     ("daemon", "delivery agent server sentinel"),
     ("deploy", "config_files check comparison durability local_fleet drill up init rotate host kubernetes"),
-    ("cli", "small_heap help man check_aof lock inspect config admin cluster archive daemons conventions"),
+    (
+        "cli",
+        "small_heap help man check_aof lock inspect config admin cluster archive daemons conventions reference_pages",
+    ),
 ];
 
 const SHELLS: &[&str] = &["io", "client", "lock", "proxy/io", "archive/io", "ops", "daemon", "deploy", "cli"];

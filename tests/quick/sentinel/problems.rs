@@ -1,8 +1,6 @@
-//! The list of problems: its rules, its tracker, its commands and its entries in the manual.
+//! The list of problems: its rules, its tracker and its commands.
 
 use super::world::World;
-use std::fs;
-use std::path::Path;
 use vedette::base::model::Address;
 use vedette::base::model::problems::catalogue::{CONDITIONS, KINDS};
 use vedette::base::model::problems::{self, Problem, Severity};
@@ -14,10 +12,6 @@ use vedette::sentinel::{Command, FailoverRequest};
 
 fn kinds() -> impl Iterator<Item = &'static str> {
     KINDS.iter().map(|kind| kind.name).chain(CONDITIONS.iter().copied())
-}
-
-fn read(path: &str) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
 }
 
 /// Every story calls this after each step.
@@ -59,10 +53,7 @@ fn at(port: u16) -> Address {
 }
 
 #[test]
-fn every_kind_has_an_entry_in_the_troubleshooting_page() {
-    let page = read("docs/troubleshooting.md");
-    let missing = Vec::from_iter(kinds().filter(|kind| !page.contains(&format!("`{kind}`"))));
-    assert!(missing.is_empty(), "{missing:?}");
+fn every_situation_is_in_the_catalogue() {
     let status = started(0).sentinels[&1].status(vedette::base::stdx::time::Now::at_millis(0));
     for situation in status.situations.iter().filter(|name| **name != "ok") {
         assert!(kinds().any(|kind| kind == *situation), "{situation} is not in the catalogue");

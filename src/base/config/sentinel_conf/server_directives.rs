@@ -62,8 +62,9 @@ impl ConfParser {
     pub(super) fn server_directive(&mut self, name: &str, args: &[String]) {
         let Some(row) = directives::find(name) else {
             let remedy = spelling::directive_hint(name).unwrap_or_else(|| {
-"remove the line, and see the sentinel.yaml shipped with Vedette for the supported settings".to_owned()
-});
+                "remove the line, and see docs/reference/configuration.md for the supported settings"
+                    .to_owned()
+            });
             return self.refuse(name, format!("unknown directive; {remedy}"));
         };
         let first = args.first().map_or("", String::as_str);

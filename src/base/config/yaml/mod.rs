@@ -4,6 +4,8 @@ mod events;
 mod origins;
 mod overlay;
 mod place;
+#[cfg(test)]
+mod reference_pages_tests;
 mod shape;
 mod size;
 mod substitution;
@@ -174,8 +176,7 @@ fn unknown_field_message(message: &str, key: &str) -> String {
         Some(name) => format!("unknown field `{key}`; did you mean `{name}`?"),
         None if names.len() <= LISTED_MAX => message.to_owned(),
         None => format!(
-            "unknown field `{key}`; check its indentation, and see the sentinel.yaml shipped with Vedette for \
-             all keys"
+            "unknown field `{key}`; check its indentation, and see docs/reference/configuration.md for all keys"
         ),
     }
 }

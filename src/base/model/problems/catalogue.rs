@@ -1,5 +1,5 @@
-//! Every kind of problem, with its usual severity and remedy. A test requires an entry in `docs/troubleshooting.md`
-//! for each.
+//! Every kind of problem, with its usual severity and remedy. A test generates `docs/reference/problems.md`
+//! from it.
 
 use super::Severity;
 use crate::base::model::remedy::{Action, Step};

@@ -29,6 +29,17 @@ const STALE_AFTER: Duration = Duration::from_secs(8);
 const LOSS_ALARMS: &[EventKind] =
     &[EventKind::DataLossRisk, EventKind::FleetRecovered, EventKind::RebootEmpty, EventKind::WebhookDropped];
 
+/// Whether a pager or chat without a filter gets events of a kind that its format selects.
+pub(crate) fn is_sent_by_default(kind: EventKind, is_pager: bool) -> bool {
+    match kind {
+        EventKind::Problem | EventKind::ProblemEnd | EventKind::WebhookTest => true,
+        kind if is_pager => LOSS_ALARMS.contains(&kind),
+        // What lasts becomes a listed problem.
+        EventKind::AbortNoGoodReplica | EventKind::AbortReplicaTimeout => false,
+        kind => kind.turn() == ProblemTransition::Moment,
+    }
+}
+
 #[derive(Default)]
 pub(super) struct CatchUp {
     /// The webhook had no cursor when this node took it over, and these events were buffered then.
@@ -120,14 +131,12 @@ impl Webhook {
             EventKind::ProblemEnd => {
                 event.detail("problem") == Some(NO_MAJORITY) || self.catch_up.may_be_open(&listed(), event)
             }
-            EventKind::WebhookTest => true,
-            kind if is_pager => {
-                self.resolve_unlisted_alerts(now, held, problems);
-                LOSS_ALARMS.contains(&kind)
+            kind => {
+                if is_pager {
+                    self.resolve_unlisted_alerts(now, held, problems);
+                }
+                is_sent_by_default(kind, is_pager)
             }
-            // What lasts becomes a listed problem.
-            EventKind::AbortNoGoodReplica | EventKind::AbortReplicaTimeout => false,
-            kind => kind.turn() == ProblemTransition::Moment,
         }
     }
 

@@ -24,6 +24,8 @@ use crate::base::stdx::Rng;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::monitoring::alerts::problems::Problems;
 use crate::monitoring::alerts::{HttpRequest, Target};
+#[cfg(test)]
+pub(crate) use catch_up::is_sent_by_default;
 use direct::Origin;
 use std::collections::BTreeMap;
 use unjoined::UnjoinedAlert;

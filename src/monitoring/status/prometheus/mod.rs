@@ -4,8 +4,10 @@
 
 use crate::base::model::event::{CATALOGUE, EventKind};
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status, Vouched};
+use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
 use prometheus::{CounterVec, GaugeVec, Opts, Registry, TextEncoder};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 mod archives;
@@ -45,7 +47,29 @@ pub fn text(
     events: &EventCounts,
     process: &[MetricFamily],
 ) -> Result<String, prometheus::Error> {
-    let metrics = Metrics { registry: Registry::new() };
+    let mut families = families(status, events)?;
+    families.extend_from_slice(process);
+    TextEncoder::new().encode_to_string(&families)
+}
+
+/// The metrics that have a series.
+pub(crate) fn families(
+    status: &Status,
+    events: &EventCounts,
+) -> Result<Vec<MetricFamily>, prometheus::Error> {
+    let registry = Registry::new();
+    collectors(status, events)?.into_iter().try_for_each(|collector| registry.register(collector))?;
+    let mut families = registry.gather();
+    families.extend(durability::commit_latency(status));
+    Ok(families)
+}
+
+/// One collector for every gauge and counter, also for those without a series.
+pub(crate) fn collectors(
+    status: &Status,
+    events: &EventCounts,
+) -> Result<Vec<Box<dyn Collector>>, prometheus::Error> {
+    let metrics = Metrics::default();
     sentinel(&metrics, status)?;
     problems::open(&metrics, status)?;
     groups(&metrics, status)?;
@@ -65,14 +89,12 @@ pub fn text(
     clusters::clusters(&metrics, status)?;
     clusters::shards(&metrics, status)?;
     clusters::running_moves(&metrics, status)?;
-    let mut families = metrics.registry.gather();
-    families.extend(durability::commit_latency(status));
-    families.extend_from_slice(process);
-    TextEncoder::new().encode_to_string(&families)
+    Ok(metrics.collectors.into_inner())
 }
 
+#[derive(Default)]
 struct Metrics {
-    registry: Registry,
+    collectors: RefCell<Vec<Box<dyn Collector>>>,
 }
 
 type Row<const N: usize> = ([String; N], f64);
@@ -89,7 +111,8 @@ impl Metrics {
         for (values, value) in rows {
             family.with_label_values(&values).set(value);
         }
-        self.registry.register(Box::new(family))
+        self.collectors.borrow_mut().push(Box::new(family));
+        Ok(())
     }
 
     fn counter<const N: usize>(
@@ -103,7 +126,8 @@ impl Metrics {
         for (values, value) in rows {
             family.with_label_values(&values).inc_by(value);
         }
-        self.registry.register(Box::new(family))
+        self.collectors.borrow_mut().push(Box::new(family));
+        Ok(())
     }
 }
 

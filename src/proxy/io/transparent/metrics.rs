@@ -1,7 +1,7 @@
 //! The shell's counters, and the Prometheus text of these and the core's.
 
 use super::Context;
-use crate::proxy::{CloseReason, Counter};
+use crate::proxy::{CloseReason, Counter, Shared};
 use prometheus::process_collector::ProcessCollector;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -36,14 +36,20 @@ impl Metrics {
 }
 
 pub(super) fn text(context: &Context) -> prometheus::Result<String> {
-    let (page, metrics) = (Page(Registry::new()), &context.metrics);
+    let registry = registry(&context.metrics, &context.core, context.is_ready(), context.clients())?;
+    TextEncoder::new().encode_to_string(&registry.gather())
+}
+
+fn registry(
+    metrics: &Metrics,
+    core: &Shared,
+    is_ready: bool,
+    clients: usize,
+) -> prometheus::Result<Registry> {
+    let page = Page(Registry::new());
     for (name, help, value) in [
-        (
-            "ready",
-            "1 if every master is known and the proxy is not draining.",
-            usize::from(context.is_ready()),
-        ),
-        ("clients", "Open client connections.", context.clients()),
+        ("ready", "1 if every master is known and the proxy is not draining.", usize::from(is_ready)),
+        ("clients", "Open client connections.", clients),
         ("clients_max", "The limit on client connections.", metrics.clients_max.load(Relaxed)),
         (
             "plaintext_clients",
@@ -53,7 +59,7 @@ pub(super) fn text(context: &Context) -> prometheus::Result<String> {
         ("server_connections", "Open connections to data servers.", metrics.links.load(Relaxed)),
         ("shards", "Known shards. A group counts as one.", metrics.shards.load(Relaxed)),
         ("sentinels_reachable", "Sentinels that answer.", metrics.sentinels_reachable.load(Relaxed)),
-        ("buffered_bytes", "Bytes held for all clients.", context.core.buffered_bytes()),
+        ("buffered_bytes", "Bytes held for all clients.", core.buffered_bytes()),
     ] {
         page.gauge(name, help, value)?;
     }
@@ -65,14 +71,14 @@ pub(super) fn text(context: &Context) -> prometheus::Result<String> {
         page.counter(name, help, count.load(Relaxed))?;
     }
     for counter in Counter::ALL {
-        page.counter(counter.name(), counter.help(), context.core.count(counter))?;
+        page.counter(counter.name(), counter.help(), core.count(counter))?;
     }
     let refused = [("max_connections", &metrics.refused_at_limit), ("tls", &metrics.refused_by_tls)];
     page.by_reason("clients_refused", "Clients that were refused.", refused)?;
     let closed = CloseReason::ALL.iter().map(|reason| reason.name()).zip(&metrics.closed);
     page.by_reason("clients_closed", "Client connections that have ended.", closed)?;
     page.0.register(Box::new(ProcessCollector::for_self()))?;
-    TextEncoder::new().encode_to_string(&page.0.gather())
+    Ok(page.0)
 }
 
 struct Page(Registry);
@@ -101,5 +107,22 @@ impl Page {
             family.with_label_values(&[reason]).inc_by(count.load(Relaxed));
         }
         self.0.register(Box::new(family))
+    }
+}
+
+/// What the metrics reference is generated from.
+#[cfg(test)]
+pub(crate) mod reference {
+    use super::{CloseReason, Metrics, Shared, registry};
+    use crate::proxy::Settings;
+    use prometheus::proto::MetricFamily;
+
+    /// Every metric has a series from the start.
+    pub(crate) fn families() -> Vec<MetricFamily> {
+        registry(&Metrics::default(), &Shared::new(Settings::default()), false, 0).unwrap().gather()
+    }
+
+    pub(crate) fn close_reasons() -> impl Iterator<Item = (&'static str, &'static str)> {
+        CloseReason::ALL.into_iter().map(|reason| (reason.name(), reason.explanation()))
     }
 }

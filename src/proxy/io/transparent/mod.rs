@@ -11,7 +11,7 @@ mod connection;
 mod dial;
 mod http;
 mod inbox;
-mod metrics;
+pub(crate) mod metrics;
 mod schedule;
 mod secrets;
 mod transfer;
