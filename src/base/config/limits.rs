@@ -1,5 +1,5 @@
-//! Limits on the size of a configuration, and the errors that name them. docs/reference/limits.md lists every limit of the
-//! product, and a test compares that page with the constants.
+//! Limits on the size of a configuration, and the errors that name them. docs/reference/limits.md lists the limits that users
+//! can meet, and a test compares that page with the constants.
 
 use super::ConfigError;
 use super::sentinel::SentinelConfig;

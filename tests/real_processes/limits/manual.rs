@@ -1,5 +1,5 @@
-//! Keeps docs/reference/limits.md and docs/internals/limits.md in step with the constants in `src/`. All are read as
-//! text, so private constants count too.
+//! Keeps docs/reference/limits.md in step with the constants in `src/`. Both are read as text, so private
+//! constants count too.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,16 +8,16 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The value, file and constant of every row; a row may name several constants.
+/// The value, file and constant of every row. A comment after the value names one or more constants.
 fn documented() -> Vec<(String, String, String)> {
-    let read = |name: &str| fs::read_to_string(root().join(name)).unwrap();
-    let page = read("docs/reference/limits.md") + &read("docs/internals/limits.md");
+    let page = fs::read_to_string(root().join("docs/reference/limits.md")).unwrap();
     let mut rows = Vec::new();
-    for line in page.lines().filter(|line| line.contains(".rs` `")) {
-        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
-        for reference in cells[3].replace('`', "").split(", ") {
+    for line in page.lines().filter(|line| line.starts_with("| ") && line.contains("<!--")) {
+        let cell = line.split('|').nth(2).unwrap().trim();
+        let (value, references) = cell.strip_suffix(" -->").unwrap().split_once(" <!-- ").unwrap();
+        for reference in references.split(", ") {
             let (file, name) = reference.split_once(' ').unwrap();
-            rows.push((cells[2].to_owned(), file.to_owned(), name.to_owned()));
+            rows.push((value.to_owned(), file.to_owned(), name.to_owned()));
         }
     }
     rows

@@ -23,6 +23,20 @@
 //! | I17 | another installation is never adopted, re-pointed or overwritten (P10) | `OtherInstallation` |
 //! | I18 | the newest copy is never overwritten without `+data-loss-risk` | `NewestCopy` |
 //! | I19 | replaced addresses neither count towards the sync quorum nor block | `replaced_address_counts` |
+//!
+//! docs/reference/guarantees.md has the exceptions that a user can choose or avoid. These others follow from
+//! failures, partitions and stopped clocks, or from the behaviour of stock servers:
+//!
+//! - P1: A stock server obeys a `REPLICAOF` from anyone.
+//! - P2: The sentinels poll a stock master. What it confirms only with a replica that connected, resumed
+//!   acknowledging or first counted for `WAIT` since the last poll can be lost. A new leader cannot see `WAIT` calls
+//!   from before a `CONFIG RESETSTAT` or a change of master, so until the next call it does not wait for replicas
+//!   that it cannot reach.
+//! - P3: A process that is stopped between the lease check and the send still sends those replies, to at most 16
+//!   connections per I/O thread. A script whose master is fenced midway gets no reply, and leaves divergent writes.
+//! - P8: Queues and retries are bounded, so a receiver that stays down can miss events.
+//! - P10: Servers that exchange addresses return to their groups only if both accept the same credentials. A stock
+//!   server without a replication ID is judged by its connections and key count, which can be wrong.
 
 use super::schedule::Plan;
 use super::values::Values;

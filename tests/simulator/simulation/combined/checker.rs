@@ -2,6 +2,21 @@
 //!
 //! Every write creates a key of its own, so a data set is a set of write IDs. The world reports the copies before and
 //! after each destructive fault. A write that vanishes at any other time was discarded by an automatic step.
+//!
+//! Besides those in docs/reference/guarantees.md, P15 has these exceptions:
+//!
+//! - Sentinels cannot wait for a server that neither their files nor a reachable server has named.
+//! - Writes in the damaged part of a file cannot be read.
+//! - A replica outside the sync set synced after the sentinels last read it and its master, and is absent when every
+//!   server that confirmed the write has lost it. No reachable server can tell it from a replica that stayed down.
+//! - A replica that a verification found different is promoted, with `+data-loss-risk`, if no other has its last
+//!   writes or can copy them within 5 s.
+//! - A stock server has no identity at a new address. If a master restarts with data and a new replica joins it, one
+//!   missing replica is taken to have moved.
+//! - A stock server that loads an append-only file has no offset to compare, so only sync set members are awaited.
+//!
+//! P18 does not hold if a fault during the switchover stops commits or ends the lease, or if a client needs more than
+//! 10 s to read its replies.
 
 use super::{Count, Counts, Exemption};
 use crate::simulation::cluster::{Key, group_name};

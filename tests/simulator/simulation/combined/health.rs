@@ -1,5 +1,17 @@
 //! Checks P16, and that remedies do no harm. It compares what clients and servers experience with what `status` and
 //! the alert receiver show, and knows no rule of the problem list.
+//!
+//! Besides those in docs/reference/guarantees.md, P16 has these exceptions:
+//!
+//! - A client's own permissions, and a server whose address no other server reports, are invisible to the sentinels.
+//! - A slow master takes several seconds to measure, and a server that refuses only new clients shows at the next
+//!   login check.
+//! - The `no-majority` alert of a sentinel that then dies stays open until it returns or is removed. Reinstalled
+//!   sentinels resolve no earlier alert.
+//! - If stock masters without an identity exchange addresses, the status lists the problem, but no alert opens.
+//! - A stock master's own `min-replicas-to-write` may show only once writes fail, because Vedette writes no test keys.
+//! - A `CLIENT PAUSE` on Redis, or on Valkey before 8.1, is missed if the sentinels may use neither `PUBLISH` nor
+//!   `CLIENT LIST`. With only `CLIENT LIST`, it shows once a write waits.
 
 use super::{Count, Counts};
 use crate::simulation::SECOND;

@@ -2,6 +2,10 @@
 //!
 //! The guarantee does not cover some periods. The history before such a period is checked completely. After it,
 //! the check resumes from the value that the next read returns.
+//!
+//! P12 does not cover `INFO`, `SLOWLOG`, `DEBUG`, snapshot files, `MIGRATE` in a transaction or script, and a backup of
+//! a master that cannot commit, which can all show uncommitted writes. During `CLIENT PAUSE WRITE`, a read can hide an
+//! expired key without deleting it, so a successor with a slower clock can show it again.
 
 use super::model::{Command, KeyType, Output, State};
 use super::search::{Call, Conflict, Expected, find_conflict};

@@ -1,5 +1,12 @@
 //! Proxy worlds: the production core of the transparent proxy in front of a durability world. Its clients never
 //! retry, and check every reply. This file has the plan and the totals.
+//!
+//! Besides the cases in docs/reference/guarantees.md, P20 lets the proxy close a connection if:
+//!
+//! - two masters in a row fail during its script or `KEYS`, or five during another request, which may be the cause;
+//! - the client half-closes it while waiting for a master;
+//! - it has subscriptions, and a master without an AOF restarts and keeps its role;
+//! - it subscribed or published while the master refused writes, and the proxy then loses that link.
 
 mod application;
 mod connection;

@@ -2,6 +2,9 @@
 //!
 //! The proofs use the true state of processes, disks and links. The committed log only says what the masters were sent,
 //! and what an operator has paused. No verdict or refusal of a sentinel is read.
+//!
+//! A lost majority can leave a master without writes until the majority returns: in a switchover after the master was
+//! fenced, because the switch may have been committed, and while stock replicas are frozen for a held failover.
 
 use crate::simulation::SECOND;
 use crate::simulation::adapter;

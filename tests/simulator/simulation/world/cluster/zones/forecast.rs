@@ -1,4 +1,7 @@
 //! P21: reads the forecast for a loss, causes that loss, and compares it with what clients see.
+//!
+//! A predicted pause may not occur, and the successor may be another replica. The forecast does not cover a further
+//! failure, one that the sentinel has not noticed yet, a hook's veto, or a lag above a `max-loss` limit.
 
 use super::{Checked, DEADLINE_US, FOREVER_US, Failure, Run, STEP_US, require, sweep};
 use crate::simulation::SECOND;

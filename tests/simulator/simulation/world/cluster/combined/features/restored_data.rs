@@ -2,6 +2,9 @@
 //!
 //! The backup has the older half of each slot's keys, and a *marker*: a key that no client writes. Once any server
 //! serves a marker, the markers of all shards count as confirmed writes, so I32 and I33 protect the restore.
+//!
+//! P19 does not hold if a shard loses every restored copy. What a past time restores can change if writes or their time
+//! marks reach the archive late, as when a second failover brings back what the first discarded.
 
 use crate::simulation::SECOND;
 use crate::simulation::combined::Exemption;

@@ -1,5 +1,8 @@
 //! I62 (P18): clients change users on any server, an operator changes settings, and every master with a lease must
 //! have each acknowledged change.
+//!
+//! A change can be lost if the sentinels lose their state while every server with the change is unreachable, or if a
+//! group with its own users or settings joins an existing cluster.
 
 use crate::simulation::combined::features::{Bug, FeatureCount};
 use crate::simulation::world::World;
