@@ -19,7 +19,9 @@ class AsDocumentedUsers(ReleasedPrograms):
     """A subclass names the tasks of each user. All users have the same password."""
 
     def __init__(self, directory, bundled, program, rules):
-        super().__init__(directory, bundled, None, program)
+        super().__init__(directory, bundled, program, program)
+        # No process runs an old version.
+        self.old = None
         self.rules = rules
         self.users = {name: tasks for name, tasks in self.tasks_of_users().items() if self.has(tasks[-1])}
         for server in self.fleet.servers:
@@ -46,7 +48,7 @@ class AsDocumentedUsers(ReleasedPrograms):
         comparison = ["Verify, stock servers", "Migrate a group"] if self.has("Migrate a group") else []
         lines.append(f"user {self.user('migrate', [*MIGRATE_BASE, *self.rules_of(comparison, SERVERS)])}")
         with server.arguments[-1].open("a") as config:
-            config.write("\n".join([*lines, "masteruser replication", ""]))
+            config.write("\n".join([*lines, "masteruser replication", "enable-debug-command local", ""]))
 
     def add_sentinel_users(self, config):
         settings = json.loads(config.read_text())
@@ -144,12 +146,11 @@ class OnBundledServers(AsDocumentedUsers):
     def verify_and_repair(self):
         self.report("verify", "verify", GROUP)
         replica = next(server for server in self.fleet.groups[GROUP] if server is not self.fleet.master(GROUP))
-        replica.call("CONFIG", "SET", "replica-read-only", "no")
-        replica.call("SET", "only-here", "1")
-        replica.call("CONFIG", "SET", "replica-read-only", "yes")
+        replica.call("DEBUG", "POPULATE", 1, "only-here")
+        check(replica.call("EXISTS", "only-here:0") == 1, "the replica does not differ")
         self.report("repair", "verify", GROUP, "--repair", "--save-dir", self.directory)
         self.verify()
-        check(replica.call("EXISTS", "only-here") == 0, "the replica was not repaired")
+        check(replica.call("EXISTS", "only-here:0") == 0, "the replica was not repaired")
 
     def run_proxies(self):
         self.run_relay("--user", "proxy", "--password-file", self.password_file)
