@@ -100,6 +100,8 @@ def check_archive_options():
     url = "archive.url=s3://bucket/db"
     assert backlog_sizes() == [] and backlog_sizes(url) == ["32mb"]
     assert backlog_sizes(url, "server.config=repl-backlog-size 8mb")[-1] == "8mb"
+    for limit, sizes in {"64mb": [], "100000000": [], "512mb": ["32mb"], "1GB": ["32mb"], "0": ["32mb"]}.items():
+        assert backlog_sizes(url, f"server.config=maxmemory {limit}") == sizes, limit
     assert "--upload-every" not in render(url)[0]
     assert "- --upload-every=10s\n" in render(url, "archive.uploadEvery=10s")[0]
 

@@ -170,7 +170,8 @@ readProxy:
 # Archives all writes, so that any second can be restored. See docs/containers.md#archive.
 archive:
   # s3://BUCKET/PREFIX or file:///PATH. Empty: no archive.
-  # With an archive, the servers get `repl-backlog-size 32mb`, which counts against maxmemory. server.config overrides it.
+  # With an archive, the servers get `repl-backlog-size 32mb`, which counts against maxmemory, unless server.config sets
+  # that size itself, or a maxmemory below 512 MB.
   url: ""
   # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and
   # AWS_ENDPOINT_URL. After a change, restart the Deployment.

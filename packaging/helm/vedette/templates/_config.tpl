@@ -79,11 +79,21 @@ port 6379
 cluster-enabled yes
 cluster-preferred-endpoint-type hostname
 {{- end }}
-{{- if (.Values.archive).url }}
+{{- if and (.Values.archive).url (not (include "vedette.hasSmallMaxmemory" .)) }}
 repl-backlog-size 32mb
 {{- end }}
 {{- with .Values.server.config }}
 {{ . }}
+{{- end }}
+{{- end }}
+
+{{/* Not empty if server.config sets maxmemory below 512 MB, of which a large backlog would take too much from the data. */}}
+{{- define "vedette.hasSmallMaxmemory" -}}
+{{- $lines := regexFindAll `(?m)^[ \t]*maxmemory[ \t]+["']?[0-9]+[a-z]*` (lower (default "" .Values.server.config)) -1 }}
+{{- with last $lines }}
+  {{- $units := dict "k" 1000 "kb" 1024 "m" 1000000 "mb" 1048576 "g" 1000000000 "gb" 1073741824 }}
+  {{- $bytes := mul (atoi (regexFind "[0-9]+" .)) (default 1 (get $units (regexFind "[a-z]*$" .))) }}
+  {{- if and (gt $bytes 0) (lt $bytes 512000000) }}yes{{ end }}
 {{- end }}
 {{- end }}
 
