@@ -112,7 +112,11 @@ impl EventKind {
 
     /// Whether paging receivers get this event: it opens or resolves a problem, or is a one-off alert.
     pub fn alarms(self) -> bool {
-        self.turn() != ProblemTransition::Moment || !self.also_ends().is_empty() || ALARMS.contains(&self)
+        self.turn() != ProblemTransition::Moment || !self.also_ends().is_empty() || self.is_one_off_alarm()
+    }
+
+    pub(crate) fn is_one_off_alarm(self) -> bool {
+        ALARMS.contains(&self)
     }
 
     /// The problem concerns one instance, not the group's mastership.

@@ -25,17 +25,14 @@ const COMPARE_AFTER: Duration = Duration::from_millis(250);
 const REJECTED_RETRY_AFTER: Duration = Duration::from_secs(60);
 /// A pager with a filter gets the start of an ended problem only while the event is this recent.
 const STALE_AFTER: Duration = Duration::from_secs(8);
-/// The events that page by default besides listed problems. They report a loss, which leaves no lasting problem.
-const LOSS_ALARMS: &[EventKind] =
-    &[EventKind::DataLossRisk, EventKind::FleetRecovered, EventKind::RebootEmpty, EventKind::WebhookDropped];
 
 /// Whether a pager or chat without a filter gets events of a kind that its format selects.
 pub(crate) fn is_sent_by_default(kind: EventKind, is_pager: bool) -> bool {
     match kind {
         EventKind::Problem | EventKind::ProblemEnd | EventKind::WebhookTest => true,
-        kind if is_pager => LOSS_ALARMS.contains(&kind),
         // What lasts becomes a listed problem.
         EventKind::AbortNoGoodReplica | EventKind::AbortReplicaTimeout => false,
+        kind if is_pager => kind.is_one_off_alarm(),
         kind => kind.turn() == ProblemTransition::Moment,
     }
 }

@@ -398,7 +398,16 @@ fn an_alert_that_becomes_critical_fires_once_and_ends() {
 }
 
 #[test]
-fn a_pager_gets_other_events_only_if_they_report_a_loss_or_its_filter_names_them() {
+fn a_pager_gets_the_alarms_that_leave_no_problem_open() {
+    let mut pager = Harness::with_listed_problems("pagerduty");
+    for kind in [EventKind::MoveFailed, EventKind::SentinelDisk, EventKind::FailoverEndTimeout] {
+        pager.event(kind, 1);
+    }
+    assert_eq!(pager.actions(), ["trigger evt_c_1", "trigger evt_c_2", "trigger evt_c_3"]);
+}
+
+#[test]
+fn a_pager_gets_other_events_only_if_they_are_alarms_or_its_filter_names_them() {
     let mut pager = Harness::with_listed_problems("pagerduty");
     for kind in [EventKind::SDown, EventKind::SDownEnd, EventKind::SwitchMaster, EventKind::DataLossRisk] {
         pager.event(kind, 1);
