@@ -4,7 +4,7 @@ use super::world::World;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use vedette::base::config::webhook::WebhookConfig;
-use vedette::base::model::Address;
+use vedette::base::model::{Address, problems};
 use vedette::sentinel::Command;
 
 /// Down-after plus 10 s.
@@ -415,4 +415,32 @@ fn the_pause_of_a_stock_master_that_refuses_publish_alerts() {
             assert_eq!(open.keys().any(|key| key.contains("writes-paused")), is_paused, "{open:#?}");
         }
     }
+}
+
+#[test]
+fn differing_webhooks_are_a_notice_unless_a_sentinel_lacks_one_for_an_hour() {
+    const HALF_HOUR_MS: u64 = 1_800_000;
+    let mut world = World::new(3, 2, true, "safe", 1, 0);
+    world.add_webhook(&webhook("generic"));
+    world.restart_fleet(&[1, 2, 3]);
+    world.run(5000);
+    let failing_after = |world: &mut World, ms: u64| {
+        world.run(1000);
+        world.skip(ms);
+        world.run(5000);
+        let status = world.status(1);
+        let listed = problems::of(&status);
+        assert!(listed.iter().any(|problem| problem.key == "sentinels-differ"), "{listed:?}");
+        Vec::from_iter(listed.iter().filter(|it| it.fails_status()).map(|it| it.key.clone()))
+    };
+    // Each host has its own receiver, and one of them has another name.
+    world.report_webhooks(2, &["generic"]);
+    world.report_webhooks(3, &["relay"]);
+    assert_eq!(failing_after(&mut world, 2 * HALF_HOUR_MS), [""; 0]);
+
+    world.report_webhooks(3, &[]);
+    assert_eq!(failing_after(&mut world, HALF_HOUR_MS), [""; 0]);
+    assert_eq!(failing_after(&mut world, HALF_HOUR_MS), ["sentinels-differ/3"]);
+    world.report_webhooks(3, &["generic"]);
+    assert_eq!(failing_after(&mut world, 0), [""; 0]);
 }

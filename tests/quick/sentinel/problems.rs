@@ -268,13 +268,15 @@ fn cluster_problems_yield_to_the_outage_of_a_shard() {
 }
 
 #[test]
-fn a_group_whose_replicas_are_all_in_maintenance_is_not_healthy() {
+fn a_group_whose_replicas_are_all_in_maintenance_has_a_notice() {
     let mut world = started(2);
     for replica in ["127.0.0.1:6380", "127.0.0.1:6381"] {
         send(&mut world, &["PAUSE", "m", "INSTANCE", replica]);
     }
     world.run(1000);
-    assert!(!problems::is_healthy(&world.status(1)));
+    let status = world.status(1);
+    assert!(problems::is_healthy(&status), "{:?}", problems::of(&status));
+    assert!(problems::of(&status).iter().any(|problem| problem.key == "no-candidate/m"));
     world.kill(&at(6379));
     world.run(5000);
     let problem = alerting(&world, 1).remove(0);

@@ -99,7 +99,7 @@ fn sites_switch_and_the_standby_takes_over() {
     let new = fleet.master().unwrap();
     fleet.write(new, &["SET", "after", "1"]);
     assert_eq!(fleet.cli(new, &["GET", "key"]), "east");
-    await_result(&fleet, "status", 1, "sentinels-not-replaced");
+    await_result(&fleet, "status", 1, "WARNING  sentinels-not-replaced");
 
     // The old leader reaches the servers before any sentinel can tell it of the takeover.
     WEST.iter().for_each(|index| fleet.sentinels[*index].kill());
@@ -215,8 +215,10 @@ fn sentinels_that_a_recovery_dropped_are_a_problem_until_they_are_given_up() {
     assert_eq!(Ended::of(spawn_vedette(["recover", file.to_str().unwrap(), "--yes"])).code, Some(0));
     fleet.sentinels[0].start();
     for id in [2, 3] {
-        await_result(&fleet, "status", 1, &format!("vedette peer remove {id}"));
+        await_result(&fleet, "status", 0, &format!("vedette peer remove {id}"));
+        await_result(&fleet, "status", 0, "WARNING  sentinels-not-replaced");
         await_result(&fleet, &format!("peer remove {id}"), 0, "");
     }
+    fleet.wait("the warning ends", DEADLINE, || !run(&fleet, "status").stdout.contains("not-replaced"));
     await_result(&fleet, "status", 0, "Healthy");
 }

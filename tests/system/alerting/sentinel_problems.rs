@@ -92,7 +92,7 @@ fn every_sentinel_lists_a_webhook_that_one_of_them_lacks() {
     };
 
     restart_with(&mut fleet, &complete.replace(&webhook(&receiver), ""));
-    fleet.await_sentinels("each status names the webhook", |port| reports(port, &["status"], 1));
+    fleet.await_sentinels("each status names the webhook", |port| reports(port, &["status"], 0));
     fleet.await_sentinels("config diff names it", |port| reports(port, &["config", "diff"], 0));
     fleet.await_sentinels("webhooks list names it", |port| reports(port, &["webhooks", "list"], 0));
     fleet.wait("the metrics have the problem", PATIENCE, || {
@@ -100,5 +100,8 @@ fn every_sentinel_lists_a_webhook_that_one_of_them_lacks() {
     });
 
     restart_with(&mut fleet, &complete);
-    fleet.await_sentinels("each status is healthy", |port| status_command(port).code == Some(0));
+    fleet.await_sentinels("the notice ends", |port| {
+        let ended = status_command(port);
+        ended.code == Some(0) && !ended.stdout.contains("sentinels-differ")
+    });
 }

@@ -82,7 +82,7 @@ kinds! {
     SentinelMaxClients "sentinel-max-clients" Critical
         [Other "Stop the application that holds too many connections"]
         [Configure "If the limit is below 10,000, raise the sentinel's file descriptor limit and restart it"];
-    SentinelsDiffer "sentinels-differ" Warning
+    SentinelsDiffer "sentinels-differ" Notice
         [Configure "Make the sentinels' files equal, and restart each sentinel whose file you change"]
         [Inspect "To list the differences, run" ("config" "diff")];
     FailoversHeld "failovers-held" Warning

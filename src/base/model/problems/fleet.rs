@@ -1,7 +1,7 @@
 //! The rules for the sentinels themselves: their majority, files, certificates and webhooks.
 
 use super::archive::of_archive;
-use super::{Problem, ProblemKind};
+use super::{Problem, ProblemKind, Severity};
 use crate::base::model::NodeId;
 use crate::base::model::certificate::{CertificateFile, Validity};
 use crate::base::model::proxy_status::ProxyStatus;
@@ -70,6 +70,18 @@ pub(crate) fn of_proxy(proxy: &ProxyStatus) -> Option<Problem> {
     };
     let ProxyStatus { name, host, listen, .. } = proxy;
     Some(Problem::new(kind, &proxy.id(), format!("The proxy of {name} on {host} ({listen}) {predicate}.")))
+}
+
+/// Only the leader delivers, so one election can silence these webhooks.
+pub(crate) fn missing_webhooks(node: NodeId) -> Problem {
+    let evidence = format!(
+        "Sentinel {node} has had fewer webhooks than another sentinel for more than an hour. The missing ones get no \
+         alerts while it leads."
+    );
+    Problem {
+        severity: Severity::Warning,
+        ..Problem::new(ProblemKind::SentinelsDiffer, &node.to_string(), evidence)
+    }
 }
 
 pub(crate) fn client_limit(node: NodeId, limit: u64) -> Problem {

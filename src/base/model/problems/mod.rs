@@ -17,7 +17,7 @@ mod zones;
 
 pub(crate) use catalogue::ProblemKind;
 pub(crate) use cluster::of_cluster;
-pub(crate) use fleet::{client_limit, is_seen_only_by_leader, of_fleet, of_proxy};
+pub(crate) use fleet::{client_limit, is_seen_only_by_leader, missing_webhooks, of_fleet, of_proxy};
 pub(crate) use group::{GroupContext, of_group};
 pub(crate) use rotation::of_rotation;
 pub(crate) use tracker::Tracker;
@@ -95,7 +95,8 @@ impl Problem {
 
     /// Whether it makes `vedette status` exit with status 1.
     pub fn fails_status(&self) -> bool {
-        self.is_unhealthy() || self.silenced
+        // After `vedette recover`, scripts wait for the status before they start the replacements.
+        (self.is_unhealthy() || self.silenced) && !self.is(ProblemKind::SentinelsNotReplaced)
     }
 
     pub(crate) fn is(&self, kind: ProblemKind) -> bool {

@@ -5,7 +5,7 @@ use super::ProblemKind::{
     Degraded, NoCandidate, NoReplicas, NoneInSync, ReplicaAway, SyncQuorumShort, WritesRefused,
 };
 use super::group::{persistence, situation_evidence};
-use super::{Problem, ProblemKind, login};
+use super::{Problem, ProblemKind, Severity, login};
 use crate::base::model::commit_stats::CommitState;
 use crate::base::model::remedy::{Action, Step};
 use crate::base::model::server_fault::ServerFault;
@@ -59,7 +59,9 @@ fn no_candidate(group: &GroupStatus) -> Option<Problem> {
                 "--server",
                 &replica.address.to_string(),
             ]);
-            Problem::new(NoCandidate, &group.name, evidence).with_step(resume).silence()
+            // As with a paused group, a script may wait for the status before it ends the maintenance.
+            Problem { severity: Severity::Notice, ..Problem::new(NoCandidate, &group.name, evidence) }
+                .with_step(resume)
         }
     };
     Some(Problem {

@@ -1,12 +1,13 @@
 //! The production webhook delivery of each sentinel, with receivers that answer at once.
 
 use super::{Message, World};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use vedette::base::config::webhook::WebhookConfig;
 use vedette::base::stdx::Rng;
 use vedette::monitoring::alerts::delivery::{Action, Answer, Delivery, Input};
 use vedette::monitoring::alerts::{Files, Target};
+use vedette::sentinel::PeerMessage;
 
 #[derive(Default)]
 pub struct Webhooks {
@@ -22,6 +23,21 @@ impl World {
     pub fn add_webhook(&mut self, webhook: &WebhookConfig) {
         self.configs.values_mut().for_each(|config| config.webhooks.push(webhook.clone()));
         self.webhooks.received.entry(webhook.name.clone()).or_default();
+    }
+
+    /// Tells the other sentinels that this one has these webhooks, as its daemon does when a link comes up.
+    pub fn report_webhooks(&mut self, from: u64, names: &[&str]) {
+        let digests = Value::from_iter(names.iter().map(|name| json!(["webhook", name, from])));
+        let argv = vec![b"LOCAL-SETTINGS".to_vec(), digests.to_string().into_bytes()];
+        for to in Vec::from_iter(self.sentinels.keys().copied().filter(|id| *id != from)) {
+            let message = PeerMessage::Forward { id: 0, argv: argv.clone() };
+            self.handle(to, super::Input::Peer { from, message });
+        }
+    }
+
+    /// Advances all clocks at once, as if every process had been paused.
+    pub fn skip(&mut self, ms: u64) {
+        self.now += ms;
     }
 
     pub(super) fn start_delivery(&mut self, id: u64) {
