@@ -8,7 +8,7 @@ import threading
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
-from .fleet import CLUSTER, GROUP, PASSWORD, ClusterFleet
+from .fleet import CLUSTER, GROUP, PASSWORD, ClusterFleet, Fleet
 from .node import DEADLINE_SECONDS, HOST, PORTS, Connection, ErrorReply, Node, check
 from .proxy import Counter
 from .scenarios import SWITCHOVER_TIMEOUT, Upgrade
@@ -40,14 +40,22 @@ class RejectingReceiver(BaseHTTPRequestHandler):
         pass
 
 
-class FullFleet(ClusterFleet):
-    """A synchronous group, a cluster and a webhook."""
-
-    group_names = (GROUP, *ClusterFleet.group_names)
+class WebhookFleet(Fleet):
+    """A group and a webhook."""
 
     def __init__(self, directory, _bundled):
         self.webhook_port = next(PORTS)
         super().__init__(directory, bundled=True)
+
+    def monitored(self):
+        webhook = {"name": "hook", "url": f"http://{HOST}:{self.webhook_port}/", "events": ["+shared-state"]}
+        return super().monitored() | {"webhooks": [webhook | {"allow-private": True}]}
+
+
+class FullFleet(WebhookFleet, ClusterFleet):
+    """A synchronous group, a cluster and a webhook."""
+
+    group_names = (GROUP, *ClusterFleet.group_names)
 
     def directives_of(self, server):
         return () if server in self.groups[GROUP] else self.directives
@@ -55,8 +63,7 @@ class FullFleet(ClusterFleet):
     def monitored(self):
         settings = super().monitored()
         settings["masters"][0]["durability"] = "sync"
-        webhook = {"name": "hook", "url": f"http://{HOST}:{self.webhook_port}/", "events": ["+shared-state"]}
-        return settings | {"webhooks": [webhook | {"allow-private": True}]}
+        return settings
 
     def group_of(self, _key):
         return GROUP
@@ -67,8 +74,11 @@ class ReleasedPrograms(Upgrade):
 
     fleet_type = FullFleet
 
-    def __init__(self, directory, *arguments):
-        super().__init__(directory, *arguments)
+    def __init__(self, directory, bundled, old, new):
+        # The first release has no clusters or synchronous groups, and rejects a status with their events.
+        if subprocess.run([old, "cluster", "--help"], capture_output=True, check=False).returncode != 0:
+            self.fleet_type = WebhookFleet
+        super().__init__(directory, bundled, old, new)
         self.directory = directory
         self.addresses = [f"{HOST}:{sentinel.port}" for sentinel in self.fleet.sentinels]
         self.sentinel_option = ("--sentinel", ",".join(self.addresses))
@@ -145,18 +155,22 @@ class ReleasedPrograms(Upgrade):
         fleet.wait_for("a user", lambda: fleet.master(GROUP).call("ACL", "SETUSER", "shop", "on", ">secret"))
         self.cli("config", "set", GROUP, "maxmemory", "1gb")
         self.expect_event("+shared-state")
+        self.report_difference()
+        self.crash_master()
+        self.run_archiver(self.new, self.login)
+        self.cli("upgrade", "hold")
+        fleet.wait_for("a dead letter", lambda: self.status(self.new)["webhooks"][0]["dead"])
+        if isinstance(fleet, FullFleet):
+            self.use_cluster_and_durability()
+
+    def use_cluster_and_durability(self):
         self.command("config", "set", GROUP, "durability", "sync-disk")
         self.expect_event("+durability")
         self.command("cluster", "move", CLUSTER, "--slots", "0-9", "--to", "shard-2")
         self.expect_event("+move-committed")
         self.back_up_and_restore(self.new)
         self.expect_event("+restore-done")
-        self.report_difference()
-        self.crash_master()
         self.run_transparent_proxies(self.new)
-        self.run_archiver(self.new, self.login)
-        self.cli("upgrade", "hold")
-        fleet.wait_for("a dead letter", lambda: self.status(self.new)["webhooks"][0]["dead"])
         self.degrade()
 
     def report_difference(self):

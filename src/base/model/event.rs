@@ -47,7 +47,7 @@ pub struct Row {
 }
 
 // A second string after the summary says what the payload explains. Add new kinds at the end, because
-// `reply.rs` tells by the position which kinds the first release can read.
+// `reply.rs` tells by the position which kinds release 6960f0bb can read.
 catalogue! {
     Monitor            "+monitor"                       Warning "a group is being watched";
     MonitorEnd         "-monitor"                       Warning "a group is no longer watched";

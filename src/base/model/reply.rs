@@ -6,6 +6,7 @@
 use super::cluster::status::MoveState;
 use super::event::{Event, EventKind};
 use super::incident::{Incident, Step};
+use super::problems::{self, Problem, ProblemKind};
 use super::restore::{RestorePhase, RestoreStatus, Served};
 use super::status::{DeadLetterStatus, Status, WebhookStatus};
 use serde::de::{DeserializeOwned, Error};
@@ -15,16 +16,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Releases up to 0.2.0 reject a status with an unknown event kind, and all send the same request. The catalogue of
-/// the first one ends with `WebhookEnabled`. Observations are exempt: that release has no observe mode, and later
-/// ones would wrongly report that an observer had seen nothing.
+/// release 6960f0bb ends with `DurabilityRefusedEnd`. An earlier limit would keep more of the first release working,
+/// but would hide `+degraded` and the cluster events from the scripts of the next two.
 fn needs_newer_key(kind: EventKind) -> bool {
-    kind > EventKind::WebhookEnabled && !kind.is_observation()
+    kind > EventKind::DurabilityRefusedEnd
 }
 
 impl Status {
-    /// The reply to `SENTINEL STATUS`. Deserializing it gives this status again.
+    /// The reply to a connection's first `SENTINEL STATUS`. Deserializing it gives this status again.
     #[doc(hidden)]
-    pub fn into_reply(mut self) -> Vec<u8> {
+    pub fn into_reply(self) -> Vec<u8> {
+        self.into_reply_after(u64::MAX)
+    }
+
+    /// The reply to a connection that has been sent the events up to `last_sent`.
+    ///
+    /// All later ones are in `events`, because `watch` of 0.2.0 reads only that key. An earlier `watch` rejects
+    /// this one reply, reconnects and misses nothing. No event is in both lists, because 0.3.0 concatenates them.
+    pub(crate) fn into_reply_after(mut self, last_sent: u64) -> Vec<u8> {
         #[derive(Serialize)]
         struct Reply {
             #[serde(flatten)]
@@ -34,7 +43,10 @@ impl Status {
             #[serde(skip_serializing_if = "BTreeMap::is_empty")]
             newer_dead_letters: BTreeMap<String, Vec<DeadLetterStatus>>,
         }
-        let newer_events = self.events.extract_if(.., |event| needs_newer_key(event.kind)).collect();
+        let newer_events = self
+            .events
+            .extract_if(.., |event| event.id <= last_sent && needs_newer_key(event.kind))
+            .collect();
         let mut newer_dead_letters = BTreeMap::<_, Vec<_>>::new();
         for webhook in &mut self.webhooks {
             for letter in webhook.dead.iter_mut().filter(|letter| needs_newer_key(letter.kind)) {
@@ -74,6 +86,17 @@ pub(super) fn or_default<'de, D: Deserializer<'de>, T: DeserializeOwned + Defaul
     input: D,
 ) -> Result<T, D::Error> {
     if_known(&Value::deserialize(input)?).map(Option::unwrap_or_default)
+}
+
+/// Sentinels of 0.3.0 list any difference between their files as a warning, which would stop a rolling restart.
+pub(super) fn problems<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<Problem>, D::Error> {
+    let mut listed = Vec::<Problem>::deserialize(input)?;
+    let kind = ProblemKind::SentinelsDiffer.listed();
+    if let Some(problem) = listed.iter_mut().find(|problem| problem.key == kind.name) {
+        problem.severity = kind.severity;
+        problems::sort(&mut listed);
+    }
+    Ok(listed)
 }
 
 /// A move in an unknown state counts as running, so that backups and restores do not overlap with it.

@@ -66,7 +66,7 @@ pub struct Status {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reached_client_limit: Option<usize>,
     /// Most severe first. Read it through `problems::of`, because earlier releases do not report it.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "reply::problems")]
     pub problems: Vec<Problem>,
     pub peers: Vec<PeerStatus>,
     /// The sentinels that a recovery dropped and that have no replacement yet.

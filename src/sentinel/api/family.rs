@@ -48,9 +48,7 @@ pub fn execute(facts: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> O
         reply.error("ERR wrong number of arguments for 'sentinel' command");
         return Outcome::Replied;
     };
-    let Some(row) =
-        TABLE.iter().find(|row| row.names.iter().any(|n| name.eq_ignore_ascii_case(n.as_bytes())))
-    else {
+    let Some(row) = find(name) else {
         reply.error(&format!("ERR unknown subcommand '{}'. Try SENTINEL HELP.", quoted(name)));
         return Outcome::Replied;
     };
@@ -60,6 +58,31 @@ pub fn execute(facts: &ApiSnapshot, argv: &[&[u8]], reply: &mut Writer<'_>) -> O
         return Outcome::Replied;
     }
     (row.run)(&mut Call { facts, argv, reply })
+}
+
+fn find(name: &[u8]) -> Option<&'static Row> {
+    TABLE.iter().find(|row| row.names.iter().any(|n| name.eq_ignore_ascii_case(n.as_bytes())))
+}
+
+/// The subcommands that concern only this process, or whose callers need an answer without a leader.
+const WITHOUT_LEADER: &[&str] = &[
+    "FLUSHCONFIG",
+    "HELP",
+    "IS-MASTER-DOWN-BY-ADDR",
+    "MYID",
+    "PENDING-SCRIPTS",
+    "SETTINGS",
+    "SIMULATE-FAILURE",
+    "STATUS",
+    "TAKEOVER",
+    "VOUCH",
+];
+
+/// Whether the request reads or changes replicated state, which is empty until a fleet has had a leader.
+pub(crate) fn needs_leader(argv: &[&[u8]]) -> bool {
+    let [command, name, ..] = argv else { return false };
+    command.eq_ignore_ascii_case(b"SENTINEL")
+        && find(name).is_some_and(|row| !row.names.iter().any(|name| WITHOUT_LEADER.contains(name)))
 }
 
 impl Call<'_, '_> {

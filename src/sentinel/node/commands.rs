@@ -79,6 +79,7 @@ impl Sentinel {
     pub(super) fn retry_queued_commands(&mut self, now: Now, actions: &mut Vec<Action>) {
         for QueuedCommand { reply_to, command, until } in self.proposals.take_queued() {
             if let Err(command) = self.route_command(now, reply_to, command, actions) {
+                let until = self.first_election.deadline().map_or(until, |deadline| deadline.max(until));
                 self.proposals.requeue(now.mono, QueuedCommand { reply_to, command, until }, actions);
             }
         }

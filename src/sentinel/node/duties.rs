@@ -61,6 +61,7 @@ impl Sentinel {
         self.proposals.answer_accepted(now.mono, self.consensus.applied(), actions);
         self.proposals.expire_forwarded(now.mono, actions);
         self.finish_setting_checks(now, actions);
+        self.first_election.update(now.mono, &view!(self), &self.membership);
         self.retry_queued_commands(now, actions);
         self.answer_failovers(now.mono, actions);
     }

@@ -51,7 +51,7 @@ use super::failover::limits::FleetGuard;
 use super::failover::switchover::replies::FailoverReplies;
 use super::fleet::leadership::Leadership;
 use super::fleet::local::LocalNode;
-use super::fleet::membership::MembershipManager;
+use super::fleet::membership::{FirstElection, MembershipManager};
 use super::fleet::peers::{Handshake, Peers};
 use super::fleet::proposals::Proposals;
 use super::group::GroupRuntime;
@@ -92,6 +92,7 @@ pub struct Sentinel {
     leadership: Leadership,
     peers: Peers,
     membership: MembershipManager,
+    first_election: FirstElection,
     proposals: Proposals,
     monitor: Monitor,
     groups: BTreeMap<String, Box<GroupRuntime>>,

@@ -75,6 +75,11 @@ impl Sentinel {
         view!(self).is_fresh(now)
     }
 
+    /// Whether this sentinel belongs to a new fleet whose first leader is worth waiting for.
+    pub(crate) fn awaits_first_leader(&self, now: Instant) -> bool {
+        !self.local.is_removed() && self.first_election.deadline().is_some_and(|deadline| now < deadline)
+    }
+
     pub(crate) fn is_disk_stalled(&self, now: Instant) -> bool {
         // A removed sentinel takes no more input, so it never learns that its last write has ended.
         !self.local.is_removed() && self.consensus.is_disk_stalled(now)

@@ -15,7 +15,7 @@ use crate::sentinel::failover::limits::FleetGuard;
 use crate::sentinel::failover::switchover::replies::FailoverReplies;
 use crate::sentinel::fleet::leadership::Leadership;
 use crate::sentinel::fleet::local::{Identity, LocalNode};
-use crate::sentinel::fleet::membership::MembershipManager;
+use crate::sentinel::fleet::membership::{FirstElection, MembershipManager};
 use crate::sentinel::fleet::peers::Peers;
 use crate::sentinel::fleet::proposals::Proposals;
 use crate::sentinel::hooks::Hooks;
@@ -83,6 +83,7 @@ impl Sentinel {
             config: config.clone(),
             file: FileSettings::new(config),
             local: LocalNode::new(identity, address, now.mono),
+            first_election: FirstElection::new(now.mono, &consensus),
             consensus,
             ledger: Ledger::default(),
             applying: ApplyState::default(),

@@ -1,6 +1,6 @@
 //! Released programs can read today's JSON replies, and today's programs can read those of later versions.
 
-use super::{expected_variants, released_json};
+use super::{expected_variants, released_json, releases};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -11,10 +11,8 @@ use vedette::base::model::{
     archive_status, drill, durability, incident, problems, restore, settings, shared_state,
 };
 
-const RELEASES: [&str; 3] = ["0395119", "6960f0bb", "34b65939"];
-/// Only a fleet in observe mode has these, and the first release has no such mode.
-const OBSERVATIONS: [&str; 4] =
-    ["+would-failover", "+would-refuse-failover", "+would-reconfigure", "+observed-outcome"];
+/// The oldest release that can read every event under the key `events`.
+const EVENTS_RELEASE: &str = "6960f0bb";
 
 fn readable_values(release: &str) -> BTreeMap<String, Vec<String>> {
     released_json(&format!("{release}/reply-values.json"))
@@ -79,11 +77,14 @@ fn sent_values(name: &str) -> Vec<String> {
 
 #[test]
 fn every_release_knows_every_enum_value_that_it_is_sent() {
-    for release in RELEASES {
+    // The first release cannot read these, and the scripts of the next two need them.
+    let kept = &readable_values(EVENTS_RELEASE)["EventKind"];
+    for release in releases() {
         for (name, readable) in readable_values(release) {
-            let is_exempt = |value: &str| release == RELEASES[0] && OBSERVATIONS.contains(&value);
-            let mut unknown = sent_values(&name);
-            unknown.retain(|value| !readable.contains(value) && !is_exempt(value));
+            let is_exempt = |value| name == "EventKind" && release == releases()[0] && kept.contains(value);
+            let sent = sent_values(&name);
+            let unknown =
+                Vec::from_iter(sent.iter().filter(|value| !readable.contains(value) && !is_exempt(*value)));
             assert!(
                 unknown.is_empty(),
                 "release {release} rejects a reply with {unknown:?} of {name}; send new values under a new key \
@@ -94,9 +95,9 @@ fn every_release_knows_every_enum_value_that_it_is_sent() {
 }
 
 #[test]
-fn readable_events_and_observations_keep_their_key() {
+fn readable_events_keep_their_key() {
     let sent = sent_values("EventKind");
-    for kind in readable_values(RELEASES[0])["EventKind"].iter().chain(&OBSERVATIONS.map(str::to_owned)) {
+    for kind in &readable_values(EVENTS_RELEASE)["EventKind"] {
         assert!(sent.contains(kind), "{kind}");
     }
 }
@@ -108,6 +109,18 @@ fn split_lists_are_joined_in_order() {
     assert_eq!(read["events"], json!(status.events));
     assert_eq!(read["webhooks"], json!(status.webhooks));
     assert_eq!(read, json!(status));
+}
+
+#[test]
+fn differing_files_do_not_fail_the_status_of_an_earlier_sentinel() {
+    let status_with = |key: &str| {
+        let problem = json!({ "key": key, "kind": "sentinels-differ", "severity": "warning" });
+        let mut reply = reply_of(status_with_every_kind());
+        reply["problems"] = json!([problem]);
+        serde_json::from_value::<Status>(reply).unwrap()
+    };
+    assert!(problems::is_healthy(&status_with("sentinels-differ")));
+    assert!(!problems::is_healthy(&status_with("sentinels-differ/3")));
 }
 
 /// A reply that has every part with an enum.

@@ -32,6 +32,47 @@ fn command_waits_for_first_leader() {
     }
 }
 
+/// A new fleet of which only sentinel 1 runs. It has never had a majority.
+fn first_of_three() -> World {
+    let mut world = World::new(3, 1, true, "safe", 1, 0);
+    world.restart_fleet(&[1]);
+    world.run(10_000);
+    world.command(&down_after("1234"));
+    world.run(500);
+    world
+}
+
+#[test]
+fn command_outwaits_a_slow_first_election() {
+    let mut world = first_of_three();
+    world.isolate(1);
+    world.start_sentinel(2);
+    world.run(2000);
+    assert!(answers(&mut world).is_empty());
+    world.heal_partitions();
+    world.run(1500);
+    assert_eq!(answers(&mut world), ["+OK"]);
+}
+
+#[test]
+fn new_fleet_that_elects_no_leader_refuses_commands() {
+    let assert_refused = |world: &mut World, within_ms: u64| {
+        world.run(within_ms);
+        let refused = answers(world);
+        assert!(refused.len() == 1 && refused[0].contains("no sentinel leads"), "{refused:?}");
+    };
+    assert_refused(&mut first_of_three(), 800);
+
+    let mut world = first_of_three();
+    world.isolate(1);
+    world.start_sentinel(2);
+    assert_refused(&mut world, 4500);
+    // Only the first election is awaited for longer, also if the link comes up again.
+    world.start_sentinel(2);
+    world.command(&down_after("1234"));
+    assert_refused(&mut world, 1300);
+}
+
 /// The leader can commit with the other follower, while this one still writes the entry to its disk.
 #[test]
 fn follower_answers_a_command_after_applying_it() {

@@ -1,7 +1,8 @@
 //! Discovery replies of a sentinel right after startup, without a quorum, and with many groups.
 
-use crate::support::fleet::{Data, Fleet, GROUP, field};
+use crate::support::fleet::{Data, Fleet, GROUP, PATIENT_RAFT, field};
 use crate::support::{Wire, free_port};
+use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -53,6 +54,71 @@ fn discovery_waits_for_the_majority_and_flags_what_may_be_out_of_date() {
     assert_eq!(replicas.iter().filter(|flags| flags.starts_with("s_down,slave,disconnected")).count(), 2);
     let master = wire.try_ask(&["SENTINEL", "MASTER", GROUP]).unwrap();
     assert!(master.error().is_some_and(|text| text.starts_with("NOQUORUM")), "{master:?}");
+}
+
+#[test]
+fn requests_to_a_new_fleet_wait_for_its_first_leader() {
+    const TOKEN: &str = "a-token-for-the-http-api";
+    let mut secret = tempfile::NamedTempFile::new().unwrap();
+    secret.write_all(TOKEN.as_bytes()).unwrap();
+    let user = format!("http-users: [{{ name: ops, secret-file: {}, may: act }}]\n", secret.path().display());
+    let fleet = Fleet::builder().nodes(1).extra(user + PATIENT_RAFT).launch();
+    let connect = |index: usize| {
+        let mut wire = None;
+        fleet.wait("the port is open", PATIENCE, || {
+            wire = Wire::with_timeout(fleet.sentinels[index].port, PATIENCE);
+            wire.is_some()
+        });
+        wire.unwrap()
+    };
+    let mut wires = [0, 1, 2, 0].map(connect);
+    let requests = [
+        format!("SENTINEL MONITOR other 127.0.0.1 {} 2", free_port()),
+        format!("SENTINEL SET {GROUP} parallel-syncs 2"),
+        format!("SENTINEL MASTER {GROUP}"),
+        format!("SENTINEL SHARED STATUS {GROUP}"),
+    ];
+    for (wire, request) in wires.iter_mut().zip(&requests) {
+        wire.send_raw(format!("{request}\r\n").as_bytes());
+    }
+
+    let config = std::fs::read_to_string(fleet.dir.path().join("sentinel-1.yaml")).unwrap();
+    let http = config.lines().find_map(|line| line.strip_prefix("http: ")).unwrap();
+    fleet.wait("the HTTP port is open", PATIENCE, || TcpStream::connect(http).is_ok());
+    let mut stream = TcpStream::connect(http).unwrap();
+    let head = format!("POST /api/v1/groups/{GROUP}/pause HTTP/1.0\r\nAuthorization: Bearer {TOKEN}\r\n\r\n");
+    stream.write_all(head.as_bytes()).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    assert!(response.contains(" 200 OK"), "{response}");
+    for (wire, request) in wires.iter_mut().zip(&requests) {
+        let reply = wire.next().unwrap();
+        assert!(reply.error().is_none(), "{request}: {reply:?}");
+    }
+}
+
+#[test]
+fn a_connection_that_polls_the_status_gets_each_new_event_under_the_released_key() {
+    let fleet = Fleet::start();
+    let port = fleet.sentinels[0].port;
+    let keys_with_event = |wire: &mut Wire| {
+        let status: Value = serde_json::from_str(wire.line("SENTINEL STATUS").as_str().unwrap()).unwrap();
+        let has_event = |key: &&str| {
+            status[*key].as_array().into_iter().flatten().any(|event| event["kind"] == "+data-differs")
+        };
+        Vec::from_iter(["events", "newer_events"].into_iter().filter(has_event))
+    };
+    let [mut watch, mut command] = [port; 2].map(Wire::connect);
+    assert!(keys_with_event(&mut watch).is_empty() && keys_with_event(&mut command).is_empty());
+    let group = fleet.group_status();
+    let report = json!({ "epoch": group.epoch, "different": [group.replicas[0].address], "unverified": [] });
+    assert_eq!(command.ask(&["SENTINEL", "VERIFIED", GROUP, &report.to_string()]).as_str(), Some("OK"));
+    fleet.wait("a first reply has the event", PATIENCE, || {
+        keys_with_event(&mut Wire::connect(port)) == ["newer_events"]
+    });
+    assert_eq!(keys_with_event(&mut command), ["newer_events"]);
+    assert_eq!(keys_with_event(&mut watch), ["events"]);
+    assert_eq!(keys_with_event(&mut watch), ["newer_events"]);
 }
 
 #[test]

@@ -51,13 +51,17 @@ impl Shell {
         (answers, &mut self.clients)
     }
 
-    /// Answers master queries that were held during an election. They wait because some clients treat "no
+    /// Runs the requests that were held during an election. Master queries wait because some clients treat "no
     /// master" as final.
     pub(crate) fn release_held_clients(&mut self, now: Now) -> Result<(), Fatal> {
         let has_quorum = self.core.is_fresh(now.mono);
         if has_quorum {
             self.cache.last_quorum_contact = now.mono;
         }
+        if self.core.awaits_first_leader(now.mono) {
+            return Ok(());
+        }
+        self.release_held_http_commands()?;
         if self.clients.has_held_clients()
             && (has_quorum || now.mono >= self.cache.last_quorum_contact + QUORUM_WAIT_MAX)
         {

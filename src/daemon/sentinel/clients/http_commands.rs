@@ -22,12 +22,14 @@ type Answer = oneshot::Sender<Result<String, String>>;
 pub(crate) struct HttpCommands {
     inbox: mpsc::Receiver<ActionRequest>,
     open: BTreeMap<SessionId, Answer>,
+    /// The commands that wait for a new fleet's first leader.
+    held: Vec<ActionRequest>,
     next: SessionId,
 }
 
 impl HttpCommands {
     pub(crate) fn new(inbox: mpsc::Receiver<ActionRequest>) -> Self {
-        HttpCommands { inbox, open: BTreeMap::new(), next: FIRST_SESSION_ID }
+        HttpCommands { inbox, open: BTreeMap::new(), held: Vec::new(), next: FIRST_SESSION_ID }
     }
 
     /// The next command; `None` once the HTTP server has stopped.
@@ -70,8 +72,17 @@ fn reply_to_result(bytes: &[u8]) -> Result<String, String> {
 }
 
 impl Shell {
+    pub(super) fn release_held_http_commands(&mut self) -> Result<(), Fatal> {
+        let held = std::mem::take(&mut self.http_commands.held);
+        held.into_iter().try_for_each(|request| self.handle_http_command(request))
+    }
+
     pub(crate) fn handle_http_command(&mut self, request: ActionRequest) -> Result<(), Fatal> {
         let now = clock::now();
+        if self.core.awaits_first_leader(now.mono) && self.http_commands.held.len() < OPEN_MAX {
+            self.http_commands.held.push(request);
+            return Ok(());
+        }
         let argv: Vec<&[u8]> = request.words.iter().map(|word| word.as_bytes()).collect();
         let mut out = Vec::new();
         // Every action names one group or `*`. A snapshot of all groups would cost too much per request.

@@ -54,7 +54,9 @@ pub(super) trait Source {
     /// Whether a query for this group (`None`: all groups) should wait, because quorum contact may return
     /// soon.
     fn awaits_majority(&self, group: Option<&[u8]>) -> bool;
-    fn status_json(&mut self) -> Vec<u8>;
+    fn awaits_first_leader(&self) -> bool;
+    /// The reply to SENTINEL STATUS, for a client that has been sent the events up to `last_sent`.
+    fn status_json(&mut self, last_sent: Option<u64>) -> Vec<u8>;
     /// `INFO rotation`, without the fields that describe the sentinel port.
     fn rotation_info(&self) -> RotationInfo;
     fn ledger(&self) -> &Ledger;
@@ -108,6 +110,8 @@ struct Client {
     input: Vec<u8>,
     parser: Parser,
     waiting: Option<Waiting>,
+    /// The newest event at the last SENTINEL STATUS.
+    last_event_sent: Option<u64>,
 }
 
 impl Clients {
@@ -373,7 +377,9 @@ impl Clients {
             client.parser.words(rest, &mut argv);
             if !argv.is_empty() {
                 let mark = out.len();
-                let mut request = Request { hub: &mut self.hub, session: &mut session, now, requests };
+                let last_event_sent = &mut client.last_event_sent;
+                let mut request =
+                    Request { hub: &mut self.hub, session: &mut session, last_event_sent, now, requests };
                 client.waiting = request.run(&argv, &mut out, source);
                 self.waiting += usize::from(client.waiting.is_some());
                 if matches!(client.waiting, Some(Waiting::Majority)) {

@@ -143,6 +143,10 @@ impl Source for ReplySource<'_> {
         }
     }
 
+    fn awaits_first_leader(&self) -> bool {
+        self.core.awaits_first_leader(self.now.mono)
+    }
+
     fn ledger(&self) -> &Ledger {
         self.core.ledger()
     }
@@ -210,8 +214,11 @@ impl Source for ReplySource<'_> {
         info
     }
 
-    fn status_json(&mut self) -> Vec<u8> {
-        self.status().into_reply()
+    fn status_json(&mut self, last_sent: Option<u64>) -> Vec<u8> {
+        match last_sent {
+            None => self.status().into_reply(),
+            Some(id) => self.status().into_reply_after(id),
+        }
     }
 
     fn forecast_json(&self, lost: &[String]) -> Result<Vec<u8>, String> {

@@ -32,6 +32,7 @@ pub(super) enum Waiting {
 pub(super) struct Request<'a> {
     pub(super) hub: &'a mut Hub,
     pub(super) session: &'a mut Session,
+    pub(super) last_event_sent: &'a mut Option<u64>,
     pub(super) now: Now,
     pub(super) requests: &'a mut Vec<ClientRequest>,
 }
@@ -78,7 +79,8 @@ impl Request<'_> {
             return Some(Waiting::Answer { count: None });
         }
         self.session.last_command = "sentinel";
-        if awaits_majority(argv, source) {
+        if (source.awaits_first_leader() && api::family::needs_leader(argv)) || awaits_majority(argv, source)
+        {
             return Some(Waiting::Majority);
         }
         if answer_frequent(argv, source, &mut reply) {
@@ -140,7 +142,8 @@ impl Request<'_> {
                 None
             }
             Outcome::Status => {
-                reply.bulk(&source.status_json());
+                reply.bulk(&source.status_json(*self.last_event_sent));
+                *self.last_event_sent = (*self.last_event_sent).max(Some(source.ledger().last_event_id));
                 None
             }
             Outcome::Incidents { group } => {
@@ -215,6 +218,8 @@ impl Request<'_> {
                 None
             }
             Outcome::Submit { command, count } => {
+                // Unlike `watch`, a command of an earlier release may give up on a status that it cannot read.
+                *self.last_event_sent = Some(u64::MAX);
                 self.requests.push(ClientRequest::Submit { session: self.session.id, command });
                 Some(Waiting::Answer { count })
             }

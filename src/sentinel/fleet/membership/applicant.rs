@@ -16,7 +16,7 @@ use crate::sentinel::fleet::view::NodeView;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long unreachable peers delay the first election. Covers a host name that does not resolve at the first try.
-const UNREACHABLE_WAIT: Duration = Duration::from_secs(2);
+pub(super) const UNREACHABLE_WAIT: Duration = Duration::from_secs(2);
 const INVITATION_INTERVAL: Duration = Duration::from_millis(250);
 /// The least delay of the first election. Covers an `INVITATION_INTERVAL` and a peer handshake between regions.
 const INVITATION_WAIT: Duration = Duration::from_secs(1);

@@ -1,5 +1,4 @@
-//! Routes a command to the leader. A starting fleet has no leader for a few hundred milliseconds, and setup
-//! scripts send commands as soon as it answers, so commands wait briefly for a leader.
+//! Routes a command to the leader. During an election, commands wait briefly for its result.
 
 use super::{NO_LEADER, OUTCOME_UNKNOWN, Proposals, ReplyTo, respond};
 use crate::base::stdx::time::{Duration, Instant};
