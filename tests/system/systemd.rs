@@ -78,8 +78,18 @@ fn units_run_a_fleet_and_replace_what_dies_or_hangs() {
 #[test]
 fn documented_installation_with_tls_survives_the_loss_of_the_master() {
     require(&["root", "systemd", "ip", "nft", "python3", "redis-cli", "curl", "openssl", "kill"]);
+    run_scenario("first_install");
+}
+
+#[test]
+fn documented_client_code_logs_in_over_tls_and_follows_failovers() {
+    require(&["root", "systemd", "ip", "python3", "redis-cli", "python-clients", "node-clients"]);
+    run_scenario("client_code");
+}
+
+fn run_scenario(name: &str) {
     let output = Command::new(root().join("tests/install/run"))
-        .arg("first_install")
+        .arg(name)
         // The hosts have their own /tmp.
         .env_remove("TMPDIR")
         .env("VEDETTE_BIN", env!("CARGO_BIN_EXE_vedette"))
