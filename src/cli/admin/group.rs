@@ -10,6 +10,7 @@ use crate::client::dataset::{cluster_of, find_group};
 use crate::client::fleet::FleetClient;
 use crate::client::interrupt::Interrupt;
 use crate::client::output::{render, summary};
+use crate::client::progress::warn;
 use crate::client::sentinel::client::Client;
 use crate::client::{Failure, SentinelOptions, confirm, duration, print_result};
 use crate::deploy::comparison::Comparison;
@@ -110,7 +111,7 @@ fn add(to: &SentinelOptions, options: &AddOptions, json: bool) -> Result<(), Fai
     let status = session.status()?;
     let voters = 1 + status.peers.iter().filter(|peer| peer.id != status.node && !peer.learner).count();
     change::check_quorum(&assignments, voters)?;
-    change::check_zones(&assignments, None, None)?;
+    change::warnings(&assignments, None, None).iter().for_each(|text| warn(text));
     let is_new = match find_group(&status, name) {
         // Repeating the command is not an error, even after a failover.
         Ok(group) if group.servers().any(|server| server.address == *address) => false,

@@ -16,13 +16,14 @@ pub(crate) const FLEET_KEYS: [&str; 2] = ["blast-radius-percent", "resolve-hostn
 pub(crate) const CLUSTER_KEYS: [&str; 4] = ["rebalance", "move-rate", DURABILITY, "when-degraded"];
 pub(crate) const DURABILITY: &str = "durability";
 pub(crate) const AUTH_PASS: &str = "auth-pass";
-const MILLISECOND_KEYS: [&str; 6] = [
+const MILLISECOND_KEYS: [&str; 7] = [
     "down-after-milliseconds",
     "crash-grace-milliseconds",
     "failover-timeout",
     "failovers-window",
     "master-reboot-down-after-period",
     "forget-replicas-after",
+    "return-to-zone-after",
 ];
 /// A sentinel accepts 64 options in one command.
 const OPTIONS_PER_COMMAND: usize = 60;
@@ -64,7 +65,7 @@ pub(super) fn canonical_key(key: &str) -> String {
     }
 }
 
-/// Converts a time with a unit to the unit of its setting, and checks the file's range. Other values are unchanged.
+/// Converts a time with a unit to the unit of its setting. Other values are unchanged.
 fn plain_value(key: &str, value: &str) -> Result<String, String> {
     let has_unit = value.ends_with(char::is_alphabetic);
     let time = duration::parse(value).filter(|_| has_unit);
@@ -73,7 +74,7 @@ fn plain_value(key: &str, value: &str) -> Result<String, String> {
         let ms = ms
             .or(value.parse().ok())
             .ok_or("expected milliseconds, or a duration such as 500ms, 5s or 2m")?;
-        return check_group_time(key, ms).map(|()| ms.to_string());
+        return Ok(ms.to_string());
     }
     Ok(match time {
         // Rounding up would allow more loss than was asked for.
@@ -138,27 +139,39 @@ pub(in crate::cli) fn check_quorum(assignments: &[Assignment], voters: usize) ->
     }
 }
 
-/// Refuses a preferred zone without a server. `group` is the group, unless it is new.
-pub(in crate::cli) fn check_zones(
+/// The values that the sentinels accept but that are probably mistakes. `group` is the group, unless it is new.
+pub(in crate::cli) fn warnings(
     assignments: &[Assignment],
     current: Option<&Values>,
     group: Option<&GroupStatus>,
-) -> Result<(), Failure> {
+) -> Vec<String> {
+    let outside_file_range = assignments.iter().filter_map(|(key, value)| {
+        let why = check_group_time(key, value.parse().ok()?).err()?;
+        Some(format!("sentinel.yaml would refuse this {key}: {why}"))
+    });
+    outside_file_range.chain(zone_warning(assignments, current, group)).collect()
+}
+
+/// The servers of a preferred zone may be added later.
+fn zone_warning(
+    assignments: &[Assignment],
+    current: Option<&Values>,
+    group: Option<&GroupStatus>,
+) -> Option<String> {
     let assigned = |key: &str| assignments.iter().rfind(|(other, _)| other == key).map(|(_, value)| value);
-    let Some(wanted) = assigned("prefer-zone").filter(|zone| !zone.is_empty()) else { return Ok(()) };
+    let wanted = assigned("prefer-zone").filter(|zone| !zone.is_empty())?;
     let zones = assigned("zones").or(current.and_then(|values| values.get("zones")));
     let zones = zones.and_then(|text| zones_from_text(text)).unwrap_or_default();
     let servers =
         group.into_iter().flat_map(GroupStatus::servers).filter(|it| !zones.contains_key(&it.address));
     let known = BTreeSet::from_iter(zones.values().chain(servers.filter_map(|it| it.zone.as_ref())));
     if known.contains(wanted) || (known.is_empty() && group.is_none()) {
-        return Ok(());
+        return None;
     }
-    Err(Failure::usage(format!(
-        "no server is in the preferred zone '{wanted}' (zones: {}); change prefer-zone, or add \
-         HOST:PORT={wanted} to the setting zones in the same command",
+    Some(format!(
+        "no server is in the preferred zone '{wanted}' (zones: {}), so prefer-zone has no effect until one is",
         list(known.into_iter().map(String::as_str))
-    )))
+    ))
 }
 
 pub(in crate::cli) fn monitor(
@@ -204,10 +217,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_take_units_and_have_the_ranges_of_the_file() {
+    fn times_take_units_and_have_the_ranges_of_the_sentinels() {
         for (key, value, stored) in [
             ("down-after-milliseconds", "5s", "5000"),
-            ("down-after-milliseconds", "10", "10"),
+            ("down-after-milliseconds", "5", "5"),
+            ("failover-timeout", "50ms", "50"),
             ("forget-replicas-after", "1d", "86400000"),
             ("max-loss-seconds", "2m", "120"),
             ("max-loss-seconds", "off", "off"),
@@ -216,9 +230,8 @@ mod tests {
             assert_eq!(group_assignment(key, value).unwrap().1, stored, "{key} {value}");
         }
         for (key, value, expected) in [
-            ("down-after-milliseconds", "5", "from 10 to 86400000"),
+            ("down-after-milliseconds", "0", "from 1 to 86400000"),
             ("down-after-milliseconds", "1.5", "such as 500ms"),
-            ("failover-timeout", "50ms", "from 100 to 86400000"),
             ("failovers-window", "8d", "from 1000 to 604800000"),
         ] {
             let message = group_assignment(key, value).unwrap_err().message;
@@ -226,15 +239,39 @@ mod tests {
         }
     }
 
+    fn pair(key: &str, value: &str) -> Assignment {
+        (key.to_owned(), value.to_owned())
+    }
+
     #[test]
-    fn the_preferred_zone_must_have_a_server() {
-        let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+    fn every_setting_in_milliseconds_takes_a_unit() {
+        let is_time = |key: &&str| {
+            check_group_setting(key, "?")
+                .is_err_and(|expected| expected.is_some_and(|it| it.contains("millisecond")))
+        };
+        let times = Vec::from_iter(group_setting_keys().filter(is_time));
+        assert!(times.contains(&"return-to-zone-after"), "{times:?}");
+        for key in times {
+            assert_eq!(plain_value(key, "2m").unwrap(), "120000", "{key}");
+        }
+    }
+
+    #[test]
+    fn a_time_outside_the_range_of_the_file_is_a_warning() {
+        let warning = |key: &str, value: &str| warnings(&[pair(key, value)], None, None).concat();
+        assert!(warning("down-after-milliseconds", "5").contains("from 10 to 86400000"));
+        assert!(warning("failover-timeout", "50").contains("from 100 to 86400000"));
+        assert_eq!(warning("down-after-milliseconds", "10"), "");
+    }
+
+    #[test]
+    fn a_preferred_zone_without_a_server_is_a_warning() {
         let current = Values::from([pair("zones", "a:1=east,b:1=west"), pair("prefer-zone", "east")]);
-        let check = |assignments: &[Assignment]| check_zones(assignments, Some(&current), None);
-        assert!(check(&[pair("prefer-zone", "west")]).is_ok());
-        assert!(check(&[pair("prefer-zone", "north"), pair("zones", "a:1=north")]).is_ok());
-        assert!(check(&[pair("prefer-zone", ""), pair("zones", "")]).is_ok());
-        assert!(check(&[pair("zones", "b:1=west")]).is_ok());
-        assert!(check(&[pair("prefer-zone", "north")]).unwrap_err().message.contains("(zones: east, west)"));
+        let check = |assignments: &[Assignment]| warnings(assignments, Some(&current), None).concat();
+        assert!(check(&[pair("prefer-zone", "west")]).is_empty());
+        assert!(check(&[pair("prefer-zone", "north"), pair("zones", "a:1=north")]).is_empty());
+        assert!(check(&[pair("prefer-zone", ""), pair("zones", "")]).is_empty());
+        assert!(check(&[pair("zones", "b:1=west")]).is_empty());
+        assert!(check(&[pair("prefer-zone", "north")]).contains("(zones: east, west)"));
     }
 }

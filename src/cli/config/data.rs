@@ -45,7 +45,6 @@ pub(super) fn set(
     name: &str,
     pairs: &[Pair<'_>],
     scope: Option<NamedScope>,
-    yes: bool,
     json: bool,
 ) -> Result<(), Failure> {
     let mut values = Values::new();
@@ -65,7 +64,7 @@ pub(super) fn set(
         _ => {
             let memory = MemorySettings::read(|key| values.get(key)?.as_deref());
             if !memory.is_empty() {
-                eviction::check(&dataset, &fetch(session, name, |_| true)?.settings, memory, yes)?;
+                eviction::warn_of_set(&dataset, &fetch(session, name, |_| true)?.settings, memory);
             }
             commit(session, &dataset, &values, json)
         }
@@ -73,12 +72,7 @@ pub(super) fn set(
 }
 
 /// `words` are keys, after an optional name.
-pub(crate) fn unset(
-    session: &mut FleetClient,
-    words: &[String],
-    yes: bool,
-    json: bool,
-) -> Result<(), Failure> {
+pub(crate) fn unset(session: &mut FleetClient, words: &[String], json: bool) -> Result<(), Failure> {
     let status = session.status()?;
     let (name, keys) = match words {
         [name, keys @ ..] if !keys.is_empty() && !is_key_and_no_name(&status, name) => {
@@ -96,11 +90,7 @@ pub(crate) fn unset(
     let values = keys.iter().map(entry).collect::<Result<Values, _>>()?;
     let dataset = find(session, name)?;
     let name = dataset.name.as_str();
-    if !yes {
-        eviction::check_unset(name, &fetch(session, name, |_| true)?.settings, |key| {
-            values.contains_key(key)
-        })?;
-    }
+    eviction::warn_of_unset(name, &fetch(session, name, |_| true)?.settings, |key| values.contains_key(key));
     commit(session, &dataset, &values, json)
 }
 

@@ -2,7 +2,7 @@
 
 use crate::base::model::server_stats::ServerStats;
 use crate::client::dataset::Dataset;
-use crate::client::{Failure, confirm};
+use crate::client::progress::warn;
 use crate::monitoring::status::usage::size;
 use std::collections::BTreeMap;
 
@@ -83,15 +83,8 @@ impl Eviction {
     }
 }
 
-/// Asks only on a terminal, because scripts that were written for earlier releases pass no `--yes`.
-pub(crate) fn check(
-    dataset: &Dataset,
-    shared: &BTreeMap<String, String>,
-    new: MemorySettings,
-    yes: bool,
-) -> Result<(), Failure> {
+pub(crate) fn warn_of_set(dataset: &Dataset, shared: &BTreeMap<String, String>, new: MemorySettings) {
     let shared = MemorySettings::read(|key| shared.get(key).map(String::as_str));
-    let mut total = 0_u64;
     for shard in &dataset.shards {
         // Replicas count too, because any of them may become the master.
         let evictions = shard.group.servers().filter_map(|server| {
@@ -104,32 +97,20 @@ pub(crate) fn check(
             Evictable::KeysWithExpiry => format!("up to {} of keys with an expiry", size(eviction.bytes())),
             _ => format!("about {} of keys", size(eviction.bytes())),
         };
-        eprintln!(
-            "warning: this change evicts {amount} from {}: {address} uses {}, and maxmemory will be {}",
+        warn(&format!(
+            "this change evicts {amount} from {}: {address} uses {}, and maxmemory will be {}",
             shard.group.name,
             size(eviction.used),
             size(eviction.limit)
-        );
-        total = total.saturating_add(eviction.bytes());
+        ));
     }
-    if total == 0 || yes || !confirm::is_interactive() {
-        return Ok(());
-    }
-    confirm::ask(&format!("evict up to {} from {}", size(total), dataset.name), "evict the keys")
 }
 
 /// The servers do not report the values in their files, so the amount is unknown.
-pub(crate) fn check_unset(
-    name: &str,
-    shared: &BTreeMap<String, String>,
-    is_unset: impl Fn(&str) -> bool,
-) -> Result<(), Failure> {
-    if !confirm::is_interactive()
-        || ![LIMIT, POLICY].iter().any(|key| is_unset(key) && shared.contains_key(*key))
-    {
-        return Ok(());
+pub(crate) fn warn_of_unset(name: &str, shared: &BTreeMap<String, String>, is_unset: impl Fn(&str) -> bool) {
+    if [LIMIT, POLICY].iter().any(|key| is_unset(key) && shared.contains_key(*key)) {
+        warn(&format!("{name} returns to the memory settings of its servers' files, which may evict keys"));
     }
-    confirm::ask(&format!("return {name} to the memory settings of its files, which may evict keys"), "do so")
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use crate::base::config::server::group_settings;
 use crate::base::model::settings::{Difference, Scope, SettingValues, displayed};
 use crate::client::dataset::resolve_name;
 use crate::client::fleet::{FleetClient, list};
+use crate::client::progress::warn;
 use crate::client::{Failure, print_result};
 use crate::daemon::sentinel::group_setting_keys;
 use crate::deploy::comparison::{Comparison, File};
@@ -23,7 +24,6 @@ pub(in crate::cli) fn run(
     words: &[String],
     named_scope: Option<NamedScope>,
     password_file: Option<&Path>,
-    yes: bool,
     json: bool,
 ) -> Result<(), Failure> {
     let (name, pairs) = split_words(words).ok_or_else(incomplete)?;
@@ -37,7 +37,7 @@ pub(in crate::cli) fn run(
     {
         return match password_file {
             Some(_) => Err(data::needs_own_command("--auth-pass-file")),
-            None => data::set(session, name, &pairs, named_scope, yes, json),
+            None => data::set(session, name, &pairs, named_scope, json),
         };
     }
     let (mut scope, name, mut assignments) = parse(name.as_deref(), &pairs, named_scope)?;
@@ -74,7 +74,9 @@ pub(in crate::cli) fn run(
     change::check_quorum(&assignments, before.voters)?;
     let status = session.status_if_permitted()?;
     let group = status.iter().flat_map(|status| &status.groups).find(|group| group.name == name);
-    change::check_zones(&assignments, before.replicated.of(scope, name), group)?;
+    change::warnings(&assignments, before.replicated.of(scope, name), group)
+        .iter()
+        .for_each(|text| warn(text));
     change::commit(session, scope, name, &assignments)?;
 
     let value = |settings: &SettingValues, key: &str| {

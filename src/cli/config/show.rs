@@ -107,9 +107,11 @@ pub(crate) fn diff(session: &mut FleetClient, file: Option<&Path>, json: bool) -
     }
     text.push_str(&unmonitored(&comparison, &apply));
     text.push_str(&lines(&comparison.notes()));
-    let between_sentinels = if file.is_some() { Vec::new() } else { session.status()?.sentinel_differences };
+    // These are not replicated settings, so they do not change the exit status.
+    let status = if file.is_some() { None } else { session.status_once().ok() };
+    let between_sentinels = status.map(|status| status.sentinel_differences).unwrap_or_default();
     text.push_str(&SentinelDifference::lines(&between_sentinels));
-    let differs = is_invalid || !differences.is_empty() || !between_sentinels.is_empty();
+    let differs = is_invalid || !differences.is_empty();
     let result = serde_json::json!({
         "differs": differs,
         "files": reports(&comparison),

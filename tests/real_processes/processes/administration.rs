@@ -118,21 +118,30 @@ fn settings_are_compared_set_and_applied() {
 }
 
 #[test]
-fn settings_need_no_name_and_follow_the_rules_of_the_file() {
+fn settings_need_no_name_and_doubtful_values_give_a_warning() {
     let fleet = Fleet::start();
+    fleet.wait("the feature level has zones", DEADLINE, || fleet.status().feature_level >= 9);
     let is_read = |words: &str, value: &str| {
         fleet.wait(words, DEADLINE, || run(&fleet, &format!("config get {words}")).1 == format!("{value}\n"));
     };
-    expect(&fleet, "config set mymaster down-after-milliseconds 5", 2, &["from 10 to 86400000"]);
+    expect(&fleet, "config set mymaster down-after-milliseconds 0", 2, &["from 1 to 86400000"]);
+    expect(
+        &fleet,
+        "config set mymaster failover-timeout 50",
+        0,
+        &["warning: sentinel.yaml would refuse", "-> 50"],
+    );
     let apply = format!("vedette config apply --sentinel {}", addresses(&fleet).join(","));
     expect(&fleet, "config set failover-timeout 7m", 0, &["-> 420000", &apply]);
     is_read("failover-timeout", "420000");
     is_read("blast-radius-percent", "0");
 
-    expect(&fleet, "config set prefer-zone east", 2, &["zones: none"]);
+    expect(&fleet, "config set prefer-zone north", 0, &["zones: none", "(none) -> north"]);
     let zones = format!("zones=127.0.0.1:{}=east", fleet.master().unwrap());
-    expect(&fleet, &format!("config set {zones} prefer-zone=east"), 0, &["prefer-zone (none) -> east"]);
-    expect(&fleet, "config set prefer-zone west", 2, &["zones: east"]);
+    expect(&fleet, &format!("config set {zones} prefer-zone=east"), 0, &["prefer-zone north -> east"]);
+    expect(&fleet, "config set prefer-zone west", 0, &["zones: east"]);
+    let output = expect(&fleet, "config set prefer-zone east return-to-zone-after 5s", 0, &["-> 5000"]);
+    assert!(!output.contains("warning"), "{output}");
 
     expect(&fleet, "config get maxmemory", 1, &["each server uses its own"]);
     expect(&fleet, "config set mymaster maxmemory=2gb", 0, &["In force on"]);

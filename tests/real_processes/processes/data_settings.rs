@@ -97,20 +97,20 @@ fn bundled_servers_share_a_setting_until_it_is_unset() {
     assert!(fleet.data.iter().all(|server| setting(server.port, "maxmemory") == "500000000"));
 }
 
-/// Runs `vedette config set mymaster` on a pseudo-terminal, types `answer`, and returns the exit status.
-fn config_on_terminal(sentinel: u16, words: &str, answer: &str) -> Option<i32> {
+/// Runs `vedette config` on a pseudo-terminal that answers any question with no, and returns the exit status.
+fn config_on_terminal(sentinel: u16, words: &str) -> Option<i32> {
     let script = "import os, subprocess, sys\n\
                   keyboard, terminal = os.openpty()\n\
-                  os.write(keyboard, sys.argv[1].encode() + b'\\n')\n\
-                  sys.exit(subprocess.run(sys.argv[2:], stdin=terminal, stderr=terminal).returncode)";
+                  os.write(keyboard, b'no\\n')\n\
+                  sys.exit(subprocess.run(sys.argv[1:], stdin=terminal, stderr=terminal).returncode)";
     let line = format!("config {words} --sentinel 127.0.0.1:{sentinel}");
     let mut python = external("python3");
-    python.args(["-c", script, answer]).arg(vedette()).args(line.split(' '));
+    python.args(["-c", script]).arg(vedette()).args(line.split(' '));
     python.output().unwrap().status.code()
 }
 
 #[test]
-fn a_setting_that_evicts_keys_asks_on_a_terminal_and_warns_elsewhere() {
+fn a_setting_that_evicts_keys_warns_and_never_asks() {
     let fleet = pair(Data::Bundled).directive("maxmemory-policy", "allkeys-lru").start();
     let (sentinel, master) = (fleet.sentinels[0].port, fleet.data[0].port);
     fleet.write(master, &["SET", "key", "value"]);
@@ -118,23 +118,18 @@ fn a_setting_that_evicts_keys_asks_on_a_terminal_and_warns_elsewhere() {
         let status = fleet.status();
         status.feature_level >= 8 && status.groups[0].master.stats.is_some()
     });
-    for (words, answer, code, limit) in [
-        ("maxmemory 1gb", "no", 0, GB),
-        ("maxmemory 4096", "no", 1, GB),
-        ("maxmemory 4096", "yes", 0, "4096"),
-        ("maxmemory 2048 --yes", "no", 0, "2048"),
+    for (words, limit) in [
+        ("set mymaster maxmemory 1gb", GB),
+        ("set mymaster maxmemory 4096", "4096"),
+        ("unset mymaster maxmemory", "0"),
+        ("set mymaster maxmemory 2048 --yes", "2048"),
+        ("unset mymaster maxmemory -y", "0"),
     ] {
-        assert_eq!(
-            config_on_terminal(sentinel, &format!("set mymaster {words}"), answer),
-            Some(code),
-            "{words}, {answer}"
-        );
-        assert_eq!(setting(master, "maxmemory"), limit, "{words}, {answer}");
+        assert_eq!(config_on_terminal(sentinel, words), Some(0), "{words}");
+        assert_eq!(setting(master, "maxmemory"), limit, "{words}");
     }
     expect(sentinel, "vedette config set mymaster maxmemory 1024", 0, "warning: this change evicts about");
-    assert_eq!(config_on_terminal(sentinel, "unset mymaster maxmemory", "no"), Some(1));
-    assert_eq!(setting(master, "maxmemory"), "1024");
-    assert_eq!(config_on_terminal(sentinel, "unset mymaster maxmemory --yes", "no"), Some(0));
+    expect(sentinel, "vedette config unset mymaster maxmemory", 0, "which may evict keys");
 }
 
 #[test]
