@@ -48,7 +48,7 @@ pub(super) fn run(job: &mut Job, requirements: &Requirements) -> Result<Target, 
         shard.check_serving()?;
         keys.push(findings.check_shard(job, shard, dataset.cluster.is_some())?);
     }
-    findings.check_archive_name(job, keys.iter().any(|&count| count > 0));
+    findings.check_archive_name(job);
     if job.replaces_all() {
         findings.check_libraries(job);
     }
@@ -60,21 +60,15 @@ pub(super) fn run(job: &mut Job, requirements: &Requirements) -> Result<Target, 
 }
 
 impl Findings<'_> {
-    /// A wrong name or URL must not replace one group's data with another's.
-    fn check_archive_name(&mut self, job: &Job, has_keys: bool) {
+    /// The name or the URL may be a mistake.
+    fn check_archive_name(&mut self, job: &Job) {
         let Some(moment) = &job.moment else { return };
         let (name, other) = (&job.options.name, one_line(moment.name()));
-        if moment.name() == name || job.options.moment.archive_name.is_some() {
-            return;
-        }
-        if has_keys {
-            self.problems.push(format!(
-                "the archive holds only {other}, and {name} is not empty; to overwrite its data with that of {other}, \
-                 give --archive-name {other}"
+        if moment.name() != name && job.options.moment.archive_name.is_none() {
+            self.warnings.push(format!(
+                "the archive has no data of {name}, so {name} gets the data of another group, {other}; if that is \
+                 intended, give --archive-name {other}"
             ));
-        } else {
-            self.warnings
-                .push(format!("the archive has no data of {name}, so {name} gets the data of another group"));
         }
     }
 
@@ -175,7 +169,7 @@ impl Findings<'_> {
         Ok(())
     }
 
-    /// On a master at its `maxmemory`, a rollback would fail for the same reason as the restore.
+    /// On a master at its `maxmemory`, a rollback can fail for the same reason as the restore.
     fn check_full_master(
         &mut self,
         job: &Job,
@@ -184,22 +178,33 @@ impl Findings<'_> {
     ) -> Result<(), String> {
         let address = master.address.clone();
         if info.text("maxmemory_policy") == "noeviction" {
-            if job.method.saves {
-                self.problems.push(format!(
-                    "{address} is at its maxmemory, so it has no room for a rollback; raise maxmemory, or give \
-                     --no-save to restore without one"
-                ));
+            let finding = format!("{address} is at its maxmemory, so it has no room for a rollback");
+            match (job.method.saves, job.replaces_all()) {
+                (false, _) => {}
+                // The flush makes room for the restore itself.
+                (true, true) => self.warnings.push(format!(
+                    "{finding}; if the restore fails, raise maxmemory and restore the saved file"
+                )),
+                // The restore would delete keys that the server refuses to take back.
+                (true, false) => self
+                    .problems
+                    .push(format!("{finding}; raise maxmemory, or give --no-save to restore without one")),
             }
             return Ok(());
         }
+        let mut denied = Vec::new();
         for &command in &self.requirements.length_commands {
             let reply = master.exchange(&[command, "vedette-permission-check"])?;
             if reply.error().is_some_and(redis_error::denies_command) {
-                self.problems.push(format!(
-                    "{address} evicts keys, so large values must be checked; give the user +{}, or raise maxmemory",
-                    command.to_lowercase()
-                ));
+                denied.push(format!("+{}", command.to_lowercase()));
             }
+        }
+        if !denied.is_empty() {
+            self.warnings.push(format!(
+                "the restore fails if {address} evicts a key meanwhile, because large values cannot be checked; give \
+                 the user {}, or raise maxmemory",
+                denied.join(" ")
+            ));
         }
         Ok(())
     }

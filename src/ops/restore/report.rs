@@ -54,7 +54,8 @@ fn keys(count: u64) -> String {
 }
 
 impl RestoreReport {
-    /// Fails if `--match` selects nothing or an archived moment is empty, which is probably a mistake.
+    /// Fails if `--match` selects nothing or an empty archived moment would delete all keys, which is probably a
+    /// mistake.
     pub(super) fn new(job: &mut Job, verified: &Verified, target: &Target) -> Result<Self, String> {
         let replay_warnings = job.moment.as_ref().map(|it| it.replay_warnings().to_vec()).unwrap_or_default();
         // A skipped command may be the reason for the errors below.
@@ -69,16 +70,22 @@ impl RestoreReport {
                 if expired > 0 { format!(", except {expired} that have expired") } else { String::new() };
             return Err(format!("no key in the backup matches '{}'{detail}", one_line(pattern)));
         }
-        if let Some(moment) = job.moment.as_ref().filter(|_| keys == 0 && !options.moment.allow_empty) {
-            let hints = String::from_iter(moment.warnings().iter().map(|warning| format!("\n  - {warning}")));
-            return Err(format!(
-                "the archive has no keys at that moment:{hints}\n  - `{}` shows earlier moments for \
-                 --at\n  - to restore the empty state, give --allow-empty",
-                super::origin::list_command(options)
-            ));
-        }
         let backup = BackupReport::new(&options.file, &verified.contents, shared_field.record(), &[]);
         let mut warnings = [&backup.warnings[..], &job.method.warnings, &target.warnings].concat();
+        if let Some(moment) = job.moment.as_ref().filter(|_| keys == 0 && !options.moment.allow_empty) {
+            let finding = "the archive has no keys at that moment";
+            let remedy = format!("`{}` shows earlier moments for --at", super::origin::list_command(options));
+            if target.keys.iter().any(|&count| count > 0) {
+                let hints =
+                    String::from_iter(moment.warnings().iter().map(|warning| format!("\n  - {warning}")));
+                return Err(format!(
+                    "{finding}, so the restore would only delete the keys of {}:{hints}\n  - {remedy}\n  - to \
+                     restore the empty state, give --allow-empty",
+                    target.dataset.name
+                ));
+            }
+            warnings.push(format!("{finding}; {remedy}"));
+        }
         let headline = match &job.moment {
             Some(moment) => {
                 warnings.extend_from_slice(moment.warnings());

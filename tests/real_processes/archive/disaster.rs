@@ -72,6 +72,12 @@ fn lost_group_comes_back_from_the_installation_that_is_named() {
         || archiver.log(),
         || installations(&archive).iter().filter(|it| it["shared"]["users"] == 1).count() == 2,
     );
+
+    // Now that the new installation has keys, it is the default.
+    archive.await_archived(&archiver);
+    let ended = archive.ok(&restore);
+    assert!(ended.stderr.contains(&format!("use the archive name {directory}")), "{ended:?}");
+    assert_serves_shop(new.data[0].port);
 }
 
 #[test]

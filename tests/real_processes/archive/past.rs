@@ -90,7 +90,8 @@ fn the_state_before_an_outage_outlasts_the_retention_time_and_is_not_mistaken_fo
     eventually_with_logs("retention runs", || archiver.log(), || archiver.log().contains("deleted 1 old"));
     archive.await_archived(&archiver);
     for at in ["", "--at latest"] {
-        archive.fails(&restore(&fleet, at), 1, "no keys at that moment");
+        let ended = archive.ok(&restore(&fleet, &format!("--dry-run {at}")));
+        assert!(ended.stderr.contains("no keys at that moment"), "{ended:?}");
     }
     archive.ok(&restore(&fleet, "--allow-empty --dry-run"));
 

@@ -52,9 +52,9 @@ fn a_moment_is_restored_into_any_fleet() {
     assert_eq!(contents(&[cluster.master("shard-1"), cluster.master("shard-2")], &[0]), before);
     let again = |flags: &str| line("mycluster", cluster.sentinels[0], flags);
     for flags in ["", "--dry-run", "--match *"] {
-        destination.fails(&again(flags), 1, "give --archive-name mymaster");
+        assert!(destination.ok(&again(flags)).stderr.contains("give --archive-name mymaster"), "{flags}");
     }
-    destination.ok(&again("--archive-name mymaster"));
+    assert!(!destination.ok(&again("--archive-name mymaster")).stderr.contains("another group"));
 
     let stock = Fleet::builder().data(Data::Stock).nodes(1).sentinels(1).start();
     assert_eq!(
@@ -64,6 +64,24 @@ fn a_moment_is_restored_into_any_fleet() {
     let restored = contents(&[stock.data[0].port], &[0]);
     assert!(restored.keys().eq(before.keys()), "{restored:?}");
     assert_eq!(restored["0/{large}list"], before["0/{large}list"]);
+}
+
+#[test]
+fn an_empty_moment_is_refused_only_if_it_would_delete_keys() {
+    let fleet = Fleet::builder().nodes(1).sentinels(1).start();
+    let (destination, master) = (Destination::directory(), fleet.data[0].port);
+    fleet.write(master, &["FLUSHALL"]);
+    let archiver = destination.archiver(GROUP, fleet.sentinels[0].port, &[]);
+    destination.await_archived(&archiver);
+    drop(archiver);
+    let restore = format!("restore {GROUP} URL --yes --sentinel 127.0.0.1:{}", fleet.sentinels[0].port);
+    assert!(destination.ok(&restore).stderr.contains("warning: the archive has no keys at that moment"));
+
+    fleet.write(master, &["SET", "order", "1"]);
+    destination.fails(&restore, 1, "give --allow-empty");
+    assert_eq!(Wire::connect(master).line("DBSIZE").as_integer(), Some(1));
+    destination.ok(&format!("{restore} --allow-empty"));
+    assert_eq!(Wire::connect(master).line("DBSIZE").as_integer(), Some(0));
 }
 
 #[test]

@@ -96,9 +96,30 @@ fn full_master_is_left_alone_if_a_rollback_would_fail() {
     let (restore, old) = ("restore mymaster all.rdb --yes --match large", contents(&[master], &[0]));
     run(&mut wire, &["CONFIG SET maxmemory 4mb"]);
     operator.fails(restore, 1, "no room for a rollback");
-    run(&mut wire, &["CONFIG SET maxmemory-policy volatile-lru", "ACL SETUSER default -strlen"]);
-    operator.fails(restore, 1, "give the user +strlen");
     assert_eq!(contents(&[master], &[0]), old);
+}
+
+#[test]
+fn full_master_takes_a_backup_that_fits_after_the_flush() {
+    let fleet = start(Data::Stock, 1);
+    let (operator, master) = (Operator::of(&fleet), fleet.data[0].port);
+    let mut wire = Wire::connect(master);
+    let fill = |count: u32| format!("for n = 1, {count} do redis.call('SETRANGE', n, 10000, 'x') end");
+    assert_eq!(wire.ask(&["EVAL", &fill(1000), "0"]).error(), None);
+    run(&mut wire, &["SETRANGE large 400000 x"]);
+    operator.ok("backup -o all.rdb");
+    let keys = wire.line("DBSIZE");
+    run(&mut wire, &["ACL SETUSER default -strlen"]);
+    for (policy, warning) in
+        [("noeviction", "no room for a rollback"), ("volatile-lru", "give the user +strlen")]
+    {
+        run(&mut wire, &["CONFIG SET maxmemory 0"]);
+        assert_eq!(wire.ask(&["EVAL", &fill(2200), "0"]).error(), None);
+        run(&mut wire, &[&format!("CONFIG SET maxmemory-policy {policy} maxmemory 19mb")]);
+        let ended = operator.ok("restore mymaster all.rdb --yes");
+        assert!(ended.stderr.contains(warning), "{policy}: {ended:?}");
+        assert_eq!(wire.line("DBSIZE"), keys, "{policy}");
+    }
 }
 
 #[test]
