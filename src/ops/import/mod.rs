@@ -244,5 +244,6 @@ fn plan_shards(
             members.next().map(|master| NewShard::new(name, old.slots.clone(), master, members.collect())),
         );
     }
+    shards.iter_mut().try_for_each(NewShard::check_config_command).map_err(Failure::new)?;
     Ok(shards)
 }

@@ -7,6 +7,7 @@ use crate::base::model::cluster::{ServerReport, SlotSet};
 use crate::base::model::persistence::Persistence;
 use crate::base::resp::RedisError;
 use crate::client::data::connection::{Access, Connection, NodeInfo};
+use crate::client::progress::warn;
 use std::time::{Duration, Instant};
 
 /// How long the sentinels get to release a server after its group was removed.
@@ -66,9 +67,6 @@ impl NewServer {
             format!("is not empty (keys: {}); use an empty server", info.keys())
         } else if info.number("number_of_libraries") > 0 {
             "has functions, which the import would replace; send it FUNCTION FLUSH".to_owned()
-        } else if connection.directive("require-supervision")?.is_none() {
-            "refuses CONFIG, which the import needs; allow it under that name until the import ends"
-                .to_owned()
         } else {
             let run_id = info.text("run_id").to_owned();
             return Ok(NewServer {
@@ -187,6 +185,25 @@ impl NewServer {
 impl NewShard {
     pub(super) fn new(name: String, slots: SlotSet, master: NewServer, replicas: Vec<NewServer>) -> Self {
         NewShard { name, slots, master, replicas, upstream: None }
+    }
+
+    /// The master needs CONFIG to reach the old cluster. A replica needs it only for an undo.
+    pub(super) fn check_config_command(&mut self) -> Result<(), String> {
+        if self.master.connection.directive("masterauth")?.is_none() {
+            return Err(format!(
+                "the server {} refuses CONFIG, which the import needs; allow it under that name until the import ends",
+                self.master.address()
+            ));
+        }
+        for replica in &mut self.replicas {
+            if replica.connection.directive("require-supervision")?.is_none() {
+                warn(&format!(
+                    "the server {} refuses CONFIG, so it keeps the copied data if the import is undone",
+                    replica.address()
+                ));
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn master(&self) -> &Address {

@@ -2,6 +2,7 @@
 
 use super::group::{Group, replica_with_run_id};
 use super::users::UserList;
+use crate::base::model::Address;
 use crate::base::model::status::GroupStatus;
 use crate::base::session::acl::catalogue;
 use crate::client::data::connection::{Connection, NodeInfo};
@@ -33,7 +34,22 @@ struct OldMaster {
     connection: Connection,
     info: NodeInfo,
     users: UserList,
-    needs_login: bool,
+    has_requirepass: bool,
+}
+
+impl OldMaster {
+    /// Why `server` cannot replicate from a server that needs a login as this one does.
+    fn why_no_login(&self, server: &mut Connection) -> Result<Option<String>, String> {
+        let lacks_password = (self.has_requirepass || self.users.requires_login())
+            && server.directive("masterauth")?.is_some_and(|password| password.is_empty());
+        Ok(lacks_password.then(|| {
+            format!(
+                "{} cannot log in to another server of the group; set its masterauth, and its masteruser if the \
+                 replicas use an ACL user",
+                server.address
+            )
+        }))
+    }
 }
 
 pub(super) fn run(
@@ -48,9 +64,8 @@ pub(super) fn run(
         return Err("the master is a cluster node; use vedette cluster import".to_owned());
     }
     let users = UserList::read(&mut connection)?;
-    let needs_login = users.requires_login()
-        || connection.directive("requirepass")?.is_some_and(|password| !password.is_empty());
-    let mut old = OldMaster { connection, info, users, needs_login };
+    let has_requirepass = connection.directive("requirepass")?.is_some_and(|password| !password.is_empty());
+    let mut old = OldMaster { connection, info, users, has_requirepass };
     let mut findings = Findings::default();
     let (mut run_ids, mut joining) = (BTreeSet::new(), 0);
     for server in servers.iter_mut() {
@@ -63,7 +78,7 @@ pub(super) fn run(
         match why_unusable(server, &info, is_member, status)? {
             Some(problem) => findings.problems.push(format!("{} {problem}", server.address)),
             None => {
-                findings.check_master_password(&old, server)?;
+                findings.problems.extend(old.why_no_login(server)?);
                 findings.check_users(&old, server, group.options.allow_different_logins)?;
                 findings.check_settings(&mut old, server)?;
             }
@@ -88,22 +103,20 @@ pub(super) fn run(
 }
 
 /// After the switchover, the command may be repeated, but it attaches no further server.
-pub(super) fn require_members(group: &Group, status: &GroupStatus) -> Result<(), String> {
-    let mut absent = Vec::new();
-    for address in &group.options.servers {
-        if status.servers().any(|server| server.address == *address) {
-            continue;
-        }
-        let info = group.connect(address).info()?;
-        if !status.servers().any(|server| server.run_id.as_deref() == Some(info.text("run_id"))) {
-            absent.push(address.to_string());
-        }
-    }
+pub(super) fn describe_non_members(group: &Group, status: &GroupStatus) -> Option<String> {
+    let has_run_id =
+        |info: NodeInfo| status.servers().any(|server| server.run_id.as_deref() == Some(info.text("run_id")));
+    let is_member = |address: &Address| {
+        status.servers().any(|server| server.address == *address)
+            || group.connect(address).info().is_ok_and(has_run_id)
+    };
+    let absent =
+        Vec::from_iter(group.options.servers.iter().filter(|it| !is_member(it)).map(Address::to_string));
     if absent.is_empty() {
-        return Ok(());
+        return None;
     }
     let (name, master) = (&status.name, &status.master.address);
-    Err(format!(
+    Some(format!(
         "{name} already has a Vedette master, so these servers were not added: {}; to add an empty server as a \
          replica, send it REPLICAOF {} {}",
         join(absent),
@@ -181,10 +194,11 @@ impl Findings {
                 join(found.missing)
             ));
         }
-        if !found.logins.is_empty() {
+        // Attaching the server would give these logins the data.
+        if !found.opened.is_empty() {
             let finding = format!(
-                "{address} accepts other logins than the master for the users {}",
-                join(found.logins)
+                "{address} admits users that the master has disabled or asks for a password: {}",
+                join(found.opened)
             );
             match allow_different_logins {
                 true => self.warnings.push(finding),
@@ -194,21 +208,17 @@ impl Findings {
                 )),
             }
         }
+        if !found.logins.is_empty() {
+            self.warnings.push(format!(
+                "{address} accepts other logins than the master for the users {}; compare ACL LIST on both",
+                join(found.logins)
+            ));
+        }
         if !found.rules.is_empty() {
             self.warnings.push(format!(
                 "{address} has other rules than the master for the users {}; compare ACL LIST on both",
                 join(found.rules)
             ));
-        }
-        Ok(())
-    }
-
-    fn check_master_password(&mut self, old: &OldMaster, server: &mut Connection) -> Result<(), String> {
-        if old.needs_login && server.directive("masterauth")?.is_some_and(|password| password.is_empty()) {
-            let address = &server.address;
-            self.problems
-                .push(format!("{address} cannot log in to another server of the group; set its masterauth, and its masteruser if the \
-                 replicas use an ACL user"));
         }
         Ok(())
     }
@@ -221,10 +231,13 @@ impl Findings {
         old: &OldMaster,
     ) -> Result<(), String> {
         for server in status.servers().filter(|server| !server.bundled) {
-            match server.reachable {
-                true => self.check_master_password(old, &mut group.connect(&server.address))?,
-                false => self.warnings.push(format!("the old server {} does not answer", server.address)),
+            if !server.reachable {
+                self.warnings.push(format!("the old server {} does not answer", server.address));
+                continue;
             }
+            // A login that only an ACL rule demands may not be needed on the new servers.
+            let findings = if old.has_requirepass { &mut self.problems } else { &mut self.warnings };
+            findings.extend(old.why_no_login(&mut group.connect(&server.address))?);
         }
         Ok(())
     }

@@ -57,7 +57,10 @@ fn migrate(
 ) -> Result<(), Failure> {
     let status = group.status()?;
     if status.master.bundled {
-        return check::require_members(group, &status).map_err(Failure::new);
+        if let Some(warning) = check::describe_non_members(group, &status) {
+            report.warn(warning, operator);
+        }
+        return Ok(());
     }
     let mut servers: Vec<Connection> = options.servers.iter().map(|address| group.connect(address)).collect();
     let findings = check::run(group, &status, &mut servers, operator)
@@ -96,7 +99,7 @@ fn copy_and_switch(
     let (status, _) = attach::until_in_sync(group, servers, link_timeout, operator)?;
     if let Some(first) = servers.first().filter(|_| !options.skip_comparison) {
         let (old, new) = (group.connect(&status.master.address), group.connect(&first.address));
-        let comparison = compare(old, new, status.down_after_ms, operator).map_err(Failure::new)?;
+        let comparison = compare(old, new, status.down_after_ms, operator, report).map_err(Failure::new)?;
         operator.note(&comparison.to_string());
         report.comparison = Some(comparison);
     }
@@ -118,6 +121,7 @@ fn compare(
     replica: Connection,
     down_after_ms: u64,
     operator: &mut Operator,
+    report: &mut Report,
 ) -> Result<Comparison, String> {
     let info = master.info()?;
     let (replid, pause) = (info.replication().replid, Some(reads::pause_length(down_after_ms)));
@@ -129,6 +133,9 @@ fn compare(
     let keys = result.differences.iter().map(|it| format!("the key '{}' in database {}", it.key, it.db));
     let mut items = keys.chain(result.functions_differ.then(|| "the function libraries".to_owned()));
     let Some(first) = items.next() else {
+        if let Some(reason) = result.reason {
+            report.warn(reason, operator);
+        }
         return Ok(Comparison { keys: result.keys, unsettled: result.unsettled });
     };
     let others = match items.count() {

@@ -4,6 +4,7 @@ use super::MigrateOptions;
 use super::group::is_following;
 use crate::base::model::Address;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
+use crate::client::operator::Operator;
 use crate::client::output::wrap;
 use crate::client::{Failure, print, print_json};
 use serde::Serialize;
@@ -12,7 +13,7 @@ use std::fmt;
 /// What this run did.
 #[derive(Default, Serialize)]
 pub(super) struct Report {
-    /// `None` if the compatibility checks did not run.
+    /// `None` if the compatibility checks did not run and nothing else gave a warning.
     pub(super) warnings: Option<Vec<String>>,
     pub(super) comparison: Option<Comparison>,
     pub(super) stopped: Vec<Address>,
@@ -107,6 +108,11 @@ fn new_servers(status: &GroupStatus, options: &MigrateOptions) -> String {
 }
 
 impl Report {
+    pub(super) fn warn(&mut self, warning: String, operator: &Operator) {
+        operator.note(&format!("warning: {warning}"));
+        self.warnings.get_or_insert_default().push(warning);
+    }
+
     pub(super) fn print(&self, status: &GroupStatus, options: &MigrateOptions) -> Result<(), Failure> {
         let phase = Phase::of(status);
         let describe = |server: &'_ InstanceStatus| match server.address == status.master.address {

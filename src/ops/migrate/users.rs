@@ -16,7 +16,9 @@ pub(super) struct UserList {
 #[derive(Default)]
 pub(super) struct UserDifferences {
     pub(super) missing: Vec<String>,
-    /// One server accepts a login that the other refuses.
+    /// Disabled or protected by a password on the master, but not on the new server.
+    pub(super) opened: Vec<String>,
+    /// Otherwise, one server accepts a login that the other refuses.
     pub(super) logins: Vec<String>,
     pub(super) rules: Vec<String>,
 }
@@ -55,6 +57,10 @@ impl UserList {
             match (mismatch, self.has_flag(name, "on"), master.has_flag(name, "on")) {
                 (UserMismatch::Missing | UserMismatch::Extra, ..) | (_, false, false) => {}
                 (UserMismatch::Rules, true, true) => found.rules.push(name.to_owned()),
+                (_, true, false) => found.opened.push(name.to_owned()),
+                (_, true, true) if self.has_flag(name, "nopass") && !master.has_flag(name, "nopass") => {
+                    found.opened.push(name.to_owned());
+                }
                 _ => found.logins.push(name.to_owned()),
             }
         }

@@ -34,6 +34,9 @@ struct Comparison<'a> {
     replica: Reader,
     replid: &'a str,
     pause: Option<Duration>,
+    may_watch: bool,
+    /// The permissions that would have settled more of the items that keep changing.
+    missing_permissions: Vec<&'static str>,
     progress: Progress<'a>,
     keys: u64,
     /// Items whose readings were unequal, with the number of times that this was conclusive.
@@ -43,7 +46,8 @@ struct Comparison<'a> {
     unsettled: usize,
 }
 
-/// Without `pause`, the master's writes are never paused.
+/// Without `pause`, the master's writes are never paused. If the master refuses pauses or transactions, the comparison
+/// continues without them.
 pub(crate) fn compare<'a>(
     mut master: Connection,
     mut replica: Connection,
@@ -64,6 +68,8 @@ pub(crate) fn compare<'a>(
         replica: Reader::new(replica, features),
         replid,
         pause,
+        may_watch: true,
+        missing_permissions: Vec::new(),
         progress,
         keys: 0,
         unequal: BTreeMap::from([(Item::Functions, 0)]),
@@ -104,8 +110,8 @@ impl Comparison<'_> {
         {
             for batch in keys.chunks(BATCH) {
                 let began = Instant::now();
-                let replies = call_for_keys(self.master.connection(), "EXISTS", db, batch)?;
-                for (key, _) in batch.iter().zip(replies).filter(|(_, reply)| *reply == Reply::Integer(0)) {
+                let replies = are_missing(self.master.connection(), db, batch)?;
+                for (key, _) in batch.iter().zip(replies).filter(|(_, is_missing)| *is_missing) {
                     self.unequal.entry(Item::Key { db, key: key.clone() }).or_default();
                 }
                 self.end_batch("looking for extra keys", began)?;
@@ -152,12 +158,11 @@ impl Comparison<'_> {
                     // end the pause of a switchover.
                     std::thread::sleep(pause * 2);
                     paused_at = Some(Instant::now());
-                    self.master.connection().call(&[
-                        "CLIENT",
-                        "PAUSE",
-                        &pause.as_millis().to_string(),
-                        "WRITE",
-                    ])?;
+                    let command = ["CLIENT", "PAUSE", &pause.as_millis().to_string(), "WRITE"];
+                    if self.master.connection().exchange(&command)?.error().is_some() {
+                        self.pause = None;
+                        self.missing_permissions.push("+client|pause");
+                    }
                 }
                 if !self.compare_watched(&item)? {
                     changing.insert(item);
@@ -175,22 +180,27 @@ impl Comparison<'_> {
     /// Compares one item, and returns whether it stayed unchanged on the master meanwhile.
     fn compare_watched(&mut self, item: &Item) -> Result<bool, RequestError> {
         let items = std::slice::from_ref(item);
-        call_for_item(&mut self.master, "WATCH", item)?;
+        let offset = master_offset(self.master.connection(), self.replid)?;
+        self.watch(item)?;
         // WATCH does not cover consumer groups and function libraries, so the master is also read twice.
         let before = self.master.digests(items)?;
         self.wait_for_replica()?;
         let theirs = self.replica.digests(items)?;
-        let state = if call_for_item(&mut self.master, "EXISTS", item)? == Some(Reply::Integer(0)) {
+        let state = if is_missing(&mut self.master, item)? {
             KeyState::Extra
-        } else if call_for_item(&mut self.replica, "EXISTS", item)? == Some(Reply::Integer(0)) {
+        } else if is_missing(&mut self.replica, item)? {
             KeyState::Missing
         } else {
             KeyState::Different
         };
         replica_offset(self.replica.connection(), self.replid)?;
         let after = self.master.digests(items)?;
-        self.master.connection().call(&["MULTI"])?;
-        let is_unchanged = self.master.connection().call(&["EXEC"])? != Reply::Null && before == after;
+        let is_unwritten = match self.end_watch()? {
+            Some(is_unwritten) => is_unwritten,
+            // Without WATCH, any write may have been to this key.
+            None => master_offset(self.master.connection(), self.replid)? == offset,
+        };
+        let is_unchanged = is_unwritten && before == after;
         if is_unchanged && theirs != [None] && theirs == before {
             self.unequal.remove(item);
         } else if let Some(proofs) = self.unequal.get_mut(item).filter(|_| is_unchanged) {
@@ -201,6 +211,39 @@ impl Comparison<'_> {
             }
         }
         Ok(is_unchanged)
+    }
+
+    fn watch(&mut self, item: &Item) -> Result<(), RequestError> {
+        if let Item::Key { db, key } = item
+            && self.may_watch
+        {
+            let replies =
+                exchange_for_keys(self.master.connection(), "WATCH", *db, std::slice::from_ref(key))?;
+            if replies.iter().any(|reply| reply.error().is_some()) {
+                self.stop_watching();
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether no client has written the watched key. `None` if the master refuses transactions.
+    fn end_watch(&mut self) -> Result<Option<bool>, RequestError> {
+        if !self.may_watch {
+            return Ok(None);
+        }
+        // A refused EXEC also ends the transaction.
+        let master = self.master.connection();
+        let (began, ended) = (master.exchange(&["MULTI"])?, master.exchange(&["EXEC"])?);
+        if began.error().is_some() || ended.error().is_some() {
+            self.stop_watching();
+            return Ok(None);
+        }
+        Ok(Some(ended != Reply::Null))
+    }
+
+    fn stop_watching(&mut self) {
+        self.may_watch = false;
+        self.missing_permissions.push("+@transaction");
     }
 
     fn wait_for_replica(&mut self) -> Result<(), RequestError> {
@@ -216,10 +259,12 @@ impl Comparison<'_> {
 
     fn into_result(mut self) -> ReplicaResult {
         let reason = if self.unsettled > 0 {
-            let remedy = if self.pause.is_some() {
-                "repeat when there are fewer writes"
+            let remedy = if !self.missing_permissions.is_empty() {
+                format!("give the user {}", self.missing_permissions.join(" "))
+            } else if self.pause.is_some() {
+                "repeat when there are fewer writes".to_owned()
             } else {
-                "allow pause-writes"
+                "allow pause-writes".to_owned()
             };
             Some(format!("{} key(s) changed too often to be compared; {remedy}", self.unsettled))
         } else {
@@ -250,13 +295,23 @@ impl Comparison<'_> {
     }
 }
 
-/// `None` unless the item is a key.
-fn call_for_item(server: &mut Reader, command: &str, item: &Item) -> Result<Option<Reply>, RequestError> {
-    let Item::Key { db, key } = item else { return Ok(None) };
-    Ok(call_for_keys(server.connection(), command, *db, std::slice::from_ref(key))?.pop())
+/// False unless the item is a key.
+fn is_missing(server: &mut Reader, item: &Item) -> Result<bool, RequestError> {
+    let Item::Key { db, key } = item else { return Ok(false) };
+    Ok(are_missing(server.connection(), *db, std::slice::from_ref(key))? == [true])
 }
 
-fn call_for_keys(
+/// Uses TYPE, which reading a key needs anyway. EXISTS would be one more permission.
+fn are_missing(server: &mut Connection, db: u32, keys: &[Vec<u8>]) -> Result<Vec<bool>, RequestError> {
+    let replies = exchange_for_keys(server, "TYPE", db, keys)?;
+    match replies.iter().find_map(Reply::error) {
+        Some(error) => Err(server.refusal(&["TYPE"], error)),
+        None => Ok(replies.iter().map(|reply| reply.as_str() == Some("none")).collect()),
+    }
+}
+
+/// Sends the command for each key. Error replies are returned as replies.
+fn exchange_for_keys(
     server: &mut Connection,
     command: &str,
     db: u32,
@@ -266,8 +321,5 @@ fn call_for_keys(
     let commands: Vec<_> = keys.iter().map(|key| vec![command.as_bytes().to_vec(), key.clone()]).collect();
     let mut replies = Vec::new();
     server.pipeline(&commands, |_, reply| replies.push(reply))?;
-    match replies.iter().find_map(Reply::error) {
-        Some(error) => Err(server.refusal(&[command], error)),
-        None => Ok(replies),
-    }
+    Ok(replies)
 }

@@ -259,6 +259,11 @@ fn refusals_and_failures_change_nothing_and_allow_another_try() {
     setup.assert_unchanged(&with_third(standalone.port), "is not in cluster mode");
     let without_config = Process::vedette(&["--cluster-enabled", "yes", "--rename-command", "CONFIG", ""]);
     setup.assert_unchanged(&with_third(without_config.port), "refuses CONFIG");
+    let as_replica = Ended::of(setup.spawn(&[new[0], new[1], new[2], without_config.port], "--dry-run"));
+    assert!(
+        as_replica.code == Some(0) && as_replica.stderr.contains("keeps the copied data"),
+        "{as_replica:?}"
+    );
     ok(&standalone, "SET mine 1");
     ok(&standalone, "SAVE");
     let mut full = Process::vedette(&["--cluster-enabled", "yes"]);

@@ -4,6 +4,7 @@ use super::writer::{Writer, lost};
 use crate::support::fleet::{Data, Fleet, GROUP, PATIENT_RAFT};
 use crate::support::{DEADLINE, Peer, Process, Wire, vedette};
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 use vedette::base::resp::Reply;
 
 fn stock_fleet(data: Data) -> Fleet {
@@ -148,7 +149,9 @@ fn incompatibilities_and_different_data_stop_a_migration() {
 
     for (on_old, on_new, finding) in [
         ("on >current", "on >revoked", Some("accepts other logins than the master for the users reports")),
-        ("off nopass", "on nopass", Some("accepts other logins than the master for the users reports")),
+        ("on >same", "off >same", Some("accepts other logins than the master for the users reports")),
+        ("off nopass", "on nopass", Some("the master has disabled or asks for a password: reports")),
+        ("on >current", "on nopass", Some("the master has disabled or asks for a password: reports")),
         ("on >same +get", "on >same +set", Some("has other rules than the master for the users reports")),
         ("on >same ~a* +@read", "on >same ~a* +@read", None),
         ("off nopass", "off", None),
@@ -156,7 +159,7 @@ fn incompatibilities_and_different_data_stop_a_migration() {
         run(&mut old, &[&format!("ACL SETUSER reports reset {on_old}")]);
         run(&mut small.connect(), &[&format!("ACL SETUSER reports reset {on_new}")]);
         let error = migrate(&fleet, &["--servers", &small.address()]).unwrap_err();
-        assert_eq!(error.contains(finding.unwrap_or("the users")), finding.is_some(), "{on_old}: {error}");
+        assert_eq!(error.contains(finding.unwrap_or("reports")), finding.is_some(), "{on_old}: {error}");
     }
 
     // A replica that evicts by itself loses keys without an error.
@@ -177,21 +180,64 @@ fn incompatibilities_and_different_data_stop_a_migration() {
 }
 
 #[test]
+fn the_comparison_needs_no_transactions_or_pauses() {
+    let fleet = stock_fleet(Data::Stock);
+    let mut old = fill(&fleet);
+    let new = Process::vedette(&["--replica-ignore-maxmemory", "no", "--maxmemory-policy", "volatile-ttl"]);
+    let (mut wire, address) = (new.connect(), new.address());
+    let password = fleet.dir.path().join("mover.pass");
+    std::fs::write(&password, "secret").unwrap();
+    let user = "ACL SETUSER mover on >secret ~* &* +@all -@transaction -client|pause -exists";
+    run(&mut wire, &[user]);
+    fleet.data.iter().for_each(|server| run(&mut Wire::connect(server.port), &[user]));
+    let login = ["--server-user", "mover", "--server-password-file", password.to_str().unwrap()];
+    let compare = || migrate(&fleet, &[&["--servers", &address, "--no-switch"][..], &login].concat());
+
+    // A key that keeps changing is never taken for a difference.
+    let is_done = AtomicBool::new(false);
+    let result = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                run(&mut old, &["INCR counter", "SET lock 1", "DEL lock"]);
+            }
+        });
+        let result = compare();
+        is_done.store(true, Ordering::Relaxed);
+        result.unwrap()
+    });
+    let names_permissions = result["warnings"].to_string().contains("+@transaction +client|pause");
+    assert_eq!(names_permissions, result["comparison"]["unsettled"] != 0, "{result}");
+
+    run(&mut wire, &["CONFIG SET maxmemory 1"]);
+    fleet.wait("the key with a TTL is evicted", DEADLINE, || wire.line("EXISTS text") == Reply::Integer(0));
+    run(&mut wire, &["CONFIG SET maxmemory 0"]);
+    let error = compare().unwrap_err();
+    assert!(error.contains("differs from the master in the key 'text' in database 0"), "{error}");
+}
+
+#[test]
 fn renamed_commands_and_intended_login_changes_do_not_stop_a_migration() {
     let plan = Fleet::builder().data(Data::Stock).nodes(2).extra(PATIENT_RAFT);
     let mut fleet =
         plan.directive("repl-diskless-sync-delay", "0").directive("rename-command KEYS", "list-keys").start();
     let new = Process::vedette(&["--rename-command", "KEYS", "list-keys"]);
     run(&mut Wire::connect(fleet.data[0].port), &["list-keys *", "ACL SETUSER app on >current >previous"]);
-    run(&mut new.connect(), &["ACL SETUSER app on >current"]);
+    run(&mut new.connect(), &["ACL SETUSER app on nopass"]);
     let error = migrate(&fleet, &["--servers", &new.address()]).unwrap_err();
     assert!(error.contains("--allow-different-logins"), "{error}");
-    let result = migrate(&fleet, &["--servers", &new.address(), "--allow-different-logins"]).unwrap();
+    let result =
+        migrate(&fleet, &["--servers", &new.address(), "--allow-different-logins", "--dry-run"]).unwrap();
+    assert!(result["warnings"].to_string().contains("asks for a password: app"), "{result}");
+    run(&mut new.connect(), &["ACL SETUSER app >current >next"]);
+    let result = migrate(&fleet, &["--servers", &new.address()]).unwrap();
     assert!(result["warnings"].to_string().contains("accepts other logins"), "{result}");
 
     assert_eq!(migrate(&fleet, &["--servers", &new.address()]).unwrap()["phase"], "switched");
     let late = Process::vedette(&[]);
-    assert!(migrate(&fleet, &["--servers", &late.address()]).unwrap_err().contains("were not added"));
+    for address in [late.address(), "127.0.0.1:1".to_owned()] {
+        let result = migrate(&fleet, &["--servers", &address]).unwrap();
+        assert!(result["warnings"].to_string().contains(&format!("were not added: {address}")), "{result}");
+    }
 
     for server in &mut fleet.data {
         let _ = Wire::once(server.port, &["SHUTDOWN", "NOSAVE"]);
