@@ -15,7 +15,7 @@ mod report;
 use super::durability::DurabilityOptions;
 use crate::base::model::drill::{SCENARIOS, Scenario};
 use crate::client::flags::{Flag, GivenFlags};
-use crate::client::progress::note;
+use crate::client::progress::{note, warn};
 use crate::client::{Failure, SentinelOptions, duration};
 use crate::ops::drill::run::{DrillOutcome, MoveSide};
 use crate::ops::drill::scoring::exit_status;
@@ -43,7 +43,7 @@ pub(crate) struct DrillOptions {
     #[arg(long, conflicts_with_all = ["words", "live"])]
     all: bool,
     /// Run on the live fleet of --sentinel instead of a temporary one (planned, hang, kill, kill-zone)
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["durability", "when_degraded", "proxy"])]
     live: bool,
     /// The action `list`. List past and scheduled drills of the fleet of --sentinel
     #[arg(long, conflicts_with_all = ["words", "all", "live"])]
@@ -85,24 +85,41 @@ enum Task<'a> {
 }
 
 impl DrillOptions {
-    /// Refuses the flags of another mode, because a drill that ignored them would test something else than intended.
-    fn task(&self) -> Result<Task<'_>, Failure> {
+    fn is_list(&self) -> bool {
+        self.list || (self.words == ["list"] && !self.live)
+    }
+
+    /// A warning for each flag of another mode, because the drill may test something else than intended.
+    fn ignored_flags(&self) -> Vec<String> {
         let (for_live, for_temporary) = (self.given.of::<LiveOptions>(), self.given.of::<FleetOptions>());
-        if self.list || (self.words == ["list"] && !self.live) {
+        let (ignored, reason): (Vec<Flag>, _) = if self.is_list() {
             let reports = self.given.of::<ReportOptions>().into_iter().filter(|flag| flag.name != "--json");
-            let unused = for_live.into_iter().chain(for_temporary).chain(reports);
-            refuse(unused, "does not apply to the list of drills; drop it")?;
+            let all = for_live.into_iter().chain(for_temporary).chain(reports);
+            (all.collect(), "does not apply to the list of drills")
+        } else if self.live {
+            (for_temporary, "applies only to a temporary fleet")
+        } else {
+            let all = self.given.of::<SentinelOptions>().into_iter().chain(for_live);
+            (all.collect(), "applies only with --live")
+        };
+        let mut warnings = Vec::from_iter(
+            ignored.iter().map(|flag| format!("{} is ignored, because it {reason}", flag.name)),
+        );
+        // A flag with several values is listed once for each.
+        warnings.dedup();
+        warnings
+    }
+
+    fn task(&self) -> Result<Task<'_>, Failure> {
+        if self.is_list() {
             return Ok(Task::List);
         }
         if !self.live {
-            let unused = self.given.of::<SentinelOptions>().into_iter().chain(for_live);
-            refuse(unused, "applies only to a live fleet; add --live, or drop it to use a temporary fleet")?;
             return Ok(Task::Temporary(match self.all {
                 true => SCENARIOS.iter().map(|row| row.scenario).collect(),
                 false => parse_scenarios(&self.words, "; the name of a group needs --live")?,
             }));
         }
-        refuse(for_temporary, "applies only to a temporary fleet; drop it, or drop --live")?;
         let (words, name) = match (self.words.as_slice(), self.live_only.group.as_deref()) {
             ([words @ .., last], None) if !words.is_empty() && Scenario::parse(last).is_none() => {
                 (words, Some(last.as_str()))
@@ -111,10 +128,6 @@ impl DrillOptions {
         };
         Ok(Task::Live { scenarios: parse_scenarios(words, "")?, name })
     }
-}
-
-fn refuse(flags: impl IntoIterator<Item = Flag>, reason: &str) -> Result<(), Failure> {
-    flags.into_iter().next().map_or(Ok(()), |flag| Err(Failure::usage(format!("{} {reason}", flag.name))))
 }
 
 fn parse_scenarios(words: &[String], hint: &str) -> Result<Vec<Scenario>, Failure> {
@@ -196,8 +209,11 @@ fn scenario_help() -> String {
 
 pub(crate) fn run(options: &DrillOptions) -> Result<(), Failure> {
     let task = options.task()?;
-    // Fail on an unwritable report file now, not after minutes of drills.
-    options.report.check()?;
+    options.ignored_flags().iter().for_each(|warning| warn(warning));
+    if task != Task::List {
+        // Fail on an unwritable report file now, not after minutes of drills.
+        options.report.check()?;
+    }
     let outcomes = match task {
         Task::List => return live::list(&options.to, options.report.json),
         Task::Live { scenarios, name } => {
@@ -273,15 +289,33 @@ mod tests {
     }
 
     #[test]
-    fn flags_of_another_mode_are_refused() {
+    fn flags_of_another_mode_are_ignored_with_a_warning() {
         for (line, expected) in [
-            ("planned -s 127.0.0.1:1", "--sentinel applies only to a live fleet; add --live"),
-            ("--all --stay", "--stay applies only to a live fleet"),
+            (
+                "planned -s 127.0.0.1:1,127.0.0.1:2",
+                "--sentinel is ignored, because it applies only with --live",
+            ),
+            ("--all --stay", "--stay is ignored, because it applies only with --live"),
+            (
+                "planned --live --replicas 2",
+                "--replicas is ignored, because it applies only to a temporary fleet",
+            ),
+            ("list --html x", "--html is ignored, because it does not apply to the list of drills"),
+        ] {
+            assert!(options(line).task().is_ok(), "{line}");
+            assert_eq!(options(line).ignored_flags(), [expected], "{line}");
+        }
+        assert_eq!(options("planned --live -y -s 127.0.0.1:1").ignored_flags(), [""; 0]);
+    }
+
+    #[test]
+    fn a_drill_that_cannot_test_what_was_asked_is_refused() {
+        for flag in ["--durability sync", "--proxy"] {
+            assert!(parse::<DrillOptions>(&format!("planned --live {flag}")).is_err(), "{flag}");
+        }
+        for (line, expected) in [
             ("planned m", "the name of a group needs --live"),
-            ("planned --live --replicas 2", "--replicas applies only to a temporary fleet"),
-            ("planned --live --durability sync", "--durability applies only to a temporary fleet"),
             ("planned m --live --group n", "'m' is not a scenario"),
-            ("list --html x", "--html does not apply"),
         ] {
             let failure = options(line).task().unwrap_err();
             assert!(failure.status == 2 && failure.message.contains(expected), "{line}: {failure:?}");

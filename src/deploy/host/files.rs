@@ -10,6 +10,7 @@ use super::zones::Role;
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::tally::majority;
 use crate::client::Failure;
+use crate::client::progress::warn;
 use crate::deploy::init::authority::{self, Authority};
 use crate::deploy::init::certs::{CertificateOptions, issued_names};
 use crate::deploy::init::folder::Folder;
@@ -19,6 +20,7 @@ use crate::deploy::init::proxy;
 use crate::deploy::init::templates::{self, Archiver, InstallScript};
 use crate::deploy::rotate::config_text::{ConfigText, Syntax};
 use crate::io::disk::config_files;
+use crate::io::net::tls::chain::CaBundle;
 use serde_yaml::{Mapping, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
@@ -430,13 +432,10 @@ impl NewHost<'_> {
         folder: &mut Folder,
     ) -> Result<(), Failure> {
         if let Some(dir) = &tls.tls_dir {
-            for name in TLS_FILES {
-                // The fleet may trust further CAs, such as that of the applications.
-                let trusted =
-                    Some(self.source.path("tls/ca.crt")).filter(|path| name == "ca.crt" && path.exists());
-                let path = trusted.unwrap_or_else(|| dir.join(name));
-                folder.add(self.path(&format!("tls/{name}")), source::read(&path)?);
+            for name in ["host.crt", "host.key"] {
+                folder.add(self.path(&format!("tls/{name}")), source::read(&dir.join(name))?);
             }
+            folder.add(self.path("tls/ca.crt"), trusted_cas(&self.source.path("tls/ca.crt"), dir)?);
             return Ok(());
         }
         let (ca_file, trusted) =
@@ -486,6 +485,27 @@ fn references(text: &str) -> impl Iterator<Item = &str> {
     let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
     let words = lines.flat_map(|line| line.split(|c: char| c.is_whitespace() || "\"',=[]{}".contains(c)));
     words.filter_map(relative_name)
+}
+
+/// The fleet's CAs, which may include further ones such as that of the applications. A CA that only `dir` has may
+/// have been revoked.
+fn trusted_cas(of_fleet: &Path, dir: &Path) -> Result<String, Failure> {
+    let given = dir.join("ca.crt");
+    if !of_fleet.exists() {
+        return source::read(&given);
+    }
+    let trusted = source::read(of_fleet)?;
+    let bundle = |pem: &str| CaBundle::from_pem(pem.as_bytes());
+    if let Some((ours, theirs)) = bundle(&trusted).zip(source::read(&given).ok().and_then(|pem| bundle(&pem)))
+        && theirs.count_missing_in(&ours) > 0
+    {
+        warn(&format!(
+            "{} has a CA that the fleet does not trust, so the new host does not trust it either; to add it, run \
+             `vedette rotate ca add` on every host",
+            given.display()
+        ));
+    }
+    Ok(trusted)
 }
 
 fn relative_name(path: &str) -> Option<&str> {

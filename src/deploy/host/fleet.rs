@@ -32,7 +32,7 @@ pub(super) struct Fleet {
 pub(super) struct State {
     pub(super) status: Status,
     pub(super) sentinels: Vec<Peer>,
-    standby_zone: Option<String>,
+    pub(super) standby_zone: Option<String>,
 }
 
 /// The result of one attempt at a step. The texts give the reason for the wait.

@@ -6,6 +6,7 @@ use super::{HostOptions, retire, revoked_users, voters};
 use crate::base::config::policy::Policy;
 use crate::base::model::Address;
 use crate::base::model::status::GroupStatus;
+use crate::client::progress::warn;
 use crate::client::{Failure, SentinelOptions, print_result};
 use crate::deploy::init::host::Host;
 use crate::deploy::rotate::revoked;
@@ -53,7 +54,7 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
             let Some(group) = state.group(name) else { continue };
             let is_known = group.servers().any(|server| server.address == host.with_port(*port));
             if !is_known && let Some(reason) = maintenance(group) {
-                return Err(Failure::new(reason));
+                warn(&reason);
             }
             revoked_users::check(&mut fleet, &source, group, *port)?;
         }

@@ -5,6 +5,7 @@ use super::placement::Server;
 use super::source::Source;
 use crate::client::Failure;
 use crate::client::fleet::list;
+use crate::client::progress::warn;
 use crate::deploy::init::host::Host;
 use crate::deploy::init::spread::has_majority_zone;
 use crate::deploy::init::topology::parse_zone;
@@ -55,10 +56,14 @@ impl Role {
         if self.zone.is_some() || zones.is_empty() {
             return Ok(());
         }
-        Err(Failure::usage(format!(
-            "{host} needs a zone, as the other hosts have one; add --zone ZONE (zones so far: {})",
-            list(zones.into_iter())
-        )))
+        let remedy = format!("add --zone ZONE (zones so far: {})", list(zones.into_iter()));
+        if state.standby_zone.is_some() {
+            return Err(Failure::usage(format!(
+                "{host} needs a zone, as the other hosts have one; {remedy}"
+            )));
+        }
+        warn(&format!("{host} gets no zone, although the other hosts have one; to give it one, {remedy}"));
+        Ok(())
     }
 }
 

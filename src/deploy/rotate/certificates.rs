@@ -5,6 +5,7 @@ use super::{Context, Outcome, host};
 use crate::base::config::tls_rules::TlsRules;
 use crate::base::stdx::text::shell_word;
 use crate::client::Failure;
+use crate::client::progress::warn;
 use crate::io::net::tls::chain::{CaBundle, Chain};
 use crate::io::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, ServerPems, alt_names, dates};
 use crate::io::process::clock;
@@ -232,19 +233,17 @@ pub(super) fn renew(context: &Context, dir: &Path) -> Result<Outcome, Failure> {
 }
 
 /// A further CA may issue the applications' certificates, and no daemon would notice its loss.
-fn refuse_lost_cas(context: &Context, dir: &Path, installed: &str, new: &str) -> Result<(), Failure> {
-    let bundles = CaBundle::from_pem(installed.as_bytes()).zip(CaBundle::from_pem(new.as_bytes()));
-    let lost = bundles.map_or(0, |(installed, new)| installed.count_missing_in(&new));
-    if lost <= 1 {
-        return Ok(());
-    }
-    Err(Failure::new(format!(
-        "nothing was changed, because this step would remove {lost} CAs from {}, and clients with their \
-         certificates would fail. Append each CA that should stay to {}. To remove them all, add --force once \
-         `vedette rotate ca use` has run on every host",
-        context.host.path(CA).display(),
-        dir.join("ca.crt").display()
-    )))
+fn lost_cas_warning(context: &Context, dir: &Path, installed: &str, new: &str) -> Option<String> {
+    let lost =
+        CaBundle::from_pem(installed.as_bytes())?.count_missing_in(&CaBundle::from_pem(new.as_bytes())?);
+    (lost > 1).then(|| {
+        format!(
+            "this step removes {lost} CAs from {}, so clients with their certificates fail. Append each CA that \
+             should stay to {}, and repeat the step",
+            context.host.path(CA).display(),
+            dir.join("ca.crt").display()
+        )
+    })
 }
 
 /// The folder of a host that joined during the rotation has both CAs. That is no error, because a repeated step
@@ -280,9 +279,7 @@ pub(super) fn replace_ca(context: &Context, step: &CaStep) -> Result<Outcome, Fa
         }),
         CaStep::Finish { dir } => {
             let ca = Pems::for_this_host(context, dir)?.ca;
-            if context.timeout.is_some() {
-                refuse_lost_cas(context, dir, &installed.ca, &ca)?;
-            }
+            let warning = lost_cas_warning(context, dir, &installed.ca, &ca);
             let (summary, next) = match cas_if_none_is_removed(&installed.ca, &ca) {
                 Some(count) => (
                     format!(
@@ -300,6 +297,7 @@ pub(super) fn replace_ca(context: &Context, step: &CaStep) -> Result<Outcome, Fa
             let condition =
                 "every daemon has a certificate from the new CA (`vedette rotate ca use` on every host)";
             pems.install_when(context, condition)?;
+            warning.iter().for_each(|warning| warn(warning));
             Ok(Outcome::new(with_exceptions(context, &summary, "tls-ca-cert-file", CA)?, next))
         }
     }

@@ -120,13 +120,14 @@ impl Context {
     }
 
     /// Waits until every daemon in the scope answers through `fleet` and `objection` finds nothing wrong with it.
+    /// Returns those daemons, or none if the checks are skipped.
     fn require(
         &self,
         fleet: &Fleet,
         condition: &str,
         objection: impl Fn(&Daemon) -> Option<String>,
-    ) -> Result<(), Failure> {
-        let Some(timeout) = self.timeout else { return Ok(()) };
+    ) -> Result<Vec<Daemon>, Failure> {
+        let Some(timeout) = self.timeout else { return Ok(Vec::new()) };
         let started = Instant::now();
         let mut is_announced = false;
         loop {
@@ -141,7 +142,7 @@ impl Context {
                 if let Some(note) = survey.skipped_note() {
                     let _ = writeln!(std::io::stderr(), "{note}");
                 }
-                return Ok(());
+                return Ok(survey.daemons);
             }
             if started.elapsed() >= timeout {
                 return Err(Failure::new(format!(

@@ -6,7 +6,9 @@ use super::{Context, Outcome, host};
 use crate::base::config::Secret;
 use crate::base::model::rotation::fingerprint;
 use crate::client::Failure;
+use crate::client::progress::warn;
 use crate::client::sentinel::warn_about_password;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The daemons read at most 4096 bytes, and the file of extra passwords has to hold several.
@@ -78,25 +80,25 @@ impl Rotation<'_> {
             Failure::usage(format!("this host has no new password; first run: {}", self.command("add FILE")))
         })?;
         let wanted = fingerprint_of(new);
-        self.require(&format!("every {} accepts the new password ({wanted})", self.kind), |daemon| {
-            let mut accepted = daemon.info.passwords.iter().chain(&daemon.info.extra_passwords);
-            (daemon.kind == self.kind && !accepted.any(|known| *known == wanted))
-                .then(|| format!("does not; on its host, run: {}", self.command("add FILE")))
-        })?;
-        // A changed `requirepass-file` replaces all passwords of the user, so its clients would get no time to switch.
-        self.require("the user default has no password that this step would remove", |daemon| {
-            let info = &daemon.info;
-            let lost = info.passwords.iter().find(|password| !info.extra_passwords.contains(password))?;
-            let will_change = daemon.kind == self.kind
-                && info.extra_passwords.contains(&wanted)
-                && !info.passwords.contains(&wanted);
-            will_change.then(|| {
-                format!(
-                    "also has the password {lost}; move its clients to the new password or another user, and \
-                     remove it with `ACL SETUSER default <PASSWORD`"
-                )
-            })
-        })?;
+        let daemons =
+            self.require(&format!("every {} accepts the new password ({wanted})", self.kind), |daemon| {
+                let mut accepted = daemon.info.passwords.iter().chain(&daemon.info.extra_passwords);
+                (daemon.kind == self.kind && !accepted.any(|known| *known == wanted))
+                    .then(|| format!("does not; on its host, run: {}", self.command("add FILE")))
+            })?;
+        // A changed `requirepass-file` replaces all passwords of the user, so its clients get no time to switch.
+        let changing = daemons.iter().filter(|daemon| daemon.kind == self.kind).map(|daemon| &daemon.info);
+        let lost = changing
+            .filter(|info| info.extra_passwords.contains(&wanted) && !info.passwords.contains(&wanted))
+            .flat_map(|info| {
+                info.passwords.iter().filter(|password| !info.extra_passwords.contains(password))
+            });
+        for password in BTreeSet::from_iter(lost) {
+            warn(&format!(
+                "the user default also has the password {password}, which this step removes; if clients still use it, \
+                 add it again with `ACL SETUSER default >PASSWORD` after this step on every host"
+            ));
+        }
         self.write("pass", &[new])?;
         Ok(Outcome::new(
             format!(
@@ -146,7 +148,11 @@ impl Rotation<'_> {
         ))
     }
 
-    fn require(&self, condition: &str, objection: impl Fn(&Daemon) -> Option<String>) -> Result<(), Failure> {
+    fn require(
+        &self,
+        condition: &str,
+        objection: impl Fn(&Daemon) -> Option<String>,
+    ) -> Result<Vec<Daemon>, Failure> {
         self.context.require(&self.context.fleet, condition, objection)
     }
 

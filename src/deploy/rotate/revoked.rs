@@ -1,5 +1,5 @@
-//! Refuses a new host whose files were written before a step of a rotation. Such a host would accept what the
-//! fleet has revoked, or refuse what the fleet already uses.
+//! Checks a new host whose files may be older than a step of a rotation. It is refused if it would accept what the
+//! fleet has revoked. If it only lacks what the fleet already uses, that is a warning.
 
 use super::certificates::CA;
 use super::fleet::{Fleet, Kind};
@@ -8,6 +8,7 @@ use super::passwords;
 use super::scope::{Scope, Subject};
 use crate::base::model::rotation::RotationInfo;
 use crate::client::data::access::ServerAccessOptions;
+use crate::client::progress::warn;
 use crate::client::{Failure, SentinelOptions};
 use crate::io::net::tls::chain::CaBundle;
 use std::path::Path;
@@ -65,17 +66,18 @@ pub(in crate::deploy) fn check(config_dir: &Path, to: &SentinelOptions) -> Resul
     if settings("tls-port").is_empty() && sentinels.iter().any(|info| info.connects_with_tls) {
         missing.push("TLS".to_owned());
     }
-    let finding = if !revoked.is_empty() {
-        format!("accept what the fleet no longer accepts: {}", revoked.join(", "))
-    } else if !missing.is_empty() {
-        format!("refuse what the fleet already uses: {}", missing.join(", "))
-    } else {
-        return Ok(());
-    };
-    Err(Failure::new(format!(
-        "this host would {finding}. Its folder is older than the last rotation; \
-         write it again with `vedette host add` or `replace`"
-    )))
+    let remedy =
+        "Its folder is older than the last rotation; write it again with `vedette host add` or `replace`";
+    if !revoked.is_empty() {
+        return Err(Failure::new(format!(
+            "this host would accept what the fleet no longer accepts: {}. {remedy}",
+            revoked.join(", ")
+        )));
+    }
+    if !missing.is_empty() {
+        warn(&format!("this host will refuse what the fleet already uses: {}. {remedy}", missing.join(", ")));
+    }
+    Ok(())
 }
 
 /// Whether no daemon accepts one of `own`. An empty list means that the daemon does not report what it accepts.

@@ -159,9 +159,13 @@ fn usage_error_exits_2_and_lists_scenarios() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("leader-and-master"));
     let output = drill(&["isolate", "--live", "--yes", "-s", "127.0.0.1:1"]).output().unwrap();
     assert_eq!(output.status.code(), Some(2), "{output:?}");
+}
+
+#[test]
+fn a_drill_without_live_ignores_the_sentinel_and_says_so() {
     let output = drill(&["planned", "--sentinel", "127.0.0.1:1"]).output().unwrap();
-    assert_eq!(output.status.code(), Some(2), "{output:?}");
-    assert!(String::from_utf8_lossy(&output.stderr).contains("add --live"), "{output:?}");
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("warning: --sentinel is ignored"), "{output:?}");
 }
 
 /// A `vedette drill --live` process on a running fleet.

@@ -3,7 +3,7 @@
 use super::rotation::{accepts, ask, await_reply, fingerprint, login, server, tls_directives};
 use super::tls_server::hangup;
 use crate::support::fleet::Daemon;
-use crate::support::{Authority, eventually, free_ports, vedette};
+use crate::support::{Authority, Wire, eventually, free_ports, vedette};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -107,29 +107,35 @@ fn step_checks_only_the_groups_that_use_the_secret() {
     join(dir, &[], 0);
     assert_eq!(ask(&mut login(&servers[2], "own"), "ACL LOG RESET"), "OK");
 
-    // Each step refuses while an ACL rule gives the user a password that the step would wrongly remove or keep.
-    let mut take_step = |step: &str, password: &str, reason: &str| {
-        assert_eq!(ask(&mut main, &format!("ACL SETUSER default >{password}")), "OK");
-        let refusal = rotate(dir, &format!("data-password {step} --timeout 0"), 1);
-        assert!(refusal.contains(reason), "{refusal}");
-        assert_eq!(ask(&mut main, &format!("ACL SETUSER default <{password}")), "OK");
-        assert!(rotate(dir, &format!("data-password {step}"), 0).contains("not asked: own, own-user."));
+    let take_step = |step: &str, main: &mut Wire| {
+        let output = rotate(dir, &format!("data-password {step}"), 0);
+        assert!(output.contains("not asked: own, own-user."), "{output}");
         [&servers[0], &sentinel].into_iter().for_each(hangup);
         eventually("the new password is the main one", || {
-            ask(&mut main, "INFO rotation").contains(&format!("\npasswords:{}", fingerprint("new")))
+            ask(main, "INFO rotation").contains(&format!("\npasswords:{}", fingerprint("new")))
         });
+        output
     };
-    take_step("use", "second", "also has the password");
+    // `use` names a further password that it removes.
+    assert_eq!(ask(&mut main, "ACL SETUSER default >second"), "OK");
+    let output = take_step("use", &mut main);
+    assert!(output.contains(&format!("also has the password {}", fingerprint("second"))), "{output}");
     assert_eq!(ask(&mut login(&servers[2], "own"), "ACL LOG"), "");
 
-    // A new host must accept the password that the fleet uses.
+    // A new host that lacks the password in use gets a warning.
     write("joining/secrets/data.pass", "old\n");
-    assert!(join(dir, &[], 1).contains("the new data password"));
+    assert!(join(dir, &[], 0).contains("the new data password"));
     write("joining/secrets/data.pass", "new\n");
     // A host with an outdated password cannot tell which groups have their own.
     assert_eq!(ask(&mut login(&servers[2], "own"), "ACL LOG RESET"), "OK");
 
-    take_step("finish", "old", "would still accept the old password");
+    // `finish` cannot report the old password as revoked while an ACL rule keeps it.
+    assert_eq!(ask(&mut main, "ACL SETUSER default >old"), "OK");
+    assert!(
+        rotate(dir, "data-password finish --timeout 0", 1).contains("would still accept the old password")
+    );
+    assert_eq!(ask(&mut main, "ACL SETUSER default <old"), "OK");
+    take_step("finish", &mut main);
     eventually("the old password is refused", || !accepts(&servers[0], "old"));
     assert!(accepts(&servers[0], "new"));
     assert_eq!(ask(&mut login(&servers[2], "own"), "ACL LOG"), "", "it was sent another group's password");
@@ -160,7 +166,7 @@ fn step_checks_only_the_groups_that_use_the_secret() {
         assert!(join(dir, &["--server=shared=1"], status).contains(expected), "{line}");
     }
     assert_eq!(ask(&mut operator, "SENTINEL PAUSE shared"), "OK");
-    assert!(join(dir, &["--server=shared=1"], 1).contains("vedette resume shared"));
+    assert!(join(dir, &["--server=shared=1"], 0).contains("vedette resume shared"));
     assert_eq!(ask(&mut operator, "SENTINEL RESUME shared"), "OK");
     for (extra, ca, is_current) in
         [("new\n", &ca, true), ("revoked\nnew\n", &Authority::new(dir, "old-ca"), false)]
@@ -184,10 +190,14 @@ fn step_checks_only_the_groups_that_use_the_secret() {
     rotate(dir, "ca add next-tls", 0);
     let refusal = rotate(dir, "ca use next-tls --timeout 0", 1);
     assert!(refusal.contains(&format!("sentinel 127.0.0.1:{} does not trust", ports[0])), "{refusal}");
+    for name in ["host.crt", "host.key"] {
+        write(&format!("tls-again/{name}"), &fs::read_to_string(dir.join("tls").join(name)).unwrap());
+    }
+    write("tls-again/ca.crt", &fs::read_to_string(&ca.ca).unwrap());
     let with_clients = [&ca.ca, &next_ca.ca, &Authority::new(dir, "clients").ca]
         .map(|path| fs::read_to_string(path).unwrap());
     write("tls/ca.crt", &with_clients.concat());
-    assert!(rotate(dir, "ca finish next-tls --timeout 0", 1).contains("would remove 2 CAs"));
+    assert!(rotate(dir, "ca finish tls-again", 0).contains("warning: this step removes 2 CAs"));
     write("tls/ca.crt", &fs::read_to_string(&ca.ca).unwrap());
 
     // Even --force leaves no host with a certificate that its own CA file does not cover.
