@@ -43,6 +43,8 @@ struct Backup<'a> {
     includes_shared: bool,
     /// Those of the last attempt.
     shared: Option<SharedRecord>,
+    /// Why the last attempt could not read them.
+    shared_error: Option<String>,
 }
 
 pub(crate) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
@@ -60,6 +62,7 @@ pub(crate) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
         failures: 0,
         includes_shared: true,
         shared: None,
+        shared_error: None,
     };
     let (dataset, contents, sources) = backup.take(&mut session, options.name.as_deref())?;
     let mut report = BackupReport::new(path, &contents, backup.shared.as_ref(), &sources);
@@ -69,6 +72,9 @@ pub(crate) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
                 .warnings
                 .push(format!("{} has no replica, so its master sent the snapshot", shard.group.name));
         }
+    }
+    if let Some(reason) = &backup.shared_error {
+        report.warnings.push(format!("the backup lacks the shared users and settings: {reason}"));
     }
     if let Some(restore) = dataset.restore().filter(|it| it.phase == RestorePhase::Incomplete) {
         let source = one_line(&restore.source);
@@ -108,6 +114,7 @@ pub(crate) fn save(
         failures: 0,
         includes_shared: false,
         shared: None,
+        shared_error: None,
     };
     backup.take(session, Some(name))?;
     backup.output.commit()
@@ -216,8 +223,13 @@ impl Backup<'_> {
         let created_ms = now_ms();
         let mut sources = self.open_sources(dataset)?;
         if self.includes_shared {
-            let reading = shared::read(session, dataset, &self.access).map_err(Problem::Transient)?;
-            self.shared = Some(reading.record).filter(|record| !record.is_empty());
+            (self.shared, self.shared_error) = match shared::read(session, dataset, &self.access) {
+                Ok(reading) => (Some(reading.record).filter(|record| !record.is_empty()), None),
+                // After a failover, the next attempt asks the new master.
+                Err(reason) if self.failures == 0 => return Err(Problem::Transient(reason)),
+                // A backup without users is better than none.
+                Err(reason) => (None, Some(reason)),
+            };
         }
         if let Some((_, first)) = sources.first_mut() {
             first.shared.clone_from(&self.shared);

@@ -153,6 +153,22 @@ fn login_that_may_not_read_hashes_gets_a_backup_without_users() {
 }
 
 #[test]
+fn backup_goes_on_if_no_server_has_the_latest_users() {
+    let fleet = Fleet::builder().nodes(1).sentinels(1).start();
+    let lines = [
+        "ACL SETUSER shop on >secret",
+        "CONFIG SET share-users no",
+        "ACL SETUSER default -vedette|setshared",
+    ];
+    run(&mut Wire::connect(fleet.data[0].port), &lines);
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "SHARED", "SET", "mymaster", "hz", "20"]);
+    let operator = Operator::of(&fleet);
+    let ended = operator.ok("backup -o data.rdb");
+    assert!(ended.stderr.contains("the backup lacks the shared users and settings"), "{ended:?}");
+    operator.ok("backup verify data.rdb");
+}
+
+#[test]
 fn stock_group_gets_users_only_when_asked() {
     let file = backup_of(&group());
     let builder = Fleet::builder().data(Data::Stock).nodes(2).sentinels(1);
