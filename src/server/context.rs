@@ -7,6 +7,7 @@ use crate::base::session::{Hub, HubSettings, PortCallbacks, Session, SessionId};
 use crate::base::stdx::Rng;
 use crate::base::stdx::time::{Duration, Now};
 use crate::data::store::Keyspace;
+use crate::server::common::logins::{self, Logins};
 use crate::server::common::table::Table;
 use crate::server::metrics::{Metrics, Recorder};
 use crate::server::proxied::records::Completions;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 pub(crate) struct Context {
     pub config: ServerConfig,
     pub hub: Hub,
+    pub logins: Logins,
     pub keyspace: Keyspace,
     pub gate: Arc<Gate>,
     pub rng: Rng,
@@ -57,12 +59,14 @@ impl Context {
         hub.auth.acl.log.entries_max = config.stock.acl_log_max;
         hub.auth.acl.channels_open = config.stock.channels_open;
         hub.auth.acl.has_latest_forms = config.compatibility.has_latest_forms();
+        hub.auth.acl.fleet_users.cluster = logins::cluster_user(&config);
         let table = Table::new();
         let (metrics, run_id) = (Metrics::new(&table), RunId::random(&mut rng));
         let completions = Completions::default();
         Context {
             config,
             hub,
+            logins: Logins::default(),
             keyspace,
             gate,
             rng,

@@ -155,7 +155,7 @@ impl Hub {
     }
 
     fn may_pass_addresses(&self, user: &str) -> bool {
-        self.auth.acl.user(user).is_some_and(|user| user.may_run(ADDRESS_RIGHT))
+        self.auth.acl.allows(user, ADDRESS_RIGHT)
     }
 
     /// Sends a cluster's `timeout` to the links that have another value, because their proxies apply it.

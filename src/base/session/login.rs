@@ -26,7 +26,7 @@ impl Hub {
         let Some(login) = self.auth.logins.remove(&closed.id) else { return };
         let Some(prefix) = closed.name.strip_suffix("-auth") else { return };
         // Any client can choose such a name, and must not protect its user from deletion that way.
-        if !self.auth.acl.user(&login.user).is_some_and(|user| user.may_run("vedette|fleet")) {
+        if !self.auth.acl.allows(&login.user, "vedette|fleet") {
             return;
         }
         for session in self.sessions.values().flatten() {

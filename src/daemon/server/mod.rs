@@ -97,12 +97,8 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
     let (mut state, mut saved_record) = open_state(&config)?;
     installation::verify(&config, &mut state, saved_record.as_mut(), &logger)?;
     state.load_released_role(&mut config.replicaof).map_err(ServerError)?;
-    let (mut server, progress) = build_server(
-        &config,
-        saved_record,
-        state.group_id().cloned(),
-        [port_of(&listeners), port_of(&tls_listeners)],
-    )?;
+    let (mut server, progress) =
+        build_server(&config, saved_record, &state, [port_of(&listeners), port_of(&tls_listeners)])?;
     if state
         .shared_state_file()
         .read(|file| server.restore_shared_file(file, state.has_state()))
@@ -251,6 +247,9 @@ async fn run_loop(
             }
             let (wakeup, oom) = (server.next_wakeup(now), server.oom_standing());
             is_ending = server.is_ending();
+            if let Some(record) = server.take_unstored_logins() {
+                workers.logins.store(Some(record.encode().into()));
+            }
             engine.snapshot_in_progress.store(server.is_walking(), Relaxed);
             snapshot_yielder =
                 (server.is_walking() && !is_ending).then(|| snapshot_yielder.unwrap_or_else(Yielder::begin));

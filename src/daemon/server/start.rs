@@ -10,7 +10,7 @@ use super::tls::Credentials;
 use super::{aof_start, lazy_free, migration, snapshot_writer, state_writer};
 use crate::base::config::server::{ServerConfig, group_settings};
 use crate::base::model::cluster::ClusterMap;
-use crate::base::model::{GroupId, installation};
+use crate::base::model::installation;
 use crate::io::disk::aof::writer_file::WriterFile;
 use crate::io::disk::map_file::{MapFile, MapFileError};
 use crate::io::disk::state_file::StateFile;
@@ -19,6 +19,7 @@ use crate::io::net::replica_link::ReplicaLink;
 use crate::io::process::machine::{self, machine_bytes, place_of};
 use crate::io::process::{clock, logging, memory_meter};
 use crate::io::secrets::acl_file;
+use crate::server::common::logins::LastRun;
 use crate::server::memory::evict::Meter;
 use crate::server::persistence::loading::Progress;
 use crate::server::supervision::state::Record;
@@ -30,7 +31,7 @@ use std::sync::Arc;
 pub(super) fn build_server(
     config: &ServerConfig,
     saved_record: Option<Record>,
-    group_id: Option<GroupId>,
+    state: &StateFile,
     [port, tls_port]: [u16; 2],
 ) -> Result<(Server, Arc<Progress>), ServerError> {
     let seed =
@@ -42,16 +43,29 @@ pub(super) fn build_server(
     let meter = Meter { used: memory_meter::allocated_bytes, peak: memory_meter::take_peak_bytes };
     server.set_meter(meter, machine_bytes());
     server.set_entropy(|bytes| getrandom::fill(bytes).is_ok());
+    server.restore_logins(last_run(config, state, saved_record.is_some())?);
     load_users(&mut server, config)?;
     if let Some(read) = super::user_lines::reader(config) {
         server.set_user_file_reader(read);
     }
     server.restore(clock::now(), saved_record);
-    server.restore_group_id(group_id);
+    server.restore_group_id(state.group_id().cloned());
     let progress = server.loading_begins(clock::now());
     server.introduce(port, tls_port, std::process::id());
     server.settle_in(place_of(config));
     Ok((server, progress))
+}
+
+fn last_run(config: &ServerConfig, state: &StateFile, is_supervised: bool) -> Result<LastRun, ServerError> {
+    Ok(match state.login_file().read().map_err(ServerError)? {
+        Some(record) => LastRun::Recorded(record),
+        None if state.has_state() => LastRun::Unrecorded {
+            is_supervised,
+            may_have_used_line: !state.position_file().has_proof()
+                && super::user_lines::are_newer_than_password(config),
+        },
+        None => LastRun::Unsupervised,
+    })
 }
 
 fn load_users(server: &mut Server, config: &ServerConfig) -> Result<(), ServerError> {
@@ -186,6 +200,14 @@ pub(super) fn start_workers(
         })
         .map_err(cannot_start("shared state"))?
     };
+    let logins = {
+        let file = state.login_file();
+        FileWriter::start("logins", engine.logger.clone(), move |write| match write {
+            Write::Replace(Some(content)) => file.store(content),
+            _ => Err("it can only be replaced".to_owned()),
+        })
+        .map_err(cannot_start("logins"))?
+    };
     let state = {
         let engine = engine.clone();
         state_writer::StateWriter::start(state, move |input| engine.send_input(input))
@@ -216,6 +238,7 @@ pub(super) fn start_workers(
         state,
         map,
         shared_state,
+        logins,
         garbage,
         on_io_threads: Box::new(threads.everywhere()),
         aclfile: config.aclfile.as_ref().map(|path| config.dir.join(path)),

@@ -8,6 +8,7 @@ pub mod config_files;
 pub(crate) mod damaged;
 pub mod divergent;
 pub(crate) mod installation_file;
+pub(crate) mod login_file;
 pub(crate) mod map_file;
 pub(crate) mod pending_file;
 pub(crate) mod position_file;

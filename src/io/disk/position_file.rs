@@ -58,6 +58,11 @@ impl PositionFile {
         Ok(())
     }
 
+    /// Release 0.2.0 writes none.
+    pub(crate) fn has_proof(&self) -> bool {
+        self.proof_path().exists()
+    }
+
     fn proof_path(&self) -> PathBuf {
         self.path.with_extension("saved")
     }

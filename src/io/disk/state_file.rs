@@ -7,6 +7,7 @@
 use super::atomic_file;
 use super::claim::Claim;
 use super::installation_file::InstallationFile;
+use super::login_file::{self, LoginFile};
 use super::map_file::MapFile;
 use super::position_file::PositionFile;
 use super::role_file::RoleFile;
@@ -54,7 +55,7 @@ impl StateFile {
             && let Some(moved) = file.find_under_another_port(dir)
         {
             // The state file moves last, so that the next start completes an interrupted move.
-            for extension in [INSTALLATION_EXTENSION, shared_state_file::EXTENSION] {
+            for extension in [INSTALLATION_EXTENSION, shared_state_file::EXTENSION, login_file::EXTENSION] {
                 let name = moved.with_extension(extension);
                 if name.exists() {
                     std::fs::rename(&name, file.path.with_extension(extension))
@@ -80,6 +81,10 @@ impl StateFile {
             path: self.path.with_extension(INSTALLATION_EXTENSION),
             has_state: self.has_state(),
         }
+    }
+
+    pub(crate) fn login_file(&self) -> LoginFile {
+        LoginFile::beside(&self.path)
     }
 
     pub(crate) fn map_file(&self) -> MapFile {

@@ -6,6 +6,7 @@ use crate::base::session::acl::{Order, definitions_in};
 use crate::base::session::{Outbox, Refusal, Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::data::commands::CommandError;
+use crate::server::common::logins::{LastRun, LoginRecord, Logins};
 use crate::server::proxied::link;
 use crate::server::shared_state::{Change, Files, Lines, Peers, ReadOnDisk};
 use crate::server::{Level, Server};
@@ -138,6 +139,15 @@ impl Server {
     /// Sets the entropy source for ACL GENPASS.
     pub fn set_entropy(&mut self, fill: fn(&mut [u8]) -> bool) {
         self.cx.hub.settings.port.entropy = Some(fill);
+    }
+
+    /// Call it before the users are defined.
+    pub(crate) fn restore_logins(&mut self, last_run: LastRun) {
+        self.cx.logins = Logins::restore(&self.cx.config, &mut self.cx.hub.auth.acl, last_run);
+    }
+
+    pub(crate) fn take_unstored_logins(&mut self) -> Option<LoginRecord> {
+        self.cx.logins.take_unstored(self.replication.is_supervised())
     }
 
     /// Defines the initial users from `user` directives.

@@ -4,11 +4,12 @@
 use super::definition::{Definition, Passwords};
 use super::files::Files;
 use super::users::{Updates, Users, differences};
+use crate::base::config::limits::USERS_MAX;
 use crate::base::model::shared_state::{
     PART_BYTES_MAX, PartSize, RoomNeeded, SharedState, SharedUser, UserRequest, entry_bytes,
 };
-use crate::base::session::acl::User;
 use crate::base::session::acl::user::hash;
+use crate::base::session::acl::{User, too_many_users};
 use crate::server::context::Context;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -94,9 +95,14 @@ impl Change {
             }
             Change::DeleteUsers(names) => deletions(names),
             Change::Load(files) => {
-                let loaded = |name: &str| files.user_to_share(&cx.config, name, acl.user(name));
+                let loaded = |name: &str| files.user_to_share(cx, name, acl.user(name));
                 let edited = users.changed_alone().map(|name| (name.clone(), loaded(name)));
-                differences(cx, files, loaded).into_iter().chain(edited).collect()
+                let updates: Updates = differences(cx, files, loaded).into_iter().chain(edited).collect();
+                let mut defined = updates.iter().filter(|(name, user)| *name != "default" && user.is_some());
+                if defined.nth(USERS_MAX).is_some() {
+                    return Err(format!("ERR {}", too_many_users()));
+                }
+                updates
             }
             Change::Edits => users.edits().clone(),
             Change::Adopt { deleted } => {

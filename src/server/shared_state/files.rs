@@ -1,9 +1,10 @@
 //! The users that the server's own `aclfile` or `user` directives define, and digests of their lines.
 
 use crate::base::config::Secret;
-use crate::base::config::server::ServerConfig;
 use crate::base::session::acl::user::hash;
 use crate::base::session::acl::{User, UserTable};
+use crate::server::common::logins::lacks_file_password;
+use crate::server::context::Context;
 use std::collections::BTreeMap;
 
 /// Of one line as it is written, so that no setting or release changes it. It is part of the file format.
@@ -76,18 +77,13 @@ impl Files {
     }
 
     /// The user that a start would create.
-    pub(super) fn user(&self, config: &ServerConfig, name: &str) -> Option<User> {
-        if name == "default" { Some(self.default_user(config)) } else { self.users.get(name).cloned() }
+    pub(super) fn user(&self, cx: &Context, name: &str) -> Option<User> {
+        if name == "default" { Some(self.default_user(cx)) } else { self.users.get(name).cloned() }
     }
 
     /// Like [`Self::user`], for a change of the whole group. A missing line must not open all its servers.
-    pub(super) fn user_to_share(
-        &self,
-        config: &ServerConfig,
-        name: &str,
-        current: Option<&User>,
-    ) -> Option<User> {
-        let mut user = self.user(config, name)?;
+    pub(super) fn user_to_share(&self, cx: &Context, name: &str, current: Option<&User>) -> Option<User> {
+        let mut user = self.user(cx, name)?;
         if let Some(current) = current.filter(|_| !self.defines(name)) {
             user.enabled = current.enabled;
             if user.no_password {
@@ -97,19 +93,23 @@ impl Files {
         Some(user)
     }
 
-    /// Whether the line of `default` lacks the password of `requirepass-file`, which then replaces the line's own.
-    pub(super) fn has_stale_default(&self, config: &ServerConfig) -> bool {
-        let password = config.requirepass.as_ref().filter(|_| config.requirepass_file.is_some());
-        let line = self.users.get("default").zip(password);
-        line.is_some_and(|(line, password)| !line.lists_password(&password.expose_bytes()))
+    pub(super) fn default_line(&self) -> Option<&User> {
+        self.users.get("default")
+    }
+
+    /// Whether the password of `requirepass-file` replaces those of the line of `default`, which lacks it.
+    pub(super) fn has_stale_default(&self, cx: &Context) -> bool {
+        self.default_line().is_some_and(|line| {
+            lacks_file_password(&cx.config, line) && !cx.logins.line_wins(&cx.config, line)
+        })
     }
 
     /// As in Redis, an `aclfile` cancels an inline `requirepass`.
-    fn default_user(&self, config: &ServerConfig) -> User {
+    fn default_user(&self, cx: &Context) -> User {
         let mut user = self.users.get("default").cloned().unwrap_or_else(User::default_user);
-        let takes_requirepass = !self.is_aclfile || config.requirepass_file.is_some();
-        if self.has_stale_default(config) || (takes_requirepass && !self.defines("default")) {
-            user.set_password(config.requirepass.as_ref().map(Secret::expose_bytes).as_deref());
+        let takes_requirepass = !self.is_aclfile || cx.config.requirepass_file.is_some();
+        if self.has_stale_default(cx) || (takes_requirepass && !self.defines("default")) {
+            user.set_password(cx.config.requirepass.as_ref().map(Secret::expose_bytes).as_deref());
         }
         user
     }

@@ -119,7 +119,8 @@ fn lost_access(cx: &Context, updates: &Updates, login: &Login, commands: &[&str]
     if !auth.accepts_login(new, login) {
         return Some(format!("the user '{name}' would no longer accept the login that is in use"));
     }
-    let lost = commands.iter().find(|command| old.may_run(command) && !new.may_run(command))?;
+    let lost =
+        commands.iter().find(|command| auth.acl.may_run(old, command) && !auth.acl.may_run(new, command))?;
     let rule = if CLUSTER_COMMANDS.contains(lost) { "replconf" } else { lost };
     Some(format!("the user '{name}' needs +{rule}"))
 }

@@ -1,5 +1,6 @@
 //! The users and settings that this server shares with its group or cluster. The sentinels send them as one
-//! [`SharedState`], which overrides the server's own configuration. See `docs/internals/shared-state.md`.
+//! [`SharedState`], which overrides the server's own configuration.
+//! See `docs/internals/data-server.md#shared-users-and-settings`.
 //!
 //! - `settings` and `users` apply the state. `files` is what the server's own files say about users.
 //! - `change` computes the result of an ACL command, and `lockout` refuses a dangerous one.
@@ -26,6 +27,7 @@ use crate::base::model::shared_state::{
 use crate::base::session::{Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::server::Level;
+use crate::server::common::logins::lacks_file_password;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
 use crate::server::supervision::orders::Supervisor;
@@ -311,9 +313,15 @@ impl GroupState {
         if peers.replication.is_supervised() {
             self.users.note_reload(cx, &files);
         }
-        if files.has_stale_default(&cx.config) {
+        cx.logins.on_users_loaded(&cx.config, files.default_line());
+        if files.has_stale_default(cx) {
             let message = "the line of the default user lacks the password of requirepass-file, which replaces the \
                            line's passwords; list further ones in requirepass-extra-file";
+            cx.log(Level::Warning, message);
+        } else if files.default_line().is_some_and(|line| lacks_file_password(&cx.config, line)) {
+            let message = "the line of the default user lacks the password of requirepass-file, which has no effect, as \
+                           in release 0.2.0; a new server would accept only that one, so write the current password \
+                           into the file";
             cx.log(Level::Warning, message);
         }
         let mut updates = self.users.reload(cx, &self.state, files);
@@ -412,5 +420,5 @@ impl GroupState {
 }
 
 fn may_read_hashes(cx: &Context, session: &Session) -> bool {
-    cx.hub.auth.acl.user(&session.user).is_some_and(|user| user.may_run("vedette|getshared"))
+    cx.hub.auth.acl.allows(&session.user, "vedette|getshared")
 }

@@ -102,7 +102,7 @@ impl Requests {
         {
             let waited = now.since(first.since.unwrap_or(now));
             let result = match peers {
-                _ if waited >= TIMEOUT => Some(Err(NO_LEADER.to_owned())),
+                _ if waited >= TIMEOUT => Some(Err(timeout_error(cx, peers))),
                 Some(peers) => self.offer(cx, users, state, peers, waited),
                 None => Some(first.updates(cx, users, state).and_then(|updates| {
                     first.apply_locally(cx, users, updates, "this server does not share users")
@@ -259,6 +259,18 @@ impl Queued {
             }
         }
         Ok(())
+    }
+}
+
+fn timeout_error(cx: &Context, peers: Option<Peers<'_>>) -> String {
+    let sentinels = peers.into_iter().flat_map(|peers| peers.supervisor.fleet_sessions());
+    let mut users = sentinels.filter_map(|id| cx.hub.session(id)).map(|session| &session.user);
+    match users.find(|user| !cx.hub.auth.acl.allows(user, "vedette|getrequest")) {
+        Some(user) => format!(
+            "TRYAGAIN the sentinels' user '{user}' may not read this ACL change; give it +vedette on every server, \
+             in the files or after CONFIG SET share-users no"
+        ),
+        None => NO_LEADER.to_owned(),
     }
 }
 

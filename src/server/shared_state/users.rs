@@ -177,7 +177,7 @@ impl Users {
             if state.users.get(name).is_none_or(|entry| entry.value.is_none()) {
                 // Like a shared definition, the return to the files must not undo a rotation.
                 if self.known.remove(name).is_some() {
-                    let own = self.files.user_to_share(&cx.config, name, cx.hub.auth.acl.user(name));
+                    let own = self.files.user_to_share(cx, name, cx.hub.auth.acl.user(name));
                     updates.insert(name.clone(), own);
                 }
                 continue;
@@ -322,7 +322,7 @@ impl Users {
     /// Takes the files as they were just read, and installs the users that are not shared. Returns the changes of
     /// shared users for the caller to install.
     pub(super) fn reload(&mut self, cx: &mut Context, state: &SharedState, files: Files) -> Updates {
-        let mut own = differences(cx, &files, |name| files.user(&cx.config, name));
+        let mut own = differences(cx, &files, |name| files.user(cx, name));
         own.retain(|name, _| !is_sharing(cx) || !self.known.contains_key(name));
         self.install(cx, own, None);
         self.set_files(cx, state, files)
@@ -330,7 +330,7 @@ impl Users {
 
     /// Call it before [`Self::reload`], unless the server is starting or has no group.
     pub(super) fn note_reload(&mut self, cx: &Context, files: &Files) {
-        let changed = differences(cx, files, |name| files.user(&cx.config, name)).into_keys();
+        let changed = differences(cx, files, |name| files.user(cx, name)).into_keys();
         let room = USERS_MAX.saturating_sub(self.reloaded.len());
         self.reloaded.extend(changed.filter(|name| !self.known.contains_key(name)).take(room));
     }
@@ -370,7 +370,7 @@ impl Users {
             let was_edited = self.edits.remove(&name).is_some();
             if was_edited || self.known[&name].digest != line {
                 let Ok(shared) = self.shared_user(cx, state, &name) else { continue };
-                let own = self.files.user_to_share(&cx.config, &name, shared.as_ref());
+                let own = self.files.user_to_share(cx, &name, shared.as_ref());
                 let Some(known) = self.known.get_mut(&name) else { continue };
                 // Without a line, `default` may run everything. A file that was generated again must not grant that.
                 let is_edit = known.digest != line && (line.is_some() || name != "default");
@@ -431,7 +431,7 @@ impl Users {
             && self.files.defines(name)
             && self.files.lines().digest(name) == self.line_on_disk(name)
             && !self.edits.contains_key(name)
-            && !is_same(self.files.user(&cx.config, name).as_ref(), cx.hub.auth.acl.user(name))
+            && !is_same(self.files.user(cx, name).as_ref(), cx.hub.auth.acl.user(name))
     }
 }
 

@@ -5,6 +5,7 @@ mod acl;
 mod addresses;
 mod categories;
 mod connection_limits;
+mod fleet_logins;
 mod fresh_login;
 mod internal_commands;
 mod metadata;

@@ -341,10 +341,20 @@ fn ten_thousand_users_are_shared_and_outlast_the_sentinels() {
     write_users(&fleet, 1, &lines("own-", 2));
     fleet.data[1].signal(Signal::HUP);
     fleet.wait("the file is reloaded", DEADLINE, || accepts(replica, "own-1 secret"));
-    assert!(
-        ask(replica, "ACL SAVE").contains("No more than 10000 users"),
-        "the next start would refuse the file"
-    );
+    ok(replica, "ACL SAVE");
+    restart(&mut fleet, 1);
+    fleet.wait("it starts with more than 10,000 users", DEADLINE, || accepts(replica, "own-1 secret"));
+    assert!(accepts(replica, "user-9999 secret"));
+}
+
+#[test]
+fn file_may_have_more_users_than_commands_can_create() {
+    let fleet = start(&Fleet::builder().nodes(1).sentinels(1), &lines("user-", 10_005));
+    let [master] = ports(&fleet);
+    assert!(accepts(master, "user-10004 secret"));
+    write_users(&fleet, 0, &lines("user-", 10_006));
+    assert_eq!(commit(&fleet, master, "ACL LOAD"), "OK");
+    assert!(accepts(master, "user-10005 secret"));
 }
 
 #[test]

@@ -105,7 +105,8 @@ impl Hub {
             session.unlimited_at = version;
             return None;
         }
-        let denied = user.check(catalogue::of_request(argv), argv, keys(), self.db_context(session))?;
+        let denied =
+            self.auth.acl.check(user, catalogue::of_request(argv), argv, keys(), self.db_context(session))?;
         self.note_denial(session, now, Reason::Denied(denied), denied.object(argv));
         Some(Some(denied))
     }

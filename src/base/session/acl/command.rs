@@ -1,7 +1,7 @@
 //! The ACL command and its subcommands.
 
 use super::catalogue;
-use super::{Denied, Order, Selector, check_count, definitions_in};
+use super::{Denied, Order, Selector};
 use crate::base::resp::Writer;
 use crate::base::resp::command::prelude::*;
 use crate::base::session::client::{unknown_subcommand, wrong_subcommand};
@@ -93,8 +93,6 @@ fn acl(hub: &mut Hub, session: &mut Session, now: Now, argv: &[&[u8]], out: &mut
             }
             let save = subcommand == b"save";
             let text = save.then(|| hub.auth.acl.text());
-            // Shared users come on top of those of the file, and the next start would refuse so many.
-            check_count(definitions_in(text.as_deref().unwrap_or_default())).map_err(error)?;
             // The daemon replies after reading or writing the file.
             hub.auth.acl.order = Some(text.map_or(Order::Load, |text| Order::Save { text }));
         }
@@ -209,7 +207,7 @@ fn dry_run(hub: &Hub, session: &Session, argv: &[&[u8]], out: &mut Writer<'_>) -
         Some(keys) => keys(argv).map_err(SessionError::Text)?,
         None => Vec::new(),
     };
-    match user.check(Some(index), argv, keys.iter().copied(), hub.db_context(session)) {
+    match hub.auth.acl.check(user, Some(index), argv, keys.iter().copied(), hub.db_context(session)) {
         None => out.ok(),
         Some(denied) => {
             let shown = |at: usize| argv.get(at).map(|arg| text(arg)).unwrap_or_default();

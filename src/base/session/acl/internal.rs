@@ -2,11 +2,36 @@
 //! options of `REPLCONF`.
 //!
 //! Rules written for Redis, such as `+@all -acl`, include these commands without their author knowing. So a
-//! selector that does not name one may run it only if it could do the same with ordinary commands.
+//! selector that does not name one may run it only if it could do the same with ordinary commands. The logins of the
+//! fleet itself are exempt, because such rules were enough for them in release 0.2.0.
 
 use super::catalogue::{self, R, RW};
 use super::selector::Selector;
+use super::user::User;
 use crate::base::resp::command::acl::ADMIN;
+
+/// The users for whose internal commands the command rules alone decide.
+#[derive(Debug, Default)]
+pub(crate) struct FleetUsers {
+    /// The login of the sentinels, which is exempt for `VEDETTE`.
+    pub(crate) sentinel: Option<String>,
+    /// The login of a cluster's servers to each other, which is exempt for `REPLCONF`.
+    pub(crate) cluster: Option<String>,
+}
+
+impl FleetUsers {
+    pub(super) fn allow(&self, user: &User, index: Option<usize>, argv: &[&[u8]]) -> bool {
+        let is = |name: &Option<String>| name.as_ref() == Some(&user.name);
+        let mut selectors = std::iter::once(user.root())
+            .chain(user.selectors())
+            .filter(|selector| selector.allows_command(index, argv));
+        match index.and_then(|index| catalogue::entries()[index].name.split('|').next()) {
+            Some("vedette") => is(&self.sentinel) && selectors.next().is_some(),
+            Some("replconf") => is(&self.cluster) && selectors.any(|it| it.has_command("psync")),
+            _ => false,
+        }
+    }
+}
 
 struct Row {
     subcommands: &'static [&'static str],

@@ -16,6 +16,7 @@ pub mod user;
 
 use crate::base::config::limits::USERS_MAX;
 pub(crate) use databases::DbContext;
+use internal::FleetUsers;
 pub use log::Log;
 pub use selector::{Denied, Selector};
 use std::collections::BTreeMap;
@@ -72,6 +73,7 @@ pub struct Acl {
     pub(crate) has_latest_forms: bool,
     /// The file operation requested by the current command.
     pub order: Option<Order>,
+    pub(crate) fleet_users: FleetUsers,
     /// Incremented on every change to any user.
     version: u64,
 }
@@ -86,6 +88,7 @@ impl Default for Acl {
             channels_open: false,
             has_latest_forms: false,
             order: None,
+            fleet_users: FleetUsers::default(),
             version: 1,
         }
     }
@@ -112,6 +115,31 @@ impl Acl {
 
     pub(crate) fn table(&self) -> &UserTable {
         &self.users
+    }
+
+    /// [`User::check`], with the exemptions of the fleet's own logins.
+    pub(crate) fn check(
+        &self,
+        user: &User,
+        index: Option<usize>,
+        argv: &[&[u8]],
+        keys: impl Iterator<Item = usize> + Clone,
+        context: DbContext,
+    ) -> Option<Denied> {
+        user.check(index, argv, keys, context).filter(|_| !self.fleet_users.allow(user, index, argv))
+    }
+
+    /// [`User::may_run`], with the exemptions of the fleet's own logins.
+    pub(crate) fn may_run(&self, user: &User, command: &str) -> bool {
+        user.may_run(command) || {
+            let argv = Vec::from_iter(command.split('|').map(str::as_bytes));
+            self.fleet_users.allow(user, catalogue::of_request(&argv), &argv)
+        }
+    }
+
+    /// Whether a user of this name exists and may run the command.
+    pub(crate) fn allows(&self, name: &str, command: &str) -> bool {
+        self.user(name).is_some_and(|user| self.may_run(user, command))
     }
 
     /// Adds or replaces a user.
@@ -169,8 +197,6 @@ impl Acl {
         &self,
         lines: impl IntoIterator<Item = &'a str>,
     ) -> Result<UserTable, String> {
-        let lines = Vec::from_iter(lines);
-        check_count(lines.iter().copied())?;
         let mut users = UserTable::new();
         for line in lines {
             let user = self.parse_user(line)?;
@@ -207,7 +233,6 @@ impl Acl {
 
     /// The users that the file has a line for, which need not include `default`.
     pub(crate) fn parse_file(&self, text: &str, file: &str) -> Result<UserTable, String> {
-        check_count(definitions_in(text)).map_err(|why| format!("{file}: {why}"))?;
         let (mut users, mut errors) = (UserTable::new(), Vec::new());
         for (number, line) in (1..).zip(trimmed_lines(text)) {
             if line.is_empty() || line.starts_with('#') {
@@ -244,13 +269,8 @@ pub(crate) fn definitions_in(text: &str) -> impl Iterator<Item = &str> {
     trimmed_lines(text).filter_map(|line| line.strip_prefix("user "))
 }
 
-/// Comes before any rule is parsed, which takes far longer. `default` does not count.
-fn check_count<'a>(definitions: impl Iterator<Item = &'a str>) -> Result<(), String> {
-    let mut others = definitions.filter(|line| line.split_ascii_whitespace().next() != Some("default"));
-    others.nth(USERS_MAX).map_or(Ok(()), |_| Err(too_many_users()))
-}
-
-fn too_many_users() -> String {
+/// The limit applies to commands. A server loads files with any number of users.
+pub(crate) fn too_many_users() -> String {
     format!("No more than {USERS_MAX} users; delete those that are not needed")
 }
 

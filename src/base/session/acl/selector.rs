@@ -272,7 +272,7 @@ impl Selector {
         })
     }
 
-    fn allows_command(&self, index: Option<usize>, argv: &[&[u8]]) -> bool {
+    pub(super) fn allows_command(&self, index: Option<usize>, argv: &[&[u8]]) -> bool {
         // A command missing from the catalogue requires `+@all`.
         let Some(index) = index else { return self.all_commands };
         if self.has_entry(index) {

@@ -7,7 +7,7 @@
 use super::Supervisor;
 use crate::base::model::GroupId;
 use crate::base::model::lease::FLEET_CLAIM;
-use crate::base::session::SessionId;
+use crate::base::session::{Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::data::commands::CommandError;
 use crate::server::Level;
@@ -114,7 +114,7 @@ impl Supervisor {
         &mut self,
         cx: &mut Context,
         replication: &Replicator,
-        session: SessionId,
+        session: &Session,
         now: Instant,
         argv: &[&[u8]],
     ) -> Result<(), CommandError> {
@@ -136,12 +136,26 @@ impl Supervisor {
             return Ok(());
         };
         let ttl_ms: u64 = String::from_utf8_lossy(ttl).parse().map_err(|_| CommandError::NotInteger)?;
-        self.fleets.identify(session, &fleet);
+        self.fleets.identify(session.id, &fleet);
+        note_login(cx, session, false);
         // Sentinels also watch unsupervised servers that turn out not to be theirs.
         if ttl_ms == 0 || !replication.is_supervised() {
             return Ok(());
         }
         self.check_identity(replication, &group, group_id.and_then(GroupId::parse).as_ref())?;
-        self.fleets.renew(now, session, Duration::from_millis(ttl_ms).min(CLAIM_MAX))
+        self.fleets.renew(now, session.id, Duration::from_millis(ttl_ms).min(CLAIM_MAX))?;
+        note_login(cx, session, true);
+        Ok(())
+    }
+}
+
+fn note_login(cx: &mut Context, session: &Session, is_obeyed: bool) {
+    let user = &session.user;
+    if cx.logins.on_fleet_named(&mut cx.hub.auth.acl, user, is_obeyed) {
+        let message = format!(
+            "the sentinels log in as '{user}', so that user may now run every VEDETTE subcommand that its rules \
+             include, and can change users with those; do not give it to applications"
+        );
+        cx.log(Level::Warning, message);
     }
 }

@@ -75,7 +75,7 @@ impl Supervisor {
             return Ok(self.request_release(replication, None));
         }
         if fleet::is_fleet_command(argv) {
-            return self.fleet_command(cx, replication, session.id, now.mono, argv).map(|()| Request::Done);
+            return self.fleet_command(cx, replication, session, now.mono, argv).map(|()| Request::Done);
         }
 
         replication.add_sentinel(session.id);
