@@ -74,7 +74,7 @@ fn lost_group_comes_back_from_the_installation_that_is_named() {
     );
 
     // Now that the new installation has keys, it is the default.
-    archive.await_archived(&archiver);
+    eventually("the restored data is archived", || installations(&archive)[1]["periods"][1].is_object());
     let ended = archive.ok(&restore);
     assert!(ended.stderr.contains(&format!("use the archive name {directory}")), "{ended:?}");
     assert_serves_shop(new.data[0].port);
