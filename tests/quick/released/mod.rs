@@ -10,6 +10,7 @@ mod newer;
 mod peers;
 mod raft_log;
 mod release_34b65939;
+mod release_5c745eb9;
 mod release_6960f0bb;
 mod replies;
 mod server;
