@@ -64,6 +64,7 @@ const MEMORY_PERIOD: Duration = Duration::from_millis(100);
 pub struct ServerError(pub String);
 
 pub(crate) use start::check;
+pub(crate) use user_lines::default_line_lacks_password;
 
 /// Runs until SIGTERM, SIGINT or SHUTDOWN.
 pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> {

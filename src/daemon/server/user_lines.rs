@@ -1,11 +1,11 @@
 //! Shows the server which lines its files have for users at this moment. It needs them to tell whether an edit that it
-//! has not loaded came before or after a change of the group.
+//! has not loaded came before or after a change of the group. Also compares those files with `requirepass-file`.
 
 use crate::base::config::Secret;
 use crate::base::config::server::ServerConfig;
-use crate::base::session::acl;
+use crate::base::session::acl::{self, Acl};
 use crate::io::disk::config_files;
-use crate::io::secrets::acl_file;
+use crate::io::secrets::{acl_file, secret_file};
 use crate::server::{Lines, OnDisk, ReadOnDisk};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -23,6 +23,17 @@ pub(super) fn reader(config: &ServerConfig) -> Option<ReadOnDisk> {
     (users == config.users).then(|| {
         when_changed(paths, move || Some(Lines::of(read_configuration(&path)?.0.iter().map(Secret::expose))))
     })
+}
+
+/// `None` without a password file or such a line, and if a file is unusable, which other checks report.
+pub(crate) fn default_line_lacks_password(config: &ServerConfig) -> Option<bool> {
+    let logger = slog::Logger::root(slog::Discard, slog::o!());
+    let password = secret_file::read_password("", config.requirepass_file.as_ref()?, &logger).ok()?;
+    let users = match &config.aclfile {
+        Some(path) => Acl::default().parse_file(&acl_file::read(path).ok()?, ""),
+        None => Acl::default().parse_definitions(config.users.iter().map(Secret::expose)),
+    };
+    Some(!users.ok()?.get("default")?.lists_password(&password.expose_bytes()))
 }
 
 /// Whether a file with users is at least as recent as `requirepass-file`, so that no rotation has followed it.

@@ -6,14 +6,12 @@ use super::report::Report;
 use super::unit::{Source, Unit};
 use super::{Input, Logins, certificates};
 use crate::base::config::bind::Bind;
+use crate::base::config::secret_warnings;
 use crate::base::config::server::{ConfigError, ConfigFile, ServerConfig};
 use crate::base::config::tls::{AuthClients, VerifyName};
-use crate::base::config::{Secret, secret_warnings};
-use crate::base::session::acl::Acl;
 use crate::daemon::server;
 use crate::deploy::config_files::{check_startup, load};
 use crate::io::disk::config_files;
-use crate::io::secrets::{acl_file, secret_file};
 use std::path::{Path, PathBuf};
 
 /// Reads the file with its includes, and with the flags of its unit.
@@ -151,7 +149,7 @@ fn check_passwords(unit: Option<&Unit>, config: &mut ServerConfig, report: &mut 
     let mut aclfile = config.aclfile.take().map(|path| config.dir.join(path));
     let has_users = files::check(report, unit, "aclfile", aclfile.as_mut(), Kind::Acl);
     config.aclfile = aclfile.filter(|_| has_users).and_then(|path| std::path::absolute(path).ok());
-    if default_line_lacks_password(config) == Some(true) {
+    if server::default_line_lacks_password(config) == Some(true) {
         report.warning(
             "requirepass-file",
             "the line of the default user lacks this password, and a new server accepts only the one in this file; \
@@ -165,17 +163,6 @@ fn check_passwords(unit: Option<&Unit>, config: &mut ServerConfig, report: &mut 
             None
         }
     }
-}
-
-/// `None` without a password file or such a line, and if a file is unusable, which other checks report.
-fn default_line_lacks_password(config: &ServerConfig) -> Option<bool> {
-    let logger = slog::Logger::root(slog::Discard, slog::o!());
-    let password = secret_file::read_password("", config.requirepass_file.as_ref()?, &logger).ok()?;
-    let users = match &config.aclfile {
-        Some(path) => Acl::default().parse_file(&acl_file::read(path).ok()?, ""),
-        None => Acl::default().parse_definitions(config.users.iter().map(Secret::expose)),
-    };
-    Some(!users.ok()?.get("default")?.lists_password(&password.expose_bytes()))
 }
 
 fn check_tls(unit: Option<&Unit>, config: &mut ServerConfig, report: &mut Report) {
