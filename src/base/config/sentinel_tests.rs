@@ -15,6 +15,40 @@ masters:
     address: 127.0.0.1:6379
 ";
 
+/// The annotated file of release 0.3.0, which has all keys of that release: as shipped, and with its
+/// commented-out examples enabled.
+fn annotated() -> (String, String) {
+    let shipped = include_str!("../../../tests/released/5c745eb9/sentinel.yaml").to_owned();
+    let all_on = shipped
+        .lines()
+        .filter(|line| !line.ends_with(": []"))
+        .map(|line| match line.trim_start().strip_prefix('#') {
+            Some(setting) if setting.starts_with(|c: char| c.is_ascii_lowercase() || c == ' ') => {
+                let indent = &line[..line.len() - line.trim_start().len()];
+                // Prose is "# Text"; inside the webhooks block "#  - name" is a setting.
+                if setting.starts_with(' ') && !setting.starts_with("  ") {
+                    line.to_owned()
+                } else {
+                    format!("{indent}{setting}")
+                }
+            }
+            _ => line.to_owned(),
+        })
+        .collect::<Vec<_>>()
+        .join("\n");
+    (shipped, all_on)
+}
+
+#[test]
+fn the_annotated_file_of_the_last_release_shows_the_defaults_and_accepts_every_key() {
+    let (shipped, all_on) = annotated();
+    assert_eq!(parse(&shipped).unwrap(), parse(MINIMAL).unwrap());
+    let config = parse(&all_on).unwrap();
+    assert!(config.http.is_some() && config.requirepass_file.is_some());
+    assert!(config.cluster_secret_file.is_some());
+    assert!(config.masters[0].auth_user.is_some() && config.masters[0].auth_pass_file.is_some());
+}
+
 #[test]
 fn the_shipped_file_has_a_fleet_a_webhook_and_a_drill() {
     let config = parse(include_str!("../../../sentinel.yaml")).unwrap();
