@@ -104,10 +104,15 @@ impl Fleet {
         });
     }
 
+    /// The sync set from before a recovery does not count. The leader is about to empty it, and a master that is
+    /// killed before the replica has joined again has no safe successor.
     #[track_caller]
     fn await_replica(&self, shard: usize) {
         self.wait("the replica is in sync", |status| {
-            status.groups.iter().any(|group| group.name == format!("s{shard}") && group.sync_set.len() == 1)
+            status.groups.iter().filter(|group| group.name == format!("s{shard}")).any(|group| {
+                let is_outdated = group.missing_conditions.iter().any(|it| it.name == "current-sync-set");
+                group.sync_set.len() == 1 && !is_outdated
+            })
         });
     }
 
