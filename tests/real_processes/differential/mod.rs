@@ -1,6 +1,13 @@
 //! Differential tests of the data commands against Redis 7.0; `modern` has those against current servers. Both
 //! sides get the same seeded commands, and the replies must match byte for byte wherever Redis is deterministic.
 //! A second keyspace that receives only the propagated commands must end up with the same data.
+//!
+//! The comparison excludes or avoids these behaviours of Redis:
+//!
+//! - `SORT BY ... ALPHA` uses `strcoll`, which stops at a zero byte.
+//! - Numeric `SORT` can see an `errno` left by an earlier command.
+//! - `SDIFFSTORE` can leave a small set of integers encoded as a hash table.
+//! - `EXPIRE` with `GT` or `LT` and equal times depends on the current millisecond.
 
 mod compare;
 mod exchange;

@@ -104,8 +104,10 @@ fn collect_leaves(reply: &Reply, leaves: &mut Vec<String>) {
     }
 }
 
-/// docs/internals/testing.md gives the reason for each rule.
+/// A comment gives the reason for each rule.
 const RULES: &[Rule] = &[
+    // `XREADGROUP ... CLAIM` orders entries by delivery time, and each side has its own clock. The content must still
+    // be equal.
     rule("claim-order", REDIS, |case| {
         let sorted = |reply: &Reply| {
             let mut leaves = Vec::new();
@@ -115,10 +117,11 @@ const RULES: &[Rule] = &[
         };
         case.is("xreadgroup") && case.has("claim") && sorted(&case.ours) == sorted(&case.theirs)
     }),
-    // Syntax that only the other peer has.
+    // Vedette accepts this syntax of Valkey.
     rule("bitcount-without-end", REDIS, |case| {
         case.is("bitcount") && case.argv.len() == 3 && case.their_error_has("syntax error")
     }),
+    // Vedette accepts Valkey's `XX` together with `GT` or `LT` in `HEXPIRE`.
     rule("combined-field-conditions", REDIS, |case| {
         case.is(FIELD_COMMANDS)
             && case.has("xx")
@@ -126,12 +129,13 @@ const RULES: &[Rule] = &[
             && case.their_error_has("Multiple condition flags")
     })
     .changing_data(),
-    // Faults of the peers.
+    // For a listpack, the peers wrap an index of 2^62 or more and find an element.
     rule("list-index-overflow", BOTH, |case| {
         let is_huge = case.integer_at(2).is_some_and(|index| index.unsigned_abs() >= 1 << 62);
         case.is("lset lindex") && is_huge && case.theirs.error().is_none()
     })
     .changing_data(),
+    // A negative `LIMIT` offset gives an empty range in Redis. Valkey returns members of a skiplist.
     rule("negative-limit-offset", VALKEY, |case| {
         let limit = case.argv.iter().position(|arg| arg == b"LIMIT");
         let is_empty =
@@ -141,23 +145,31 @@ const RULES: &[Rule] = &[
             && is_empty
     })
     .changing_data(),
+    // `XREAD +` finds nothing in Valkey if the entry with the stream's last ID is gone. Redis returns the last one
+    // that remains.
     rule("xread-last-entry-deleted", VALKEY, |case| {
         let streams = |reply: &Reply| compare::children(reply).map_or(0, |streams| streams.len());
         case.is("xread") && case.has("+") && streams(&case.theirs) < streams(&case.ours)
     }),
-    // Encodings that depend on the history of a value.
+    // The peers keep a large encoding after `SORT` or after a list shrinks, and choose one from the number of
+    // arguments.
     rule("larger-encoding-kept", BOTH, |case| {
         case.encodings_are("listpack/skiplist listpack/quicklist listpack/hashtable listpackex/hashtable")
     }),
+    // Redis keeps this encoding after the last field has lost its expiry time.
     rule("listpackex-kept", REDIS, |case| case.encodings_are("listpack/listpackex")),
+    // A computed set of integers is always an intset in Vedette. In the peers that depends on the inputs.
     rule("encoding-of-computed-set", BOTH, |case| case.encodings_are("intset/listpack intset/hashtable")),
-    // The peers disagree.
+    // Valkey embeds longer strings than Redis.
     rule("embedded-string-limit", VALKEY, |case| case.encodings_are("raw/embstr")),
+    // Only Redis has this encoding for hashes with expiring fields.
     rule("no-listpackex", VALKEY, |case| case.encodings_are("listpackex/listpack")),
+    // Valkey prints coordinates with 17 decimals. The values must still be equal.
     rule("coordinate-digits", VALKEY, |case| {
         (case.is("geopos") || case.is(GEO_SEARCHES) && case.has("withcoord"))
             && equal_as_numbers(&case.ours, &case.theirs)
     }),
+    // Listed pairs of error texts that mean the same.
     rule("error-wording", VALKEY, |case| {
         let wordings = [
             ("could not decode requested zset member", " does not exist"),
@@ -168,28 +180,35 @@ const RULES: &[Rule] = &[
         ];
         wordings.iter().any(|(ours, theirs)| case.our_error_has(ours) && case.their_error_has(theirs))
     }),
+    // Both sides refuse a field-expiry command. The peers differ in nearly every text and in the order of checks.
     rule("field-command-errors", VALKEY, |case| case.is(FIELD_COMMANDS) && case.both_refuse()),
+    // Valkey accepts repeated options and any word in place of `FIELDS`.
     rule("field-options-lenient", VALKEY, |case| {
         let errors = ["Multiple condition flags", "Only one of ", "FIELDS is missing", "unknown argument"];
         case.is(FIELD_COMMANDS) && errors.iter().any(|text| case.our_error_has(text))
     })
     .changing_data(),
+    // Redis refuses field expiry times from 2^46 ms on.
     rule("field-expiry-limit", VALKEY, |case| {
         case.is(FIELD_COMMANDS) && case.our_error_has("invalid expire time in")
     })
     .changing_data(),
+    // Valkey does not validate the time if `NX` or `XX` rejects the key.
     rule("hsetex-checks-key-first", VALKEY, |case| {
         case.is("hsetex")
             && (case.has("nx") || case.has("xx"))
             && case.theirs == Reply::Integer(0)
             && (case.our_error_has("invalid expire time") || case.our_error_has("not an integer"))
     }),
+    // Valkey validates the time before it looks up the key.
     rule("getex-checks-time-first", VALKEY, |case| {
         case.is("getex")
             && (case.ours == Reply::Null || case.our_error_has("WRONGTYPE"))
             && (case.their_error_has("invalid expire time") || case.their_error_has("not an integer"))
     }),
+    // An unknown `TYPE` is an error in Valkey and matches nothing in Redis.
     rule("scan-unknown-type", VALKEY, |case| case.is("scan") && case.their_error_has("unknown type name")),
+    // Redis accepts hexadecimal doubles, and a leading space in a score range.
     rule("lenient-float-syntax", VALKEY, |case| {
         let errors = ["float", "need numeric"];
         !case.argv[0].to_ascii_lowercase().starts_with(b"x")
@@ -197,6 +216,7 @@ const RULES: &[Rule] = &[
             && errors.iter().any(|text| case.their_error_has(text))
     })
     .changing_data(),
+    // The `XINFO` fields for idempotence and `XNACK` are removed before the comparison.
     fields(
         "stream-fields-of-redis",
         VALKEY,
@@ -210,6 +230,7 @@ const RULES: &[Rule] = &[
             "nacked-count",
         ],
     ),
+    // The peers estimate `entries-read` and `lag` differently after deletions. All other `XINFO` fields must match.
     fields("group-read-counter", VALKEY, &["entries-read", "lag"]),
 ];
 
@@ -273,14 +294,10 @@ pub fn explain(
 
 #[test]
 fn every_rule_is_documented() {
-    let page =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/internals/testing.md")).unwrap();
     for rule in RULES {
-        assert!(
-            page.contains(&format!("| `{}` |", rule.name)),
-            "docs/internals/testing.md lacks {}",
-            rule.name
-        );
+        let (before, _) = include_str!("modern_rules.rs").split_once(&format!("{:?},", rule.name)).unwrap();
+        let mut lines = before.trim_end().lines().rev().skip(1);
+        assert!(lines.next().unwrap().trim_start().starts_with("// "), "{} lacks its reason", rule.name);
     }
 }
 

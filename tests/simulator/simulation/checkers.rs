@@ -37,6 +37,33 @@
 //! - P8: Queues and retries are bounded, so a receiver that stays down can miss events.
 //! - P10: Servers that exchange addresses return to their groups only if both accept the same credentials. A stock
 //!   server without a replication ID is judged by its connections and key count, which can be wrong.
+//!
+//! The checkers do not require the following.
+//!
+//! - Writes with no surviving copy. I3 ignores a write if more processes died without persistence than `WAIT` asked
+//!   for.
+//! - Servers at epoch 0. I4 ignores a server that lost its directory, because it is unsupervised until the sentinels
+//!   find it.
+//! - Data on stock servers. A tenth of the worlds use stock servers, for which only combined worlds require the data
+//!   guarantees.
+//! - Safety after `disk-lies` on a sentinel. That fault breaks Raft's assumptions, and affects at most one sentinel per
+//!   seed. Afterwards the only requirements are that no sentinel panics, and that all sentinels that keep their ID
+//!   agree in the end.
+//! - Cluster data after an exception of P2. I22 ignores a shard's writes up to the end of a failover that was forced,
+//!   reported `+data-loss-risk` or followed the removal of a replica. The sweeps fail if that exempts half of the
+//!   confirmed writes.
+//! - Reads on a replaced master. Reads need no lease, so I21 and I22 ignore them. I21 also ignores its writes after a
+//!   forced failover.
+//! - Exact failover causes. I10 allows 3 s after any fault of the master or its links, for reconnection. It skips
+//!   worlds with membership changes.
+//! - Convergence where an operator must act:
+//!   - A server that does not check group IDs has resynced from an unrelated server that took over its master's old
+//!     address.
+//!   - A supervised bundled server has moved in a group of stock servers, so no server lists it. The others must still
+//!     converge.
+//!   - An operator has removed every replica of a synchronous group while none followed the master.
+//!   - Too few sync set members are left, and the master or a member has left its address and cannot be recognised by
+//!     its node UUID.
 
 use super::schedule::Plan;
 use super::values::Values;

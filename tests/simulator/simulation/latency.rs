@@ -3,6 +3,7 @@
 //! first attempt.
 
 use super::schedule::{self, Fault, Kind, Plan, When, Who};
+use super::seeds::seeds;
 use super::world::{MS, World};
 use super::{SECOND, convergence_blocker, outcome, play, report};
 
@@ -21,13 +22,6 @@ enum Distant {
 const LAYOUTS: [Distant; 4] = [Distant::Replicas, Distant::Servers, Distant::Sentinels, Distant::Everything];
 /// A commit syncs twice.
 const SYNCS_PER_COMMIT: u64 = 2;
-
-/// `VEDETTE_LATENCY_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first one.
-fn seeds(usual: u64) -> std::ops::Range<u64> {
-    let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let first = number("VEDETTE_FIRST").unwrap_or(0);
-    first..first + number("VEDETTE_LATENCY_SEEDS").unwrap_or(usual)
-}
 
 fn with_defaults(seed: u64, bundled: bool) -> Plan {
     Plan { bundled, down_after_ms: 5000, lease_ms: 500, ..Plan::calm(seed) }
@@ -143,7 +137,7 @@ fn finish(world: World, case: &str) {
 
 #[test]
 fn failovers_finish_at_round_trips_up_to_400_ms() {
-    for seed in seeds(3) {
+    for seed in seeds(0..3) {
         let round_trip_ms = [400, 120, 250, 60][seed as usize % 4];
         for (distant, bundled) in LAYOUTS.into_iter().flat_map(|layout| [(layout, true), (layout, false)]) {
             let mut world = World::new(with_defaults(seed, bundled), Vec::new());
@@ -163,7 +157,7 @@ fn failovers_finish_at_round_trips_up_to_400_ms() {
 
 #[test]
 fn elections_settle_and_failovers_finish_at_up_to_1_s_per_sync() {
-    for seed in seeds(2) {
+    for seed in seeds(0..2) {
         let sync_ms = [1000, 350, 150][seed as usize % 3];
         for slow in 1..=3 {
             let mut world = World::new(with_defaults(seed, seed % 4 < 3), Vec::new());
@@ -208,7 +202,7 @@ fn leases_return_to_their_configured_length_when_the_latency_ends() {
 
 #[test]
 fn invariants_hold_under_faults_with_latency_and_slow_disks() {
-    for seed in seeds(12) {
+    for seed in seeds(0..12) {
         let plan = Plan { down_after_ms: 5000, lease_ms: 500, chaos_ms: 40_000, ..Plan::from_seed(seed) };
         let mut world = World::new(plan.clone(), schedule::draw(&plan));
         let (distant, round_trip_ms) = (LAYOUTS[seed as usize % 4], [400, 150, 0][seed as usize % 3]);

@@ -2,6 +2,7 @@
 //! faults continue.
 
 use super::schedule::{Fault, Kind, Plan, When, Who, draw_timed, write};
+use super::seeds::seeds;
 use super::sweep::run_catching_panics;
 use super::world::{Event, MS, World};
 use super::{QUIET_US, SECOND, report};
@@ -32,14 +33,13 @@ fn draw(plan: &Plan) -> Vec<Fault> {
     faults
 }
 
-/// More seeds: `VEDETTE_MEMBERSHIP_SEEDS=<count>`.
 #[test]
 fn guarantees_hold_while_sentinels_lose_directories_join_and_move() {
-    let seeds = std::env::var("VEDETTE_MEMBERSHIP_SEEDS").map_or(12, |count| count.parse().unwrap());
+    let seeds = seeds(1..13);
     // In this seed a non-voter loses its directory and moves while an operator gives it a vote.
     let known_hard = [28];
     let (mut rejoined, mut failures) = (0, Vec::new());
-    for seed in (1..=seeds).chain(known_hard) {
+    for seed in seeds.clone().chain(known_hard) {
         let plan = Plan { spares: 2, core: false, chaos_ms: 15_000, ..Plan::from_seed(seed) };
         let faults = draw(&plan);
         let outcome = run_catching_panics(&plan, faults.clone());
@@ -50,7 +50,7 @@ fn guarantees_hold_while_sentinels_lose_directories_join_and_move() {
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-    assert!(rejoined > seeds, "only {rejoined} sentinels got their vote back");
+    assert!(rejoined > seeds.end - seeds.start, "only {rejoined} sentinels got their vote back");
 }
 
 /// Runs the faults without the final healing.

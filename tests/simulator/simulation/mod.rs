@@ -3,7 +3,7 @@
 //!
 //! A failure prints the seed and a minimized schedule, which can be saved in `regressions`. `VEDETTE_SEED=<n>
 //! tests/run simulation::replay --ignored --nocapture` replays a seed with its trace, and
-//! `VEDETTE_SCHEDULE=<file>` replays a saved schedule. See docs/internals/simulator.md for run sizes.
+//! `VEDETTE_SCHEDULE=<file>` replays a saved schedule. docs/internals/testing.md has the steps.
 
 mod adapter;
 mod archive;
@@ -30,6 +30,7 @@ mod proxy;
 mod recorded;
 mod regressions;
 mod schedule;
+mod seeds;
 mod shrink;
 mod swapped_addresses;
 mod sweep;

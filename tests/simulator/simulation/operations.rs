@@ -4,6 +4,7 @@
 
 use super::data_node::DataNode;
 use super::schedule::{Fault, Kind, Plan, When, Who, draw_timed};
+use super::seeds::seeds;
 use super::sweep::{fail_with_schedule, sweep};
 use std::fmt;
 use vedette::base::stdx::Rng;
@@ -220,10 +221,9 @@ impl Draw<'_> {
     }
 }
 
-/// The normal run. More seeds: `VEDETTE_SHAPE=operations` with `simulation::sweep`.
 #[test]
 fn guarantees_hold_in_ordinary_operation() {
-    let (failure, totals) = sweep(1, Plan::operations, |totals| totals.seeds >= 100);
+    let (failure, totals) = sweep(seeds(1..101), Plan::operations);
     if let Some((plan, outcome)) = failure {
         fail_with_schedule(&plan, &outcome);
     }

@@ -104,7 +104,7 @@ fn every_planted_bug_is_caught() {
     };
     for bug in chosen {
         let most = bug.seeds_max.min(number("VEDETTE_SEEDS").unwrap_or(u64::MAX));
-        let (failure, totals) = sweep(1, |seed| shape(seed, bug), |totals| totals.seeds >= most);
+        let (failure, totals) = sweep(1..1 + most, |seed| shape(seed, bug));
         match failure {
             Some((plan, outcome)) => {
                 let text = outcome.failure.unwrap_or_default();

@@ -1,5 +1,15 @@
 //! A simulation plan and its faults as data: generated from a seed, minimized on failure and saved as a file.
-//! Each line is one fault: time, duration, kind, target, second target and size.
+//!
+//! A file has a `plan` line that describes the world, and then one line per fault:
+//! `WHEN MS for MS KIND TARGET SECOND-TARGET SIZE`. `fault_kind.rs` defines each kind and its size.
+//!
+//! | `WHEN` | The fault occurs |
+//! |---|---|
+//! | `at` | That long after the initial period without faults |
+//! | `whole` | That long after the group became healthy |
+//! | `then` | That long after the previous fault |
+//! | `lasting` | That long after all other faults have ended |
+//! | `queued`, `connecting`, `copying`, `streaming`, `frozen`, `sealed`, `committed`, `trim` | When a slot move first reaches this step after that time. The targets `source`, `target`, `source-replica` and `target-replica` refer to that move. |
 
 use super::cluster::{ClusterPlan, STEPS, Step};
 use super::combined::CombinedPlan;

@@ -2,9 +2,11 @@
 //! determinism.
 
 use super::schedule::{Fault, Plan, draw, write};
+use super::seeds::seeds;
 use super::{Outcome, report, run, shrink::shrink, workers};
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
@@ -34,32 +36,23 @@ pub fn run_catching_panics(plan: &Plan, faults: Vec<Fault>) -> Outcome {
     })
 }
 
-/// Runs seeds from `first`, with plans from `shape`, until `enough` returns true or one fails. Returns the
-/// lowest failing seed and the totals.
-pub fn sweep(
-    first: u64,
-    shape: impl Fn(u64) -> Plan + Sync,
-    enough: impl Fn(&Totals) -> bool + Sync,
-) -> (Option<(Plan, Outcome)>, Totals) {
-    let (failures, totals) = run_seeds(first, shape, |totals, has_failed| enough(totals) || has_failed);
+/// Runs the seeds, with plans from `shape`, until one fails. Returns the lowest failing seed and the totals.
+pub fn sweep(seeds: Range<u64>, shape: impl Fn(u64) -> Plan + Sync) -> (Option<(Plan, Outcome)>, Totals) {
+    let (failures, totals) = run_seeds(seeds, shape, |_, has_failed| has_failed);
     (failures.into_iter().next(), totals)
 }
 
 /// Like `sweep`, but continues after a failure, and returns all failing seeds in order.
-pub fn sweep_all(
-    first: u64,
-    shape: impl Fn(u64) -> Plan + Sync,
-    enough: impl Fn(&Totals) -> bool + Sync,
-) -> (Vec<(Plan, Outcome)>, Totals) {
-    run_seeds(first, shape, |totals, _| enough(totals))
+pub fn sweep_all(seeds: Range<u64>, shape: impl Fn(u64) -> Plan + Sync) -> (Vec<(Plan, Outcome)>, Totals) {
+    run_seeds(seeds, shape, |_, _| false)
 }
 
 fn run_seeds(
-    first: u64,
+    seeds: Range<u64>,
     shape: impl Fn(u64) -> Plan + Sync,
     should_stop: impl Fn(&Totals, bool) -> bool + Sync,
 ) -> (Vec<(Plan, Outcome)>, Totals) {
-    let (next, stop) = (AtomicU64::new(first), AtomicBool::new(false));
+    let (next, stop) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
     let found = Mutex::new(BTreeMap::new());
     let totals = Mutex::new(Totals::default());
     std::thread::scope(|scope| {
@@ -67,6 +60,9 @@ fn run_seeds(
             scope.spawn(|| {
                 while !stop.load(Ordering::Relaxed) {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
+                    if seed >= seeds.end {
+                        break;
+                    }
                     let plan = shape(seed);
                     let outcome = run_catching_panics(&plan, draw(&plan));
                     let mut totals = totals.lock().unwrap();
@@ -154,12 +150,11 @@ pub fn shape_from_env(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
     }
 }
 
-/// `VEDETTE_SEEDS=<count>` or `VEDETTE_FAILOVERS=<count>` sets the length of the run, and `VEDETTE_FIRST` the
-/// first seed.
+/// `VEDETTE_FAILOVERS` ends the run after that many failovers instead of a number of seeds.
 #[test]
 fn guarantees_hold_under_every_seed() {
-    let (seeds, failovers) = (number("VEDETTE_SEEDS"), number("VEDETTE_FAILOVERS"));
-    let seeds_max = seeds.unwrap_or(if failovers.is_some() { u64::MAX } else { 64 });
+    let failovers = number("VEDETTE_FAILOVERS");
+    let seeds = seeds(1..if failovers.is_some() { u32::MAX.into() } else { 65 });
     let failovers_max = failovers.unwrap_or(u64::MAX);
     let started = Instant::now();
     let reported_at = Mutex::new(Instant::now());
@@ -181,18 +176,17 @@ fn guarantees_hold_under_every_seed() {
     // Write to stderr directly, because the test runner hides the output of passing tests.
     let print_progress =
         |totals: &Totals| drop(writeln!(std::io::stderr(), "simulator: {}", summary(totals)));
-    let first = number("VEDETTE_FIRST").unwrap_or(1);
-    let (failure, totals) = sweep(first, shape_from_env(Plan::mixed), |totals| {
+    let (failures, totals) = run_seeds(seeds, shape_from_env(Plan::mixed), |totals, has_failed| {
         let mut reported_at = reported_at.lock().unwrap();
         if reported_at.elapsed().as_secs() >= 60 {
             *reported_at = Instant::now();
             print_progress(totals);
         }
-        totals.seeds >= seeds_max || totals.failovers >= failovers_max
+        has_failed || totals.failovers >= failovers_max
     });
-    if let Some((plan, outcome)) = failure {
+    if let Some((plan, outcome)) = failures.first() {
         println!("{}", summary(&totals));
-        fail_with_schedule(&plan, &outcome);
+        fail_with_schedule(plan, outcome);
     }
     print_progress(&totals);
     assert!(totals.failovers > totals.seeds / 4, "too few failovers: {}", summary(&totals));

@@ -1,5 +1,4 @@
 //! The recorder and the timeline together, against modelled servers and a modelled store.
-//! `VEDETTE_ARCHIVE_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first.
 
 mod archiver;
 mod past;
@@ -142,9 +141,7 @@ fn check(world: &mut World, shape: Shape, faults: Faults, counts: &mut Counts) -
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    let number = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let first = number("VEDETTE_FIRST", 0);
-    first..first + number("VEDETTE_ARCHIVE_SEEDS", 24)
+    super::seeds::seeds(0..24)
 }
 
 fn shape_of(seed: u64) -> Shape {

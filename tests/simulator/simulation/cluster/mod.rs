@@ -1,5 +1,17 @@
 //! Cluster worlds: several groups form a cluster, and slots move between them while faults occur. This file has
 //! the plan and the types that clients, servers and checkers share. `world/cluster` runs such a world.
+//!
+//! In a cluster world, up to 4 groups form a cluster while an operator moves slots, changes weights, adds and drains
+//! shards and cancels moves. Each key is a list in a slot of its own. Its client appends unique values with `WAIT`,
+//! reads the list and follows `MOVED`. Some requests go to the key's former owner, as from a client with an old slot
+//! map. At the end, all hosts are restored.
+//!
+//! The servers are either the model or the production server core, with real RESP, replication and slot moves over the
+//! simulated network. In cluster worlds the real servers run without an append-only file: one that keeps its data
+//! writes a snapshot when it is killed.
+//!
+//! Cluster worlds have no stock servers, which cannot be shards, and no second installation. Only a modelled server can
+//! be made to reject a command of its master.
 
 pub mod checker;
 pub mod draw;

@@ -1,14 +1,12 @@
 //! The seed sweep of cluster worlds.
 
 use crate::simulation::schedule::{Plan, draw, read, write};
-use crate::simulation::sweep::{fail_with_schedule, number, sweep};
+use crate::simulation::seeds::seeds;
+use crate::simulation::sweep::{fail_with_schedule, sweep};
 use crate::simulation::{run, sweep::Totals};
 
-/// `VEDETTE_CLUSTER_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first one.
 fn run_sweep(shape: fn(u64) -> Plan, usual: u64) {
-    let seeds = number("VEDETTE_CLUSTER_SEEDS").unwrap_or(usual);
-    let (failure, totals) =
-        sweep(number("VEDETTE_FIRST").unwrap_or(1), shape, |totals| totals.seeds >= seeds);
+    let (failure, totals) = sweep(seeds(1..1 + usual), shape);
     let Totals { seeds, failovers, left_to_operator, cluster: counts, .. } = totals;
     let summary =
         format!("{seeds} seeds, {failovers} failovers, {left_to_operator} left to an operator, {counts:?}");

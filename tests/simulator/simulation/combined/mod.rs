@@ -1,5 +1,67 @@
 //! Combined worlds draw their shape, durability, persistence, faults and operator commands independently. This folder
 //! has the plan, the schedule and the checks of P15 to P18. `world/cluster/combined` runs such a world.
+//!
+//! When a server restarts from truncated files or an earlier volume snapshot, the operator deletes the writer file, as
+//! the assumptions of the guarantees require.
+//!
+//! Each write creates its own key. It is *confirmed* if `WAIT` counted half of the group's servers, rounded down, or if
+//! it was acknowledged after a synchronous mode was in the file or accepted with `OK`. The world reads every server's
+//! memory and disk every 400 ms, and before and after each destructive fault. A write that vanishes at any other time
+//! was discarded by an automatic step. Files of divergent writes do not count as copies, and `+data-loss-risk` exempts
+//! nothing.
+//!
+//! Only the world's own record opens an exemption; the sentinels' log can narrow one. A server is *discoverable* once
+//! it has followed a master for 3 s in sight of a working leader, or the fleet has ever listed it at its present
+//! address.
+//!
+//! `Exemption` defines the cases in which a confirmed write may vanish: a fault or an operator destroyed the last copy,
+//! a failover was forced or ran in `available` mode, a replica was not discoverable, or a limit of stock servers
+//! applied. The totals count each of them.
+//!
+//! A sweep fails unless two thirds of the confirmed writes have no exemption, three quarters of the worlds end with a
+//! master in each group, and each check has run often enough. A single world need not converge, because a group may
+//! rightly wait for an operator.
+//!
+//! These worlds have no cloned sentinels, and no groups that mix stock and bundled servers. A clone without an
+//! installation name runs only while its original is reachable. I33 to I35 cover bundled servers only.
+//!
+//! Some combined worlds end with faults that stay, to test P16 and P17. Each sentinel runs the production delivery
+//! core, which sends to a modelled PagerDuty service. The world compares its open alerts, and every sentinel's status,
+//! with the true *impairments*, such as a slot that accepts no write. The *deadline* for a report is down-after plus
+//! 10 s.
+//!
+//! After the deadline, a simulated operator follows the problems' typed steps, and repairs a host only if a step says
+//! so. A printed command must pass the production parser.
+//!
+//! Alerts about past events stay open, as do those of a fleet that was reinstalled. One sentinel and one group of a
+//! cluster always survive, and the receiver is always reachable. Stock servers get no lasting disk or memory faults,
+//! and no server is a cache.
+//!
+//! I50 checks P11 in combined worlds, with or without lasting faults. Once the timed faults have ended, a group without
+//! a master must get one within down-after plus 15 s if an observer of only the reachable servers can prove that they
+//! hold every confirmed write. That time covers the retry backoff of 10 s, and restarts when the reachable hosts
+//! change. If the failover limit is reached during the wait, I50 and I43 allow 30 s more. Meanwhile the operator takes
+//! no step and the world does not end, so neither `--force` nor a repair can hide the wait.
+//!
+//! `Proof` lists the proofs, which the world judges from its own record of processes, disks and links. The check needs
+//! a connected majority of the sentinels, and each server either absent or fully working. It does not apply after a
+//! recovery, a reinstallation, an address change or a retirement, or during a pause, a fleet-wide hold or a forced
+//! failover, or while a clone runs.
+//!
+//! | ID | Invariant |
+//! |---|---|
+//! | I32 | No automatic step discards the last copy of a confirmed write, and no group ends up serving without it. |
+//! | I33 | A confirmed write that was on disk stays on some disk. |
+//! | I34 | Equal replication IDs and offsets mean equal keys. |
+//! | I35 | Until the first fault, each request during a switchover, slot move or SIGTERM is answered or not executed. |
+//! | I36 | A clone never joins its original's group. With another installation name, it dials no stored address. |
+//! | I37 | A retired master that returns does not go on taking writes. |
+//! | I38, I39 | An impairment that outlasts the deadline is in every status, and has an open alert. Failing writes are `critical`. |
+//! | I40 | Problems without a command end within the deadline once everything works, and alerts once their problems have ended. A recurring alert gets 30 s more. |
+//! | I41 | A world with only planned changes pages nobody. |
+//! | I42 | After the remedies, every slot accepts writes, and no impairment, warning or alert is left. |
+//! | I43 | A slot that was served when a remedy was applied is never unserved for down-after plus 5 s. |
+//! | I50 | A group gets a master without an operator if the reachable servers provably hold every confirmed write and can form its quorum. |
 
 pub mod checker;
 mod corruption;

@@ -3,6 +3,7 @@
 use super::health::Impairment;
 use super::{Count, Counts, Proof, Repair};
 use crate::simulation::schedule::{Plan, draw, read, write};
+use crate::simulation::seeds::seeds;
 use crate::simulation::sweep::{Totals, fail_with_schedule, number, sweep, sweep_all};
 use crate::simulation::{Outcome, run};
 use std::collections::BTreeMap;
@@ -29,16 +30,13 @@ fn list_failures(failures: &[(Plan, Outcome)]) {
     }
 }
 
-/// `VEDETTE_COMBINED_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first one. With `VEDETTE_KEEP_GOING=1`,
-/// the sweep lists all failing seeds instead of minimizing the first.
+/// With `VEDETTE_KEEP_GOING=1`, the sweep lists all failing seeds instead of minimizing the first.
 fn run_sweep(plan: fn(u64) -> Plan, usual_seeds: u64) -> Totals {
-    let (first, wanted) =
-        (number("VEDETTE_FIRST").unwrap_or(1), number("VEDETTE_COMBINED_SEEDS").unwrap_or(usual_seeds));
+    let seeds = seeds(1..1 + usual_seeds);
     let shape = |seed| super::safeguards::apply_environment(plan(seed));
-    let enough = |totals: &Totals| totals.seeds >= wanted;
     let (failures, totals) = match number("VEDETTE_KEEP_GOING") {
-        Some(1) => sweep_all(first, shape, enough),
-        _ => match sweep(first, shape, enough) {
+        Some(1) => sweep_all(seeds, shape),
+        _ => match sweep(seeds, shape) {
             (Some((plan, outcome)), _) => fail_with_schedule(&plan, &outcome),
             (None, totals) => (Vec::new(), totals),
         },

@@ -1,5 +1,35 @@
 //! Durability worlds: production sentinels and servers with `durability: sync` or `sync-disk`, and clients that
 //! never send WAIT. This file has the plan and the totals. `world/cluster/durability` runs such a world.
+//!
+//! The append-only file is in memory. The production code fills it, decides on rewrites and loads it; only the writer
+//! thread and the files are simulated.
+//!
+//! Clients write, read, take locks and subscribe, without `WAIT`. Some keep using a server for as long as it claims to
+//! be the master.
+//!
+//! At the end, every key must take a write and a read again. A search then decides for each key whether its whole
+//! history is linearizable (I26 to I31). An error reply means that the command was not executed. A command without a
+//! reply may have been executed, but only before the server closed its connection, or when a second failover brings
+//! back the old master's data before the first has a full sync set. A message to a subscriber counts as an
+//! acknowledgement. The checker's own tests compare it with an exhaustive search on 2,000 random histories. It does not
+//! check that a transaction is atomic across keys.
+//!
+//! The check of a group's keys pauses when an exception of P12 applies, and resumes once the group has one master
+//! again. `durability/coverage.rs` decides that from the injected faults. It ignores `+data-loss-risk`, so that the
+//! sentinels cannot excuse a loss by reporting it.
+//!
+//! A sweep fails unless it has checked more than three quarters of the replies and two thirds of the failovers. Clients
+//! do not connect to a server that has lost its directory until the sentinels have found it; `tests/chaos/durability`
+//! covers that case.
+//!
+//! | ID | Invariant |
+//! |---|---|
+//! | I26 | A synchronous group loses no acknowledged write. |
+//! | I27 | A read on its master shows every write that was acknowledged before the read began. |
+//! | I28 | No read returns a write that is lost afterwards. |
+//! | I29 | No lock is acquired while another client holds it. |
+//! | I30 | No subscriber gets a message about a write that is lost afterwards. |
+//! | I31 | A command that gets an error reply is not executed. |
 
 pub mod coverage;
 pub mod draw;

@@ -3,13 +3,11 @@
 use super::Counts;
 use crate::simulation::run;
 use crate::simulation::schedule::{Plan, draw, read, write};
-use crate::simulation::sweep::{Totals, fail_with_schedule, number, sweep};
+use crate::simulation::seeds::seeds;
+use crate::simulation::sweep::{Totals, fail_with_schedule, sweep};
 
-/// `VEDETTE_DURABILITY_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first one.
 fn run_sweep(shape: fn(u64) -> Plan, usual: u64) -> Totals {
-    let seeds = number("VEDETTE_DURABILITY_SEEDS").unwrap_or(usual);
-    let (failure, totals) =
-        sweep(number("VEDETTE_FIRST").unwrap_or(1), shape, |totals| totals.seeds >= seeds);
+    let (failure, totals) = sweep(seeds(1..1 + usual), shape);
     let Totals { seeds, left_to_operator, durability: ref counts, .. } = totals;
     let moves = totals.cluster.moves_committed;
     let summary =

@@ -7,6 +7,34 @@
 //! - the client half-closes it while waiting for a master;
 //! - it has subscriptions, and a master without an AOF restarts and keeps its role;
 //! - it subscribed or published while the master refused writes, and the proxy then loses that link.
+//!
+//! A standalone server runs each answered request on private keys once, and must give the same bytes. Other clients
+//! check counters, queues, subscriptions, tracking and scans.
+//!
+//! The checks allow only these deviations from a single server:
+//!
+//! | Deviation | Allowed when |
+//! |---|---|
+//! | `EXEC` returns nil. | A link of that client ended or refused a request, or the slot map changed, after its `WATCH` was sent. |
+//! | A client is closed at the repeat limit. | One shard has had five new epochs since the client's oldest unfinished request, or two if a script or `KEYS` is unfinished. |
+//! | A subscriber misses messages. | In a cluster |
+//! | A subscriber gets a message twice. | In an `async` cluster with unplanned faults, where a `PUBLISH` can be lost with its record and run again |
+//! | A subscriber is closed. | The master has restarted or had a full sync since about the subscriber's last message. In a cluster, a link has ended or the topology has changed. |
+//! | `EVALSHA` returns `NOSCRIPT`. | With power cuts or a short `--wait`, or in `async` with unplanned faults |
+//! | A request gets `MASTERDOWN`, which may close the client. It must not have run. | With a short `--wait` |
+//! | A client with a write in doubt is closed. | With a short `--wait`, without `VPROXY`, or in an `async` cluster with cut links after a change of master |
+//! | A client is closed after a change of master, and other clients see its writes disappear. | In `async` with unplanned faults. A client that stays connected must still get its true replies. |
+//!
+//! Stock servers, TLS and the proxy's sockets and threads are not simulated; tests with real processes cover them.
+//!
+//! | ID | Invariant |
+//! |---|---|
+//! | I44 | Through the transparent proxy, each request runs once, in order, and gets its true reply. |
+//! | I45 | A fault causes no error reply and no closed connection. |
+//! | I46 | Consumers and subscribers get each item once, in order. |
+//! | I47 | A tracked key does not change unnoticed, and a scan misses no permanent element. |
+//! | I48 | After the faults, every kind of client makes progress, and all clients finish. |
+//! | I49 | The proxy's buffers and the servers' records stay bounded, and are freed when the clients have left. |
 
 mod application;
 mod connection;

@@ -1,18 +1,19 @@
-//! The seed sweep of proxy worlds. `VEDETTE_PROXY_SEEDS` sets the number of seeds, and `VEDETTE_FIRST` the first.
+//! The seed sweep of proxy worlds.
 
 use super::application::{Role, USUAL_ROLES};
 use crate::simulation::run;
 use crate::simulation::schedule::{Plan, draw, read, write};
-use crate::simulation::sweep::{number, sweep_all};
+use crate::simulation::seeds::seeds;
+use crate::simulation::sweep::sweep_all;
 use vedette::proxy::Counter;
 
 #[test]
 fn clients_notice_faults_only_as_pauses() {
-    let (first, seeds) = (number("VEDETTE_FIRST").unwrap_or(1), number("VEDETTE_PROXY_SEEDS").unwrap_or(12));
-    let (failures, totals) = sweep_all(first, Plan::proxy, |totals| totals.seeds >= seeds);
+    let (failures, totals) = sweep_all(seeds(1..13), Plan::proxy);
+    let seeds = totals.seeds;
     let (failovers, moves) = (totals.durability.checked_failovers, totals.cluster.moves_committed);
     let counts = totals.proxy;
-    println!("{} seeds, {failovers} changes of master, {moves} slot moves, {counts:?}", totals.seeds);
+    println!("{seeds} seeds, {failovers} changes of master, {moves} slot moves, {counts:?}");
     for (plan, outcome) in &failures {
         println!("seed {}: {}", plan.seed, outcome.failure.as_deref().unwrap_or_default());
     }

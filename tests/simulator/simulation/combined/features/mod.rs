@@ -1,5 +1,19 @@
 //! The optional features of a combined world: the proxy, the atomic restore, shared users and the archive. This file
 //! has their plan and their totals. `world/cluster/combined/features` runs them.
+//!
+//! A third of the combined worlds with bundled servers also run the proxy, a restore, shared users or the archiver, and
+//! check I44, I45 and I61 to I65. Worlds with lasting faults have none of these. `FeatureCount` defines the exemptions.
+//!
+//! The separate worlds of `simulation::archive` have modelled servers, store outages, two archivers, wrong clocks and
+//! retention. Only they limit the archive's lag and the causes of its gaps.
+//!
+//! | ID | Invariant |
+//! |---|---|
+//! | I61 | No server serves a part of a backup, or any of it before the restore is done. No master with a lease serves the old data afterwards. |
+//! | I62 | Every master with a lease and slots has each acknowledged change of shared users and settings. |
+//! | I63 | An archived moment restores each slot to what its master held within 1 s, or during an outage to what it held before. |
+//! | I64 | A moment that could once be restored always gives the same data. |
+//! | I65 | Within 12 s in a healthy fleet, no staged file is left, each change of users is answered, and all servers have the same users and settings. |
 
 mod planted;
 

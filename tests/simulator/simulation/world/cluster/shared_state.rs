@@ -1,12 +1,12 @@
 //! Directed tests of shared users and settings (P18) with production sentinels and servers. Combined worlds add random
-//! faults. `VEDETTE_SEED` replays one world, and `VEDETTE_SEEDS` sets their number.
+//! faults.
 
 use super::shared_change::{Change, SETTINGS};
 use crate::simulation::cluster::draw::fault;
 use crate::simulation::cluster::{CLUSTER, ClusterPlan, group_name};
 use crate::simulation::process::Persistence;
 use crate::simulation::schedule::{Kind, Plan, Who};
-use crate::simulation::sweep::number;
+use crate::simulation::seeds::seeds;
 use crate::simulation::world::{GROUP, MS, World};
 use crate::simulation::{SECOND, outcome, report};
 use vedette::base::model::Durability;
@@ -241,15 +241,11 @@ fn passed(result: Result<(), String>) {
     result.unwrap_or_else(|report| panic!("{report}"));
 }
 
-fn seeds(default: u64) -> std::ops::Range<u64> {
-    number("VEDETTE_SEED").map_or(0..number("VEDETTE_SEEDS").unwrap_or(default), |seed| seed..seed + 1)
-}
-
 #[test]
 fn a_ledger_that_lost_the_state_adopts_it_from_the_servers() {
     use LedgerLoss::{GroupRemoval, Recovery, Reinstall};
     let cases = [(0, Reinstall), (0, Recovery), (0, GroupRemoval), (2, Reinstall), (2, Recovery)];
-    for seed in seeds(5) {
+    for seed in seeds(0..5) {
         let (shards, loss) = cases[seed as usize % cases.len()];
         passed(lose_ledger(seed, shards, loss));
     }
@@ -258,7 +254,7 @@ fn a_ledger_that_lost_the_state_adopts_it_from_the_servers() {
 /// The merge takes several log entries, and a server that was down still has a user whose tombstone is gone.
 #[test]
 fn new_sentinels_adopt_a_state_that_exceeds_a_log_entry() {
-    for seed in seeds(2) {
+    for seed in seeds(0..2) {
         let mut run = Run::start(seed, 2 * (seed as usize % 2), 3, Durability::Async);
         run.commit(0, Change::Create(1000));
         run.acknowledged.clear();

@@ -2,6 +2,10 @@
 //!
 //! A predicted pause may not occur, and the successor may be another replica. The forecast does not cover a further
 //! failure, one that the sentinel has not noticed yet, a hook's veto, or a lag above a `max-loss` limit.
+//!
+//! An outage is observed for at least 4 simulated seconds, and in one seed of 20 for 15. Hosts with a majority of the
+//! voters are never cut off, because they would continue as the fleet. The named successor, the remedies, and the
+//! limits on failovers and on loss are not checked.
 
 use super::{Checked, DEADLINE_US, FOREVER_US, Failure, Run, STEP_US, require, sweep};
 use crate::simulation::SECOND;

@@ -9,6 +9,7 @@ mod writers;
 use crate::simulation::cluster::group_name;
 use crate::simulation::layout::{Layout, STANDBY_ZONE, host_address};
 use crate::simulation::network::{Host, NetworkFault};
+use crate::simulation::seeds::seeds;
 use crate::simulation::sweep::{message, number};
 use crate::simulation::world::{MS, World};
 use crate::simulation::{SECOND, workers};
@@ -49,10 +50,8 @@ struct Run {
 }
 
 /// Runs `check` on a settled world for each seed, and reports all seeds that fail. `VEDETTE_SEED` traces one seed.
-fn sweep<T: Send>(seeds: u64, draw: fn(&mut Rng) -> Layout, check: fn(&mut Run) -> Checked<T>) -> Vec<T> {
-    let (traced, first) = (number("VEDETTE_SEED"), number("VEDETTE_FIRST").unwrap_or(1));
-    let all = first..first + number("VEDETTE_SEEDS").unwrap_or(seeds);
-    let seeds = Mutex::new(traced.map_or(all, |seed| seed..seed + 1));
+fn sweep<T: Send>(usual: u64, draw: fn(&mut Rng) -> Layout, check: fn(&mut Run) -> Checked<T>) -> Vec<T> {
+    let (traced, seeds) = (number("VEDETTE_SEED"), Mutex::new(seeds(1..1 + usual)));
     let (passed, failed) = (Mutex::new(Vec::new()), Mutex::new(BTreeSet::new()));
     let run_seed = |seed| {
         let mut run = Run::new(seed, draw);
