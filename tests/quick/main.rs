@@ -9,6 +9,7 @@
 
 mod command_line;
 mod consensus;
+mod end_to_end;
 mod fuzz;
 mod layers;
 mod released;

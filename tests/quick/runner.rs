@@ -26,6 +26,14 @@ fn a_test_that_hangs_fails_at_its_deadline() {
 }
 
 #[test]
+fn the_cpu_time_of_a_test_includes_its_children() {
+    // The child ends once the kernel has charged it ten ticks.
+    let child =
+        "until read -r stat </proc/self/stat && set -- $stat && [ $((${14} + ${15})) -ge 10 ]; do :; done";
+    assert!(run(&format!("sh -c '{child}'; true"), DEADLINE).cpu_time >= Duration::from_millis(100));
+}
+
+#[test]
 fn processes_that_a_test_leaves_are_killed() {
     let pid: u32 = run("sleep 100000 & echo $!", DEADLINE).output.trim().parse().unwrap();
     eventually("the process ends", || std::fs::read_link(format!("/proc/{pid}/exe")).is_err());

@@ -1,6 +1,7 @@
 //! The target that `cargo test` and `tests/run` start. It builds the test binaries and runs each test in a process
 //! of its own, because the standard harness can neither end a test that hangs nor report one as not run.
 
+mod costs;
 mod options;
 mod outcome;
 mod process;
@@ -58,7 +59,7 @@ fn run(options: &Options) -> io::Result<bool> {
         let tests = report.lock().take_tests_lacking(&installed);
         run_all(&tests, options, &report);
     }
-    Ok(report.into_inner().finish(options.require_all))
+    Ok(report.into_inner().finish(options))
 }
 
 /// The tests with real processes take longest and leave a core free, so the others compile while they run.
@@ -67,8 +68,10 @@ fn build_and_run(targets: Vec<Target>, options: &Options, report: &Mutex<Report>
         let mut tests = targets::find_tests(targets, options)?;
         let sweeps_left_out = tests.extract_if(.., |test| test.is_long_sweep() && !options.sweeps).count();
         report.lock().add_tests(tests.len(), sweeps_left_out);
-        // A fixed order that keeps the heavy tests of one suite apart.
-        tests.sort_by_cached_key(|test| BuildHasherDefault::<DefaultHasher>::new().hash_one(&test.name));
+        // A fixed order that keeps the heavy tests of one suite apart. Tests are taken from the end, so the long
+        // sweeps start first, and no core idles while the last one finishes.
+        let hash = |test: &Test| BuildHasherDefault::<DefaultHasher>::new().hash_one(&test.name);
+        tests.sort_by_cached_key(|test| (test.is_long_sweep(), hash(test)));
         io::Result::Ok(tests)
     };
     let (first, later): (Vec<_>, Vec<_>) =
@@ -108,14 +111,14 @@ fn run_all(tests: &[Test], options: &Options, report: &Mutex<Report>) {
 
 fn run_one(test: &Test, options: &Options, report: &Mutex<Report>) {
     let started = Instant::now();
-    let outcome =
-        execute(test, options).unwrap_or_else(|error| Outcome::Failed(format!("cannot be started: {error}")));
+    let (outcome, cpu_time) = execute(test, options)
+        .unwrap_or_else(|error| (Outcome::Failed(format!("cannot be started: {error}")), Duration::ZERO));
     if !process::is_interrupted() {
-        report.lock().record(test, outcome, started.elapsed());
+        report.lock().record(test, outcome, started.elapsed(), cpu_time);
     }
 }
 
-fn execute(test: &Test, options: &Options) -> io::Result<Outcome> {
+fn execute(test: &Test, options: &Options) -> io::Result<(Outcome, Duration)> {
     // A killed test cannot remove its files. The name is short, because paths of Unix sockets are limited.
     let mut scratch = tempfile::Builder::new().prefix("v").tempdir_in(scratch_root()?)?;
     let mut command = test.command(options);
@@ -130,7 +133,7 @@ fn execute(test: &Test, options: &Options) -> io::Result<Outcome> {
         scratch.disable_cleanup(true);
         output.push_str(&format!(" Its files are in {}.", scratch.path().display()));
     }
-    Ok(outcome)
+    Ok((outcome, finished.cpu_time))
 }
 
 /// Tests execute scripts and libraries that they write, which a `noexec` file system forbids.

@@ -3,7 +3,8 @@
 use crate::targets::Target;
 use std::num::NonZeroUsize;
 
-/// Runs Vedette's tests. With `cargo test`, write the options after `--`.
+/// Runs Vedette's tests. Without names, `tests/run` runs all, and `cargo test` only `unit` and `quick`. With
+/// `cargo test`, write the options after `--`.
 #[derive(clap::Parser)]
 #[command(bin_name = "tests/run", args_override_self = true)]
 pub(crate) struct Options {
@@ -30,6 +31,9 @@ pub(crate) struct Options {
     /// Install what the chosen tests lack; tests/run passes this
     #[arg(long)]
     pub(crate) install: bool,
+    /// Build with the settings in this file; tests/run passes this
+    #[arg(long, value_name = "FILE")]
+    pub(crate) cargo_config: Option<String>,
     /// Fail if a test lacks a program or a right
     #[arg(long)]
     pub(crate) require_all: bool,
@@ -42,6 +46,9 @@ pub(crate) struct Options {
     /// Show the output of tests while they run
     #[arg(long, aliases = ["no-capture", "show-output"])]
     pub(crate) nocapture: bool,
+    /// Print the CPU time of each test binary, and of the most expensive tests
+    #[arg(long)]
+    pub(crate) costs: bool,
     /// Print no line for a test that passes
     #[arg(long, short)]
     pub(crate) quiet: bool,
@@ -51,6 +58,11 @@ pub(crate) struct Options {
 }
 
 impl Options {
+    /// Whether this is a plain `cargo test`, which must end soon on the unoptimized build and need no other program.
+    pub(crate) fn is_first_tier(&self) -> bool {
+        self.cargo_config.is_none() && self.names.is_empty() && self.only.is_empty()
+    }
+
     pub(crate) fn selects(&self, test: &str) -> bool {
         let matches = |name: &String| if self.exact { test == name } else { test.contains(name) };
         (self.names.is_empty() || self.names.iter().any(matches)) && !self.skip.iter().any(matches)

@@ -14,7 +14,7 @@ pub(crate) enum Outcome {
 impl Outcome {
     /// `support::requirements` prints a line for each missing requirement, and unwinds without a panic message if
     /// the test cannot go on. A real panic is a failure even then.
-    pub(crate) fn of(Finished { status, output }: &Finished) -> Outcome {
+    pub(crate) fn of(Finished { status, output, .. }: &Finished) -> Outcome {
         let Some(status) = status else {
             return Outcome::Failed(format!(
                 "{output}\nKilled at the deadline; --deadline SECONDS changes it."

@@ -3,7 +3,7 @@
 #![allow(unsafe_code, reason = "signal dispositions have no safe interface")]
 
 use rustix::fs::Mode;
-use rustix::process::{self, Pid, Resource, Rlimit, Signal, kill_process_group};
+use rustix::process::{self, Pid, Resource, Rlimit, Signal, WaitId, WaitIdOptions, kill_process_group};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -17,7 +17,7 @@ const INHERITED: &str = "HOME LOGNAME USER TMPDIR LD_LIBRARY_PATH LLVM_PROFILE_F
     RUSTUP_TOOLCHAIN RUST_BACKTRACE PROPTEST_CASES MINIO_BIN REDIS8_BIN VALKEY9_BIN";
 /// The inherited `VEDETTE_*` variables, which only tests read. Those that end in `SEEDS` are inherited too.
 const TEST_SETTINGS: &str = "ARCHIVE_FAILOVERS ARCHIVE_SEED BLESS BUG CLIENT DIFFERENTIAL_BATCH DIFFERENTIAL_COMMANDS \
-    DIFFERENTIAL_FIRST DISABLE FAILOVERS FIRST FUZZ_SECONDS KEEP_GOING MINIMIZE PICTURES SCHEDULE SEED SHAPE SHARDS \
+    DIFFERENTIAL_FIRST DISABLE FACTOR FAILOVERS FIRST FUZZ_SECONDS KEEP_GOING MINIMIZE PICTURES SCHEDULE SEED SHAPE SHARDS \
     COMPARISON_SEEDS STORY STRIDE TEST_LOG WORKERS";
 const FIXED: [(&str, &str); 4] =
     [("LANG", "C.UTF-8"), ("TZ", "UTC"), ("AWS_EC2_METADATA_DISABLED", "true"), ("VEDETTE_CLI_CONFIG", "")];
@@ -32,6 +32,8 @@ pub(crate) struct Finished {
     /// `None` if the process was killed at the deadline or on an interrupt.
     pub(crate) status: Option<ExitStatus>,
     pub(crate) output: String,
+    /// Of the process, and of the descendants that were waited for.
+    pub(crate) cpu_time: Duration,
 }
 
 /// The terminal's signals do not reach other process groups, so the runner has to end them itself.
@@ -108,13 +110,15 @@ pub(crate) fn run(name: &str, mut command: Command, deadline: Duration, echo: bo
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let mut child = command.process_group(group.as_raw_nonzero().get()).spawn()?;
     let (started, mut minutes) = (Instant::now(), 0);
-    let status = loop {
-        let status = child.try_wait()?;
+    // The process is reaped only after its CPU time has been read.
+    let without_reaping = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    let has_exited = loop {
+        let has_exited = process::waitid(WaitId::Pid(Pid::from_child(&child)), without_reaping)?.is_some();
         if echo {
             let _ = io::copy(&mut reader, &mut io::stdout());
         }
-        if status.is_some() || is_interrupted() || started.elapsed() >= deadline {
-            break status;
+        if has_exited || is_interrupted() || started.elapsed() >= deadline {
+            break has_exited;
         }
         if started.elapsed().as_secs() / 60 > minutes {
             minutes += 1;
@@ -122,17 +126,26 @@ pub(crate) fn run(name: &str, mut command: Command, deadline: Duration, echo: bo
         }
         std::thread::sleep(Duration::from_millis(10));
     };
-    if status.is_none() && kill_process_group(group, Signal::TERM).is_ok() {
+    let cpu_time = cpu_time(&child)?;
+    if !has_exited && kill_process_group(group, Signal::TERM).is_ok() {
         std::thread::sleep(CLEANUP_TIME);
     }
     let _ = kill_process_group(group, Signal::KILL);
-    child.wait()?;
+    let status = has_exited.then_some(child.wait()?);
     watchdog.wait()?;
 
     reader.seek(io::SeekFrom::Start(reader.metadata()?.len().saturating_sub(OUTPUT_BYTES_MAX)))?;
     let mut output = Vec::new();
     reader.take(OUTPUT_BYTES_MAX).read_to_end(&mut output)?;
-    Ok(Finished { status, output: String::from_utf8_lossy(&output).into_owned() })
+    Ok(Finished { status, output: String::from_utf8_lossy(&output).into_owned(), cpu_time })
+}
+
+/// Adds utime, stime, cutime and cstime, which Linux gives in hundredths of a second.
+fn cpu_time(child: &Child) -> io::Result<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id()))?;
+    let after_name = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+    let ticks: u64 = after_name.skip(11).take(4).filter_map(|field| field.parse::<u64>().ok()).sum();
+    Ok(Duration::from_millis(ticks * 10))
 }
 
 /// Prints a line. A closed output ends the run like an interrupt, whereas a panic would leave processes behind.

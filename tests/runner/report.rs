@@ -1,5 +1,7 @@
 //! Prints a line for each finished test, and the totals.
 
+use crate::costs::Costs;
+use crate::options::Options;
 use crate::outcome::Outcome;
 use crate::process::print;
 use crate::targets::Test;
@@ -14,6 +16,7 @@ pub(crate) struct Report {
     sweeps_left_out: usize,
     quiet: bool,
     passed: usize,
+    costs: Costs,
     /// Each name with the start of its panic message.
     failed: Vec<(String, String)>,
     not_run: Vec<(Test, BTreeMap<String, String>)>,
@@ -41,7 +44,8 @@ impl Report {
         self.passed + self.failed.len() + self.not_run.len()
     }
 
-    pub(crate) fn record(&mut self, test: &Test, outcome: Outcome, time: Duration) {
+    pub(crate) fn record(&mut self, test: &Test, outcome: Outcome, time: Duration, cpu_time: Duration) {
+        self.costs.add(test, cpu_time);
         let (number, total, seconds) = (self.finished() + 1, self.total, time.as_secs_f64());
         let line =
             |result: &str| format!("[{number:>4}/{total}] {result:<7} {seconds:>5.1} s  {}", test.name);
@@ -77,7 +81,10 @@ impl Report {
     }
 
     /// Prints the summary and returns whether the run passed.
-    pub(crate) fn finish(self, require_all: bool) -> bool {
+    pub(crate) fn finish(mut self, options: &Options) -> bool {
+        if options.costs {
+            std::mem::take(&mut self.costs).print();
+        }
         let mut by_requirement: BTreeMap<_, BTreeSet<&str>> = BTreeMap::new();
         for (test, missing) in &self.not_run {
             for requirement in missing {
@@ -91,6 +98,9 @@ impl Report {
         print("");
         for ((name, remedy), tests) in &by_requirement {
             print(&format!("{:>4} not run without {name}: {remedy}", tests.len()));
+        }
+        if options.is_first_tier() {
+            print("These were the unit tests and the quick suites. `tests/run` runs all tests.");
         }
         if self.sweeps_left_out > 0 {
             print(&format!(
@@ -106,7 +116,7 @@ impl Report {
             print(&format!("Interrupted before {unfinished} of the tests had finished."));
         }
         let (mut failed, mut not_run) = (self.failed.len(), self.not_run.len() + unfinished);
-        if require_all && not_run > 0 {
+        if options.require_all && not_run > 0 {
             print("With --require-all, a test that did not run counts as failed.");
             failed += std::mem::take(&mut not_run);
         }

@@ -10,7 +10,7 @@ use std::{fs, io};
 
 const DOC_TESTS: &str = "doc_tests";
 
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub(crate) enum Target {
     Unit,
@@ -71,7 +71,7 @@ impl Test {
     }
 
     pub(crate) fn command(&self, options: &Options) -> Command {
-        let Some(binary) = &self.binary else { return cargo_test(&["--doc"]) };
+        let Some(binary) = &self.binary else { return cargo_test(options, &["--doc"]) };
         let mut command = isolated_command(binary);
         command.args(["--exact", &self.name, "--nocapture"]).args(options.ignored.then_some("--ignored"));
         command
@@ -84,6 +84,9 @@ fn long_sweeps() -> impl Iterator<Item = &'static str> {
 
 /// The targets that can contain a chosen test.
 pub(crate) fn chosen(options: &Options) -> Vec<Target> {
+    if options.is_first_tier() {
+        return vec![Target::Unit, Target::Quick];
+    }
     let mut targets = Target::value_variants().to_vec();
     targets.retain(|target| options.only.is_empty() || options.only.contains(target));
     targets.retain(|target| target.may_contain(&options.names));
@@ -97,13 +100,13 @@ pub(crate) fn find_tests(mut targets: Vec<Target>, options: &Options) -> io::Res
     if take(Target::Doc) && !options.ignored {
         tests.push(Test { target: Target::Doc, name: DOC_TESTS.to_owned(), binary: None });
     }
-    if take(Target::Unit) {
+    if options.cargo_config.is_some() && take(Target::Unit) {
         // The unit tests compile the whole library again. Optimizing that copy would cost more than it saves.
-        let unoptimized = cargo_test(&["--config", "profile.test.package.vedette.opt-level=0"]);
+        let unoptimized = cargo_test(options, &["--config", "profile.test.package.vedette.opt-level=0"]);
         binaries.extend(build(unoptimized, &[Target::Unit])?);
     }
     if !targets.is_empty() {
-        binaries.extend(build(cargo_test(&[]), &targets)?);
+        binaries.extend(build(cargo_test(options, &[]), &targets)?);
     }
     for (target, binary) in binaries {
         let (mut names, ignored) = (list(&binary, &[])?, list(&binary, &["--ignored"])?);
@@ -126,10 +129,11 @@ fn own_build() -> (&'static Path, &'static str) {
     (folder.parent().unwrap_or(folder), profile.unwrap_or("test"))
 }
 
-fn cargo_test(arguments: &[&str]) -> Command {
+fn cargo_test(options: &Options, arguments: &[&str]) -> Command {
     let (directory, profile) = own_build();
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["test", "--locked", "--profile", profile]).args(arguments).env("CARGO_TARGET_DIR", directory);
+    cargo.args(["test", "--locked", "--profile", profile]).env("CARGO_TARGET_DIR", directory);
+    cargo.args(options.cargo_config.iter().flat_map(|file| ["--config", file])).args(arguments);
     // The outer cargo has set these. Build scripts that watch them would run again, and so rebuild the library.
     for (name, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"]

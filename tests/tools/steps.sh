@@ -24,13 +24,15 @@ start_step() {
     step_pids[$name]=$!
 }
 
-# Waits for all started steps, and fails if one of them did.
+# finish_steps [NAME...]
+# Waits for these steps, or for all that were started, and fails if one of them did.
 finish_steps() {
     local name failed=()
-    for name in "${!step_pids[@]}"; do
+    [ $# -gt 0 ] || set -- "${!step_pids[@]}"
+    for name in "$@"; do
         wait "${step_pids[$name]}" || failed+=("$name")
+        unset "step_pids[$name]"
     done
-    step_pids=()
     [ ${#failed[@]} -gt 0 ] || return 0
     echo "FAILED: ${failed[*]}; see target/logs" >&2
     return 1
