@@ -6,10 +6,11 @@ use std::os::unix::fs::symlink;
 
 const README: &str = include_str!("../../README.md");
 
-/// `cargo run` starts the binary that is already built. The first block stays in the foreground of its terminal.
+/// `cargo run` starts the binary that is already built, and `cargo test` is left to `.ci/run`. The first block stays in the foreground of its terminal.
 const TERMINALS: &str = r#"
 ip link set lo up
-cargo() { [ "$1 $2" = "run --" ] && exec target/debug/vedette "${@:3}"; }
+cargo() { [ "$*" = test ] || { [ "$1 $2" = "run --" ] && exec target/debug/vedette "${@:3}"; }; }
+export -f cargo
 await() {
     SECONDS=0
     until "$@" >/dev/null 2>&1; do
@@ -37,12 +38,8 @@ fn every_block_works_when_pasted_in_order() {
     let (commands, samples) = (blocks("sh\n"), blocks("text\n"));
     assert_eq!(commands.len() + samples.len(), blocks("").len(), "each block is `sh` or `text`");
     let dir = tempfile::tempdir().unwrap();
-    // This test is itself a part of `tests/run`.
-    for (path, program) in [("target/debug/vedette", vedette()), ("tests/run", "/bin/true".into())] {
-        let path = dir.path().join(path);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        symlink(program, path).unwrap();
-    }
+    fs::create_dir_all(dir.path().join("target/debug")).unwrap();
+    symlink(vedette(), dir.path().join("target/debug/vedette")).unwrap();
     let output = external("unshare")
         .args(["--map-root-user", "--net", "bash", "-e", "-c", TERMINALS, "bash"])
         .args(commands)
