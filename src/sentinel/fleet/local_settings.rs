@@ -190,6 +190,18 @@ mod tests {
         differences(&sentinels).iter().map(SentinelDifference::sentence).collect()
     }
 
+    /// Other digests would report equal files as different during an upgrade.
+    #[test]
+    fn digests_equal_those_of_release_0_3_0() {
+        let lines = "webhooks: [{ name: pager, url: 'http://127.0.0.1:4399/hook', events: ['+shared-state'] }]\n\
+                     hooks: { pre-failover: { program: /bin/true } }\n\
+                     drills: [{ name: weekly, group: orders, scenario: planned, schedule: '0 3 * * 1' }]\n\
+                     verify: [{ name: orders, schedule: '0 4 * * *' }]";
+        let released = include_bytes!("../../../tests/released/5c745eb9/peer-local-settings.bin");
+        let Ok(PeerMessage::Forward { argv, .. }) = codec::decode(released) else { panic!("not decoded") };
+        assert_eq!(LocalSettings::parse(&argv).unwrap().digests, received(lines).digests);
+    }
+
     #[test]
     fn missing_and_differing_settings_are_named_with_their_sentinels() {
         assert_eq!(sentences(&[PAGER, PAGER, ""]), ["The webhook pager is missing on sentinel 3."]);
