@@ -61,7 +61,7 @@ fn last_run(config: &ServerConfig, state: &StateFile, is_supervised: bool) -> Re
         Some(record) => LastRun::Recorded(record),
         None if state.has_state() => LastRun::Unrecorded {
             is_supervised,
-            may_have_used_line: !state.position_file().has_proof()
+            may_have_used_line: state.position_file().lacks_proof()
                 && super::user_lines::are_newer_than_password(config),
         },
         None => LastRun::Unsupervised,

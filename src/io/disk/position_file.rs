@@ -58,9 +58,9 @@ impl PositionFile {
         Ok(())
     }
 
-    /// Release 0.2.0 writes none.
-    pub(crate) fn has_proof(&self) -> bool {
-        self.proof_path().exists()
+    /// Whether the last shutdown was clean and left no proof, as in release 0.2.0. A crash shows no release.
+    pub(crate) fn lacks_proof(&self) -> bool {
+        self.path.exists() && !self.proof_path().exists()
     }
 
     fn proof_path(&self) -> PathBuf {

@@ -51,7 +51,7 @@ pub(crate) enum LastRun {
     /// The server has had a group under a release that keeps no record.
     Unrecorded {
         is_supervised: bool,
-        /// Nothing shows that `requirepass-file` has replaced the passwords of the line for `default`.
+        /// Release 0.2.0 has shut the server down, and `requirepass-file` has not changed since the users' file.
         may_have_used_line: bool,
     },
     Unsupervised,
@@ -107,12 +107,14 @@ impl Logins {
         let is_first = std::mem::take(&mut self.record.awaits_sentinel);
         self.needs_file |= is_first;
         let is_limited = acl.user(user).is_some_and(|user| !user.may_run("vedette|setshared"));
+        // Applications log in as `default` too.
+        let is_exempt = is_first && is_limited && user != "default";
         if is_first || (is_obeyed && !is_limited) {
             // Once the sentinels need no exemption, their former user may be given to an application.
-            self.record.sentinel_user = is_limited.then(|| user.to_owned());
+            self.record.sentinel_user = is_exempt.then(|| user.to_owned());
             acl.fleet_users.sentinel.clone_from(&self.record.sentinel_user);
         }
-        is_first && is_limited
+        is_exempt
     }
 
     /// `line` is the `default` user of the files that the server has just read.
@@ -155,4 +157,51 @@ fn file_password(config: &ServerConfig) -> Option<&Secret> {
 
 fn file_password_hash(config: &ServerConfig) -> Option<String> {
     file_password(config).map(|password| hex::encode(hash(&password.expose_bytes())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::stdx::Rng;
+
+    const VERSION_1: &[u8] = include_bytes!("../../../tests/released/logins-1/server.logins");
+
+    #[test]
+    fn version_1_is_read_and_written_unchanged() {
+        let record = LoginRecord {
+            awaits_sentinel: false,
+            sentinel_user: Some("watch".to_owned()),
+            unused_password: Some(hex::encode(hash(b"filed"))),
+        };
+        assert_eq!(LoginRecord::decode(VERSION_1).as_ref(), Ok(&record));
+        assert_eq!(record.encode(), VERSION_1);
+    }
+
+    #[test]
+    fn the_default_user_is_never_exempt() {
+        for (name, is_exempt) in [("default", false), ("watch", true)] {
+            let (mut acl, mut logins) = (Acl::default(), Logins::default());
+            acl.define([format!("{name} on nopass ~* &* +@all -acl").as_str()]).unwrap();
+            logins.record.awaits_sentinel = true;
+            assert_eq!(logins.on_fleet_named(&mut acl, name, false), is_exempt);
+            assert_eq!(acl.allows(name, "vedette|getshared"), is_exempt, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_mutated_file_is_refused_or_round_trips() {
+        for seed in 0..5000 {
+            let (mut rng, mut bytes) = (Rng::with_seed(seed), VERSION_1.to_vec());
+            let (at, from) = (rng.usize(..bytes.len()), rng.usize(..bytes.len()));
+            match seed % 3 {
+                0 => bytes.truncate(at),
+                1 => bytes[at] = rng.u8(..),
+                _ => bytes.insert(at, bytes[from]),
+            }
+            match LoginRecord::decode(&bytes) {
+                Ok(record) => assert_eq!(LoginRecord::decode(&record.encode()), Ok(record), "seed {seed}"),
+                Err(reason) => assert!(reason.contains("damaged"), "seed {seed}: {reason}"),
+            }
+        }
+    }
 }

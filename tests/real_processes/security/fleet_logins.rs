@@ -2,7 +2,7 @@
 //! `requirepass-file`.
 
 use super::shared_users::{accepts, ask, ok, ports, query};
-use crate::support::fleet::{Builder, Fleet, GROUP};
+use crate::support::fleet::{Builder, Fleet, GROUP, info_field};
 use crate::support::{DEADLINE, Process, vedette};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -68,6 +68,13 @@ fn limited_sentinel_user_shares_users_after_an_upgrade_and_an_application_cannot
         kill_as_earlier_release(&mut fleet, index);
         fleet.data[index].start();
         await_record(&fleet, index, "watch");
+        fleet.wait("the server is back in its group", DEADLINE, || {
+            let follows = info_field(fleet.data[index].port, "master_link_status").as_deref() == Some("up");
+            let group = fleet.group_status();
+            (follows || group.master.address.port == fleet.data[index].port)
+                && group.situation == "ok"
+                && group.failover.is_none()
+        });
     }
     share(&fleet, master, "shop");
     assert!(!passes_as_sentinel(master, "app") && !passes_as_sentinel(replica, "app"));
@@ -122,11 +129,13 @@ fn write_at(path: &Path, text: &str, age_s: u64) {
     file.set_modified(SystemTime::now() - Duration::from_secs(age_s)).unwrap();
 }
 
-/// A stopped server of an earlier release, with `filed` in its password file and `lined` in the line of `default`.
+/// A server that release 0.2.0 has shut down, with `filed` in its password file and `lined` in the line of `default`.
 fn server_with_two_passwords(line_age_s: u64, login: &[&str]) -> Fleet {
     let mut fleet = Fleet::builder().nodes(1).sentinels(1).start();
     fleet.sentinels[0].kill();
     kill_as_earlier_release(&mut fleet, 0);
+    let position = format!("vedette-position 1\n0 rdb {} 0\n", "a".repeat(40));
+    fs::write(server_file(&fleet, 0, "position"), position).unwrap();
     let [password, users] = ["password", "users.acl"].map(|name| fleet.dir.path().join(name));
     write_at(&password, "filed\n", 100);
     write_at(&users, "user default on >lined ~* &* +@all\n", line_age_s);
@@ -171,7 +180,10 @@ fn upgrade_keeps_a_password_file_that_was_in_effect() {
     let used_by_replicas = server_with_two_passwords(50, &["--masterauth", "filed"]);
     let stopped_by_later_release = server_with_two_passwords(50, &OWN_LOGIN);
     fs::write(server_file(&stopped_by_later_release, 0, "saved"), "vedette-saved-by 1\n").unwrap();
-    for (case, mut fleet) in [rotated, used_by_replicas, stopped_by_later_release].into_iter().enumerate() {
+    let crashed = server_with_two_passwords(50, &OWN_LOGIN);
+    fs::remove_file(server_file(&crashed, 0, "position")).unwrap();
+    let fleets = [rotated, used_by_replicas, stopped_by_later_release, crashed];
+    for (case, mut fleet) in fleets.into_iter().enumerate() {
         fleet.data[0].start();
         assert_eq!(passwords(&fleet), ["filed"], "case {case}");
     }
