@@ -147,7 +147,7 @@ pub(in crate::cli) fn warnings(
 ) -> Vec<String> {
     let outside_file_range = assignments.iter().filter_map(|(key, value)| {
         let why = check_group_time(key, value.parse().ok()?).err()?;
-        Some(format!("sentinel.yaml would refuse this {key}: {why}"))
+        Some(format!("{key} is being set, but do not copy this value to sentinel.yaml, where {why}"))
     });
     outside_file_range.chain(zone_warning(assignments, current, group)).collect()
 }

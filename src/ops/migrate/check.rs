@@ -197,7 +197,7 @@ impl Findings {
         // Attaching the server would give these logins the data.
         if !found.opened.is_empty() {
             let finding = format!(
-                "{address} admits users that the master has disabled or asks for a password: {}",
+                "{address} accepts logins that the master refuses, for the users {}",
                 join(found.opened)
             );
             match allow_different_logins {
@@ -210,7 +210,7 @@ impl Findings {
         }
         if !found.logins.is_empty() {
             self.warnings.push(format!(
-                "{address} accepts other logins than the master for the users {}; compare ACL LIST on both",
+                "{address} refuses logins that the master accepts, for the users {}; compare ACL LIST on both",
                 join(found.logins)
             ));
         }

@@ -42,7 +42,7 @@ pub(crate) struct MigrateOptions {
     /// Do not read and compare the data before the switchover
     #[arg(long, requires = "servers")]
     pub(super) skip_comparison: bool,
-    /// Only warn if a new server enables a user that the master has disabled, or waives a user's password
+    /// Only warn if a new server accepts a login that the master refuses
     #[arg(long, requires = "servers")]
     pub(super) allow_different_logins: bool,
     /// Switch over without asking on a terminal

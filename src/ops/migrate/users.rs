@@ -16,9 +16,9 @@ pub(super) struct UserList {
 #[derive(Default)]
 pub(super) struct UserDifferences {
     pub(super) missing: Vec<String>,
-    /// Disabled or protected by a password on the master, but not on the new server.
+    /// The new server accepts a login that the master refuses.
     pub(super) opened: Vec<String>,
-    /// Otherwise, one server accepts a login that the other refuses.
+    /// The new server accepts only some of the master's logins.
     pub(super) logins: Vec<String>,
     pub(super) rules: Vec<String>,
 }
@@ -43,6 +43,12 @@ impl UserList {
         self.lines.get(user).is_some_and(|line| line.split(' ').skip(2).any(|rule| rule == flag))
     }
 
+    fn has_password_beyond(&self, master: &UserList, user: &str) -> bool {
+        let rules = self.lines.get(user).into_iter().flat_map(|line| line.split(' ').skip(2));
+        let mut passwords = rules.filter(|rule| *rule == "nopass" || rule.starts_with('#'));
+        !master.has_flag(user, "nopass") && passwords.any(|rule| !master.has_flag(user, rule))
+    }
+
     /// False if that is not known.
     pub(super) fn requires_login(&self) -> bool {
         let is_open = self.has_flag("default", "on") && self.has_flag("default", "nopass");
@@ -58,8 +64,8 @@ impl UserList {
                 (UserMismatch::Missing | UserMismatch::Extra, ..) | (_, false, false) => {}
                 (UserMismatch::Rules, true, true) => found.rules.push(name.to_owned()),
                 (_, true, false) => found.opened.push(name.to_owned()),
-                (_, true, true) if self.has_flag(name, "nopass") && !master.has_flag(name, "nopass") => {
-                    found.opened.push(name.to_owned());
+                (_, true, true) if self.has_password_beyond(master, name) => {
+                    found.opened.push(name.to_owned())
                 }
                 _ => found.logins.push(name.to_owned()),
             }

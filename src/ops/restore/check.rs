@@ -48,7 +48,7 @@ pub(super) fn run(job: &mut Job, requirements: &Requirements) -> Result<Target, 
         shard.check_serving()?;
         keys.push(findings.check_shard(job, shard, dataset.cluster.is_some())?);
     }
-    findings.check_archive_name(job);
+    findings.check_archive_name(job, keys.iter().any(|&count| count > 0));
     if job.replaces_all() {
         findings.check_libraries(job);
     }
@@ -60,15 +60,16 @@ pub(super) fn run(job: &mut Job, requirements: &Requirements) -> Result<Target, 
 }
 
 impl Findings<'_> {
-    /// The name or the URL may be a mistake.
-    fn check_archive_name(&mut self, job: &Job) {
+    /// The name or the URL may be a mistake, so a group that is in use does not get the other group's logins unasked.
+    fn check_archive_name(&mut self, job: &mut Job, has_keys: bool) {
         let Some(moment) = &job.moment else { return };
         let (name, other) = (&job.options.name, one_line(moment.name()));
         if moment.name() != name && job.options.moment.archive_name.is_none() {
             self.warnings.push(format!(
-                "the archive has no data of {name}, so {name} gets the data of another group, {other}; if that is \
-                 intended, give --archive-name {other}"
+                "the archive has no data of {name}, so {name} gets the data of another group, {other}; to go on \
+                 without this warning, give --archive-name {other}"
             ));
+            job.options.shared.data_only |= has_keys;
         }
     }
 

@@ -5,7 +5,6 @@ use crate::archive::io::options::{IdentityOptions, ReplayOptions};
 use crate::archive::io::read::{Moment, Source};
 use crate::archive::io::store::{Location, Store};
 use crate::archive::moment::{AT_HELP, At};
-use crate::base::model::cluster::SlotSet;
 use crate::base::stdx::text::shell_line;
 use crate::client::Failure;
 use crate::client::flags::Flag;
@@ -61,7 +60,7 @@ impl Origin {
         let location = url.parse::<Location>().map_err(Failure::usage)?;
         let store = Store::open(&location).map_err(|error| Failure::usage(error.to_string()))?;
         let identities = identity.identities().map_err(Failure::usage)?;
-        let progress = Progress::of_wait("listing the archive");
+        let _progress = Progress::of_wait("listing the archive");
         let open = |name: Option<&str>| Source::open(store.clone(), identities.clone(), name);
         let archive = match open(Some(archive_name.as_deref().unwrap_or(&options.name))) {
             Err(error) if error.is_usage() && archive_name.is_none() => open(None)?,
@@ -69,6 +68,7 @@ impl Origin {
         };
         let mut moment = archive.moment(&at.clone().unwrap_or_default())?;
         moment.set_on_failure(replay.on_failure());
+        check_installation(&moment, options, url)?;
         let shared = options.shared;
         // The newest users are the default, so that logins which were revoked after the moment stay revoked.
         if (shared.is_explicit() || shared.is_automatic(options.pattern.is_none()))
@@ -80,10 +80,7 @@ impl Origin {
             moment.add_warning(format!("no users or settings are restored: {error}"));
         }
         let pattern = options.pattern.clone().map(OsString::into_encoded_bytes);
-        let origin = Origin::Archive { name: format!("{location} ({})", moment.describe()), moment, pattern };
-        drop(progress);
-        check_installation(&origin, options, url)?;
-        Ok(origin)
+        Ok(Origin::Archive { name: format!("{location} ({})", moment.describe()), moment, pattern })
     }
 
     pub(super) fn moment(&self) -> Option<&Moment> {
@@ -159,23 +156,19 @@ fn restore_command(options: &RestoreOptions, url: &str, directory: &str) -> Stri
     shell_line(words.into_iter().chain(flags.flat_map(Flag::into_words)))
 }
 
-/// After a reinstallation, the newest installation is the empty fleet that needs the restore. Restoring it would
-/// report success without bringing back any data.
-fn check_installation(origin: &Origin, options: &RestoreOptions, url: &str) -> Result<(), Failure> {
-    let choices = origin.moment().map(Moment::installations_to_choose_from).unwrap_or_default();
-    if choices.is_empty() || options.moment.allow_empty {
+/// After a reinstallation, the newest installation is the fleet that needs the restore, even if applications have
+/// written to it. Restoring it would report success without bringing back the lost data.
+fn check_installation(moment: &Moment, options: &RestoreOptions, url: &str) -> Result<(), Failure> {
+    let commands =
+        String::from_iter(moment.installations_to_choose_from().iter().map(|(directory, period)| {
+            format!("\n  # archived from {period}\n  {}", restore_command(options, url, directory))
+        }));
+    if commands.is_empty() {
         return Ok(());
     }
-    let verified = origin.verify(&Selector::new(None, 0)).map_err(super::unchanged)?;
-    if verified.requirements.keys_in(&SlotSet::all()) > 0 {
-        return Ok(());
-    }
-    let commands = String::from_iter(choices.iter().map(|(directory, period)| {
-        format!("\n  # archived from {period}\n  {}", restore_command(options, url, directory))
-    }));
     Err(Failure::usage(format!(
-        "the archive has several installations, and the last is less than a day old and has no keys to restore; \
-         nothing was changed. Choose one:{commands}"
+        "the archive has several installations, and the last is less than a day old; nothing was changed. Choose \
+         one:{commands}"
     )))
 }
 

@@ -41,7 +41,7 @@ pub(super) struct SharedOptions {
     pub(super) restore_settings: bool,
     /// Restore no users and no settings, even into a new group
     #[arg(long, conflicts_with_all = ["restore_users", "restore_settings"])]
-    data_only: bool,
+    pub(super) data_only: bool,
 }
 
 impl SharedOptions {

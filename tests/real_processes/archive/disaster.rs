@@ -60,6 +60,8 @@ fn lost_group_comes_back_from_the_installation_that_is_named() {
 
     let new = group();
     let archiver = archive.archiver(GROUP, new.sentinels[0].port, &["--encrypt-to", &recipient]);
+    // Applications reconnect and write before the operator restores.
+    new.write(new.data[0].port, &["SET", "heartbeat", "1"]);
     let has_period = |it: &Value| it["periods"][0].is_object();
     eventually("the new fleet is archived", || installations(&archive).get(1).is_some_and(has_period));
     let restore = at_sentinel("restore mymaster URL --identity-file key --yes", new.sentinels[0].port);
@@ -72,12 +74,26 @@ fn lost_group_comes_back_from_the_installation_that_is_named() {
         || archiver.log(),
         || installations(&archive).iter().filter(|it| it["shared"]["users"] == 1).count() == 2,
     );
+}
 
-    // Now that the new installation has keys, it is the default.
-    eventually("the restored data is archived", || installations(&archive)[1]["periods"][1].is_object());
-    let ended = archive.ok(&restore);
-    assert!(ended.stderr.contains(&format!("use the archive name {directory}")), "{ended:?}");
-    assert_serves_shop(new.data[0].port);
+#[test]
+fn group_with_keys_gets_only_the_data_from_the_archive_of_another_name() {
+    let (source, archive) = (group(), Destination::directory());
+    let archiver = archive.archiver(GROUP, source.sentinels[0].port, &[]);
+    archive.ok(&at_sentinel("config set mymaster maxmemory 100mb", source.sentinels[0].port));
+    run(&mut Wire::connect(source.data[0].port), &["SET shop:1 book", ADD_SHOP]);
+    archive.await_archived(&archiver);
+    await_users(&archive, &archiver, Some(1));
+    drop((archiver, source));
+
+    let target = Cluster::start("--shards 1 --replicas 1 --sentinels 1");
+    target.wait_until_healthy();
+    let master = target.master("shard-1");
+    run(&mut Wire::connect(master), &["SET own 1"]);
+    archive.ok(&at_sentinel(&format!("restore {CLUSTER} URL --yes"), target.sentinels[0]));
+    assert_eq!(Wire::connect(master).line("GET shop:1").as_str(), Some("book"));
+    assert!(!logs_in(master, "shop"));
+    assert_eq!(setting(master, "maxmemory"), "0");
 }
 
 #[test]

@@ -147,11 +147,13 @@ fn incompatibilities_and_different_data_stop_a_migration() {
     }
     assert_eq!(used.connect().line("GET mine").as_str(), Some("1"));
 
+    const OPENED: &str = "accepts logins that the master refuses, for the users reports";
     for (on_old, on_new, finding) in [
-        ("on >current", "on >revoked", Some("accepts other logins than the master for the users reports")),
-        ("on >same", "off >same", Some("accepts other logins than the master for the users reports")),
-        ("off nopass", "on nopass", Some("the master has disabled or asks for a password: reports")),
-        ("on >current", "on nopass", Some("the master has disabled or asks for a password: reports")),
+        ("on >current", "on >revoked", Some(OPENED)),
+        ("on >current", "on >current >revoked", Some(OPENED)),
+        ("on >same", "off >same", Some("refuses logins that the master accepts, for the users reports")),
+        ("off nopass", "on nopass", Some(OPENED)),
+        ("on >current", "on nopass", Some(OPENED)),
         ("on >same +get", "on >same +set", Some("has other rules than the master for the users reports")),
         ("on >same ~a* +@read", "on >same ~a* +@read", None),
         ("off nopass", "off", None),
@@ -227,10 +229,13 @@ fn renamed_commands_and_intended_login_changes_do_not_stop_a_migration() {
     assert!(error.contains("--allow-different-logins"), "{error}");
     let result =
         migrate(&fleet, &["--servers", &new.address(), "--allow-different-logins", "--dry-run"]).unwrap();
-    assert!(result["warnings"].to_string().contains("asks for a password: app"), "{result}");
-    run(&mut new.connect(), &["ACL SETUSER app >current >next"]);
+    assert!(
+        result["warnings"].to_string().contains("that the master refuses, for the users app"),
+        "{result}"
+    );
+    run(&mut new.connect(), &["ACL SETUSER app >current"]);
     let result = migrate(&fleet, &["--servers", &new.address()]).unwrap();
-    assert!(result["warnings"].to_string().contains("accepts other logins"), "{result}");
+    assert!(result["warnings"].to_string().contains("refuses logins that the master accepts"), "{result}");
 
     assert_eq!(migrate(&fleet, &["--servers", &new.address()]).unwrap()["phase"], "switched");
     let late = Process::vedette(&[]);
