@@ -66,12 +66,12 @@ fn run(options: &Options) -> io::Result<bool> {
 fn build_and_run(targets: Vec<Target>, options: &Options, report: &Mutex<Report>) -> io::Result<()> {
     let build = |targets| {
         let mut tests = targets::find_tests(targets, options)?;
-        let sweeps_left_out = tests.extract_if(.., |test| test.is_long_sweep() && !options.sweeps).count();
+        let sweeps_left_out = tests.extract_if(.., |test| test.is_long(options) && !options.sweeps).count();
         report.lock().add_tests(tests.len(), sweeps_left_out);
         // A fixed order that keeps the heavy tests of one suite apart. Tests are taken from the end, so the long
-        // sweeps start first, and no core idles while the last one finishes.
+        // ones start first, and no core idles while the last one finishes.
         let hash = |test: &Test| BuildHasherDefault::<DefaultHasher>::new().hash_one(&test.name);
-        tests.sort_by_cached_key(|test| (test.is_long_sweep(), hash(test)));
+        tests.sort_by_cached_key(|test| (test.is_long(options), hash(test)));
         io::Result::Ok(tests)
     };
     let (first, later): (Vec<_>, Vec<_>) =

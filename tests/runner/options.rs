@@ -19,7 +19,7 @@ pub(crate) struct Options {
     /// Match whole names
     #[arg(long)]
     exact: bool,
-    /// Include the simulator's long sweeps
+    /// Include the simulator's long sweeps, or in a plain `cargo test` its three slowest tests
     #[arg(long)]
     pub(crate) sweeps: bool,
     /// Run the tools that are marked #[ignore] instead of the tests

@@ -100,9 +100,8 @@ impl Report {
             print(&format!("{:>4} not run without {name}: {remedy}", tests.len()));
         }
         if options.is_first_tier() {
-            print("These were the unit tests and the quick suites. `tests/run` runs all tests.");
-        }
-        if self.sweeps_left_out > 0 {
+            print("This was the first tier of the tests. `tests/run` runs all of them.");
+        } else if self.sweeps_left_out > 0 {
             print(&format!(
                 "The {} tests in tests/runner/long-sweeps.txt run only with --sweeps.",
                 self.sweeps_left_out

@@ -9,6 +9,12 @@ use std::process::{Command, Stdio};
 use std::{fs, io};
 
 const DOC_TESTS: &str = "doc_tests";
+/// Without optimization, these take as long as all other tests of the first tier together.
+const SLOW_IN_FIRST_TIER: [&str; 3] = [
+    "sentinel::alerts::problems_beyond_the_limit_share_one_alert",
+    "sentinel::stories_match_golden_output",
+    "sentinel::storm::a_thousand_masters_die_together_and_are_replaced_within_five_seconds",
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 #[value(rename_all = "snake_case")]
@@ -66,8 +72,10 @@ pub(crate) struct Test {
 }
 
 impl Test {
-    pub(crate) fn is_long_sweep(&self) -> bool {
+    /// Whether the test runs only with `--sweeps`.
+    pub(crate) fn is_long(&self, options: &Options) -> bool {
         long_sweeps().any(|name| name == self.name)
+            || (options.is_first_tier() && SLOW_IN_FIRST_TIER.contains(&self.name.as_str()))
     }
 
     pub(crate) fn command(&self, options: &Options) -> Command {
