@@ -129,7 +129,7 @@ fn settings_need_no_name_and_doubtful_values_give_a_warning() {
         &fleet,
         "config set mymaster failover-timeout 50",
         0,
-        &["warning: sentinel.yaml would refuse", "-> 50"],
+        &["do not copy this value to sentinel.yaml", "-> 50"],
     );
     let apply = format!("vedette config apply --sentinel {}", addresses(&fleet).join(","));
     expect(&fleet, "config set failover-timeout 7m", 0, &["-> 420000", &apply]);
