@@ -10,7 +10,7 @@ pub(crate) const HOLD_TIMER_MS: u64 = 30_007;
 /// The level of the first release.
 pub(crate) const FIRST_LEVEL: u16 = 5;
 /// The highest level that this release supports.
-pub(crate) const NEWEST_LEVEL: u16 = 9;
+pub(crate) const NEWEST_LEVEL: u16 = 10;
 
 /// The remedy for everything that needs a higher feature level. Confirming is harmless without a hold.
 pub(crate) const RAISE_LEVEL: &str = "upgrade every sentinel, then run `vedette upgrade confirm`";

@@ -20,13 +20,13 @@ use crate::sentinel::ledger::Ancestor;
 use crate::sentinel::ledger::Managed;
 use crate::sentinel::ledger::MemberDecision;
 use crate::sentinel::ledger::{ClusterDecision, DrillDecision, Observation, Purpose};
-use crate::sentinel::ledger::{LARGE_STATE_LEVEL, ServerRecord};
+use crate::sentinel::ledger::{READINESS_LEVEL, ServerRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The highest feature level that this build supports; sent in the peer handshake. Raise it with every new decision,
 /// event or ledger field, and with every change to how an entry is applied (see `ledger::features`).
-pub const LOG_VERSION: u16 = LARGE_STATE_LEVEL;
+pub const LOG_VERSION: u16 = READINESS_LEVEL;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
