@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// The condition that names the servers that a verification found different.
 pub(crate) const IDENTICAL_DATA: &str = "identical-data";
+/// Why the servers that this condition names are not copied from.
+pub(crate) const DIFFERENT_DATA: &str = "had different data in the last verification";
 /// The text of that condition once an operator has decided which side is right.
 pub(crate) const CHOSEN_DATA: &str =
     "an operator promoted the master, and replicas still hold different data";

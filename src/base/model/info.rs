@@ -70,6 +70,17 @@ impl<'a> Info<'a> {
         Info { fields, hashes }
     }
 
+    /// Skips the lines that are not UTF-8. A server copies the first word of a script's error into a field's name.
+    pub(crate) fn from_bytes(bytes: &'a [u8]) -> Self {
+        if let Ok(text) = std::str::from_utf8(bytes) {
+            return Self::parse(text);
+        }
+        let lines = bytes.split(|&byte| byte == b'\n').filter_map(|line| std::str::from_utf8(line).ok());
+        let fields = lines.filter(|line| !line.starts_with('#'));
+        let fields = Vec::from_iter(fields.filter_map(|line| line.trim_end_matches('\r').split_once(':')));
+        Info { hashes: fields.iter().map(|(name, _)| name_hash(name)).collect(), fields }
+    }
+
     pub fn get(&self, field: &str) -> Option<&'a str> {
         let mut candidates = memchr::memrchr_iter(name_hash(field), &self.hashes).map(|at| self.fields[at]);
         candidates.find(|(name, _)| *name == field).map(|(_, value)| value)
@@ -86,5 +97,22 @@ impl<'a> Info<'a> {
 
     pub fn offset(&self, field: &str) -> Option<u64> {
         self.get(field)?.parse().ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_that_is_not_utf8_changes_no_other_field() {
+        let text = "# Title: x\r\nrole:master\r\n\r\nslave0:ip=::1\r\nlast:";
+        for at in text.match_indices('\n').map(|(at, _)| at + 1).chain([0]) {
+            let (before, after) = text.as_bytes().split_at(at);
+            let bytes = [before, b"errorstat_\x9f\xe2:count=1\r\n", after].concat();
+            let info = Info::from_bytes(&bytes);
+            assert!(info.fields().eq(Info::parse(text).fields()), "{at}");
+            assert_eq!(info.get("role"), Some("master"));
+        }
     }
 }

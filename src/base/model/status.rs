@@ -5,7 +5,7 @@ use super::tolerance::{GroupTolerance, Tolerance};
 use crate::base::model::archive_status::ArchiveStatus;
 use crate::base::model::certificate::{CertificateFile, ServerCertificate};
 use crate::base::model::cluster::status::ClusterStatus;
-use crate::base::model::condition::MissingCondition;
+use crate::base::model::condition::{CHOSEN_DATA, DIFFERENT_DATA, IDENTICAL_DATA, MissingCondition};
 use crate::base::model::differences::Differences;
 use crate::base::model::drill::DrillsStatus;
 use crate::base::model::durability_status::DurabilityStatus;
@@ -18,6 +18,7 @@ use crate::base::model::remedy::{ClusterWarning, Diagnosis};
 use crate::base::model::server_fault::{LoginFault, ServerFault};
 use crate::base::model::server_stats::ServerStats;
 use crate::base::model::settings::{FileReport, SentinelDifference};
+use crate::base::model::software::Software;
 use crate::base::model::{Address, Epoch, NodeId, Offset, reply};
 use crate::base::stdx::tally;
 use serde::{Deserialize, Serialize, Serializer};
@@ -254,6 +255,27 @@ pub struct GroupStatus {
 }
 
 impl GroupStatus {
+    /// Why the data of this server should not be copied, as the rest of a sentence that begins with its address.
+    pub(crate) fn copy_obstacle(&self, address: &Address) -> Option<&str> {
+        let reported = self.servers().find(|server| server.address == *address)?.copy_obstacle.as_deref();
+        // The sentinels of 0.3.0 report only the condition.
+        let differs = self.missing_conditions.iter().any(|it| {
+            let is_chosen = it.problem == CHOSEN_DATA;
+            it.name == IDENTICAL_DATA
+                && if is_chosen { *address != self.master.address } else { it.servers.contains(address) }
+        });
+        reported.or(differs.then_some(DIFFERENT_DATA))
+    }
+
+    /// Whether a server runs a Redis before 7.0, into which no backup or archive can be restored.
+    pub(crate) fn is_too_old_for_restore(&self) -> bool {
+        let is_too_old = |software: &Software| {
+            let major = software.version.split('.').next().and_then(|major| major.parse::<u64>().ok());
+            software.name == "redis" && major.is_some_and(|major| major < 7)
+        };
+        self.servers().filter_map(|server| server.stats.as_ref()?.software.as_ref()).any(is_too_old)
+    }
+
     /// The replicas outside the standby site.
     pub(crate) fn local_replicas(&self) -> impl Iterator<Item = &InstanceStatus> {
         self.replicas.iter().filter(|replica| !replica.standby)
@@ -335,6 +357,9 @@ pub struct InstanceStatus {
     pub fault: Option<ServerFault>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login_fault: Option<LoginFault>,
+    /// Why a backup should not copy this server's data, as the rest of a sentence that begins with its address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy_obstacle: Option<String>,
 }
 
 /// The source of a bundled master's permission to acknowledge writes, as far as this sentinel knows.

@@ -112,11 +112,11 @@ impl Connection {
     }
 
     pub(crate) fn info(&mut self) -> Result<NodeInfo, RequestError> {
-        Ok(NodeInfo::parse(self.call(&["INFO"])?.as_str().unwrap_or_default()))
+        Ok(NodeInfo::read(&self.call(&["INFO"])?))
     }
 
     pub(crate) fn info_section(&mut self, section: &str) -> Result<NodeInfo, RequestError> {
-        Ok(NodeInfo::parse(self.call(&["INFO", section])?.as_str().unwrap_or_default()))
+        Ok(NodeInfo::read(&self.call(&["INFO", section])?))
     }
 
     /// Whether the port accepts connections. A process that is saving or loading data still does.
@@ -207,10 +207,14 @@ impl Connection {
 }
 
 impl NodeInfo {
+    pub(crate) fn read(reply: &Reply) -> Self {
+        let info = Info::from_bytes(reply.as_bytes().unwrap_or_default());
+        NodeInfo(info.fields().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
+    #[cfg(test)]
     pub(crate) fn parse(text: &str) -> Self {
-        NodeInfo(
-            Info::parse(text).fields().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
-        )
+        Self::read(&Reply::Text(text.to_owned()))
     }
 
     /// Empty if the field is missing.

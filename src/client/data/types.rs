@@ -2,6 +2,7 @@
 
 use super::connection::Connection;
 use super::scan::KeyScan;
+use crate::base::model::info::Info;
 use std::collections::BTreeMap;
 
 /// `none` is a key that was deleted during the scan.
@@ -70,7 +71,8 @@ fn find_search_indexes(master: &mut Connection) -> Result<Option<String>, String
 /// Valkey lists its Lua engine as a module.
 fn has_modules(master: &mut Connection) -> Result<bool, String> {
     let reply = master.call(&["INFO", "modules"])?;
-    let mut names =
-        reply.as_str().unwrap_or_default().lines().filter_map(|line| line.strip_prefix("module:name="));
+    let info = Info::from_bytes(reply.as_bytes().unwrap_or_default());
+    let modules = info.fields().filter(|(field, _)| *field == "module");
+    let mut names = modules.filter_map(|(_, value)| value.strip_prefix("name="));
     Ok(names.any(|name| !name.starts_with("lua,")))
 }

@@ -365,6 +365,7 @@ pub(crate) mod tests {
             certificate: None,
             fault: None,
             login_fault: None,
+            copy_obstacle: None,
         }
     }
 

@@ -5,6 +5,7 @@
 
 use super::client::{ClientError, REPLY_BYTES_MAX, take_reply};
 use super::dial::DialError;
+use super::long_text::{INFO_BYTES_MIN, LongText};
 use crate::base::model::Address;
 use crate::base::resp::reply::BadReply;
 use crate::base::resp::{Reply, encode};
@@ -16,6 +17,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, TcpStream, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 /// First byte of the alert that a TLS port sends to a plaintext client.
@@ -122,7 +124,7 @@ impl BlockingClient {
 
     pub(crate) fn call(&mut self, args: &[&str]) -> Result<Reply, CallError> {
         self.send(args)?;
-        self.read()
+        if args.first() == Some(&"INFO") { self.read_info() } else { self.read() }
     }
 
     /// The arguments are `byte_text`, because a password may hold bytes that are not UTF-8.
@@ -145,17 +147,44 @@ impl BlockingClient {
         self.read_within(self.timeout)
     }
 
+    fn read_info(&mut self) -> Result<Reply, CallError> {
+        let mut long_text = None;
+        self.read_with(self.timeout, |input, bytes_max| {
+            if long_text.is_none() {
+                let Poll::Ready(start) = LongText::begin_info(input, INFO_BYTES_MIN) else { return Ok(None) };
+                let Some((reader, header)) = start else { return take_reply(input, bytes_max) };
+                input.drain(..header);
+                long_text = Some(reader);
+            }
+            Ok(long_text.as_mut().and_then(|reader| {
+                let used = reader.read(input);
+                input.drain(..used);
+                reader.result().map(Reply::Bulk)
+            }))
+        })
+    }
+
     /// Gives up on a reply that is still arriving after `limit`.
     pub(crate) fn read_within(&mut self, limit: Duration) -> Result<Reply, CallError> {
-        let started = Instant::now();
+        self.read_with(limit, take_reply)
+    }
+
+    /// `take` removes the bytes that it has used from the input, and returns the reply once it is complete.
+    fn read_with(
+        &mut self,
+        limit: Duration,
+        mut take: impl FnMut(&mut Vec<u8>, usize) -> Result<Option<Reply>, BadReply>,
+    ) -> Result<Reply, CallError> {
+        let (started, mut is_at_start) = (Instant::now(), true);
         loop {
-            if self.input.first() == Some(&TLS_ALERT) {
+            if is_at_start && self.input.first() == Some(&TLS_ALERT) {
                 return Err(CallError::Closed);
             }
-            if let Some(reply) = take_reply(&mut self.input, self.reply_bytes_max)? {
+            is_at_start &= self.input.is_empty();
+            if let Some(reply) = take(&mut self.input, self.reply_bytes_max)? {
                 return Ok(reply);
             }
-            if !self.input.is_empty() && started.elapsed() > limit {
+            if !is_at_start && started.elapsed() > limit {
                 return Err(CallError::Timeout);
             }
             // An incomplete reply is parsed again after each read, so reads grow with it.

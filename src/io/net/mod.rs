@@ -10,6 +10,7 @@ pub mod dial;
 pub mod http;
 pub mod io_threads;
 pub mod listener;
+mod long_text;
 pub mod names;
 pub mod peer_link;
 pub(crate) mod pending;

@@ -296,7 +296,8 @@ fn check_wait_reply(replies: &[Reply], wanted: usize, done: Answer) -> Step {
 }
 
 fn uptime(info: &Reply) -> Option<Duration> {
-    let field = info.as_str()?.lines().find_map(|line| line.strip_prefix("uptime_in_seconds:"))?;
+    let text = String::from_utf8_lossy(info.as_bytes()?);
+    let field = text.lines().find_map(|line| line.strip_prefix("uptime_in_seconds:"))?;
     Some(Duration::from_secs(field.trim().parse().ok()?))
 }
 

@@ -48,6 +48,7 @@ pub(crate) fn instance(address: &str, role: &str, offset: u64) -> InstanceStatus
         lease_ms: (role == "master").then_some(412),
         fault: None,
         login_fault: None,
+        copy_obstacle: None,
         by_replicas: false,
         paused: None,
         zone: None,

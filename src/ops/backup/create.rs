@@ -66,11 +66,16 @@ pub(crate) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
     };
     let (dataset, contents, sources) = backup.take(&mut session, options.name.as_deref())?;
     let mut report = BackupReport::new(path, &contents, backup.shared.as_ref(), &sources);
-    for shard in dataset.shards.iter().filter(|shard| sources.contains(&shard.group.master.address)) {
-        if !options.from.contains(&shard.group.master.address) {
-            report
-                .warnings
-                .push(format!("{} has no replica, so its master sent the snapshot", shard.group.name));
+    for shard in &dataset.shards {
+        if let Some(source) = sources.iter().find(|source| is_member(shard, source)) {
+            report.warnings.extend(source_warning(shard, source, options.from.contains(source)));
+        }
+        if shard.group.is_too_old_for_restore() {
+            report.warnings.push(format!(
+                "{} has a server older than Redis 7.0, so `vedette restore` cannot restore this backup into it; \
+                 upgrade its servers",
+                shard.group.name
+            ));
         }
     }
     if let Some(reason) = &backup.shared_error {
@@ -94,6 +99,22 @@ pub(crate) fn run(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     crate::client::print(text)
+}
+
+/// What the operator should know about the server that sent a snapshot. `is_named`: `--from` chose it.
+fn source_warning(shard: &Shard, source: &Address, is_named: bool) -> Option<String> {
+    let group = &shard.group;
+    if let Some(obstacle) = group.copy_obstacle(source) {
+        return Some(format!(
+            "the snapshot of {} is from {source}, which {}",
+            group.name,
+            one_line(obstacle)
+        ));
+    }
+    let reason =
+        if group.replicas.is_empty() { "no replica" } else { "no replica whose data can be trusted" };
+    (*source == group.master.address && !is_named)
+        .then(|| format!("{} has {reason}, so its master sent the snapshot", group.name))
 }
 
 /// Backs up only the data of a group or cluster, without a report.
@@ -287,8 +308,8 @@ impl Backup<'_> {
         Ok(sources)
     }
 
-    /// Prefers a replica that is not sending a snapshot. Each attempt starts at the next replica, in case the
-    /// previous one caused the failure.
+    /// Prefers a replica that is not sending a snapshot, and takes the master if every replica's data is in doubt. Each
+    /// attempt starts at the next replica, in case the previous one caused the failure.
     fn choose<'a>(&'a self, shard: &'a Shard) -> Result<&'a Address, Problem> {
         let (group, mut replicas) = (&shard.group, shard.replicas_in_sync());
         match self.from.iter().find(|from| is_member(shard, from)) {
@@ -299,6 +320,10 @@ impl Backup<'_> {
                 group.name, group.master.address
             ))),
             None => {
+                replicas.retain(|replica| group.copy_obstacle(&replica.address).is_none());
+                if replicas.is_empty() {
+                    return Ok(&group.master.address);
+                }
                 let first = self.failures % replicas.len();
                 replicas.rotate_left(first);
                 let free = replicas.iter().position(|replica| self.is_free(&replica.address));

@@ -54,7 +54,10 @@ impl Link {
     }
 
     pub(super) fn info(&mut self) -> Result<NodeInfo, String> {
-        Ok(NodeInfo::parse(self.call(&["INFO"])?.as_str().unwrap_or_default()))
+        match self.client.call(&["INFO"]).map_err(|error| self.describe_outage(&error.into()))? {
+            Reply::Error(error) => Err(self.describe_refusal("INFO", &error)),
+            reply => Ok(NodeInfo::read(&reply)),
+        }
     }
 
     pub(super) fn describe_refusal(&self, what: &str, error: &str) -> String {

@@ -28,6 +28,7 @@ type Check = fn(&Facts<'_>) -> Option<MissingCondition>;
 
 const CHECKS: &[Check] = &[
     |facts| super::slow_master::condition(facts.group),
+    current_info,
     identical_data,
     scheduled_verify,
     durability_committed,
@@ -64,7 +65,7 @@ pub(super) struct Facts<'a> {
 }
 
 pub(super) fn missing(facts: &Facts<'_>) -> Vec<MissingCondition> {
-    CHECKS.iter().filter_map(|check| check(facts)).collect()
+    CHECKS.iter().filter_map(|check| check(facts)).chain(super::stock_conditions::missing(facts)).collect()
 }
 
 impl Facts<'_> {
@@ -91,7 +92,7 @@ impl Facts<'_> {
     }
 
     /// Only a synchronous group promises to keep every write, so only it becomes unhealthy.
-    fn lacks(
+    pub(super) fn lacks(
         &self,
         name: &str,
         guarantee: &str,
@@ -122,6 +123,15 @@ fn configure(text: &str) -> Step {
 fn non_empty<'a>(servers: impl Iterator<Item = &'a Address>) -> Option<Vec<Address>> {
     let servers: Vec<Address> = servers.cloned().collect();
     (!servers.is_empty()).then_some(servers)
+}
+
+fn current_info(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let is_outdated =
+        |address: &&Address| facts.server(address).is_some_and(|it| it.has_outdated_info(facts.now));
+    let servers = non_empty(facts.group.instances().filter(is_outdated))?;
+    let problem = "a server's reply to INFO cannot be read, so its role and its replicas are not known";
+    let remedy = configure("Allow the sentinels' user to run INFO, or put its new name in rename-commands");
+    Some(MissingCondition { critical: true, ..facts.lacks("current-info", "P6", servers, problem, [remedy]) })
 }
 
 fn identical_data(facts: &Facts<'_>) -> Option<MissingCondition> {

@@ -34,6 +34,7 @@ mod slow_master;
 pub(crate) mod snapshot;
 pub(crate) mod state_view;
 pub(crate) mod status;
+mod stock_conditions;
 pub mod webhooks;
 mod zones;
 

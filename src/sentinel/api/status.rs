@@ -22,6 +22,7 @@ use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::naming;
+use crate::sentinel::monitor::servers::standing::Standing;
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::monitor::wanted_durability;
 use std::ops::Bound;
@@ -258,6 +259,7 @@ fn instance_status(
         stats: answering.and_then(|i| i.stats.clone()),
         certificate: None,
         fault: ours.and_then(Instance::fault),
+        copy_obstacle: Standing::of(group, state.registry, address, now).copy_obstacle().map(str::to_owned),
         login_fault: ours.and_then(|i| i.login_fault(group, state.registry)),
     }
 }

@@ -6,6 +6,7 @@
 use super::attempt::FailoverAttempt;
 use super::successor;
 use crate::base::model::Address;
+use crate::base::model::condition::DIFFERENT_DATA;
 use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::{Failover, Group};
 use crate::sentinel::monitor::frozen::FrozenReplica;
@@ -16,7 +17,7 @@ use std::collections::BTreeMap;
 /// Shorter than the failover timeout, because the differing replica can still be promoted.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
 
-pub(crate) const REASON: &str = "had different data in the last verification";
+pub(crate) const REASON: &str = DIFFERENT_DATA;
 
 fn is_avoided(group: &Group, registry: &Registry, address: &Address) -> bool {
     // A stock server that answers MISCONF serves no sync.

@@ -9,7 +9,6 @@ use crate::sentinel::ledger::Failover;
 use crate::sentinel::ledger::decision::{AbortKind, Cause};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::request::Request;
-use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::rule::{GroupView, Output};
 
 /// How long a planned handover waits for a replica to catch up.
@@ -122,7 +121,7 @@ impl FailoverAttempt {
             }
             self.frozen.remove(address);
             // A foreign server is sent no commands and a damaged one refuses FENCE, so their INFO is used.
-            if is_foreign_replica(view, address) || info.has_damaged_files() {
+            if view.standing(address).holds_foreign_data() || info.has_damaged_files() {
                 self.frozen
                     .extend(FrozenReplica::including_damaged(info).map(|frozen| (address.clone(), frozen)));
                 continue;

@@ -18,7 +18,6 @@ use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::naming;
-use crate::sentinel::replicas::foreign_data::{is_foreign_replica, is_foreign_to_lost_master};
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::rule::{Corrections, GroupView, Output};
 use std::collections::BTreeMap;
@@ -131,15 +130,10 @@ fn reconfigurable_server<'a>(
 ) -> Option<&'a InstanceInfo> {
     let server = view.registry.get(address).filter(|server| !sdown::suspect(server, view.group, view.now))?;
     server.current().filter(|info| {
-        // A replica that was started from an append-only file looks foreign, but is about to copy our master.
-        let is_ours = info.follows(&view.group.master)
-            || !is_foreign_replica(view, address)
-            || (info.is_master() && !is_foreign_to_lost_master(view, address));
         info.bundled.is_none()
             && !info.loading
             && info.run_id != view.group.run_id
-            && is_ours
+            && view.standing(address).may_be_frozen()
             && refusals.replicaof_refusal(address).is_none()
-            && !view.group.policy.spared.contains(address)
     })
 }

@@ -9,7 +9,6 @@ use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::servers::coverage::{Copies, Evidence, has_loaded_stock_log};
 use crate::sentinel::monitor::servers::naming;
-use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::rule::GroupView;
 use std::collections::BTreeMap;
 
@@ -26,7 +25,8 @@ pub(super) fn may_lack_writes(view: &GroupView, offsets: &OffsetHistory, master:
         return false;
     }
     let preview = preview_failover(group, view.registry, offsets, view.now);
-    let mut replicas = preview.candidates.iter().filter(|(address, _)| !is_foreign_replica(view, address));
+    let mut replicas =
+        preview.candidates.iter().filter(|(address, _)| !view.standing(address).holds_foreign_data());
     if replicas.any(|(_, replica)| may_hold_more(group, replica, master)) {
         return true;
     }
@@ -57,7 +57,8 @@ pub(super) fn incomparable_copy(
     let known = master.into_iter().chain(replicas.values()).filter(|copy| copy.holds(group).is_some());
     let best = known.max_by_key(|copy| copy.offset).filter(|_| !group.bundled && group.settings.safe())?;
     let others = replicas.iter().filter(|(address, copy)| {
-        master.is_none_or(|master| master.history != copy.history) && !is_foreign_replica(view, address)
+        master.is_none_or(|master| master.history != copy.history)
+            && !view.standing(address).holds_foreign_data()
     });
     // The master may have loaded a snapshot that an unseen process saved.
     let loaded =
@@ -81,7 +82,8 @@ pub(super) fn discount_stale_replicas(
 ) {
     let group = view.group;
     let evidence = Evidence::new(group, view.registry, Some(master), replicas);
-    let members = replicas.iter().filter(|(at, _)| group.in_open_set(at) && !is_foreign_replica(view, at));
+    let members =
+        replicas.iter().filter(|(at, _)| group.in_open_set(at) && !view.standing(at).holds_foreign_data());
     let recent = members.map(|(_, copy)| copy).chain([master]);
     let logs = recent.filter(|copy| copy.holds(group).is_none() && has_loaded_stock_log(&evidence, copy));
     let Some(keys) = logs.map(|copy| copy.keys).max().filter(|_| !group.bundled) else { return };

@@ -19,7 +19,6 @@ use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::coverage::{self, Coverage, Evidence};
 use crate::sentinel::monitor::servers::misplaced;
-use crate::sentinel::replicas::foreign_data::is_foreign_replica;
 use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
 
@@ -222,10 +221,7 @@ impl FailoverAttempt {
             return None;
         }
         let mut own = self.candidates(failover);
-        let is_ours = |address: &Address| {
-            !is_foreign_replica(view, address) || (forced && may_be_last_copy(view, address))
-        };
-        own.retain(|address, copy| is_ours(address) && !took_foreign_data(view, copy));
+        own.retain(|address, copy| view.standing(address).may_be_promoted(copy, forced));
         successor::last_resort(group, &own)
             .or_else(|| successor::empty_replica(group, &own).filter(|_| gives_up))
     }
@@ -250,7 +246,7 @@ impl FailoverAttempt {
             return false;
         };
         let has_keys = |(address, copy): (&Address, &FrozenReplica)| {
-            let is_ours = !is_foreign_replica(view, address) && !took_foreign_data(view, copy);
+            let is_ours = view.standing(address).may_be_promoted(copy, false);
             // Clients may have written to an empty master before it was frozen.
             let has_more = copy.keys > master.keys && (master.keys == 0 || master.began_empty);
             is_ours && (has_more || copy.is_ahead_of_loaded(master)) && copy.history != master.history
@@ -392,15 +388,6 @@ impl FailoverAttempt {
     }
 }
 
-/// Whether this replica has resynced from an unrelated server that took over one of the group's addresses.
-fn took_foreign_data(view: &GroupView, copy: &FrozenReplica) -> bool {
-    let known = view.group.instances().filter_map(|address| view.registry.get(address));
-    let foreign = known.filter(|instance| instance.ownership.foreign().is_some());
-    foreign
-        .filter_map(|instance| instance.facts.as_ref()?.history.as_ref())
-        .any(|theirs| copy.history.iter().chain(&copy.history2).any(|own| own == theirs))
-}
-
 /// Whether the master's data counts in the selection: it is alive and lost only its role. A bundled
 /// master with an unexpected role was reconfigured by another fleet, so it does not count.
 pub(super) fn master_may_stay(view: &GroupView, cause: Cause) -> bool {
@@ -408,13 +395,4 @@ pub(super) fn master_may_stay(view: &GroupView, cause: Cause) -> bool {
     let forced = cause == Cause::Forced && view.master_info().is_some_and(other);
     let restarted = cause == Cause::Restarted || forced;
     !view.master_is_foreign() && (restarted || (cause == Cause::WrongRole && !view.group.bundled))
-}
-
-/// Whether a forced failover may promote this replica although its data looks foreign. A stock replica that
-/// restarted from an AOF has none of the group's replication IDs, and a restarted sentinel has no record of
-/// its keys. After a recovery it may still be the only copy, so it is accepted unless it is known to belong
-/// to another group.
-fn may_be_last_copy(view: &GroupView, address: &Address) -> bool {
-    view.group.has_recovered_sync_set()
-        && view.registry.get(address).is_some_and(|server| server.ownership.is_ours())
 }

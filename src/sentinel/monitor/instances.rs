@@ -24,6 +24,8 @@ use std::sync::Arc;
 
 /// A process that is exiting closes a few connections too.
 const CLOSED_CONNECTIONS_MIN: u8 = 4;
+/// Covers a change of the sentinels' permissions that takes several commands.
+const INFO_FAILURE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Link {
@@ -98,6 +100,8 @@ pub struct Instance {
     /// This sentinel closed the link itself, so the disconnect proves nothing.
     pub hanging_up: bool,
     pub facts: Option<InstanceInfo>,
+    /// Since when no reply to INFO could be read, so that `facts` has not been refreshed.
+    pub info_fails_since: Option<Instant>,
     /// Whether the server that answers here belongs to the group.
     pub ownership: Ownership,
     /// Request id and time of the last full INFO.
@@ -176,6 +180,7 @@ impl Instance {
             is_port_closed: false,
             hanging_up: false,
             facts: None,
+            info_fails_since: None,
             ownership: Ownership::default(),
             whole_info: None,
             own: None,
@@ -249,6 +254,11 @@ impl Instance {
     /// The INFO received on the current connection, regardless of ownership.
     pub(crate) fn latest_info(&self) -> Option<&InstanceInfo> {
         self.facts.as_ref().filter(|facts| self.up() && facts.generation == self.generation)
+    }
+
+    /// Whether the server answers, but not with an INFO that can be read. What is known of it is then out of date.
+    pub(crate) fn has_outdated_info(&self, now: Instant) -> bool {
+        self.up() && self.info_fails_since.is_some_and(|since| now.since(since) > INFO_FAILURE_MAX)
     }
 
     /// The current INFO, if it was requested at or after `moment`.

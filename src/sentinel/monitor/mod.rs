@@ -1,6 +1,7 @@
 //! This sentinel's own view of the data servers: probes, parsed INFO, and the SDOWN and ODOWN verdicts.
 //! Nothing here is replicated. `Monitor` owns the state.
 
+pub(crate) mod admission;
 #[doc(hidden)]
 pub mod configuration;
 pub(crate) mod credentials;

@@ -4,7 +4,6 @@
 //! A mode is raised as far as every server supports it. It is lowered only by the operator,
 //! or when the master itself lacks it. A replica that lacks it later is left out of the sync set instead.
 
-use super::foreign_data::is_foreign_replica;
 use crate::base::model::event::EventKind;
 use crate::base::model::message::Message;
 use crate::base::model::{Address, Durability, Epoch};
@@ -161,8 +160,7 @@ pub(super) fn joining_replicas<'a>(view: &'a GroupView<'a>) -> impl Iterator<Ite
             members.get(address).is_some_and(|member| run_id.is_none_or(|run_id| run_id == member));
         !is_member
             && !sdown::suspect(replica, view.group, view.now)
-            && !replica.ownership.is_alias()
-            && !is_foreign_replica(view, address)
+            && view.standing(address).may_be_counted()
             && !is_excluded(view, address)
     })
 }

@@ -74,10 +74,12 @@ fn read(reply: &Reply) -> Option<MinReplicas> {
 
 /// The value to set, given the wanted count and the operator's original value.
 fn combine(wanted: usize, lag_s: u64, own: MinReplicas) -> MinReplicas {
-    if own.count >= wanted.max(1) {
+    // A maximum lag of 0 turns the check off, whatever the count.
+    let own_count = if own.lag_s == 0 { 0 } else { own.count };
+    if own_count >= wanted.max(1) {
         return own;
     }
-    MinReplicas { count: wanted, lag_s: if own.count > 0 { own.lag_s } else { lag_s } }
+    MinReplicas { count: wanted, lag_s: if own_count > 0 { own.lag_s } else { lag_s } }
 }
 
 /// The requests that restore the operator's values before a group is removed, because no sentinel would lower
@@ -251,6 +253,7 @@ mod tests {
             (1, pair(1, 5), pair(1, 5)),
             (1, pair(3, 5), pair(3, 5)),
             (2, pair(1, 5), pair(2, 5)),
+            (1, pair(2, 0), pair(1, 8)),
             (0, pair(0, 10), pair(0, 8)),
             (0, pair(2, 10), pair(2, 10)),
         ] {

@@ -10,7 +10,7 @@
 //! | `durability`, `durability_replies` | the mode of the next sync set; the reply to a change of mode |
 //! | `reconcile`, `persist_role` | repoints replicas and demotes old masters; CONFIG REWRITE |
 //! | `discovery`, `expiry`, `reset` | adds replicas; removes them; protects them from SENTINEL RESET |
-//! | `foreign_data`, `rogue_master` | servers whose data must not be overwritten |
+//! | `foreign_data`, `rogue_master` | reports servers whose data must not be overwritten |
 //! | `retired` | old masters that run again after they have left the group |
 //! | `refusals/` | commands that a server refuses |
 //! | `stock_settings`, `setting_checks` | applies shared settings to stock servers; lets them validate a change |

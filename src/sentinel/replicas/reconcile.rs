@@ -5,9 +5,8 @@
 //! its data.
 
 use super::client_drain::ClientDrain;
-use super::foreign_data::is_foreign_replica;
 use super::persist_role::{may_be_master_again, persist_role};
-use super::rogue_master::protect_rogue_masters;
+use super::rogue_master::report_rogue_masters;
 use crate::base::model::Address;
 use crate::base::model::event::EventKind;
 use crate::base::resp::Reply;
@@ -37,15 +36,6 @@ fn lacks_group_settings(view: &GroupView, info: &InstanceInfo) -> bool {
     let down_after_ms = info.bundled.as_ref().and_then(|b| b.down_after_ms);
     let outdated = down_after_ms.is_some_and(|ms| ms != view.group.settings.down_after_ms);
     outdated || (lacks_id && view.group.id.is_some())
-}
-
-/// Until the group has an id, a server that stores one cannot be told from that of another group.
-fn may_belong_to_other_group(view: &GroupView, info: &InstanceInfo) -> bool {
-    view.group.id.is_none()
-        && info.bundled.as_ref().is_some_and(|b| b.group_id.is_some())
-        && view
-            .master_info()
-            .is_some_and(|master| info.fork(view.group, master).is_some_and(|(_, shared)| shared == 0))
 }
 
 /// Makes every other server of the group a replica of the committed master.
@@ -89,7 +79,7 @@ impl Reconciler {
         let mut all_done = true;
         let paused = switched.is_none() && view.group.policy.pause.is_some();
         let mut held_actions = Vec::new();
-        let protected = protect_rogue_masters(view, out);
+        report_rogue_masters(view, out);
         for address in &view.group.replicas {
             let Some(replica) = view.registry.get(address) else { continue };
             let reachable = replica.ownership.is_ours() && !sdown::suspect(replica, view.group, view.now);
@@ -110,7 +100,7 @@ impl Reconciler {
             let done = follows_master && info.link_up && !info.syncing;
             let stuck = follows_master
                 && (info.apply_error().is_some() || cannot_connect(view, corrections, phase_since, address));
-            let foreign = is_foreign_replica(view, address);
+            let foreign = view.standing(address).holds_foreign_data();
             if switched.is_some() {
                 stages.extend(new_stages(stage, follows_master, done).map(|stage| (address.clone(), stage)));
                 // A full sync to the standby site can take long, and an open failover blocks the next switchover.
@@ -132,10 +122,7 @@ impl Reconciler {
             // A server in maintenance is left to the operator, unless it has no role.
             let in_maintenance =
                 switched.is_none() && view.in_maintenance(address) && !info.awaiting() && !info.is_frozen();
-            // Its data is unknown until it has loaded, and a stock server would be wiped.
-            let unread = info.loading && info.bundled.is_none();
-            let is_unclassified = may_belong_to_other_group(view, info);
-            if in_maintenance || unread || is_unclassified || foreign || protected.contains(address) {
+            if in_maintenance || !view.standing(address).may_be_overwritten() {
                 continue;
             }
             // A fenced or restarted server with the group's data has no manual change to preserve.

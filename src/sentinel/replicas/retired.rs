@@ -3,18 +3,16 @@
 //! Invariants: a server at a retired address is never pointed at the master, so it keeps its data. One that is not
 //! recognized as the old server gets only probes (guarantee P10).
 
-use super::foreign_data::similar_key_count;
 use crate::base::model::{Address, RunId};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{RetiredChange, RetiredProcess, RetiredServer, RetiredState};
-use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::known_data::has_group_repl_id;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::CLIENTS_LISTED_MAX;
+use crate::sentinel::monitor::servers::standing::{RetiredIdentity, identify_retired};
 use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
 
@@ -24,13 +22,6 @@ const WATCHED_FOR_MS: u64 = 30 * DAY_MS;
 /// CLIENT PAUSE has no form without a timeout.
 const PAUSE_MS: u64 = 3650 * DAY_MS;
 const LOADING_POLL: Duration = Duration::from_millis(100);
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Identity {
-    OldServer,
-    Other,
-    Unknown,
-}
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -102,9 +93,9 @@ impl RetiredWatcher {
             return None;
         }
         let run_id = info.run_id.clone()?;
-        let identity = identify(view, server, instance, info);
+        let identity = identify_retired(view.group, view.registry, server, instance, info);
         let is_frozen = info.is_frozen();
-        if identity == Identity::Other {
+        if identity == RetiredIdentity::Other {
             return Some(RetiredChange::Unwatch);
         }
         if !info.is_master() && !is_frozen {
@@ -131,7 +122,7 @@ impl RetiredWatcher {
         out: &mut Output,
         address: &Address,
         instance: &Instance,
-        identity: Identity,
+        identity: RetiredIdentity,
     ) -> Option<RetiredState> {
         let info = instance.latest_info()?;
         let run_id = info.run_id.as_ref()?;
@@ -142,7 +133,7 @@ impl RetiredWatcher {
         }
         let request = match self.steps.get(address)?.1 {
             Step::ListClients => Request::ListClients,
-            _ if identity == Identity::Unknown => return Some(RetiredState::Unidentified),
+            _ if identity == RetiredIdentity::Unknown => return Some(RetiredState::Unidentified),
             Step::Freeze => Request::Freeze,
             Step::Pause => Request::PauseWrites { ms: PAUSE_MS },
             // The replication ID is final only in an INFO that shows the freeze.
@@ -153,35 +144,5 @@ impl RetiredWatcher {
             out.request_info(view, address);
         }
         None
-    }
-}
-
-fn identify(view: &GroupView, server: &RetiredServer, instance: &Instance, info: &InstanceInfo) -> Identity {
-    let group = view.group;
-    let last_info = |address: &Address| view.registry.get(address)?.facts.as_ref();
-    let is_member = info.run_id == group.run_id
-        || group.instances().filter_map(last_info).any(|member| member.run_id == info.run_id);
-    let has_other_fleet = instance.ownership.has_other_fleet() && !group.other_sentinels;
-    if is_member || has_other_fleet || info.bundled.is_some() {
-        return Identity::Other;
-    }
-    let has_own_id = server.history.is_some() && [&info.history, &info.history2].contains(&&server.history);
-    if has_own_id || has_group_repl_id(group, info) {
-        return Identity::OldServer;
-    }
-    let is_outside = |address: &Address| {
-        !group.knows(address) && !group.ignores(address) && !group.retired.watched.contains_key(address)
-    };
-    let has_outside_replica = info.replicas.iter().any(|listed| is_outside(&listed.address));
-    // An append-only file stores no replication ID, so the key count decides, as it does for a member.
-    let loaded_similar_data = info.forgets_history
-        && info.history2.is_none()
-        && info.keys > 0
-        && info.began_empty.is_none()
-        && last_info(&group.master).is_some_and(|master| similar_key_count(info.keys, master.keys));
-    if loaded_similar_data && !has_outside_replica && !server.was_unidentified {
-        Identity::OldServer
-    } else {
-        Identity::Unknown
     }
 }

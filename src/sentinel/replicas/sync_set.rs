@@ -9,7 +9,6 @@
 use super::acknowledgements::Acknowledgements;
 use super::durability::{DurabilityTracker, SetSize, is_excluded, joining_replicas};
 use super::expiry::has_moved;
-use super::foreign_data::is_foreign_replica;
 use super::lease::LeaseTracker;
 use super::master_sample::MasterSample;
 use crate::base::model::safeguard::Safeguard;
@@ -169,7 +168,7 @@ impl SyncSetTracker {
             let cannot_apply = fails(replica);
             let leaves =
                 (cannot_apply && !(all_fail && current.contains_key(address))) || is_excluded(view, address);
-            if replica.ownership.is_alias() || replica.ownership.foreign().is_some() || leaves {
+            if !view.standing(address).is_distinct_member() || leaves {
                 continue;
             }
             let member = current.get(address);
@@ -191,7 +190,7 @@ impl SyncSetTracker {
                         // The replica restarted, so it may have lost writes that it acknowledged.
                         continue;
                     }
-                    if has_moved(view, address) {
+                    if has_moved(view, address) || (info.is_none() && answers_elsewhere(view, member)) {
                         continue;
                     }
                     let unhealthy_since = &mut self.unhealthy_since;
@@ -285,6 +284,14 @@ impl SyncSetTracker {
     }
 }
 
+/// Whether this process answers at an IP address that the master lists, under which it would count a second time.
+fn answers_elsewhere(view: &GroupView, run_id: &RunId) -> bool {
+    view.group.replicas.iter().filter(|address| address.is_ip()).any(|address| {
+        let is_listed = view.master_info().is_some_and(|master| master.lists(address));
+        is_listed && view.info(address).is_some_and(|info| info.run_id.as_ref() == Some(run_id))
+    })
+}
+
 /// Whether the master has answered after the former sets expired. Its downtime adds no unconfirmed writes.
 fn have_former_sets_expired(view: &GroupView, out: &mut Output) -> bool {
     let Some(expiry_ms) = view.group.former_sets_expiry_ms() else { return false };
@@ -310,7 +317,7 @@ fn wanted_quorum(view: &GroupView, acknowledgements: &Acknowledgements, members:
     let alive = |replica: &&Address| {
         let answers = |i: &Instance| i.current().is_some() && !sdown::suspect(i, view.group, view.now);
         view.registry.get(replica).is_some_and(|i| answers(i) && !(lacks_members && is_cut_off(i)))
-            && !is_foreign_replica(view, replica)
+            && view.standing(replica).may_be_counted()
             && !is_excluded(view, replica)
             && !acknowledgements.have_failed(view, replica)
     };

@@ -62,7 +62,7 @@ impl WaitUsage {
         if !self.has_asked(from, generation) {
             return;
         }
-        let info = Info::parse(reply.as_str().unwrap_or_default());
+        let info = Info::from_bytes(reply.as_bytes().unwrap_or_default());
         let called = || info.fields().filter_map(|(field, _)| field.strip_prefix("cmdstat_"));
         self.has_seen_call |= called().any(|name| matches!(name, "wait" | "waitaof"));
         self.is_unused = Some(!self.has_seen_call && called().next().is_some());

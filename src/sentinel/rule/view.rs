@@ -17,6 +17,7 @@ use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::peer_reports::Peer;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::standing::Standing;
 use crate::sentinel::monitor::slow_master::SlowMasters;
 use crate::sentinel::monitor::wanted_durability;
 use std::collections::BTreeMap;
@@ -82,6 +83,11 @@ impl<'a> GroupView<'a> {
     /// The INFO from the current connection to this address. See [`Instance::current`].
     pub(crate) fn info(&self, address: &Address) -> Option<&'a InstanceInfo> {
         self.registry.get(address).and_then(Instance::current)
+    }
+
+    /// What may be done with the server at this address.
+    pub(crate) fn standing<'b>(&'b self, address: &'b Address) -> Standing<'b> {
+        Standing::of(self.group, self.registry, address, self.now)
     }
 
     pub(crate) fn master_info(&self) -> Option<&'a InstanceInfo> {

@@ -8,7 +8,8 @@ use vedette::base::stdx::Rng;
 /// One per bound of the commit latency histogram, and one for the overflow.
 const HISTOGRAM_BUCKETS: usize = 14;
 
-pub(super) fn server_stats(bytes: &[u8], _: &mut Rng) -> Verdict {
+pub(super) fn server_stats(bytes: &[u8], rng: &mut Rng) -> Verdict {
+    super::long_text::long_info(bytes, rng)?;
     let stats = ServerStats::read(&Info::parse(&String::from_utf8_lossy(bytes)));
     let is_label =
         |policy: &str| policy.len() < 16 && policy.bytes().all(|b| b.is_ascii_lowercase() || b == b'-');

@@ -3,8 +3,8 @@
 use super::archive_commands::archive_command;
 use super::attached_links::attached_link;
 use super::certificates::certificate;
-use super::client_list::client_list;
 use super::cluster_commands::cluster_command;
+use super::long_text::client_list;
 use super::messages::error_texts;
 use super::proxy::{proxy_reply, proxy_report, proxy_request};
 use super::restore::restore_message;

@@ -287,6 +287,12 @@ pub const CONDITIONS: &[&str] = &[
     "min-replicas",
     "stock-down-after",
     "config-rewrite",
+    "current-info",
+    "stock-version",
+    "stock-standalone",
+    "read-only-replicas",
+    "replicas-keep-keys",
+    "enough-databases",
     "supervised-servers",
     "supervised-cluster",
 ];

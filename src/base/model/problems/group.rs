@@ -21,6 +21,7 @@ const EXPLAINED_BY: &[(&str, &[ProblemKind])] = &[
     ("sync-quorum", &[SyncQuorumShort, Degraded, NoneInSync]),
     ("one-fleet", &[OtherSentinels]),
     ("current-sync-set", &[]),
+    ("current-info", &[ProblemKind::CommandRefused]),
 ];
 
 #[derive(Clone, Copy)]

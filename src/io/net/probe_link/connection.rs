@@ -1,10 +1,10 @@
 //! An established connection: parses incoming replies and writes queued requests as far as the socket allows.
 //! Never blocks.
 
-use super::client_list::ClientListReader;
 use super::login::Wire;
 use super::{REPLY_BYTES_MAX, to_link_error};
 use crate::base::resp::{Reply, reply};
+use crate::io::net::long_text::{CLIENT_LIST_BYTES_MIN, INFO_BYTES_MIN, LongText};
 use crate::io::net::stream::Stream;
 use crate::sentinel::LinkError;
 use crate::sentinel::monitor::request::RequestId;
@@ -29,13 +29,12 @@ pub(super) struct LinkConnection {
     pub(super) stream: Stream,
     waker: Waker,
     pub(super) pending: VecDeque<PendingRequest>,
-    /// Set while an oversized reply to CLIENT LIST arrives.
-    client_list: Option<Box<ClientListReader>>,
+    /// Set while a long reply to INFO or CLIENT LIST arrives.
+    long_text: Option<Box<LongText>>,
     /// A partially received reply.
     incoming: Vec<u8>,
     scanner: reply::Scanner,
     pub(super) outgoing: Vec<u8>,
-    pub(super) reply_bytes_max: usize,
     /// TLS may still buffer written bytes.
     unflushed: bool,
 }
@@ -46,11 +45,10 @@ impl LinkConnection {
             stream: wire.stream,
             waker,
             pending: VecDeque::new(),
-            client_list: None,
+            long_text: None,
             incoming: Vec::new(),
             scanner: reply::Scanner::default(),
             outgoing: Vec::new(),
-            reply_bytes_max: REPLY_BYTES_MAX,
             unflushed: false,
         }
     }
@@ -133,23 +131,26 @@ impl LinkConnection {
 
     /// Advances `rest` past the bytes that are no longer needed.
     fn next_reply(&mut self, rest: &mut &[u8]) -> Result<Option<Reply>, LinkError> {
-        if self.client_list.is_none()
-            && self.pending.front().is_some_and(|request| request.is_client_list)
-            && let Some((reader, header)) = ClientListReader::begin(rest, REPLY_BYTES_MAX)
-        {
-            let Some(body) = rest.get(header..) else { return Ok(None) };
-            (self.client_list, *rest) = (Some(Box::new(reader)), body);
+        if self.long_text.is_none() {
+            let start = match self.pending.front().is_some_and(|request| request.is_client_list) {
+                true => LongText::begin_client_list(rest, CLIENT_LIST_BYTES_MIN),
+                false => LongText::begin_info(rest, INFO_BYTES_MIN),
+            };
+            let Poll::Ready(start) = start else { return Ok(None) };
+            if let Some((reader, header)) = start {
+                (self.long_text, *rest) = (Some(Box::new(reader)), &rest[header..]);
+            }
         }
-        if let Some(reader) = &mut self.client_list {
+        if let Some(reader) = &mut self.long_text {
             *rest = &rest[reader.read(rest)..];
-            let Some(list) = reader.result() else { return Ok(None) };
-            self.client_list = None;
-            return Ok(Some(Reply::Text(list)));
+            let Some(text) = reader.result() else { return Ok(None) };
+            self.long_text = None;
+            return Ok(Some(Reply::Bulk(text)));
         }
-        if self.scanner.needs_more(rest, self.reply_bytes_max) {
+        if self.scanner.needs_more(rest, REPLY_BYTES_MAX) {
             return Ok(None);
         }
-        let parsed = reply::parse(rest, self.reply_bytes_max).map_err(|_| LinkError::Malformed)?;
+        let parsed = reply::parse(rest, REPLY_BYTES_MAX).map_err(|_| LinkError::Malformed)?;
         let Some((reply, count)) = parsed else { return Ok(None) };
         *rest = &rest[count..];
         Ok(Some(reply))

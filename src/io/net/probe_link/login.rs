@@ -1,12 +1,14 @@
 //! Sets up a new connection: AUTH if configured, then CLIENT SETNAME.
 
-use super::{REPLY_BYTES_MAX, Route, to_link_error};
+use super::{Route, to_link_error};
 use crate::base::model::Address;
 use crate::base::resp::{RedisError, Reply, encode, reply};
 use crate::io::net::dial::DialError;
 use crate::io::net::stream::Stream;
 use crate::sentinel::{Auth, LinkError, LoginResult, Rejection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+const LOGIN_REPLY_BYTES_MAX: usize = 1 << 20;
 
 /// Resolves, connects, authenticates and sets the client name. There is no result for the user name
 /// `default`, because that form of AUTH also succeeds if the server needs no password.
@@ -100,7 +102,7 @@ impl Wire {
 
     pub(super) async fn read(&mut self) -> Result<Reply, LinkError> {
         loop {
-            match reply::parse(&self.buffer, REPLY_BYTES_MAX) {
+            match reply::parse(&self.buffer, LOGIN_REPLY_BYTES_MAX) {
                 Ok(Some((reply, used))) => {
                     self.buffer.drain(..used);
                     return Ok(reply);

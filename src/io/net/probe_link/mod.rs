@@ -4,13 +4,12 @@
 //! requests in order. Connecting runs in a separate task, but an established link needs none:
 //! [`Links::flush`] writes the queued requests, and all available input is read at once.
 //!
-//! No call blocks. Every connection attempt ends within its deadline. A reply above the limit, which is
-//! normally [`REPLY_BYTES_MAX`], closes the link, except that a client list is shortened.
+//! No call blocks. Every connection attempt ends within its deadline. A reply above
+//! [`REPLY_BYTES_MAX`] closes the link, except that INFO and a client list are shortened.
 //! No reply to an earlier request arrives after `Down`. An idle link holds no buffer. Does
 //! not depend on masters, failovers or schedules.
 
 mod certificate_check;
-mod client_list;
 mod connection;
 mod credential_check;
 mod login;
@@ -36,12 +35,8 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-/// No reply from a healthy server to our requests is larger, except a client list and those below.
-pub const REPLY_BYTES_MAX: usize = 1 << 20;
-/// The limit on a connection that has asked for a slot map, which is as large as its cluster.
-const MAP_REPLY_BYTES_MAX: usize = 8 << 20;
-/// The limit on a connection that has asked for users, of which a server may have 10,000.
-const USERS_REPLY_BYTES_MAX: usize = 32 << 20;
+/// Enough for the 10,000 users that a server may have, and for the slot map of the largest cluster.
+pub const REPLY_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of requests awaiting replies. Further requests are dropped, as on a link that is down.
 const PENDING_MAX: usize = 256;
 /// Size of the read buffer that all links share.
@@ -238,7 +233,6 @@ impl<K: Ord + Clone> Links<K> {
         if carrier.pending.len() < PENDING_MAX {
             let is_client_list = matches!(argv, [_, list, filter, _] if list == b"LIST" && filter == b"TYPE");
             carrier.pending.push_back(PendingRequest { id: request, is_client_list });
-            carrier.reply_bytes_max = carrier.reply_bytes_max.max(reply_limit(argv));
             let idle = carrier.outgoing.is_empty();
             encode::command(&mut carrier.outgoing, argv);
             if idle {
@@ -343,16 +337,6 @@ impl<K: Ord + Clone> Links<K> {
         link.credential_check = None;
         link.login_result = None;
         self.events.push_back(LinkEvent::Down { whom: link.key.clone(), why: error });
-    }
-}
-
-/// Ignores the name of the command, which may have been renamed.
-fn reply_limit(argv: &[Vec<u8>]) -> usize {
-    match argv {
-        [_, subcommand] if subcommand == b"LIST" => USERS_REPLY_BYTES_MAX,
-        [_, subcommand, ..] if subcommand == b"GETSHARED" => USERS_REPLY_BYTES_MAX,
-        [_, subcommand, ..] if subcommand == b"GETMAP" => MAP_REPLY_BYTES_MAX,
-        _ => REPLY_BYTES_MAX,
     }
 }
 

@@ -311,7 +311,6 @@ async fn a_long_list_of_users_is_read_and_a_client_list_is_still_shortened() {
     let mut links = dial(&address, None, TEST_TIMEOUT);
     let (mut wire, _) = meanwhile(&mut links, accept(&listener)).await;
     links.send(&1, 1, &argv(&["ACL", "LIST"]));
-    // This has a lower limit, which must not replace the higher one.
     links.send(&1, 2, &argv(&["VEDETTE", "GETMAP", "group"]));
     links.send(&1, 3, &argv(&["CLIENT", "LIST", "TYPE", "normal"]));
     links.flush();
@@ -331,5 +330,5 @@ async fn a_long_list_of_users_is_read_and_a_client_list_is_still_shortened() {
     let (written, received) = tokio::join!(wire.stream.write_all(replies.as_bytes()), receive);
     written.unwrap();
     assert_eq!(received[0].as_array().map(<[Reply]>::len), Some(10_000));
-    assert!(received[2].as_str().unwrap().len() < REPLY_BYTES_MAX);
+    assert!(received[2].as_str().unwrap().len() < 1 << 20);
 }

@@ -24,6 +24,8 @@ use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::{AbortKind, Cause};
 use crate::sentinel::ledger::{Failover, StandBy};
+use crate::sentinel::monitor::admission;
+use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::replicas::persist_role::persist_role;
 use crate::sentinel::replicas::reconcile::Reconciler;
@@ -220,6 +222,14 @@ impl FailoverAttempt {
             self.abort(view, out, failover, AbortKind::RolledBack, format!("{server} is down"));
             return true;
         }
+        if self.switchover.refusal.is_some() && failover.cause != Cause::Forced && may_write_when_frozen(view)
+        {
+            let reason = format!(
+                "{master} refuses CLIENT PAUSE, and nothing else stops its writes unless it has replica-read-only yes"
+            );
+            self.abort(view, out, failover, AbortKind::RolledBack, reason);
+            return true;
+        }
         self.stop_writes(view, out, failover);
         // The master and the standby are polled together, so that waiting for both adds no round trip.
         let awaits_replies = self.awaits_replies(view, failover);
@@ -284,6 +294,7 @@ impl FailoverAttempt {
         } else if failover.cause.planned()
             && !self.switchover.released
             && !may_have_missed_demotion(view, old)
+            && close_paused_writers(view, out, old)
         {
             self.switchover.released =
                 self.switchover.refusal.is_some() || out.send(view, old, Request::ResumeWrites);
@@ -299,6 +310,30 @@ impl FailoverAttempt {
             let master = &view.group.master;
             self.role_written = persist_role(view, out, master);
         }
+    }
+}
+
+/// Whether a stock master would still execute writes after a freeze. If its settings cannot be read, those of its
+/// replicas are the best evidence.
+fn may_write_when_frozen(view: &GroupView) -> bool {
+    let is_writable = |address: &Address| admission::is_writable_as_replica(view.registry.get(address)?);
+    !view.group.bundled
+        && is_writable(&view.group.master)
+            .unwrap_or_else(|| view.group.replicas.iter().any(|replica| is_writable(replica) == Some(true)))
+}
+
+/// Disconnects the clients of a demoted master that would execute their paused writes as a writable replica. Returns
+/// whether the pause may end.
+fn close_paused_writers(view: &GroupView, out: &mut Output, old: &Address) -> bool {
+    let Some(server) = view.registry.get(old).filter(|_| !view.group.bundled) else { return true };
+    // The INFO that follows the demotion has the setting, and needs no permission.
+    let is_demoting = server.current().is_some_and(InstanceInfo::is_master)
+        && server.awaits(|request| *request == Request::Info)
+        && !view.group.was_slow(old);
+    match admission::is_writable_as_replica(server) {
+        Some(true) => out.send(view, old, Request::Disconnect { subscribers: false }),
+        Some(false) => true,
+        None => !is_demoting,
     }
 }
 

@@ -1,4 +1,5 @@
-//! Reads the users and data settings of each server, so that the status can compare them. No failover depends on it.
+//! Reads the users and data settings of each server, so that the status can compare them. The admission check of
+//! stock servers uses the settings too.
 
 mod poll;
 pub(crate) mod settings;

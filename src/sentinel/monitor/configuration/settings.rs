@@ -5,6 +5,7 @@ use crate::base::model::server_stats::ServerStats;
 use crate::base::model::shared_state::SharedState;
 use crate::base::resp::Reply;
 use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::admission;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::request::Request;
 
@@ -40,7 +41,8 @@ impl Settings {
             let value = pair[1].as_str()?;
             let value =
                 group_settings::validate(name, value).map_or_else(|_| value.into(), |(_, it)| it.into());
-            Some((directives::find(name)?.name, value))
+            let assumed = admission::SETTINGS.into_iter().find(|assumed| assumed == name);
+            Some((assumed.or_else(|| Some(directives::find(name)?.name))?, value))
         });
         let mut values = Vec::from_iter(values);
         values.sort();
@@ -76,10 +78,12 @@ impl Settings {
     }
 }
 
-/// Reads the compared settings and the shared ones.
+/// Reads the compared settings, the shared ones, and those that the admission check of a stock server needs.
 pub(crate) fn read_request(info: &InstanceInfo, shared: Option<&SharedState>) -> Request {
     let shared = shared.into_iter().flat_map(SharedState::setting_values).map(|(name, _)| name);
-    let names = shared.filter(|name| !COMPARED.contains(name)).chain(COMPARED).map(str::to_owned).collect();
+    let assumed = admission::SETTINGS.into_iter().filter(|_| !info.is_vedette);
+    let names = shared.filter(|name| !COMPARED.contains(name)).chain(COMPARED).chain(assumed);
+    let names = names.map(str::to_owned).collect();
     // Redis 7 added several arguments to INFO and to CONFIG GET alike.
     Request::ReadSettings { names, by_name: info.sections().is_some() }
 }

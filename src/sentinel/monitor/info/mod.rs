@@ -77,6 +77,15 @@ pub struct InstanceInfo {
     pub bundled: Option<Bundled>,
     /// The server itself reported a previous replication ID. A full sync clears it.
     pub(crate) continues_own_data: bool,
+    /// `replica-read-only no`. A master does not report it.
+    pub(super) is_writable_replica: Option<bool>,
+    /// The highest database that has keys, or 0.
+    pub(super) highest_db: u64,
+    /// Unlike `bundled`, it is also set in observe mode.
+    pub(super) is_vedette: bool,
+    /// Older than Redis 6.2.
+    pub(super) is_too_old: bool,
+    pub(super) is_in_cluster_mode: bool,
     /// For each replica that is listed as online.
     replica_acks: Vec<LastAck>,
     /// Accepts several sections in one INFO command. Servers before Redis 7 accept at most one.

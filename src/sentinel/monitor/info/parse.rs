@@ -50,7 +50,8 @@ impl InstanceInfo {
             _ => None,
         };
         let bundled = bundled(info);
-        let (history2, keys) = (replid("master_replid2"), keys(info));
+        let (history2, (keys, highest_db)) = (replid("master_replid2"), keyspace(info));
+        let version = info.get("redis_version").and_then(major_and_minor);
         let link_up = info.get("master_link_status") == Some("up");
         let never_synced = history2.is_none() && !link_up;
         let seconds = info.number("master_last_io_seconds_ago").and_then(|s| u64::try_from(s).ok());
@@ -99,14 +100,17 @@ impl InstanceInfo {
             replica_acks,
             keys,
             keys_outside_db0: keys.saturating_sub(info.get("db0").and_then(key_count).unwrap_or(0)),
-            forgets_history: info.get("aof_enabled") == Some("1")
-                || info.get("redis_version").is_some_and(is_before_redis_7),
+            forgets_history: info.get("aof_enabled") == Some("1") || version.is_some_and(|it| it < (7, 0)),
             untouched: info.number("rdb_changes_since_last_save") == Some(0)
                 && info.number("rdb_saves") == Some(0),
             began_empty: never_synced.then(|| began_empty(info, keys, bundled.is_some())).flatten(),
             connected_clients: info.offset("connected_clients"),
-            takes_sections: bundled.is_some()
-                || info.get("redis_version").is_some_and(|version| !is_before_redis_7(version)),
+            takes_sections: bundled.is_some() || version >= Some((7, 0)),
+            is_writable_replica: info.get("slave_read_only").map(|value| value == "0"),
+            highest_db,
+            is_vedette: bundled.is_some(),
+            is_too_old: version.is_some_and(|it| it < (6, 2)),
+            is_in_cluster_mode: info.get("redis_mode").or_else(|| info.get("server_mode")) == Some("cluster"),
             bundled,
         })
     }
@@ -138,6 +142,10 @@ fn listed(info: &Info<'_>) -> Vec<(ListedReplica, LastAck)> {
                 .find_map(|pair| pair.split_once('=').filter(|(n, _)| *n == wanted))
                 .map(|(_, v)| v)
         };
+        // Valkey's dual-channel sync lists its second connection, which may come from another address.
+        if field("type") == Some("rdb-channel") {
+            return None;
+        }
         let address = format!("{}:{}", bracketed(field("ip")?), field("port")?).parse().ok()?;
         let state = field("state");
         let lag = field("lag").and_then(|lag| lag.parse().ok()).unwrap_or(0);
@@ -149,14 +157,14 @@ fn listed(info: &Info<'_>) -> Vec<(ListedReplica, LastAck)> {
     info.fields().filter_map(line).take(LISTED_MAX).collect()
 }
 
-/// `db0:keys=12,expires=0,avg_ttl=0`
-fn keys(info: &Info<'_>) -> u64 {
+/// The number of keys and the highest database that has any, from lines like `db0:keys=12,expires=0,avg_ttl=0`.
+fn keyspace(info: &Info<'_>) -> (u64, u64) {
     let line = |(name, value): (&str, &str)| {
-        let number =
-            name.strip_prefix("db").filter(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()));
-        number.and_then(|_| key_count(value))
+        let number = name.strip_prefix("db").filter(|n| n.bytes().all(|b| b.is_ascii_digit()))?;
+        Some((number.parse::<u64>().ok()?, key_count(value)?))
     };
-    info.fields().filter_map(line).fold(0, u64::saturating_add)
+    let add = |(keys, highest): (u64, u64), (db, count)| (keys.saturating_add(count), highest.max(db));
+    info.fields().filter_map(line).fold((0, 0), add)
 }
 
 fn key_count(database: &str) -> Option<u64> {
@@ -182,8 +190,9 @@ fn began_empty(info: &Info<'_>, keys: u64, is_bundled: bool) -> Option<Duration>
     info.offset("uptime_in_seconds").filter(|_| nothing_read).map(Duration::from_secs)
 }
 
-fn is_before_redis_7(version: &str) -> bool {
-    version.split('.').next().and_then(|major| major.parse::<u64>().ok()).is_some_and(|major| major < 7)
+fn major_and_minor(version: &str) -> Option<(u64, u64)> {
+    let mut numbers = version.split('.').map(|number| number.parse().ok());
+    Some((numbers.next()??, numbers.next().flatten().unwrap_or(0)))
 }
 
 fn bracketed(host: &str) -> String {

@@ -169,3 +169,19 @@ fn link_is_silent_only_if_both_ends_report_it() {
         );
     }
 }
+
+#[test]
+fn the_snapshot_connection_of_a_dual_channel_sync_is_no_replica() {
+    let text = "role:master\r\nslave0:ip=10.0.0.9,port=6379,state=wait_bgsave,offset=0,lag=0,type=rdb-channel\r\n\
+                slave1:ip=10.0.0.2,port=6379,state=bg_transfer,offset=0,lag=0,type=main-channel\r\n";
+    let replicas = InstanceInfo::read(text, Instant::ZERO, 1).unwrap().replicas;
+    assert_eq!(Vec::from_iter(replicas.iter().map(|it| it.address.to_string())), ["10.0.0.2:6379"]);
+}
+
+#[test]
+fn redis_6_2_is_the_oldest_supported_version() {
+    for (version, is_too_old) in [("5.0.14", true), ("6.0.20", true), ("6.2.0", false), ("10.0.1", false)] {
+        let text = format!("role:master\r\nredis_version:{version}\r\n");
+        assert_eq!(InstanceInfo::read(&text, Instant::ZERO, 1).unwrap().is_too_old, is_too_old, "{version}");
+    }
+}

@@ -189,11 +189,15 @@ fn truncate_info(text: &str) -> Arc<str> {
 
 /// Records an INFO reply. Returns whether it shows a change that needs an immediate check.
 fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply, now: Instant) -> bool {
-    let info = Info::parse(reply.as_str().unwrap_or_default());
+    let info = Info::from_bytes(reply.as_bytes().unwrap_or_default());
     let Some(mut facts) = InstanceInfo::from_fields(&info, asked.at, instance.generation) else {
         instance.stats = None;
+        // A busy server is reported as such, and answers again once its script has ended.
+        let is_busy = reply.error_kind() == Some(RedisError::Busy);
+        instance.info_fails_since = (!is_busy).then(|| instance.info_fails_since.unwrap_or(now));
         return false;
     };
+    instance.info_fails_since = None;
     if instance.read_only {
         // An observer issues no epochs or leases, so it treats a bundled server like a stock one.
         facts.bundled = None;
@@ -205,7 +209,7 @@ fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply,
         instance.next_hello = instance.next_hello.min(now + PAUSE_CHECK_DELAY);
     }
     if instance.whole_info.is_some_and(|(id, _)| id == asked.id) {
-        instance.info = reply.as_str().map(truncate_info);
+        instance.info = reply.as_bytes().map(|text| truncate_info(&String::from_utf8_lossy(text)));
         instance.stats = Some(Arc::new(ServerStats::read(&info)));
     } else if let (Some(stats), Some(old)) = (&mut instance.stats, &before)
         && (old.loading, old.cannot_persist) != (facts.loading, facts.cannot_persist)

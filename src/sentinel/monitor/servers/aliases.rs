@@ -1,6 +1,5 @@
-//! Detects one server under both a host name and an IP address, as when the configuration names `redis-a` and
-//! the master lists an IP address. Servers are matched by run ID, without DNS lookups. Two IP addresses
-//! always count as two servers.
+//! Detects one server under several addresses, as when the configuration names `redis-a` and the master lists an IP
+//! address, or when a host has two IP addresses. One run ID is one server, so no DNS lookup is needed.
 //!
 //! One process counts once for WAIT and for a promotion, and a replica is not re-pointed from one name of its
 //! master to another.
@@ -17,20 +16,20 @@ pub(super) fn same_process<'a>(
 ) -> impl Iterator<Item = &'a Address> {
     let run_id = |address: &Address| registry.get(address)?.latest_info()?.run_id.as_ref();
     let own = run_id(address);
-    group.instances().filter(move |other| {
-        own.is_some() && *other != address && run_id(other) == own && !(address.is_ip() && other.is_ip())
-    })
+    group.instances().filter(move |other| own.is_some() && *other != address && run_id(other) == own)
 }
 
 /// Whether the process at `replica` has another address that is preferred. The master's address ranks first,
 /// then a host name, because it survives an IP change. Below `IDENTITY_LEVEL` the ledger cannot map a name to
-/// the address that the master lists, so the listed address is preferred.
+/// the address that the master lists, so the listed address is preferred. While the master lists none,
+/// the address in the sync set keeps its place.
 pub(super) fn is_alias(group: &Group, registry: &Registry, replica: &Address, level: u16) -> bool {
     let master = registry.get(&group.master).and_then(Instance::latest_info);
     let rank = |address: &Address| {
         let listed = master.is_some_and(|facts| facts.lists(address));
         let by_name = level >= IDENTITY_LEVEL && !address.is_ip();
-        (*address == group.master, by_name, listed, address.clone())
+        let is_member = address.is_ip() && group.in_open_set(address);
+        (*address == group.master, by_name, listed, is_member, address.clone())
     };
     same_process(group, registry, replica).any(|other| rank(other) > rank(replica))
 }

@@ -5,7 +5,8 @@
 //! |---|---|
 //! | `ownership` | the verdict on one address, as the registry keeps it |
 //! | `classify` | the rules that reach the verdict |
-//! | `aliases` | one server under a host name and an IP address |
+//! | `aliases` | one server under several addresses |
+//! | `standing` | whether a server may be counted, promoted, copied from, frozen or overwritten |
 //! | `duplicates` | two live processes with one node uuid |
 //! | `misplaced` | a server of the fleet at the address or host name of another |
 //! | `group_id` | the id that bundled servers store |
@@ -23,6 +24,7 @@ pub(crate) mod misplaced;
 pub(crate) mod naming;
 mod ownership;
 pub(crate) mod records;
+pub(crate) mod standing;
 
 pub(crate) use coverage::acknowledgers;
 pub(crate) use lineage::Forks;

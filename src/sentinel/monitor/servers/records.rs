@@ -192,7 +192,7 @@ fn note_identity(
     }
     let known = record.listed_as.take().filter(|_| record.run_id == facts.run_id);
     let mut others = aliases::same_process(group, registry, address);
-    record.listed_as = others.find(|other| other.is_ip()).cloned().or(known);
+    record.listed_as = others.find(|other| other.is_ip() && !address.is_ip()).cloned().or(known);
     record.node = facts.node().map(str::to_owned);
     record.run_id = facts.run_id.clone().filter(|_| record.node.is_some() || record.listed_as.is_some());
 }

@@ -196,7 +196,7 @@ impl Monitor {
         let measurement = self.slow_masters.measurements.get_mut(&instance.group);
         let samples = measurement.and_then(|measurement| measurement.servers.get_mut(address));
         let Some((samples, group)) = samples.zip(ledger.group(&instance.group)) else { return };
-        let info = Info::parse(reply.as_str().unwrap_or_default());
+        let info = Info::from_bytes(reply.as_bytes().unwrap_or_default());
         if matches!(asked.request, Request::SampleUsage { .. }) {
             samples.delays.record_follow_up(now.since(asked.at));
             return samples.usage.record(now, &info);
