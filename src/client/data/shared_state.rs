@@ -10,12 +10,6 @@ use crate::data::backup::SharedRecord;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(crate) struct Reading {
-    pub(crate) record: SharedRecord,
-    /// A bundled server shows that the group has never shared a user, so none was revoked there.
-    pub(crate) never_shared_users: bool,
-}
-
 enum Answer {
     State(SharedState),
     Denied,
@@ -34,7 +28,7 @@ pub(crate) fn read(
     status: Option<&Reply>,
     groups: &[&GroupStatus],
     access: &Arc<Access>,
-) -> Result<Reading, String> {
+) -> Result<SharedRecord, String> {
     let status = status.map(parse_status).transpose()?;
     let wanted = status.as_ref().map_or_else(|| revision(groups), |status| status.revision);
     if wanted < revision(groups) {
@@ -47,10 +41,7 @@ pub(crate) fn read(
     let (mut is_denied, mut outage) = (false, None);
     for server in masters.chain(replicas) {
         match ask(&mut Connection::new(&server.address, access)) {
-            Ok(Answer::State(state)) if state.revision >= wanted => {
-                let never_shared_users = state.users.is_empty() && state.compacted == 0;
-                return Ok(Reading { record: SharedRecord::of(&state), never_shared_users });
-            }
+            Ok(Answer::State(state)) if state.revision >= wanted => return Ok(SharedRecord::of(&state)),
             Ok(Answer::State(_)) => outage = Some(format!("{} lacks the latest change", server.address)),
             Ok(Answer::Denied) => is_denied = true,
             Ok(Answer::Unsupported) if !may_have_users => break,
@@ -69,7 +60,7 @@ pub(crate) fn read(
     } else if let Some(error) = outage.filter(|_| may_have_users) {
         return Err(format!("cannot read the shared users: {error}"));
     }
-    Ok(Reading { record, never_shared_users: false })
+    Ok(record)
 }
 
 fn parse_status(reply: &Reply) -> Result<SharedStatus, String> {

@@ -1,6 +1,6 @@
 //! Selects the keys to restore, and encodes each one as commands.
 
-use crate::base::model::cluster::key_slot;
+use crate::base::model::cluster::{SlotSet, key_slot};
 use crate::base::resp::{encode, reply};
 use crate::base::stdx::glob;
 use crate::data::commands::rebuild::{CommandSink, write_field_expiry};
@@ -15,8 +15,17 @@ const RESTORE_BYTES_MAX: usize = 256 * 1024;
 const WHOLE_STRING_BYTES: usize = 1024 * 1024;
 const STRING_PIECE_BYTES: usize = 64 * 1024;
 
+/// The keys of a partial restore, which meet all conditions that are set.
+#[derive(Default)]
+pub(crate) struct KeyFilter {
+    /// A glob, as for KEYS.
+    pub(crate) pattern: Option<Vec<u8>>,
+    pub(crate) db: Option<u64>,
+    pub(crate) slots: Option<SlotSet>,
+}
+
 pub(crate) struct Selector {
-    pattern: Option<Vec<u8>>,
+    filter: KeyFilter,
     seed: HashSeed,
 }
 
@@ -37,17 +46,19 @@ pub(crate) struct Key {
 }
 
 impl Selector {
-    /// `pattern` is a glob, as for KEYS.
-    pub(crate) fn new(pattern: Option<&[u8]>, seed: u64) -> Self {
-        Selector { pattern: pattern.map(<[u8]>::to_vec), seed: HashSeed::new(seed) }
+    pub(crate) fn new(filter: KeyFilter, seed: u64) -> Self {
+        Selector { filter, seed: HashSeed::new(seed) }
     }
 
-    pub(super) fn matches(&self, name: &[u8]) -> bool {
-        self.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name))
+    pub(super) fn matches(&self, entry: &Entry) -> bool {
+        let KeyFilter { pattern, db, slots } = &self.filter;
+        db.is_none_or(|db| db == entry.db)
+            && pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, &entry.key))
+            && slots.as_ref().is_none_or(|slots| slots.contains(key_slot(&entry.key)))
     }
 
     pub(crate) fn select(&self, mut entry: Entry, now_ms: u64) -> Selection {
-        if !self.matches(&entry.key) {
+        if !self.matches(&entry) {
             return Selection::Unmatched;
         } else if is_expired(&mut entry, now_ms) {
             return Selection::Expired;
@@ -107,7 +118,7 @@ impl Key {
     }
 
     /// The name under which to build a value that needs several commands. It has the same prefix for ACL patterns and
-    /// the same slot, and is the same in every run, so that a rollback or a repeated restore removes what is left.
+    /// the same slot, and is the same in every run, so that a repeated restore removes what is left.
     pub(crate) fn temporary_name(&self) -> Option<Vec<u8>> {
         if !self.needs_several_commands() {
             return None;

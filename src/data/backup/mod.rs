@@ -5,6 +5,7 @@
 
 mod digest;
 mod error;
+mod extract;
 mod key;
 mod manifest;
 mod requirements;
@@ -17,7 +18,8 @@ mod transfer;
 pub(crate) use crate::data::rdb::{Item, VERSION_READ_MAX, display_key};
 pub(crate) use digest::DataDigest;
 pub use error::BackupError;
-pub(crate) use key::{Key, Selection, Selector};
+pub(crate) use extract::extract;
+pub(crate) use key::{Key, KeyFilter, Selection, Selector};
 pub use manifest::{Manifest, ShardEntry};
 pub(crate) use requirements::Requirements;
 #[doc(hidden)]

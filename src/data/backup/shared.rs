@@ -4,6 +4,7 @@ use crate::base::model::shared_state::{REVISION_MAX, Revision, STATE_BYTES_MAX, 
 use crate::data::rdb::Item;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::io::Read;
 
 /// The auxiliary field of an RDB file that holds the record. Servers skip unknown fields.
 pub(crate) const SHARED_FIELD: &[u8] = b"vedette-shared";
@@ -153,6 +154,21 @@ impl SharedCounts {
 pub(crate) struct SharedField(Option<Result<SharedRecord, String>>);
 
 impl SharedField {
+    pub(crate) fn of(record: Option<SharedRecord>) -> Self {
+        SharedField(record.map(Ok))
+    }
+
+    /// Reads only as far as the first key, which follows the record.
+    pub(crate) fn read(from: impl Read) -> Self {
+        let mut field = SharedField::default();
+        // The pass that reads the keys reports a damaged backup.
+        let _ = super::read(from, &mut |item| {
+            field.note(&item);
+            if matches!(item, Item::Aux { .. }) { Ok(()) } else { Err(String::new()) }
+        });
+        field
+    }
+
     pub(crate) fn note(&mut self, item: &Item) {
         if let Item::Aux { name, value } = item
             && name == SHARED_FIELD

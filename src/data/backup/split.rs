@@ -4,7 +4,7 @@
 //! the whole backup is verified, so a damaged backup never yields a valid part.
 
 use super::error::BackupError;
-use super::key::{Selector, is_expired};
+use super::key::is_expired;
 use super::requirements::Requirements;
 use super::tar_file::{Contents, read_records};
 use crate::base::model::cluster::{SLOT_COUNT, SlotSet, key_slot};
@@ -22,7 +22,6 @@ type SendChunk<'a> = dyn FnMut(usize, &[u8]) -> Result<(), String> + 'a;
 pub(crate) fn split(
     from: impl Read,
     cluster: Option<&[SlotSet]>,
-    selector: &Selector,
     now_ms: u64,
     send: &mut SendChunk<'_>,
 ) -> Result<(Contents, Requirements), BackupError> {
@@ -37,7 +36,7 @@ pub(crate) fn split(
     let mut requirements = Requirements::default();
     let contents = read_records(from, &mut |item, record| {
         match item {
-            Some(Item::Entry(mut entry)) if selector.matches(&entry.key) => {
+            Some(Item::Entry(mut entry)) => {
                 if is_expired(&mut entry, now_ms) {
                     requirements.expired_keys += 1;
                     return Ok(());

@@ -245,7 +245,7 @@ impl Backup<'_> {
         let mut sources = self.open_sources(dataset)?;
         if self.includes_shared {
             (self.shared, self.shared_error) = match shared::read(session, dataset, &self.access) {
-                Ok(reading) => (Some(reading.record).filter(|record| !record.is_empty()), None),
+                Ok(record) => (Some(record).filter(|record| !record.is_empty()), None),
                 // After a failover, the next attempt asks the new master.
                 Err(reason) if self.failures == 0 => return Err(Problem::Transient(reason)),
                 // A backup without users is better than none.

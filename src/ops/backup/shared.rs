@@ -1,11 +1,11 @@
 //! Reads the shared users and settings of the source of a backup, or of the target of a restore.
 
 use crate::client::data::connection::Access;
-use crate::client::data::shared_state::{self, Reading};
+use crate::client::data::shared_state;
 use crate::client::dataset::Dataset;
 use crate::client::fleet::{FleetClient, Sent};
 use crate::client::output::summary::counted;
-use crate::data::backup::SharedCounts;
+use crate::data::backup::{SharedCounts, SharedRecord};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ pub(crate) fn read(
     session: &mut FleetClient,
     dataset: &Dataset,
     access: &Arc<Access>,
-) -> Result<Reading, String> {
+) -> Result<SharedRecord, String> {
     let command = ["SENTINEL", "SHARED", "STATUS", dataset.name.as_str()].map(str::to_owned);
     let groups = Vec::from_iter(dataset.shards.iter().map(|shard| &shard.group));
     let began = Instant::now();

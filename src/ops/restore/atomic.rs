@@ -7,7 +7,7 @@ use super::origin::{Origin, Verified};
 use super::record::Record;
 use super::report::RestoreReport;
 use super::upload::{Upload, data_command};
-use super::{Job, check, unchanged};
+use super::{Job, check, shared, unchanged};
 use crate::base::model::restore::RestorePhase;
 use crate::client::Failure;
 use crate::client::data::connection::{Connection, NodeInfo};
@@ -44,9 +44,8 @@ pub(super) fn run(job: &mut Job, origin: &Origin) -> Result<RestoreReport, Failu
     let mut report = restore.stage(origin).map_err(|reason| {
         // If this fails, the sentinels abort the restore when the renewals stop.
         let _ = restore.abort(&reason);
-        unchanged(reason)
+        shared::give_up(restore.job, reason)
     })?;
-    restore.job.show_plan(&report);
     restore.commit()?;
     restore.wait_for_switch()?;
     restore.count_results(&mut report);
@@ -54,12 +53,14 @@ pub(super) fn run(job: &mut Job, origin: &Origin) -> Result<RestoreReport, Failu
 }
 
 impl Restore<'_> {
+    /// Does everything that precedes the commit.
     fn stage(&mut self, origin: &Origin) -> Result<RestoreReport, String> {
+        shared::before_data(self.job)?;
         // Slots may have moved until the restore began.
         let target = check::run(self.job, &Requirements::default())?;
         let mut uploads = Vec::new();
         for shard in &target.dataset.shards {
-            uploads.push(Upload::begin(shard, self.record.id(), self.job.replaces_all(), &self.job.access)?);
+            uploads.push(Upload::begin(shard, self.record.id(), &self.job.access)?);
         }
         let verified = self.send(origin, &target.dataset, &mut uploads)?;
         let report = RestoreReport::new(self.job, &verified, &target)?;
@@ -70,17 +71,20 @@ impl Restore<'_> {
             progress.advance(0);
             std::thread::sleep(POLL);
         }
+        self.job.show_plan(&report);
+        self.check_running()?;
+        shared::before_commit(self.job)?;
         Ok(report)
     }
 
     /// Another thread reads, so that a stalled pipe hides neither a signal nor a server's refusal.
     fn send(&self, origin: &Origin, dataset: &Dataset, uploads: &mut [Upload]) -> Result<Verified, String> {
-        let (from, selector, id) = (origin.read("staging")?, self.job.selector(), self.record.id());
+        let (from, id) = (origin.read("staging")?, self.record.id());
         let slots: Vec<_> = dataset.shards.iter().map(|shard| shard.slots.clone()).collect();
         let (sender, commands) = mpsc::sync_channel(QUEUED_CHUNKS_MAX);
         let is_cluster = dataset.cluster.is_some();
         let reader = std::thread::spawn(move || {
-            backup::split(from, is_cluster.then_some(&slots[..]), &selector, now_ms(), &mut |shard, chunk| {
+            backup::split(from, is_cluster.then_some(&slots[..]), now_ms(), &mut |shard, chunk| {
                 sender.send((shard, data_command(id, chunk))).map_err(|error| error.to_string())
             })
         });
@@ -99,7 +103,7 @@ impl Restore<'_> {
         }
         let split = reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         let (contents, requirements) = split.map_err(|error| origin.describe(error))?;
-        Ok(Verified { contents, requirements })
+        Ok(Verified { contents, requirements, is_selection: false })
     }
 
     fn check_running(&self) -> Result<(), String> {
@@ -130,12 +134,12 @@ impl Restore<'_> {
         };
         // Only one of COMMIT and ABORT can succeed.
         if self.abort(&reason).is_ok() || !is_in_doubt {
-            return Err(unchanged(reason));
+            return Err(shared::give_up(self.job, reason));
         }
         let status = self.job.session.status().ok();
         match status.as_ref().and_then(|status| self.record.find(status)).map(|restore| restore.phase) {
             Some(RestorePhase::Switching | RestorePhase::Done | RestorePhase::Incomplete) => Ok(()),
-            Some(RestorePhase::Aborted) => Err(unchanged(reason)),
+            Some(RestorePhase::Aborted) => Err(shared::give_up(self.job, reason)),
             _ => Err(Failure::new(format!(
                 "{reason}. The restore may be committed; `{}` says which data is served",
                 self.job.options.status_command()

@@ -48,7 +48,7 @@ pub(super) fn run(job: &mut Job, requirements: &Requirements) -> Result<Target, 
         shard.check_serving()?;
         keys.push(findings.check_shard(job, shard, dataset.cluster.is_some())?);
     }
-    findings.check_archive_name(job, keys.iter().any(|&count| count > 0));
+    findings.check_archive_name(job);
     if job.replaces_all() {
         findings.check_libraries(job);
     }
@@ -60,8 +60,8 @@ pub(super) fn run(job: &mut Job, requirements: &Requirements) -> Result<Target, 
 }
 
 impl Findings<'_> {
-    /// The name or the URL may be a mistake, so a group that is in use does not get the other group's logins unasked.
-    fn check_archive_name(&mut self, job: &mut Job, has_keys: bool) {
+    /// The name or the URL may be a mistake.
+    fn check_archive_name(&mut self, job: &Job) {
         let Some(moment) = &job.moment else { return };
         let (name, other) = (&job.options.name, one_line(moment.name()));
         if moment.name() != name && job.options.moment.archive_name.is_none() {
@@ -69,7 +69,6 @@ impl Findings<'_> {
                 "the archive has no data of {name}, so {name} gets the data of another group, {other}; to go on \
                  without this warning, give --archive-name {other}"
             ));
-            job.options.shared.data_only |= has_keys;
         }
     }
 
@@ -154,10 +153,13 @@ impl Findings<'_> {
                 "the backup has a string of {longest} bytes; raise proto-max-bulk-len on {address} and its replicas"
             ));
         }
-        let (needed, limit) = (self.requirements.memory_bytes_in(&shard.slots), info.number("maxmemory"));
+        // The backup's limit is checked again once it is in force, unless the servers refuse it.
+        let coming_limit = job.shared.pending_memory_limit();
+        let limit = coming_limit.unwrap_or_else(|| info.number("maxmemory"));
+        let needed = self.requirements.memory_bytes_in(&shard.slots);
         let sizes = format!("at least {}, and its maxmemory is {}", BinaryBytes(needed), BinaryBytes(limit));
         let used = info.number(if job.replaces_all() { "used_memory_startup" } else { "used_memory" });
-        if limit > 0 && needed > limit {
+        if limit > 0 && needed > limit && coming_limit.is_none() {
             self.problems.push(format!("the keys for {address} need {sizes}; raise maxmemory"));
         } else if limit > 0 && needed.saturating_mul(2).saturating_add(used) > limit {
             // Allocator overhead, buffers and the encodings of stock servers are not in the estimate.
@@ -170,7 +172,7 @@ impl Findings<'_> {
         Ok(())
     }
 
-    /// On a master at its `maxmemory`, a rollback can fail for the same reason as the restore.
+    /// A master at its `maxmemory` may refuse or evict what is written, also in a rollback.
     fn check_full_master(
         &mut self,
         job: &Job,
@@ -179,17 +181,18 @@ impl Findings<'_> {
     ) -> Result<(), String> {
         let address = master.address.clone();
         if info.text("maxmemory_policy") == "noeviction" {
-            let finding = format!("{address} is at its maxmemory, so it has no room for a rollback");
-            match (job.method.saves, job.replaces_all()) {
-                (false, _) => {}
+            if job.method.saves {
                 // The flush makes room for the restore itself.
-                (true, true) => self.warnings.push(format!(
-                    "{finding}; if the restore fails, raise maxmemory and restore the saved file"
-                )),
-                // The restore would delete keys that the server refuses to take back.
-                (true, false) => self
-                    .problems
-                    .push(format!("{finding}; raise maxmemory, or give --no-save to restore without one")),
+                self.warnings.push(format!(
+                    "{address} is at its maxmemory, so it has no room for a rollback; if the restore fails, raise \
+                     maxmemory and restore the saved file"
+                ));
+            } else if !job.replaces_all() && !job.options.no_save && !self.requirements.length_commands.is_empty() {
+                // A large key is deleted before it is written.
+                self.problems.push(format!(
+                    "{address} is at its maxmemory, so it may refuse a large key after its current value is deleted; \
+                     raise maxmemory, or give --no-save to accept that"
+                ));
             }
             return Ok(());
         }

@@ -1,13 +1,13 @@
-//! The restore for servers that cannot stage data: saves the current data, replaces it with ordinary writes, and
-//! rolls back after a failure.
+//! The restore with ordinary writes. A whole restore saves the current data first, and rolls back after a failure.
+//! A partial one does neither, and is repeated after a failure.
 //!
 //! The keys go to the current masters, so the replicas follow and no role changes.
 
-use super::load::{Load, WrittenKeys};
+use super::load::Load;
 use super::origin::{Origin, Verified};
 use super::record::Record;
 use super::report::RestoreReport;
-use super::{Job, check, unchanged};
+use super::{Job, check, shared, unchanged};
 use crate::client::Failure;
 use crate::client::interrupt::Interrupt;
 use crate::client::progress::{self, Progress};
@@ -27,8 +27,6 @@ struct Restore<'a> {
     origin: &'a Origin,
     interrupt: Interrupt,
     record: Option<Record>,
-    /// Collected only for the rollback of `--match`, which must leave other keys alone.
-    written: Option<WrittenKeys>,
     has_changed_data: bool,
 }
 
@@ -37,8 +35,7 @@ pub(super) fn run(job: &mut Job, origin: &Origin, verified: &Verified) -> Result
     let saved = job.method.saves.then(|| save(job, &interrupt)).transpose().map_err(|failure| {
         unchanged(format!("cannot save the current data (see --temp-dir and --no-save): {}", failure.message))
     })?;
-    let written = (saved.is_some() && !job.replaces_all()).then(WrittenKeys::default);
-    let mut restore = Restore { job, origin, interrupt, record: None, written, has_changed_data: false };
+    let mut restore = Restore { job, origin, interrupt, record: None, has_changed_data: false };
     let result = match restore.write(verified, saved.as_deref()) {
         Ok(report) => {
             restore.record_end("COMMIT", None);
@@ -46,7 +43,7 @@ pub(super) fn run(job: &mut Job, origin: &Origin, verified: &Verified) -> Result
         }
         Err(reason) if !restore.has_changed_data => {
             restore.record_end("ABORT", Some(&reason));
-            Err(unchanged(reason))
+            Err(shared::give_up(restore.job, reason))
         }
         Err(reason) => {
             restore.recover(&reason, saved.as_deref())?;
@@ -77,13 +74,15 @@ impl Restore<'_> {
             let saved = saved.map(Path::to_string_lossy);
             self.record = Some(Record::begin(self.job, self.origin.name(), saved.as_deref())?);
         }
+        shared::before_data(self.job)?;
         // The question and the save may have taken long.
         let target = check::run(self.job, &verified.requirements)?;
         let mut report = RestoreReport::new(self.job, verified, &target)?;
         let mut load = Load::open(self.job, &target.dataset, self.record.as_ref(), self.interrupt.clone())?;
-        let result = load.restore(self.origin, verified, self.written.as_mut(), &mut report);
+        let result = load.restore(self.origin, verified, &mut report);
         self.has_changed_data = load.close();
-        result.map(|()| report)
+        result?;
+        shared::before_commit(self.job).map(|()| report)
     }
 
     /// Rolls back, or records that the data is incomplete and fails.
@@ -91,6 +90,8 @@ impl Restore<'_> {
         let mut advice = "Repeat the restore".to_owned();
         if let Some(path) = saved {
             progress::note(&format!("{reason}; rolling back"));
+            // The old data may not fit under the backup's settings.
+            shared::undo(self.job).iter().for_each(|left| progress::warn(left));
             let Err(error) = self.roll_back(path) else {
                 self.record_end("ABORT", Some(&format!("rolled back: {reason}")));
                 return Ok(());
@@ -108,7 +109,7 @@ impl Restore<'_> {
     }
 
     fn roll_back(&mut self, path: &Path) -> Result<(), String> {
-        let saved = Origin::File(Input::open(path).map_err(|failure| failure.message)?);
+        let saved = Origin::of_file(Input::open(path).map_err(|failure| failure.message)?);
         let verified = saved.verify(&self.job.selector())?;
         let (mut attempts, mut since, mut waiting) = (0, Instant::now(), None);
         loop {
@@ -118,8 +119,7 @@ impl Restore<'_> {
                 // A signal may have caused the rollback, so only a second one ends it.
                 let mut load = Load::open(self.job, &dataset, self.record.as_ref(), Interrupt::default())?;
                 waiting = None;
-                let result =
-                    load.roll_back(&saved, &verified, self.written.as_ref().map(|it| (self.origin, it)));
+                let result = load.roll_back(&saved, &verified);
                 if load.close() {
                     (attempts, since) = (attempts + 1, Instant::now());
                 }

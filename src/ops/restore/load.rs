@@ -12,8 +12,6 @@ use crate::client::interrupt::Interrupt;
 use crate::client::progress::{self, Progress};
 use crate::data::backup::{self, Item, Selection};
 use crate::io::net::clock::now_ms;
-use std::collections::HashSet;
-use std::hash::BuildHasher;
 use std::time::{Duration, Instant};
 
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
@@ -25,20 +23,6 @@ const WAIT_TIMEOUT: Duration = Duration::from_millis(500);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(60);
 /// The share of its keys that a master may evict. A full cache evicts some even for its own backup, or for a rollback.
 const EVICTED_PERCENT_MAX: u64 = 5;
-
-/// The keys that a restore has sent. It holds hashes, because the names could need as much memory as the data.
-#[derive(Default)]
-pub(super) struct WrittenKeys(HashSet<u64>);
-
-impl WrittenKeys {
-    fn insert(&mut self, db: u64, name: &[u8]) {
-        self.0.insert(self.0.hasher().hash_one((db, name)));
-    }
-
-    fn contains(&self, db: u64, name: &[u8]) -> bool {
-        self.0.contains(&self.0.hasher().hash_one((db, name)))
-    }
-}
 
 pub(super) struct Load<'a> {
     job: &'a mut Job,
@@ -86,13 +70,9 @@ impl<'a> Load<'a> {
         &mut self,
         origin: &Origin,
         verified: &Verified,
-        mut written: Option<&mut WrittenKeys>,
         report: &mut RestoreReport,
     ) -> Result<(), String> {
-        report.expired_keys = self.write(origin, verified, "restoring", |db, name| {
-            written.iter_mut().for_each(|written| written.insert(db, name));
-            true
-        })?;
+        report.expired_keys = self.write(origin, verified, "restoring")?;
         let confirmed = self.confirm_replication(&mut report.warnings)?;
         for (index, shard) in report.shards.iter_mut().enumerate() {
             let (found, evicted) = self.check_master(index, &mut report.warnings)?;
@@ -111,30 +91,9 @@ impl<'a> Load<'a> {
         Ok(())
     }
 
-    /// Writes the saved data back. `merged` limits that to the keys that were written from a backup.
-    pub(super) fn roll_back(
-        &mut self,
-        saved: &Origin,
-        verified: &Verified,
-        merged: Option<(&Origin, &WrittenKeys)>,
-    ) -> Result<(), String> {
-        if let Some((origin, written)) = merged {
-            let selector = self.job.selector();
-            let deleted = backup::read(origin.read("deleting the restored keys")?, &mut |item| {
-                if let Item::Entry(entry) = item
-                    && written.contains(entry.db, &entry.key)
-                    && let Selection::Restore(key) = selector.select(entry, 0)
-                {
-                    self.writer_of(&key.name).delete(&key)?;
-                }
-                self.tick()
-            });
-            deleted.map_err(|error| origin.describe(error))?;
-            self.wait_for_memory()?;
-        }
-        self.write(saved, verified, "rolling back", |db, name| {
-            merged.is_none_or(|(_, written)| written.contains(db, name))
-        })?;
+    /// Writes the saved data back.
+    pub(super) fn roll_back(&mut self, saved: &Origin, verified: &Verified) -> Result<(), String> {
+        self.write(saved, verified, "rolling back")?;
         self.confirm_replication(&mut Vec::new())?;
         let mut warnings = Vec::new();
         (0..self.writers.len()).try_for_each(|index| self.check_master(index, &mut warnings).map(drop))?;
@@ -147,14 +106,8 @@ impl<'a> Load<'a> {
         self.writers.into_iter().fold(self.has_flushed, |has_changed, writer| has_changed | writer.close())
     }
 
-    /// Writes the selected keys that `admit` accepts. Returns the number of expired keys.
-    fn write(
-        &mut self,
-        origin: &Origin,
-        verified: &Verified,
-        activity: &str,
-        mut admit: impl FnMut(u64, &[u8]) -> bool,
-    ) -> Result<u64, String> {
+    /// Writes the selected keys. Returns the number of expired keys.
+    fn write(&mut self, origin: &Origin, verified: &Verified, activity: &str) -> Result<u64, String> {
         self.tick()?;
         if self.job.replaces_all() {
             self.flush()?;
@@ -166,15 +119,13 @@ impl<'a> Load<'a> {
         let contents = backup::read(origin.read(activity)?, &mut |item| {
             let Item::Entry(entry) = item else { return Ok(()) };
             match selector.select(entry, now_ms()) {
-                Selection::Restore(key) if admit(key.db, &key.name) => {
-                    self.writer_of(&key.name).write(key)?
-                }
+                Selection::Restore(key) => self.writer_of(&key.name).write(key)?,
                 Selection::Expired => expired += 1,
-                _ => {}
+                Selection::Unmatched => {}
             }
             self.tick()
         });
-        if contents.map_err(|error| origin.describe(error))? != verified.contents {
+        if contents.map_err(|error| origin.describe(error))? != verified.contents && !verified.is_selection {
             return Err(format!("{} changed after it was verified", origin.name()));
         }
         if self.job.replaces_all() {

@@ -35,7 +35,14 @@ impl Method {
     ) -> Result<Self, String> {
         let wants_save = !options.no_save;
         let unrecorded = why_not_recorded(session, status, &dataset.name, options)?;
-        let (mut is_bundled, mut may_save, mut obstacle) = (true, true, unrecorded.clone());
+        let is_recorded = unrecorded.is_none();
+        let unrecorded_warning =
+            unrecorded.as_ref().map(|reason| format!("the status will not show this restore, because {reason}"));
+        // A switch or a saved copy would cost as much as the whole data set, however few keys are restored.
+        if !options.replaces_all() {
+            return Ok(Method { is_recorded, warnings: Vec::from_iter(unrecorded_warning), ..Method::default() });
+        }
+        let (mut is_bundled, mut may_save, mut obstacle) = (true, true, unrecorded);
         for shard in &dataset.shards {
             shard.check_serving()?;
             for instance in shard.reachable_servers() {
@@ -58,15 +65,13 @@ impl Method {
         }
         let warnings = [
             is_bundled.then(|| format!("the restore is not atomic, because {obstacle}")),
-            unrecorded
-                .as_ref()
-                .map(|reason| format!("the status will not show this restore, because {reason}")),
+            unrecorded_warning,
             (!may_save)
                 .then(|| "the current data is not saved, because the user lacks +replconf +psync".into()),
         ];
         Ok(Method {
             is_atomic: false,
-            is_recorded: unrecorded.is_none(),
+            is_recorded,
             saves: wants_save && may_save,
             warnings: warnings.into_iter().flatten().collect(),
         })

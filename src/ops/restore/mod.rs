@@ -1,6 +1,7 @@
 //! `vedette restore`: replaces the data of a serving group or cluster with a backup or an archived moment.
 //!
-//! Bundled servers switch to it atomically (`atomic`). Other servers get ordinary writes (`in_place`).
+//! Bundled servers switch to a whole backup atomically (`atomic`). Other servers, and every partial restore, get
+//! ordinary writes (`in_place`).
 
 mod atomic;
 mod check;
@@ -11,6 +12,7 @@ mod method;
 mod origin;
 mod record;
 mod report;
+mod selection;
 mod shared;
 mod upload;
 mod writer;
@@ -18,6 +20,7 @@ mod writer;
 use super::backup::files::{TemporaryOptions, is_standard_stream};
 use crate::archive::io::read::Moment;
 use crate::archive::io::store::Location;
+use crate::base::model::cluster::SlotSet;
 use crate::client::data::access::ServerAccessOptions;
 use crate::client::data::connection::Access;
 use crate::client::dataset::Dataset;
@@ -26,11 +29,11 @@ use crate::client::fleet::FleetClient;
 use crate::client::interrupt::Interrupt;
 use crate::client::progress;
 use crate::client::{Failure, SentinelOptions, print, print_json};
-use crate::data::backup::Selector;
+use crate::data::backup::{KeyFilter, Selector};
 use method::Method;
 use origin::{MomentOptions, Origin, Verified};
 use report::RestoreReport;
-use shared::SharedOptions;
+use shared::{SharedOptions, SharedPlan};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::File;
@@ -63,6 +66,12 @@ pub(crate) struct RestoreOptions {
     /// Restore only the keys that match this glob pattern, and keep all other keys and the functions
     #[arg(long = "match", value_name = "PATTERN")]
     pattern: Option<OsString>,
+    /// Restore only the keys of this database, and keep all other keys and the functions
+    #[arg(long, value_name = "N")]
+    db: Option<u64>,
+    /// Restore only the keys of these slots, such as 0-5460, and keep all other keys and the functions
+    #[arg(long, value_name = "RANGES")]
+    slots: Option<SlotSet>,
     /// Verify the backup, check the servers and show what would be replaced, but change nothing
     #[arg(long)]
     dry_run: bool,
@@ -72,7 +81,7 @@ pub(crate) struct RestoreOptions {
     /// Print the result as JSON; progress goes to stderr
     #[arg(long)]
     json: bool,
-    /// On stock servers, do not save the current data first; a failed restore then cannot be rolled back
+    /// On stock servers, do not save the current data before a whole restore, which then cannot be rolled back
     #[arg(long)]
     no_save: bool,
     #[command(flatten)]
@@ -114,6 +123,10 @@ impl RestoreOptions {
         Ok(RestoreOptions { name, file, ..self.clone() })
     }
 
+    fn replaces_all(&self) -> bool {
+        self.pattern.is_none() && self.db.is_none() && self.slots.is_none()
+    }
+
     fn status_command(&self) -> String {
         self.sentinel.command(&["status"])
     }
@@ -127,6 +140,7 @@ struct Job {
     method: Method,
     /// `None` unless the data comes from an archive.
     moment: Option<Moment>,
+    shared: SharedPlan,
     has_shown_plan: bool,
     shown_warnings: BTreeSet<String>,
 }
@@ -136,8 +150,12 @@ pub(crate) fn run(options: &RestoreOptions) -> Result<(), Failure> {
     let mut origin = Origin::open(options)?;
     let terminal = if options.yes || options.dry_run { None } else { Some(open_terminal(options)?) };
     let mut job = Job::open(options, origin.moment().cloned())?;
+    if options.shared.needs_record(job.replaces_all()) {
+        let field = origin.read_shared().map_err(unchanged)?;
+        job.shared = shared::plan(&mut job, &field).map_err(unchanged)?;
+    }
     if options.dry_run {
-        let (_, report) = job.plan(&origin).map_err(unchanged)?;
+        let (_, report) = job.plan(&mut origin).map_err(unchanged)?;
         job.show_warnings(&report.warnings);
         return match options.json {
             true => print_json(&report),
@@ -148,10 +166,7 @@ pub(crate) fn run(options: &RestoreOptions) -> Result<(), Failure> {
         // Staging verifies the backup, so one pass is enough, and a stream needs no temporary file.
         atomic::run(&mut job, &origin)?
     } else {
-        origin
-            .make_repeatable(&options.temporary.directory())
-            .map_err(|failure| unchanged(failure.message))?;
-        let (verified, report) = job.plan(&origin).map_err(unchanged)?;
+        let (verified, report) = job.plan(&mut origin).map_err(unchanged)?;
         job.show_plan(&report);
         terminal.map_or(Ok(()), confirm)?;
         match job.method.is_atomic {
@@ -159,16 +174,9 @@ pub(crate) fn run(options: &RestoreOptions) -> Result<(), Failure> {
             false => in_place::run(&mut job, &origin, &verified)?,
         }
     };
-    let applied = shared::apply(&mut job, &mut report);
+    job.shared.report_result(&mut report);
     job.show_warnings(&report.warnings);
-    let printed = if options.json { print_json(&report) } else { print(report.describe_result()) };
-    applied.map_err(|reason| {
-        Failure::new(format!(
-            "the data is restored, but not all users and settings: {reason}. Before applications write, repeat the \
-             restore with --restore-users --restore-settings; --dry-run lists the logins that this brings back"
-        ))
-    })?;
-    printed
+    if options.json { print_json(&report) } else { print(report.describe_result()) }
 }
 
 impl Job {
@@ -187,17 +195,19 @@ impl Job {
             session,
             method,
             moment,
+            shared: SharedPlan::default(),
             has_shown_plan: false,
             shown_warnings: BTreeSet::new(),
         })
     }
 
     fn replaces_all(&self) -> bool {
-        self.options.pattern.is_none()
+        self.options.replaces_all()
     }
 
     fn selector(&self) -> Selector {
-        Selector::new(self.options.pattern.as_ref().map(|it| it.as_encoded_bytes()), fastrand::u64(..))
+        let RestoreOptions { pattern, db, slots, .. } = self.options.clone();
+        Selector::new(KeyFilter { pattern: pattern.map(OsString::into_encoded_bytes), db, slots }, fastrand::u64(..))
     }
 
     /// The current state of the target.
@@ -207,9 +217,18 @@ impl Job {
         dataset.map_err(|failure| failure.message)
     }
 
-    /// Verifies the backup and checks the servers, without sending them any data.
-    fn plan(&mut self, origin: &Origin) -> Result<(Verified, RestoreReport), String> {
-        let verified = origin.verify(&self.selector())?;
+    /// Verifies the backup and checks the servers, without sending them any data. Except in a dry run, `origin` can
+    /// be read again afterwards.
+    fn plan(&mut self, origin: &mut Origin) -> Result<(Verified, RestoreReport), String> {
+        let directory = (!self.options.dry_run).then(|| self.options.temporary.directory());
+        let verified = if self.replaces_all() {
+            if let Some(directory) = &directory {
+                origin.make_repeatable(directory).map_err(|failure| failure.message)?;
+            }
+            origin.verify(&self.selector())?
+        } else {
+            selection::read(origin, &self.selector(), directory.as_deref())?
+        };
         let target = check::run(self, &verified.requirements)?;
         let report = RestoreReport::new(self, &verified, &target)?;
         Ok((verified, report))

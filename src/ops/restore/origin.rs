@@ -9,11 +9,12 @@ use crate::base::stdx::text::shell_line;
 use crate::client::Failure;
 use crate::client::flags::Flag;
 use crate::client::progress::Progress;
-use crate::data::backup::{self, BackupError, Contents, Requirements, Selector};
+use crate::data::backup::{self, BackupError, Contents, Requirements, Selector, SharedField};
 use crate::io::net::clock::now_ms;
 use crate::ops::backup::files::Input;
+use bytes::Bytes;
 use std::ffi::OsString;
-use std::io::Read;
+use std::io::{self, Cursor, Read};
 use std::path::Path;
 
 #[derive(clap::Args, Clone, Debug)]
@@ -33,7 +34,9 @@ pub(super) struct MomentOptions {
 }
 
 pub(super) enum Origin {
-    File(Input),
+    /// `head` is what has already been read from a stream.
+    File { input: Input, head: Bytes },
+    Memory { name: String, bytes: Bytes },
     Archive { name: String, moment: Moment, pattern: Option<Vec<u8>> },
 }
 
@@ -41,6 +44,8 @@ pub(super) enum Origin {
 pub(super) struct Verified {
     pub(super) contents: Contents,
     pub(super) requirements: Requirements,
+    /// The origin now holds only the selected keys, and no other process can change it.
+    pub(super) is_selection: bool,
 }
 
 impl Origin {
@@ -55,7 +60,7 @@ impl Origin {
             if replay.skip_failed_commands {
                 return Err(Failure::usage("--skip-failed-commands needs an archive URL or directory"));
             }
-            return Input::open(&options.file).map(Origin::File);
+            return Input::open(&options.file).map(Origin::of_file);
         };
         let location = url.parse::<Location>().map_err(Failure::usage)?;
         let store = Store::open(&location).map_err(|error| Failure::usage(error.to_string()))?;
@@ -71,7 +76,7 @@ impl Origin {
         check_installation(&moment, options, url)?;
         let shared = options.shared;
         // The newest users are the default, so that logins which were revoked after the moment stay revoked.
-        if (shared.is_explicit() || shared.is_automatic(options.pattern.is_none()))
+        if shared.needs_record(options.replaces_all())
             && let Err(error) = moment.add_shared(shared.restore_users, shared.restore_settings)
         {
             if shared.is_explicit() {
@@ -83,9 +88,26 @@ impl Origin {
         Ok(Origin::Archive { name: format!("{location} ({})", moment.describe()), moment, pattern })
     }
 
+    pub(super) fn of_file(input: Input) -> Self {
+        Origin::File { input, head: Bytes::new() }
+    }
+
+    /// The users and settings are needed before the keys are read. Call it once, before any other read.
+    pub(super) fn read_shared(&mut self) -> Result<SharedField, String> {
+        let Origin::File { input, head } = self else {
+            return Ok(SharedField::of(self.moment().and_then(Moment::shared_record).cloned()));
+        };
+        let mut from = Recording { from: rewind(input)?, bytes: Vec::new() };
+        let field = SharedField::read(&mut from);
+        if input.bytes.is_none() {
+            *head = Bytes::from(from.bytes);
+        }
+        Ok(field)
+    }
+
     pub(super) fn moment(&self) -> Option<&Moment> {
         match self {
-            Origin::File(_) => None,
+            Origin::File { .. } | Origin::Memory { .. } => None,
             Origin::Archive { moment, .. } => Some(moment),
         }
     }
@@ -93,16 +115,20 @@ impl Origin {
     /// For messages and the status.
     pub(super) fn name(&self) -> &str {
         match self {
-            Origin::File(input) => &input.name,
-            Origin::Archive { name, .. } => name,
+            Origin::File { input, .. } => &input.name,
+            Origin::Memory { name, .. } | Origin::Archive { name, .. } => name,
         }
+    }
+
+    pub(super) fn is_repeatable(&self) -> bool {
+        matches!(self, Origin::File { input: Input { bytes: Some(_), .. }, .. } | Origin::Memory { .. })
     }
 
     /// Copies a stream or a replay to a temporary file, so that every later read gives the same bytes.
     pub(super) fn make_repeatable(&mut self, directory: &Path) -> Result<(), Failure> {
-        if !matches!(self, Origin::File(Input { bytes: Some(_), .. })) {
+        if !self.is_repeatable() {
             let from = self.read("receiving").map_err(Failure::new)?;
-            *self = Origin::File(Input::spool(self.name(), from, directory)?);
+            *self = Origin::of_file(Input::spool(self.name(), from, directory)?);
         }
         Ok(())
     }
@@ -110,10 +136,11 @@ impl Origin {
     /// Reads from the start, and shows the progress.
     pub(super) fn read(&self, activity: &str) -> Result<Box<dyn Read + Send>, String> {
         match self {
-            Origin::File(input) => {
-                let file = input.rewound().map_err(|error| format!("cannot read {}: {error}", input.name))?;
-                Ok(Box::new(Progress::of_bytes(activity, input.bytes).into_tracked(file)))
+            Origin::File { input, head } => {
+                let from = Cursor::new(head.clone()).chain(rewind(input)?);
+                Ok(Box::new(Progress::of_bytes(activity, input.bytes).into_tracked(from)))
             }
+            Origin::Memory { bytes, .. } => Ok(Box::new(Cursor::new(bytes.clone()))),
             Origin::Archive { moment, pattern, .. } => {
                 let progress = Progress::of_bytes(activity, Some(moment.stored_bytes()));
                 Ok(Box::new(moment.rdb(pattern.clone(), move |bytes| progress.advance_to(bytes))))
@@ -127,7 +154,8 @@ impl Origin {
             requirements.add(item, selector, began_ms);
             Ok(())
         });
-        Ok(Verified { contents: contents.map_err(|error| self.describe(error))?, requirements })
+        let contents = contents.map_err(|error| self.describe(error))?;
+        Ok(Verified { contents, requirements, is_selection: false })
     }
 
     pub(super) fn describe(&self, error: BackupError) -> String {
@@ -137,6 +165,24 @@ impl Origin {
             _ if self.moment().is_some() => format!("cannot replay {}: {error}", self.name()),
             _ => format!("{} is not a usable backup: {error}", self.name()),
         }
+    }
+}
+
+fn rewind(input: &Input) -> Result<std::fs::File, String> {
+    input.rewound().map_err(|error| format!("cannot read {}: {error}", input.name))
+}
+
+/// Keeps a copy of what is read.
+struct Recording<R> {
+    from: R,
+    bytes: Vec<u8>,
+}
+
+impl<R: Read> Read for Recording<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.from.read(buffer)?;
+        self.bytes.extend_from_slice(&buffer[..count]);
+        Ok(count)
     }
 }
 

@@ -15,6 +15,9 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Texts go into the Raft log.
 const TEXT_BYTES_MAX: usize = 500;
 
+/// Begins the token of a disaster recovery, by which a repeated command recognizes an unfinished one.
+pub(super) const RECOVERY_PREFIX: &str = "recovery-";
+
 pub(super) struct Record {
     name: String,
     id: RestoreId,
@@ -27,7 +30,8 @@ pub(super) struct Record {
 impl Record {
     /// Every later status of the job's session includes the record, so its slot map is final.
     pub(super) fn begin(job: &mut Job, source: &str, saved: Option<&str>) -> Result<Self, String> {
-        let (name, token) = (job.options.name.clone(), format!("{:032x}", fastrand::u128(..)));
+        let prefix = if job.shared.is_recovery() { RECOVERY_PREFIX } else { "" };
+        let (name, token) = (job.options.name.clone(), format!("{prefix}{:032x}", fastrand::u128(..)));
         let method = if job.method.is_atomic { "STAGED" } else { "WRITING" };
         let scope = if job.replaces_all() { "REPLACE" } else { "MERGE" };
         let (source, saved) = (shorten(source), saved.map(shorten));

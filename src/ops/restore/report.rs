@@ -4,12 +4,11 @@ use super::Job;
 use super::check::Target;
 use super::method::Method;
 use super::origin::Verified;
-use super::shared::{self, Changes};
+use super::shared::Changes;
 use crate::base::model::Address;
 use crate::base::model::cluster::SlotSet;
 use crate::base::stdx::text::one_line;
 use crate::client::output::summary::counted;
-use crate::data::backup::SharedField;
 use crate::ops::backup::report::BackupReport;
 use serde::Serialize;
 
@@ -20,6 +19,13 @@ pub(super) struct RestoreReport {
     atomic: bool,
     #[serde(rename = "match")]
     pattern: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    db: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    slots: Option<SlotSet>,
+    /// Describes the keys of a partial restore.
+    #[serde(skip)]
+    selection: Option<String>,
     backup: BackupReport,
     /// The moment that is restored from an archive.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -32,8 +38,6 @@ pub(super) struct RestoreReport {
     function_libraries: usize,
     /// Users and settings that were, or would be, restored.
     pub(super) shared: Changes,
-    #[serde(skip)]
-    pub(super) shared_field: SharedField,
     pub(super) shards: Vec<ShardReport>,
     pub(super) warnings: Vec<String>,
 }
@@ -54,23 +58,26 @@ fn keys(count: u64) -> String {
 }
 
 impl RestoreReport {
-    /// Fails if `--match` selects nothing or an empty archived moment would delete all keys, which is probably a
+    /// Fails if a partial restore selects nothing or an empty archived moment would delete all keys, which is probably a
     /// mistake.
     pub(super) fn new(job: &mut Job, verified: &Verified, target: &Target) -> Result<Self, String> {
         let replay_warnings = job.moment.as_ref().map(|it| it.replay_warnings().to_vec()).unwrap_or_default();
         // A skipped command may be the reason for the errors below.
         job.show_warnings(&replay_warnings);
-        let (shared_field, mut shared_warnings) = (verified.requirements.shared.clone(), Vec::new());
-        let shared = shared::plan(job, &shared_field, &mut shared_warnings)?;
         let (options, requirements) = (&job.options, &verified.requirements);
         let pattern = options.pattern.as_ref().map(|pattern| pattern.to_string_lossy().into_owned());
         let (keys, expired) = (requirements.keys_in(&SlotSet::all()), requirements.expired_keys);
-        if let Some(pattern) = pattern.as_ref().filter(|_| keys == 0) {
+        let selection = (!job.replaces_all()).then(|| {
+            let db = options.db.map(|db| format!(" in database {db}")).unwrap_or_default();
+            let slots = options.slots.as_ref().map(|slots| format!(" in the slots {slots}")).unwrap_or_default();
+            format!("'{}'{db}{slots}", one_line(pattern.as_deref().unwrap_or("*")))
+        });
+        if let Some(selection) = selection.as_ref().filter(|_| keys == 0) {
             let detail =
                 if expired > 0 { format!(", except {expired} that have expired") } else { String::new() };
-            return Err(format!("no key in the backup matches '{}'{detail}", one_line(pattern)));
+            return Err(format!("no key in the backup matches {selection}{detail}"));
         }
-        let backup = BackupReport::new(&options.file, &verified.contents, shared_field.record(), &[]);
+        let backup = BackupReport::new(&options.file, &verified.contents, requirements.shared.record(), &[]);
         let mut warnings = [&backup.warnings[..], &job.method.warnings, &target.warnings].concat();
         if let Some(moment) = job.moment.as_ref().filter(|_| keys == 0 && !options.moment.allow_empty) {
             let finding = "the archive has no keys at that moment";
@@ -95,7 +102,7 @@ impl RestoreReport {
         };
         warnings.extend(requirements.skipped_modules.warning());
         warnings.extend(replay_warnings);
-        warnings.extend(shared_warnings);
+        warnings.extend_from_slice(job.shared.warnings());
         for name in requirements.conflicting_libraries.iter().filter(|_| job.replaces_all()) {
             warnings.push(format!(
                 "the function library '{name}' differs between the shards of the backup; the first one is restored"
@@ -115,14 +122,16 @@ impl RestoreReport {
             dry_run: options.dry_run,
             atomic: job.method.is_atomic,
             pattern,
+            db: options.db,
+            slots: options.slots.clone(),
+            selection,
             backup,
             time_ms: job.moment.as_ref().map(|moment| moment.unix_ms()),
             headline,
             keys,
             expired_keys: expired,
             function_libraries: if job.replaces_all() { requirements.library_count() } else { 0 },
-            shared,
-            shared_field,
+            shared: job.shared.changes().clone(),
             shards: shards.collect(),
             warnings,
         })
@@ -134,14 +143,17 @@ impl RestoreReport {
             text += &format!("Left out because of expiry: {}.\n", keys(self.expired_keys));
         }
         let name = &self.name;
-        text += &match &self.pattern {
-            Some(pattern) => format!(
-                "The restore replaces the keys of {name} that are in the backup and match '{}'. Other keys stay.\n",
-                one_line(pattern)
+        text += &match &self.selection {
+            Some(selection) => format!(
+                "The restore replaces the keys of {name} that are in the backup and match {selection}. Other keys stay.\n"
             ),
             None => format!("The restore DELETES ALL keys and functions of {name}.\n"),
         };
         text += match (method.is_atomic, method.saves) {
+            _ if self.selection.is_some() => {
+                "Keys are written one by one. A failure can leave a part of them restored, and it is safe to repeat \
+                 the restore.\n"
+            }
             (true, _) => "Clients see the old data until all servers switch to the restored data.\n",
             (false, true) => "Clients see partial data until it ends. A failure is rolled back.\n",
             (false, false) => "Clients see partial data until it ends. A failure CANNOT be rolled back.\n",

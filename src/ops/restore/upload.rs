@@ -42,20 +42,15 @@ pub(super) fn data_command(id: RestoreId, chunk: &[u8]) -> Vec<u8> {
 }
 
 impl Upload {
-    pub(super) fn begin(
-        shard: &Shard,
-        id: RestoreId,
-        replaces_all: bool,
-        access: &Arc<Access>,
-    ) -> Result<Self, String> {
+    pub(super) fn begin(shard: &Shard, id: RestoreId, access: &Arc<Access>) -> Result<Self, String> {
         let mut upload = Upload { id, servers: Vec::new() };
         for server in shard.reachable_servers() {
             upload.servers.push(Receiver { link: Link::open(&server.address, access)?, unanswered: 0 });
         }
-        let (scope, began) = (if replaces_all { "REPLACE" } else { "MERGE" }, Instant::now());
+        let began = Instant::now();
         upload.for_each(|server| {
             loop {
-                let reply = server.exchange(&["VEDETTE", "RESTORE", "BEGIN", &id.to_string(), scope])?;
+                let reply = server.exchange(&["VEDETTE", "RESTORE", "BEGIN", &id.to_string(), "REPLACE"])?;
                 if reply.error_kind() != Some(RedisError::TryAgain) || began.elapsed() > BEGIN_TIMEOUT {
                     return server.check(&reply);
                 }

@@ -79,17 +79,6 @@ impl Writer {
         }
     }
 
-    /// Also deletes what an interrupted `write` has left.
-    pub(super) fn delete(&mut self, key: &Key) -> Result<(), String> {
-        self.select(key.db)?;
-        if let Some(temporary) = key.temporary_name()
-            && self.may_rename(&temporary)?
-        {
-            self.unlink(&temporary)?;
-        }
-        self.unlink(&key.name)
-    }
-
     /// RENAME may be disabled, or the user's key patterns may exclude the name.
     fn may_rename(&mut self, name: &[u8]) -> Result<bool, String> {
         Ok(self.rename(name, name)?.is_none())

@@ -51,33 +51,44 @@ fn lost_group_comes_back_from_the_installation_that_is_named() {
     let recipient = archive.key_pair("key");
     let archiver = archive.archiver(GROUP, old.sentinels[0].port, &["--encrypt-to", &recipient]);
     archive.ok(&at_sentinel("config set mymaster maxmemory 100mb", old.sentinels[0].port));
-    run(&mut Wire::connect(old.data[0].port), &["SET shop:1 book", ADD_SHOP]);
+    run(&mut Wire::connect(old.data[0].port), &["SET shop:1 book", ADD_SHOP, "ACL SETUSER default -keys"]);
     archive.await_archived(&archiver);
-    await_users(&archive, &archiver, Some(1));
+    await_users(&archive, &archiver, Some(2));
     drop((archiver, old));
     assert!(records(&archive).iter().all(|path| fs::read(path).unwrap().starts_with(b"age-encryption.org/")));
     let directory = installations(&archive)[0]["directory"].as_str().unwrap().to_owned();
 
     let new = group();
     let archiver = archive.archiver(GROUP, new.sentinels[0].port, &["--encrypt-to", &recipient]);
-    // Applications reconnect and write before the operator restores.
-    new.write(new.data[0].port, &["SET", "heartbeat", "1"]);
     let has_period = |it: &Value| it["periods"][0].is_object();
     eventually("the new fleet is archived", || installations(&archive).get(1).is_some_and(has_period));
     let restore = at_sentinel("restore mymaster URL --identity-file key --yes", new.sentinels[0].port);
     archive.fails(&restore, 2, &format!("--archive-name {directory}"));
-    let ended = archive.ok(&format!("{restore} --archive-name {directory}"));
-    assert!(ended.stdout.contains("Restored 1 user and 1 setting."), "{ended:?}");
+    let restore = format!("{restore} --archive-name {directory}");
+
+    // A failed attempt has changed the shared settings twice, and the next one is still a recovery.
+    let is_snapshot = |path: &PathBuf| path.to_string_lossy().contains(".rdb.zst");
+    let is_old = |path: &PathBuf| path.to_string_lossy().contains(&directory);
+    let snapshot = archive.files().into_iter().filter(is_old).find(is_snapshot).unwrap();
+    let intact = fs::read(&snapshot).unwrap();
+    fs::write(&snapshot, &intact[..intact.len() - 1]).unwrap();
+    archive.fails(&restore, 1, "nothing was changed");
+    assert!(new.group_status().restore.is_some() && !logs_in(new.data[0].port, "shop"));
+    fs::write(&snapshot, intact).unwrap();
+
+    let ended = archive.ok(&restore);
+    assert!(ended.stdout.contains("Restored 2 users and 1 setting."), "{ended:?}");
     assert_serves_shop(new.data[0].port);
+    assert!(Wire::connect(new.data[0].port).line("KEYS *").error().unwrap().starts_with("NOPERM"));
     eventually_with_logs(
         "the new archive has the user",
         || archiver.log(),
-        || installations(&archive).iter().filter(|it| it["shared"]["users"] == 1).count() == 2,
+        || installations(&archive).iter().filter(|it| it["shared"]["users"] == 2).count() == 2,
     );
 }
 
 #[test]
-fn group_with_keys_gets_only_the_data_from_the_archive_of_another_name() {
+fn group_that_has_had_a_key_gets_only_the_data() {
     let (source, archive) = (group(), Destination::directory());
     let archiver = archive.archiver(GROUP, source.sentinels[0].port, &[]);
     archive.ok(&at_sentinel("config set mymaster maxmemory 100mb", source.sentinels[0].port));
@@ -89,11 +100,15 @@ fn group_with_keys_gets_only_the_data_from_the_archive_of_another_name() {
     let target = Cluster::start("--shards 1 --replicas 1 --sentinels 1");
     target.wait_until_healthy();
     let master = target.master("shard-1");
-    run(&mut Wire::connect(master), &["SET own 1"]);
-    archive.ok(&at_sentinel(&format!("restore {CLUSTER} URL --yes"), target.sentinels[0]));
-    assert_eq!(Wire::connect(master).line("GET shop:1").as_str(), Some("book"));
-    assert!(!logs_in(master, "shop"));
-    assert_eq!(setting(master, "maxmemory"), "0");
+    run(&mut Wire::connect(master), &["SET own 1", "FLUSHALL"]);
+    let restore = at_sentinel(&format!("restore {CLUSTER} URL --yes"), target.sentinels[0]);
+    for flags in ["", " --archive-name mymaster"] {
+        let ended = archive.ok(&format!("{restore}{flags}"));
+        assert!(ended.stderr.contains("shop; --restore-users"), "{ended:?}");
+        assert_eq!(Wire::connect(master).line("GET shop:1").as_str(), Some("book"));
+        assert!(!logs_in(master, "shop"));
+        assert_eq!(setting(master, "maxmemory"), "0");
+    }
 }
 
 #[test]

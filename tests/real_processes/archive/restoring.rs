@@ -40,6 +40,9 @@ fn a_moment_is_restored_into_any_fleet() {
     assert_eq!(wire.line("DBSIZE").as_integer(), Some(1));
 
     assert_eq!(destination.json(&own(&format!("{at} --match *list")))["shards"][0]["keys_after"], 3);
+    destination.await_archived(&archiver);
+    let listed = destination.ok("archive list URL --identity-file key").stdout;
+    assert!(listed.contains(": 1 snapshot ") && !listed.contains("a restore replaced the data"), "{listed}");
     assert_eq!(destination.json(&own(at))["atomic"], true);
     assert_eq!(contents(&[master], &[0]), before);
 

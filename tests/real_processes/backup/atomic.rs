@@ -34,8 +34,9 @@ fn begin(operator: &Operator, head: &[u8]) -> Child {
     child
 }
 
-fn kill_after_commit(operator: &Operator, name: &str, file: &[u8]) {
-    let mut child = operator.spawn(&format!("restore {name} - --yes"));
+/// `words` are the name and further options.
+pub(super) fn kill_after_commit(operator: &Operator, words: &str, file: &[u8]) {
+    let mut child = operator.spawn(&format!("restore {words} - --yes"));
     child.stdin.take().unwrap().write_all(file).unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
     let is_committed =
@@ -164,9 +165,7 @@ fn shards_switch_together_or_not_at_all() {
     assert_eq!(total(), 100);
     run(&mut Wire::connect(masters[1]), &["CONFIG SET maxmemory 0"]);
 
-    assert_one_switch(&masters, || {
-        assert_eq!(operator.run("restore mycluster - --yes --match key:????", &file).code, Some(0));
-    });
+    assert_eq!(operator.run("restore mycluster - --yes --match key:????", &file).code, Some(0));
     assert_eq!(total(), 100 + 9000);
     assert_one_switch(&masters, || kill_after_commit_and_wait(&operator, &file));
     assert_eq!(total(), KEYS);

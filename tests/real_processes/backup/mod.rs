@@ -5,6 +5,7 @@ mod cluster;
 pub(crate) mod data;
 mod files;
 mod group;
+mod partial;
 mod rollback;
 pub(crate) mod shared;
 

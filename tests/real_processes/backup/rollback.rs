@@ -1,14 +1,14 @@
-//! On stock servers, a failed restore is rolled back, or else is an open problem.
+//! On stock servers, a failed restore of a whole backup is rolled back, or else is an open problem.
 
 use super::Operator;
 use super::data::{contents, dump_of, fill, run};
 use super::group::start;
-use crate::support::fleet::{Data, Fleet, info_field};
+use crate::support::fleet::{Data, Fleet};
 use crate::support::{DEADLINE, Ended, Wire, eventually};
 use rustix::process::{Pid, Signal, kill_process};
 use vedette::base::model::restore::RestorePhase;
 
-fn await_phase(fleet: &Fleet, phase: RestorePhase) {
+pub(super) fn await_phase(fleet: &Fleet, phase: RestorePhase) {
     fleet.wait(&format!("the restore is {phase:?}"), DEADLINE, || {
         let status = fleet.status();
         let is_problem = serde_json::to_string(&status.problems).unwrap().contains("restore-incomplete");
@@ -38,17 +38,6 @@ fn failed_restore_is_rolled_back_or_reported() {
         assert_eq!(saved_files(&operator), [""; 0]);
     };
     operator.fails("restore mymaster new.rdb --yes --temp-dir missing", 1, "cannot save the current data");
-
-    // Memory runs out after a part of the keys. The buffer of a lagging replica would raise the limit by megabytes.
-    run(&mut wire, &["WAIT 1 0"]);
-    eventually("the replication buffer is freed", || {
-        info_field(master, "mem_not_counted_for_evict").unwrap().parse::<u64>().unwrap() < 100_000
-    });
-    let used: u64 = info_field(master, "used_memory").unwrap().parse().unwrap();
-    run(&mut wire, &[&format!("CONFIG SET maxmemory {}", used + 1_000_000)]);
-    operator.fails("restore mymaster new.rdb --yes --match key:*", 1, "was rolled back");
-    run(&mut wire, &["CONFIG SET maxmemory 0"]);
-    assert_rolled_back();
 
     // The user may write the old keys, but only some of the new ones.
     run(&mut wire, &["ACL SETUSER default resetkeys ~[^k]* ~key:[1-8o]*"]);
@@ -87,7 +76,7 @@ fn full_cache_may_evict_a_few_keys() {
 }
 
 #[test]
-fn full_master_is_left_alone_if_a_rollback_would_fail() {
+fn full_master_keeps_a_large_key_that_it_may_not_take_back() {
     let fleet = start(Data::Stock, 1);
     let (operator, master) = (Operator::of(&fleet), fleet.data[0].port);
     let mut wire = Wire::connect(master);
@@ -95,7 +84,7 @@ fn full_master_is_left_alone_if_a_rollback_would_fail() {
     operator.ok("backup -o all.rdb");
     let (restore, old) = ("restore mymaster all.rdb --yes --match large", contents(&[master], &[0]));
     run(&mut wire, &["CONFIG SET maxmemory 4mb"]);
-    operator.fails(restore, 1, "no room for a rollback");
+    operator.fails(restore, 1, "may refuse a large key");
     assert_eq!(contents(&[master], &[0]), old);
 }
 

@@ -41,7 +41,7 @@ fn restore(fleet: &Fleet, flags: &str, file: &[u8]) -> String {
 }
 
 #[test]
-fn new_group_gets_the_users_and_settings_that_its_files_do_not_define() {
+fn even_a_new_group_gets_the_users_and_settings_of_a_file_only_when_asked() {
     let old = group();
     let users = ["ACL SETUSER ops on >ops-secret +@all", "ACL SETUSER default -keys"];
     run(&mut Wire::connect(old.data[0].port), &users);
@@ -51,27 +51,26 @@ fn new_group_gets_the_users_and_settings_that_its_files_do_not_define() {
     drop(old);
 
     let new = Fleet::builder().nodes(2).sentinels(1).directive("user", "ops off").start();
-    for flags in ["--yes --data-only", "--yes --match shop:*", "--dry-run"] {
-        restore(&new, flags, &file);
+    let output = restore(&new, "--yes", &file);
+    assert!(output.contains("default, ops, shop; --restore-users"), "{output}");
+    assert!(output.contains("maxmemory; --restore-settings"), "{output}");
+    for flags in ["--yes --data-only", "--yes --match shop:*", "--dry-run --restore-users --restore-settings"] {
+        assert!(!restore(&new, flags, &file).contains("; --restore-"), "{flags}");
         assert!(!logs_in(new.data[0].port, "shop"), "{flags}");
         assert_eq!(setting(new.data[0].port, "maxmemory"), "0", "{flags}");
     }
-    let output = restore(&new, "--yes", &file);
-    assert!(output.contains("default, ops; --restore-users"), "{output}");
+
+    let output = restore(&new, "--yes --restore-users --restore-settings", &file);
+    assert!(output.contains("Restored 3 users and 1 setting"), "{output}");
     for port in new.data.iter().map(|server| server.port) {
-        eventually("the server has the user", || logs_in(port, "shop"));
-        assert!(!logs_in(port, "ops"));
+        eventually("the server has the users", || logs_in(port, "shop") && logs_in(port, "ops"));
         assert_eq!(setting(port, "maxmemory"), "104857600");
     }
-
-    let output = restore(&new, "--yes --restore-users", &file);
-    assert!(output.contains("Restored 2 users"), "{output}");
-    assert!(logs_in(new.data[0].port, "ops"));
     assert!(Wire::connect(new.data[0].port).line("KEYS *").error().unwrap().starts_with("NOPERM"));
 }
 
 #[test]
-fn new_cluster_gets_the_users_and_settings() {
+fn cluster_gets_the_users_and_settings_when_asked() {
     let dir = tempfile::tempdir().unwrap();
     let operator = |cluster: &Cluster| Operator { dir: dir.path(), sentinel: cluster.sentinels[0] };
     let old = Cluster::start("--shards 2 --replicas 1 --sentinels 1");
@@ -82,7 +81,7 @@ fn new_cluster_gets_the_users_and_settings() {
     drop(old);
 
     let new = Cluster::start("--shards 3 --replicas 1 --sentinels 1");
-    let report = operator(&new).ok("restore mycluster all.tar --yes --json").json();
+    let report = operator(&new).ok("restore mycluster all.tar --yes --json --restore-users --restore-settings").json();
     assert_eq!(report["shared"]["added_users"], json!(["shop"]));
     for &port in &new.servers {
         assert!(logs_in(port, "shop"));
@@ -117,6 +116,38 @@ fn revoked_login_comes_back_only_when_asked() {
     assert_eq!(setting(master, "maxmemory"), "209715200");
     restore(&fleet, "--yes --restore-settings", &file);
     eventually("the setting is restored", || setting(master, "maxmemory") == "104857600");
+}
+
+#[test]
+fn settings_are_in_force_for_the_data_and_a_failed_restore_takes_them_back() {
+    let fleet = group();
+    let (operator, master) = (Operator::of(&fleet), fleet.data[0].port);
+    let mut wire = Wire::connect(master);
+    operator.ok("config set mymaster hash-max-listpack-entries 1");
+    fleet.write(master, &["HSET", "hash", "a", "1", "b", "2"]);
+    let file = backup_of(&fleet);
+    operator.ok("config unset mymaster hash-max-listpack-entries");
+    operator.ok("config set mymaster maxmemory 200mb");
+    run(&mut wire, &["ACL DELUSER shop"]);
+    let settings = || ["hash-max-listpack-entries", "maxmemory"].map(|name| setting(master, name));
+    let before = settings();
+
+    restore(&fleet, "--yes", &file);
+    assert_eq!(settings(), before);
+    assert_eq!(wire.line("OBJECT ENCODING hash").as_str(), Some("listpack"));
+
+    let line = "restore mymaster - --yes --restore-users --restore-settings";
+    let ended = operator.run(line, &file[..file.len() - 1]);
+    assert!(ended.code == Some(1) && ended.stderr.contains("nothing was changed"), "{ended:?}");
+    eventually("the settings are taken back", || settings() == before);
+    assert!(!logs_in(master, "shop"));
+
+    super::atomic::kill_after_commit(&operator, "mymaster --restore-users --restore-settings", &file);
+    assert!(logs_in(master, "shop"));
+    assert_eq!(settings(), ["1", "104857600"]);
+    eventually("the data is loaded under the settings", || {
+        wire.line("OBJECT ENCODING hash").as_str() == Some("hashtable")
+    });
 }
 
 #[test]
@@ -175,7 +206,7 @@ fn stock_group_gets_users_only_when_asked() {
     let stock = builder.directive("repl-diskless-sync-delay", "0").start();
     assert!(restore(&stock, "--yes --no-save", &file).contains("shop; --restore-users"));
     assert!(!logs_in(stock.data[0].port, "shop"));
-    assert!(restore(&stock, "--yes --no-save --restore-users", &file).contains("ACL SAVE"));
+    assert!(restore(&stock, "--yes --no-save --restore-users --restore-settings", &file).contains("ACL SAVE"));
     for port in stock.data.iter().map(|server| server.port) {
         assert!(logs_in(port, "shop"));
         eventually("the setting is restored", || setting(port, "maxmemory") == "104857600");

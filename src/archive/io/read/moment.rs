@@ -81,6 +81,10 @@ impl Moment {
         Ok(())
     }
 
+    pub(crate) fn shared_record(&self) -> Option<&SharedRecord> {
+        self.shared.as_deref()
+    }
+
     pub(crate) fn shared_counts(&self) -> SharedCounts {
         self.shared.as_deref().map_or(SharedCounts::NONE, SharedRecord::counts)
     }

@@ -126,7 +126,7 @@ fn update(
     snapshots: u64,
     last: Option<Stored>,
 ) -> Result<Stored, String> {
-    let record = shared_state::read(status, &Vec::from_iter(groups), &shared.access())?.record;
+    let record = shared_state::read(status, &Vec::from_iter(groups), &shared.access())?;
     let (json, counts) = (record.encode(), record.counts());
     // A missing permission is not an error in the status, because an upgrade must not make a healthy fleet unhealthy.
     if last.as_ref().is_none_or(|last| last.record.counts().is_complete()) {
