@@ -187,7 +187,10 @@ impl Findings<'_> {
                     "{address} is at its maxmemory, so it has no room for a rollback; if the restore fails, raise \
                      maxmemory and restore the saved file"
                 ));
-            } else if !job.replaces_all() && !job.options.no_save && !self.requirements.length_commands.is_empty() {
+            } else if !job.replaces_all()
+                && !job.options.no_save
+                && !self.requirements.length_commands.is_empty()
+            {
                 // A large key is deleted before it is written.
                 self.problems.push(format!(
                     "{address} is at its maxmemory, so it may refuse a large key after its current value is deleted; \

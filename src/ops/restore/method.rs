@@ -36,11 +36,16 @@ impl Method {
         let wants_save = !options.no_save;
         let unrecorded = why_not_recorded(session, status, &dataset.name, options)?;
         let is_recorded = unrecorded.is_none();
-        let unrecorded_warning =
-            unrecorded.as_ref().map(|reason| format!("the status will not show this restore, because {reason}"));
+        let unrecorded_warning = unrecorded
+            .as_ref()
+            .map(|reason| format!("the status will not show this restore, because {reason}"));
         // A switch or a saved copy would cost as much as the whole data set, however few keys are restored.
         if !options.replaces_all() {
-            return Ok(Method { is_recorded, warnings: Vec::from_iter(unrecorded_warning), ..Method::default() });
+            return Ok(Method {
+                is_recorded,
+                warnings: Vec::from_iter(unrecorded_warning),
+                ..Method::default()
+            });
         }
         let (mut is_bundled, mut may_save, mut obstacle) = (true, true, unrecorded);
         for shard in &dataset.shards {

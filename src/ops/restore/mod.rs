@@ -207,7 +207,10 @@ impl Job {
 
     fn selector(&self) -> Selector {
         let RestoreOptions { pattern, db, slots, .. } = self.options.clone();
-        Selector::new(KeyFilter { pattern: pattern.map(OsString::into_encoded_bytes), db, slots }, fastrand::u64(..))
+        Selector::new(
+            KeyFilter { pattern: pattern.map(OsString::into_encoded_bytes), db, slots },
+            fastrand::u64(..),
+        )
     }
 
     /// The current state of the target.

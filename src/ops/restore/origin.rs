@@ -35,9 +35,19 @@ pub(super) struct MomentOptions {
 
 pub(super) enum Origin {
     /// `head` is what has already been read from a stream.
-    File { input: Input, head: Bytes },
-    Memory { name: String, bytes: Bytes },
-    Archive { name: String, moment: Moment, pattern: Option<Vec<u8>> },
+    File {
+        input: Input,
+        head: Bytes,
+    },
+    Memory {
+        name: String,
+        bytes: Bytes,
+    },
+    Archive {
+        name: String,
+        moment: Moment,
+        pattern: Option<Vec<u8>>,
+    },
 }
 
 /// The result of reading a whole backup.

@@ -69,7 +69,8 @@ impl RestoreReport {
         let (keys, expired) = (requirements.keys_in(&SlotSet::all()), requirements.expired_keys);
         let selection = (!job.replaces_all()).then(|| {
             let db = options.db.map(|db| format!(" in database {db}")).unwrap_or_default();
-            let slots = options.slots.as_ref().map(|slots| format!(" in the slots {slots}")).unwrap_or_default();
+            let slots =
+                options.slots.as_ref().map(|slots| format!(" in the slots {slots}")).unwrap_or_default();
             format!("'{}'{db}{slots}", one_line(pattern.as_deref().unwrap_or("*")))
         });
         if let Some(selection) = selection.as_ref().filter(|_| keys == 0) {

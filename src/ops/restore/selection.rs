@@ -23,7 +23,11 @@ enum Kept {
 
 /// Verifies the backup, and replaces `origin` with the selected keys. Those that do not fit into memory go to a file
 /// in `directory`, unless there is none or the backup can be read again.
-pub(super) fn read(origin: &mut Origin, selector: &Selector, directory: Option<&Path>) -> Result<Verified, String> {
+pub(super) fn read(
+    origin: &mut Origin,
+    selector: &Selector,
+    directory: Option<&Path>,
+) -> Result<Verified, String> {
     // The command often runs on a data host, where reading a large backup must not delay the clients.
     lower_priority();
     let from = Yielding { from: origin.read("verifying")?, yielder: Yielder::begin() };
@@ -43,10 +47,14 @@ pub(super) fn read(origin: &mut Origin, selector: &Selector, directory: Option<&
 impl Kept {
     fn append(&mut self, chunk: &[u8], name: &str, directory: Option<&Path>) -> Result<(), String> {
         match self {
-            Kept::Memory(bytes) if bytes.len() + chunk.len() <= MEMORY_BYTES_MAX => bytes.extend_from_slice(chunk),
+            Kept::Memory(bytes) if bytes.len() + chunk.len() <= MEMORY_BYTES_MAX => {
+                bytes.extend_from_slice(chunk)
+            }
             Kept::Memory(bytes) => {
-                let file = directory.map(|directory| Input::spool(name, bytes.as_slice().chain(chunk), directory));
-                *self = file.transpose().map_err(|failure| failure.message)?.map_or(Kept::Nothing, Kept::File);
+                let file =
+                    directory.map(|directory| Input::spool(name, bytes.as_slice().chain(chunk), directory));
+                *self =
+                    file.transpose().map_err(|failure| failure.message)?.map_or(Kept::Nothing, Kept::File);
             }
             Kept::File(input) => {
                 input.file.write_all(chunk).map_err(|error| {

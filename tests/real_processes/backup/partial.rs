@@ -4,8 +4,8 @@ use super::Operator;
 use super::data::{dump_of, run};
 use super::group::start;
 use super::rollback::await_phase;
-use crate::support::fleet::{Data, Fleet, info_field};
 use crate::support::Wire;
+use crate::support::fleet::{Data, Fleet, info_field};
 use vedette::base::model::restore::RestorePhase;
 
 /// The counters of the work that grows with the whole data set.
@@ -38,7 +38,9 @@ fn only_the_selected_keys_are_written() {
                 let (mut wire, mut found) = (Wire::connect(server.port), Vec::new());
                 for select in ["SELECT 0", "SELECT 2"] {
                     run(&mut wire, &[select]);
-                    found.extend(["GET a", "GET b"].map(|get| wire.line(get).as_str().unwrap_or("-").to_owned()));
+                    found.extend(
+                        ["GET a", "GET b"].map(|get| wire.line(get).as_str().unwrap_or("-").to_owned()),
+                    );
                 }
                 assert_eq!(found.join(" "), expected, "{flags}");
             }

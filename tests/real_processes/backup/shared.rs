@@ -54,7 +54,8 @@ fn even_a_new_group_gets_the_users_and_settings_of_a_file_only_when_asked() {
     let output = restore(&new, "--yes", &file);
     assert!(output.contains("default, ops, shop; --restore-users"), "{output}");
     assert!(output.contains("maxmemory; --restore-settings"), "{output}");
-    for flags in ["--yes --data-only", "--yes --match shop:*", "--dry-run --restore-users --restore-settings"] {
+    for flags in ["--yes --data-only", "--yes --match shop:*", "--dry-run --restore-users --restore-settings"]
+    {
         assert!(!restore(&new, flags, &file).contains("; --restore-"), "{flags}");
         assert!(!logs_in(new.data[0].port, "shop"), "{flags}");
         assert_eq!(setting(new.data[0].port, "maxmemory"), "0", "{flags}");
@@ -81,7 +82,8 @@ fn cluster_gets_the_users_and_settings_when_asked() {
     drop(old);
 
     let new = Cluster::start("--shards 3 --replicas 1 --sentinels 1");
-    let report = operator(&new).ok("restore mycluster all.tar --yes --json --restore-users --restore-settings").json();
+    let report =
+        operator(&new).ok("restore mycluster all.tar --yes --json --restore-users --restore-settings").json();
     assert_eq!(report["shared"]["added_users"], json!(["shop"]));
     for &port in &new.servers {
         assert!(logs_in(port, "shop"));
@@ -206,7 +208,9 @@ fn stock_group_gets_users_only_when_asked() {
     let stock = builder.directive("repl-diskless-sync-delay", "0").start();
     assert!(restore(&stock, "--yes --no-save", &file).contains("shop; --restore-users"));
     assert!(!logs_in(stock.data[0].port, "shop"));
-    assert!(restore(&stock, "--yes --no-save --restore-users --restore-settings", &file).contains("ACL SAVE"));
+    assert!(
+        restore(&stock, "--yes --no-save --restore-users --restore-settings", &file).contains("ACL SAVE")
+    );
     for port in stock.data.iter().map(|server| server.port) {
         assert!(logs_in(port, "shop"));
         eventually("the setting is restored", || setting(port, "maxmemory") == "104857600");

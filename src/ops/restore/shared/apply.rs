@@ -40,7 +40,8 @@ pub(in crate::ops::restore) fn before_commit(job: &mut Job) -> Result<(), String
 pub(in crate::ops::restore) fn give_up(job: &mut Job, mut reason: String) -> Failure {
     if job.shared.applied.settings.contains_key(MEMORY_LIMIT) && reason.contains(MEMORY_LIMIT) {
         let set = job.options.sentinel.command(&["config", "set", &job.options.name, MEMORY_LIMIT, "SIZE"]);
-        reason += &format!(" (the limit is the backup's; run `{set}`, and restore without --restore-settings)");
+        reason +=
+            &format!(" (the limit is the backup's; run `{set}`, and restore without --restore-settings)");
     }
     match undo(job) {
         None => unchanged(reason),
@@ -65,7 +66,8 @@ pub(in crate::ops::restore) fn undo(job: &mut Job) -> Option<String> {
     undone.retain(|name, _| name == MEMORY_LIMIT && job.method.saves);
     let _ = wait_for_settings(job, &undone, false);
     let names = list(left.iter().map(|name| name.as_str()));
-    (!left.is_empty()).then(|| format!("these users and settings stay as in the backup: {}", one_line(&names)))
+    (!left.is_empty())
+        .then(|| format!("these users and settings stay as in the backup: {}", one_line(&names)))
 }
 
 /// The limit is last, because it must not apply under the previous eviction policy.
@@ -82,7 +84,9 @@ fn set_settings(job: &mut Job, settings: &Settings) -> Result<(), String> {
         if let Some(reason) = change_setting(job, name, Some(value))? {
             job.shared.applied.settings.remove(name);
             job.shared.changes.settings.remove(name);
-            job.shared.refusals.push(one_line(&format!("the setting {name} is not restored: {reason}")).into_owned());
+            job.shared
+                .refusals
+                .push(one_line(&format!("the setting {name} is not restored: {reason}")).into_owned());
         }
     }
     Ok(())
@@ -131,7 +135,8 @@ fn set_users(job: &mut Job) -> Result<(), String> {
     // This command's own user may lose the permission to change the others.
     let own = job.access.user.as_deref().unwrap_or("default");
     names.sort_by_key(|name| *name == own);
-    let mut servers = Vec::from_iter(plan.receivers.iter().map(|address| Connection::new(address, &job.access)));
+    let mut servers =
+        Vec::from_iter(plan.receivers.iter().map(|address| Connection::new(address, &job.access)));
     let progress = Progress::of_wait("restoring the users");
     for name in names {
         let Some(rules) = plan.users.get(name) else { continue };

@@ -27,7 +27,9 @@ pub(in crate::ops::restore) fn plan(job: &mut Job, field: &SharedField) -> Resul
     let result = match (field.record(), field.error()) {
         (Some(record), _) => compare(job, record),
         (None, Some(error)) => Err(error.to_owned()),
-        (None, None) if is_explicit => only_warn("the backup has no shared users and no shared settings".to_owned()),
+        (None, None) if is_explicit => {
+            only_warn("the backup has no shared users and no shared settings".to_owned())
+        }
         (None, None) => Ok(SharedPlan::default()),
     };
     match result {
@@ -53,7 +55,9 @@ fn compare(job: &mut Job, record: &SharedRecord) -> Result<SharedPlan, String> {
         ..SharedPlan::default()
     };
     let mut comparison = Comparison { job, dataset: &dataset, current: &current, plan };
-    if let Some(settings) = record.settings.as_ref().filter(|_| job.replaces_all() || options.restore_settings) {
+    if let Some(settings) =
+        record.settings.as_ref().filter(|_| job.replaces_all() || options.restore_settings)
+    {
         comparison.compare_settings(settings);
         comparison.check_memory_limit()?;
     }
@@ -161,7 +165,9 @@ impl Comparison<'_> {
                     self.plan.changes.added_users.insert(name.clone());
                 }
                 // Every server has `default`. Other users in a new group's files may have new passwords.
-                Some(_) if (is_asked && shares) || (recovers && name == "default" && is_default_unrestricted) => {
+                Some(_)
+                    if (is_asked && shares) || (recovers && name == "default" && is_default_unrestricted) =>
+                {
                     self.plan.changes.replaced_users.insert(name.clone());
                 }
                 // Only servers that share users refuse a change that locks out the sentinels or replication.

@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn only_a_write_command_that_ran_counts() {
-        let has_writes = |line: &str| has_taken_writes(&NodeInfo::parse(&format!("# Commandstats\r\n{line}\r\n")));
+        let has_writes =
+            |line: &str| has_taken_writes(&NodeInfo::parse(&format!("# Commandstats\r\n{line}\r\n")));
         assert!(has_writes("cmdstat_flushall:calls=1,usec=9,rejected_calls=0"));
         assert!(!has_writes("cmdstat_set:calls=0,usec=0,rejected_calls=3"));
         for name in ["get", "publish", "replconf", "vedette|lease", "config|set"] {
