@@ -10,9 +10,11 @@ class ReplyError(Exception):
 
 
 class Connection:
-    def __init__(self, address, timeout, password=None):
+    def __init__(self, address, timeout, password=None, tls=None):
         self.socket = socket.create_connection(address, timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_hostname=address[0])
         self.file = self.socket.makefile("rb")
         if password:
             try:
@@ -51,10 +53,10 @@ class Connection:
         self.socket.close()
 
 
-def ask(address, *words, timeout=0.5, password=None):
+def ask(address, *words, timeout=0.5, password=None, tls=None):
     """One question on a connection of its own; None when there is no answer."""
     try:
-        connection = Connection(address, timeout, password)
+        connection = Connection(address, timeout, password, tls)
     except (OSError, ReplyError):
         return None
     try:

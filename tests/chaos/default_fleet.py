@@ -22,9 +22,9 @@ def without_lines(text: str, prefix: str) -> str:
 
 
 class DefaultFleet(Fleet):
-    """`mode` is `async`, `sync-disk` or `available`."""
+    """`mode` is `async`, `sync`, `sync-disk` or `available`."""
 
-    def __init__(self, lab: Lab, system: str, mode: str) -> None:
+    def __init__(self, lab: Lab, system: str, mode: str, init_options: tuple[str, ...] = (), installer: str = VEDETTE) -> None:
         super().__init__(lab, system)
         self.mode = mode
         self.hosts: list[Host] = list(zip(self.data, self.sentinels, strict=True))
@@ -32,8 +32,8 @@ class DefaultFleet(Fleet):
         self.generated = Path(lab.dir, "init")
         self.secrets = self.generated / self.data[0].ip / "secrets"
         if self.vedette:
-            durability = ["--durability", mode] if mode == "sync-disk" else []
-            command(VEDETTE, "init", "--hosts", ",".join(machine.ip for machine in self.data), "--dir", str(self.generated), *durability)
+            options = [*init_options, *(["--durability", mode] if mode.startswith("sync") else [])]
+            command(installer, "init", "--hosts", ",".join(machine.ip for machine in self.data), "--dir", str(self.generated), *options)
             (self.secrets / "data.pass").write_text(PASSWORD + "\n")
 
     def generated_file(self, data_server: Machine, name: str) -> str:
