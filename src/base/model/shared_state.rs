@@ -12,6 +12,8 @@ use std::sync::Arc;
 pub(crate) const CAPABILITY: &str = "shared-state";
 /// The push message of a server that has a [`UserRequest`].
 pub(crate) const REQUEST_PUSH: &str = "vedette-share-wanted";
+/// The push message of a server that needs the sentinels' current credentials to check a change for a lockout.
+pub(crate) const LOGIN_PUSH: &str = "vedette-login-wanted";
 /// The option of REPLCONF with which a server asks another one for the state.
 pub(crate) const REPLCONF_OPTION: &str = "vedette-shared";
 /// The limit on an encoded request, which must fit into one Raft log entry. Release 0.2.0 and feature level 8 limit
@@ -212,6 +214,21 @@ pub struct TombstoneQuery {
     pub(crate) has_absent_servers: bool,
 }
 
+/// A shared user's line that has changed in one server's files since the user last changed.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ChangedLine {
+    /// The digest of the line on disk. `None` if it was removed.
+    pub line: Option<u64>,
+    /// The digest of the resulting user, if the server has loaded that line.
+    pub user: Option<u64>,
+}
+
+/// The reply to `VEDETTE GETSHARED ... EDITS`, by user name.
+pub(crate) type ChangedLines = BTreeMap<String, ChangedLine>;
+
+/// The argument of `VEDETTE SETSHARED ... EDITS`: the digest of each user on which all files agree.
+pub(crate) type AgreedEdits = BTreeMap<String, u64>;
+
 /// The result of ACL commands that a server asks the leader to commit, all or nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserRequest {
@@ -295,6 +312,9 @@ pub(crate) struct ServerReport {
     /// The first few users that the server's files define differently from what is in effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub overridden: Vec<String>,
+    /// Whether it has loaded an edited line of a shared user. `None` for a release that cannot list its edits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub has_edits: Option<bool>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_aclfile: bool,
     #[serde(skip_serializing_if = "RotationState::is_empty")]

@@ -13,6 +13,10 @@ impl Login {
     pub(crate) fn new(user: &str, password: Option<&[u8]>) -> Self {
         Login { user: user.to_owned(), password: password.map(hash) }
     }
+
+    pub(crate) fn with_hash(user: &str, password: PasswordHash) -> Self {
+        Login { user: user.to_owned(), password: Some(password) }
+    }
 }
 
 impl Hub {

@@ -2,6 +2,7 @@
 
 use super::Monitor;
 use super::instances::Instance;
+use crate::base::config::Secret;
 use crate::base::model::Address;
 use crate::base::model::shared_state::{
     RequestOutcome, Revision, ServerReport, SharedState, TombstoneQuery, Update, UserRequest,
@@ -20,6 +21,11 @@ pub enum SharedRequest {
     NeededTombstones(Arc<TombstoneQuery>),
     CheckSettings(Vec<(String, String)>),
     CheckUsers(Arc<UserRequest>),
+    GetChangedLines,
+    /// The JSON of the edits on which all files agree. Its digests depend on passwords.
+    ShareEdits(Secret),
+    /// The credentials with which this sentinel would log in now.
+    CurrentLogin { user: String, password_hash: Secret },
     GetState,
     GetRequest,
     EndRequest { id: u64, outcome: RequestOutcome },
@@ -48,6 +54,11 @@ impl SharedRequest {
                 ("CHECKSETTINGS", words.map(|word| word.clone().into_bytes()).collect())
             }
             SharedRequest::CheckUsers(request) => ("CHECKUSERS", vec![request.encode()]),
+            SharedRequest::GetChangedLines => ("GETSHARED", vec![b"EDITS".to_vec()]),
+            SharedRequest::ShareEdits(json) => ("SETSHARED", vec![b"EDITS".to_vec(), json.expose().into()]),
+            SharedRequest::CurrentLogin { user, password_hash } => {
+                ("CHECKUSERS", ["LOGIN", user.as_str(), password_hash.expose()].map(Vec::from).to_vec())
+            }
             SharedRequest::GetState => ("GETSHARED", Vec::new()),
             SharedRequest::GetRequest => ("GETREQUEST", Vec::new()),
             SharedRequest::EndRequest { id, outcome } => {

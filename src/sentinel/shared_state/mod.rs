@@ -8,12 +8,14 @@
 //! | `distribution` | sends the state to servers that are behind |
 //! | `adoption` | takes over changes that a server has and the ledger lacks |
 //! | `requests` | commits and answers the ACL changes of clients |
+//! | `edits` | finds the edited lines on which the files of all servers agree |
 //! | `tombstones` | drops the records of deleted users that no file defines |
 //! | `status` | what operators see |
 
 mod adoption;
 mod context;
 mod distribution;
+mod edits;
 mod requests;
 mod status;
 mod tombstones;
@@ -27,13 +29,17 @@ use super::ledger::{Group, Ledger};
 use super::monitor::request::Request;
 use super::monitor::shared_state::SharedRequest;
 use super::monitor::timers::Schedule;
+use crate::base::config::Secret;
 use crate::base::model::Address;
 use crate::base::model::safeguard::Safeguard;
-use crate::base::model::shared_state::{REQUEST_PUSH, SharedState};
+use crate::base::model::shared_state::{LOGIN_PUSH, REQUEST_PUSH, SharedState, UserSharing};
 use crate::base::resp::Reply;
+use crate::base::stdx::byte_text;
 use crate::base::stdx::time::{Duration, Instant};
 use context::Member;
+use edits::Comparison;
 use requests::{OpenRequest, Step};
+use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use tombstones::Sweep;
 
@@ -48,6 +54,8 @@ pub(crate) struct SharedStates {
     work: BTreeMap<Scope, Work>,
     /// As leader, one for each state.
     sweeps: BTreeMap<Scope, Sweep>,
+    /// As leader, for each state of which a server has reported an edit.
+    comparisons: BTreeMap<Scope, Comparison>,
 }
 
 #[derive(Debug, Default)]
@@ -81,6 +89,15 @@ pub(crate) fn prepare_order(
     true
 }
 
+/// The server knows only the credentials with which the link was opened, which may have been replaced since.
+fn send_current_login(context: &mut Context<'_>, member: Member<'_>) {
+    if let Some(auth) = context.monitor.credentials().auth_of(context.ledger, &member.group.name) {
+        let hash = Sha256::digest(byte_text::decode(&auth.password));
+        let user = auth.user.unwrap_or_else(|| "default".to_owned());
+        context.send(member, SharedRequest::CurrentLogin { user, password_hash: Secret::new(hex::encode(hash)) });
+    }
+}
+
 impl SharedStates {
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.due.next()
@@ -89,6 +106,7 @@ impl SharedStates {
     pub(crate) fn on_role_changed(&mut self) {
         self.work.clear();
         self.sweeps.clear();
+        self.comparisons.clear();
     }
 
     pub(crate) fn on_applied(&mut self, now: Instant, ledger: &Ledger, decision: &Decision, is_leader: bool) {
@@ -101,6 +119,7 @@ impl SharedStates {
         };
         if matches!(decision, Decision::Remove { .. } | Decision::Cluster(_)) {
             self.sweeps.retain(|scope, _| ledger.shared_record(scope).is_some());
+            self.comparisons.retain(|scope, _| ledger.shared_record(scope).is_some());
         }
         if let Some(scope) = scope {
             self.due.sooner(&scope, if is_leader { now } else { now + FOLLOWER_DELAY });
@@ -108,10 +127,10 @@ impl SharedStates {
     }
 
     pub(crate) fn on_push_message(&self, context: &mut Context<'_>, address: &Address, message: &[Reply]) {
-        if message.first().and_then(Reply::as_str) == Some(REQUEST_PUSH)
-            && let Some(member) = context.member(address)
-        {
-            self.fetch_request(context, member);
+        match (message.first().and_then(Reply::as_str), context.member(address)) {
+            (Some(REQUEST_PUSH), Some(member)) => self.fetch_request(context, member),
+            (Some(LOGIN_PUSH), Some(member)) => send_current_login(context, member),
+            _ => {}
         }
     }
 
@@ -120,9 +139,14 @@ impl SharedStates {
         let Some(member) = context.member(address) else { return };
         let Some(report) = context.instance(member).and_then(|server| server.shared_report()) else { return };
         let (revision, has_request) = (report.revision, report.request.is_some());
+        let has_edits = report.has_edits == Some(true) && report.sharing != UserSharing::No;
         context.monitor.note_shared_revision(context.now, address, revision);
         if has_request {
             self.fetch_request(context, member);
+        }
+        if has_edits && context.may_propose() {
+            let scope = Scope::of(member.group);
+            self.comparisons.entry(scope.clone()).or_default().begin(context, &scope);
         }
         if revision == context.ledger.shared_state(member.group).map_or(0, |state| state.revision) {
             let may_sweep = revision > 0 && context.may_propose() && context.allows_large_states();
@@ -207,7 +231,16 @@ impl SharedStates {
                     sweep.on_reply(address, query, reply);
                 }
             }
-            SharedRequest::CheckSettings(_) | SharedRequest::EndRequest { .. } => return,
+            SharedRequest::GetChangedLines => {
+                if let Some(comparison) = self.comparisons.get_mut(&scope) {
+                    comparison.on_reply(context, address, body);
+                }
+                return;
+            }
+            SharedRequest::CheckSettings(_)
+            | SharedRequest::ShareEdits(_)
+            | SharedRequest::CurrentLogin { .. }
+            | SharedRequest::EndRequest { .. } => return,
         }
         self.due.sooner(&scope, now);
     }

@@ -24,6 +24,8 @@ pub(super) struct OpenRequest {
     pub request: Arc<UserRequest>,
     room: RoomNeeded,
     awaits_room: bool,
+    /// When the servers were asked for their digests again, because those differed.
+    digests_asked_at: Option<Instant>,
     /// The servers that have checked the change for a lockout, with their refusals.
     checks: BTreeMap<Address, Option<String>>,
     since: Instant,
@@ -47,6 +49,7 @@ impl OpenRequest {
             room: serde_json::from_slice(reply).ok()?,
             checks: BTreeMap::from([(address.clone(), None)]),
             awaits_room: false,
+            digests_asked_at: None,
             since: now,
             committed: None,
         })
@@ -121,6 +124,9 @@ impl OpenRequest {
         if context.unknown_revision(origin).is_none()
             && let Some(reason) = self.reason_not_to_share(context, scope)
         {
+            if context.has_feature_level() && self.awaits_fresh_reports(context, scope) {
+                return Step::Wait;
+            }
             return Step::End(match self.request.adopts {
                 true => RequestOutcome::Failed(format!("ERR users cannot be shared, because {reason}")),
                 false => RequestOutcome::Local(reason),
@@ -162,6 +168,20 @@ impl OpenRequest {
             Err(error) if std::mem::replace(&mut self.awaits_room, true) => wait(error),
             Err(_) => Step::DropTombstones,
         }
+    }
+
+    /// A report may be from before a reload, or from the first INFO on a link, which can lack the digest. A change
+    /// must not stay on one server because of such a report.
+    fn awaits_fresh_reports(&mut self, context: &mut Context<'_>, scope: &Scope) -> bool {
+        let Some(asked_at) = self.digests_asked_at else {
+            self.digests_asked_at = Some(context.now);
+            members(context.ledger, scope).for_each(|member| context.request_info(member));
+            return true;
+        };
+        let is_stale = |member| {
+            context.is_responsive(member) && context.instance(member).is_some_and(|it| it.since(asked_at).is_none())
+        };
+        context.now.since(asked_at) < CHECK_WAIT_MAX && members(context.ledger, scope).any(is_stale)
     }
 
     /// Counts the later parts of the change too, so that one that is too large is refused before any has an effect.

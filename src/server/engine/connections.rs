@@ -194,6 +194,7 @@ impl Server {
             (Order::Load, Ok(text)) => parse(&text).map(|files| {
                 self.group_state.leave_former_group(is_supervised);
                 self.reload_users(files);
+                self.group_state.on_local_load(&self.cx);
             }),
             (Order::Save { text }, Ok(_)) => {
                 self.group_state.on_users_saved(&mut self.cx, Lines::of(definitions_in(text)), is_supervised);
@@ -214,6 +215,10 @@ impl Server {
 
     pub(super) fn submit_acl_change(&mut self, session: &mut Session, change: Change) -> Result<(), String> {
         self.group_state.submit(session.id, change).map(|()| self.cx.defer_reply(session))
+    }
+
+    pub(super) fn watch_sentinel_logins(&mut self, now: Now) {
+        self.group_state.watch_sentinel_logins(&mut self.cx, &self.supervisor, now.mono);
     }
 
     pub(super) fn advance_acl_changes(&mut self, now: Now) {

@@ -52,6 +52,7 @@ impl Server {
         }
         self.cx.hub.end_pause(Some(now.mono));
         self.blocking.expire(&mut self.cx, now);
+        self.watch_sentinel_logins(now);
         self.apply_group_settings(now);
         self.tick_restore(now);
         self.tick_replication(now);

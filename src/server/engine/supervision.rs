@@ -77,6 +77,15 @@ impl Server {
                 out.array(names.len());
                 names.iter().for_each(|name| out.bulk(name.as_bytes()));
             }
+            Verb::GetChangedLines => out.bulk(&self.group_state.encoded_changed_lines()),
+            Verb::ShareEdits(agreed) => {
+                self.group_state.on_edits_agreed(agreed);
+                out.ok();
+            }
+            Verb::CurrentLogin(login) => {
+                self.group_state.note_sentinel_login(session.id, login);
+                out.ok();
+            }
             Verb::GetRequest => match self.group_state.encoded_request() {
                 Some(request) => out.bulk(&request),
                 None => out.null(),

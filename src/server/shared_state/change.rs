@@ -25,8 +25,8 @@ pub(crate) enum Change {
     DeleteUsers(Vec<String>),
     /// ACL LOAD, with the users of the file.
     Load(Files),
-    /// The shared users that were edited in this server's files.
-    Edits,
+    /// The edits on which all servers' files agree, and the changes that only this server has applied.
+    Own,
     /// VEDETTE SHAREUSERS: all users of this server, and the deletion of those that only others have.
     Adopt {
         deleted: Vec<String>,
@@ -104,7 +104,7 @@ impl Change {
                 }
                 updates
             }
-            Change::Edits => users.edits().clone(),
+            Change::Own => users.changes_to_offer(),
             Change::Adopt { deleted } => {
                 let own = acl.users().map(|user| (user.name.clone(), Some(user.clone())));
                 deletions(deleted).into_iter().chain(own).collect()
@@ -173,7 +173,7 @@ impl Change {
         let mut commands = last.as_ref().map_or_else(Vec::new, |last| last.commands.clone());
         let differs =
             |last: &Definition| last.passwords.apply_to(&cx.config) && !last.user.has_passwords_of(&user);
-        let sets_passwords = matches!(self, Change::Adopt { .. } | Change::DefaultPasswords | Change::Edits)
+        let sets_passwords = matches!(self, Change::Adopt { .. } | Change::DefaultPasswords | Change::Own)
             || last.as_ref().is_some_and(differs)
             || !cx.hub.auth.acl.user(&user.name).is_some_and(|current| current.has_passwords_of(&user));
         let passwords = match last {
@@ -206,7 +206,7 @@ pub(super) fn names_to_delete(args: &[&[u8]]) -> Result<Vec<String>, String> {
 }
 
 pub(super) fn is_revocation(cx: &Context, state: &SharedState, name: &str, user: Option<&User>) -> bool {
-    // An edit is already in effect here, so the server's own user counts only if it is not shared.
+    // A pending change is already in effect here, so the server's own user counts only if it is not shared.
     let shared = Definition::find(state, name).map(|definition| definition.user);
     let before = shared.as_ref().or(cx.hub.auth.acl.user(name).filter(|_| !state.users.contains_key(name)));
     user.is_none_or(|user| before.is_some_and(|before| grants(user) <= grants(before)))

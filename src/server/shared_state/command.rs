@@ -3,7 +3,8 @@
 use super::change::{Change, names_to_delete};
 use crate::base::config::server::group_settings;
 use crate::base::model::GroupId;
-use crate::base::model::shared_state::{RequestOutcome, TombstoneQuery, Update, UserRequest};
+use crate::base::model::shared_state::{AgreedEdits, RequestOutcome, TombstoneQuery, Update, UserRequest};
+use crate::base::session::login::Login;
 use crate::data::commands::CommandError;
 use crate::server::supervision::state::commands::number_at;
 
@@ -23,6 +24,10 @@ pub(crate) enum Verb {
     SetShared(Update),
     GetShared,
     NeededTombstones(TombstoneQuery),
+    GetChangedLines,
+    ShareEdits(AgreedEdits),
+    /// The credentials with which the sender would log in now.
+    CurrentLogin(Login),
     GetRequest,
     EndRequest(u64, RequestOutcome),
     ShareUsers(Change),
@@ -61,6 +66,15 @@ impl SharedCommand {
             (b"GETSHARED", []) => Verb::GetShared,
             (b"GETSHARED", [keyword, query]) if keyword.eq_ignore_ascii_case(b"NEEDED") => {
                 Verb::NeededTombstones(serde_json::from_slice(query).map_err(|_| CommandError::Syntax)?)
+            }
+            (b"GETSHARED", [keyword]) if keyword.eq_ignore_ascii_case(b"EDITS") => Verb::GetChangedLines,
+            (b"SETSHARED", [keyword, edits]) if keyword.eq_ignore_ascii_case(b"EDITS") => {
+                Verb::ShareEdits(serde_json::from_slice(edits).map_err(|_| CommandError::Syntax)?)
+            }
+            (b"CHECKUSERS", [keyword, user, digits]) if keyword.eq_ignore_ascii_case(b"LOGIN") => {
+                let mut hash = [0; 32];
+                hex::decode_to_slice(digits, &mut hash).map_err(|_| CommandError::Syntax)?;
+                Verb::CurrentLogin(Login::with_hash(&String::from_utf8_lossy(user), hash))
             }
             (b"GETREQUEST", []) => Verb::GetRequest,
             (b"ENDREQUEST", [_, outcome]) => Verb::EndRequest(

@@ -10,6 +10,11 @@ use std::collections::BTreeMap;
 /// Of one line as it is written, so that no setting or release changes it. It is part of the file format.
 pub(super) type Digest = u64;
 
+/// Small enough to be exact for every reader of JSON.
+pub(super) fn digest_of(text: &str) -> Digest {
+    hash(text.as_bytes()).into_iter().take(6).fold(0, |digest, byte| digest << 8 | Digest::from(byte))
+}
+
 /// The digest of each user's line.
 #[derive(Clone, Default)]
 pub(crate) struct Lines(BTreeMap<String, Digest>);
@@ -19,12 +24,7 @@ impl Lines {
     pub(crate) fn of<'a>(definitions: impl IntoIterator<Item = &'a str>) -> Self {
         let entry = |definition: &str| {
             let words = Vec::from_iter(definition.split_ascii_whitespace());
-            // Small enough to be exact for every reader of JSON.
-            let bytes = hash(words.join(" ").as_bytes()).into_iter().take(6);
-            Some((
-                (*words.first()?).to_owned(),
-                bytes.fold(0, |digest, byte| digest << 8 | Digest::from(byte)),
-            ))
+            Some(((*words.first()?).to_owned(), digest_of(&words.join(" "))))
         };
         Lines(definitions.into_iter().filter_map(entry).collect())
     }
@@ -65,10 +65,6 @@ impl Files {
 
     pub(super) fn defines(&self, name: &str) -> bool {
         self.lines.digest(name).is_some()
-    }
-
-    pub(super) fn is_empty_aclfile(&self) -> bool {
-        self.is_aclfile && self.lines.0.is_empty()
     }
 
     /// Every user that a start would create.

@@ -10,6 +10,7 @@ use crate::base::session::SessionId;
 use crate::base::session::login::Login;
 use crate::server::context::Context;
 use crate::server::supervision::state::commands::VEDETTE;
+use std::collections::BTreeMap;
 
 const REPLICATION_COMMANDS: [&str; 3] = ["ping", "replconf", "psync"];
 /// The cluster bus and slot moves use the login of replication.
@@ -24,12 +25,25 @@ const OPTIONAL: [&str; 6] = [
     "vedette|verify",
 ];
 
+/// The credentials with which sentinels would log in now, by their links. A link may have used earlier ones.
+pub(super) type SentinelLogins = BTreeMap<SessionId, Login>;
+
 /// The error is the reply for the client.
-pub(super) fn check(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Result<(), String> {
+pub(super) fn check(
+    cx: &Context,
+    peers: Peers<'_>,
+    current: &SentinelLogins,
+    updates: &Updates,
+) -> Result<(), String> {
     let orders = VEDETTE.subcommands.iter().map(|row| row.spec.name).filter(|name| !OPTIONAL.contains(name));
     let commands: Vec<&str> = ["ping", "info"].into_iter().chain(orders).collect();
-    let mut sentinels = peers.supervisor.fleet_sessions().filter_map(|id| login_of(cx, id));
-    if let Some(loss) = sentinels.find_map(|login| lost_access(cx, updates, &login, &commands)) {
+    let loss_of = |id: SessionId| {
+        let link = login_of(cx, id)?;
+        let loss = lost_access(cx, updates, &link, &commands)?;
+        let keeps_access = current.get(&id).is_some_and(|next| may_replace(cx, updates, &link, next, &commands));
+        (!keeps_access).then_some(loss)
+    };
+    if let Some(loss) = peers.supervisor.fleet_sessions().find_map(loss_of) {
         return Err(format!(
             "ERR this change would lock out the sentinels: {loss}; first change the group's auth-user or \
              auth-pass, or use `vedette rotate`"
@@ -39,11 +53,13 @@ pub(super) fn check(cx: &Context, peers: Peers<'_>, updates: &Updates) -> Result
     check_replication(cx, peers, updates)
 }
 
-/// Removes the updates that [`check`] refuses.
-pub(super) fn keep_harmless(cx: &Context, peers: Peers<'_>, updates: &mut Updates) {
-    if check(cx, peers, updates).is_err() {
-        updates.retain(|name, user| check(cx, peers, &Updates::from([(name.clone(), user.clone())])).is_ok());
-    }
+/// Whether `next` logs in after the updates, and may then run those of the commands that `old` may run now.
+fn may_replace(cx: &Context, updates: &Updates, old: &Login, next: &Login, commands: &[&str]) -> bool {
+    let (auth, acl) = (&cx.hub.auth, &cx.hub.auth.acl);
+    updates.get(&next.user).map_or(acl.user(&next.user), Option::as_ref).is_some_and(|user| {
+        auth.accepts_login(user, next)
+            && commands.iter().all(|command| acl.may_run(user, command) || !acl.allows(&old.user, command))
+    })
 }
 
 /// Without a password for `default`, protected mode refuses every user of another machine.

@@ -22,8 +22,9 @@ use crate::base::config::server::ServerConfig;
 use crate::base::config::server::share_users::ShareUsers;
 use crate::base::model::rotation::RotationState;
 use crate::base::model::shared_state::{
-    RequestOutcome, Revision, ServerReport, SharedState, TombstoneQuery, Update, UserSharing,
+    AgreedEdits, RequestOutcome, Revision, ServerReport, SharedState, TombstoneQuery, Update, UserSharing,
 };
+use crate::base::session::login::Login;
 use crate::base::session::{Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::server::Level;
@@ -47,6 +48,9 @@ use users::Users;
 /// After a start, the sentinels get this long to read the stored state before that of a peer may replace it.
 const SENTINELS_FIRST_FOR: Duration = Duration::from_secs(5);
 
+/// Longer than the sentinels take to connect to a server that has started.
+const SENTINELS_LOCKED_OUT_AFTER: Duration = Duration::from_secs(5);
+
 pub(crate) struct GroupState {
     state: SharedState,
     settings: Settings,
@@ -55,6 +59,8 @@ pub(crate) struct GroupState {
     digest: UsersDigest,
     /// The server had a group before this start, so its users may differ from the others' on purpose.
     was_supervised: bool,
+    /// Since when no sentinel is connected.
+    without_sentinels_since: Option<Instant>,
     writer: stored::Writer,
     is_store_due: bool,
     /// Whether the next start would load the AOF, given the stored state.
@@ -78,6 +84,7 @@ impl GroupState {
             requests: Requests::default(),
             digest: UsersDigest::default(),
             was_supervised: false,
+            without_sentinels_since: None,
             writer: stored::Writer::default(),
             is_store_due: false,
             starts_from_aof: cx.config.aof.enabled,
@@ -107,6 +114,10 @@ impl GroupState {
         self.settings.mark_due();
         self.starts_from_aof = self.settings.enables_aof(&self.state);
         self.users.restore(cx, &self.state, known);
+        if !self.was_supervised {
+            self.users.apply_edits(cx);
+        }
+        self.users.log_overridden(cx);
         Ok(())
     }
 
@@ -197,6 +208,33 @@ impl GroupState {
         self.users.needed_tombstones(query)
     }
 
+    pub(crate) fn encoded_changed_lines(&mut self) -> Vec<u8> {
+        serde_json::to_vec(&self.users.changed_lines()).unwrap_or_default()
+    }
+
+    pub(crate) fn on_edits_agreed(&mut self, agreed: AgreedEdits) {
+        self.users.on_edits_agreed(agreed);
+    }
+
+    pub(crate) fn note_sentinel_login(&mut self, sentinel: SessionId, login: Login) {
+        self.requests.note_login(sentinel, login);
+    }
+
+    /// Call it periodically, when every session is in the hub.
+    pub(crate) fn watch_sentinel_logins(&mut self, cx: &mut Context, supervisor: &Supervisor, now: Instant) {
+        if self.users.known().is_empty() {
+            return;
+        }
+        let sessions = supervisor.fleet_sessions().filter_map(|id| cx.hub.session(id));
+        let names = BTreeSet::from_iter(sessions.map(|session| session.user.clone()));
+        if !names.is_empty() {
+            self.without_sentinels_since = None;
+            self.users.note_sentinel_users(names);
+        } else if now.since(*self.without_sentinels_since.get_or_insert(now)) >= SENTINELS_LOCKED_OUT_AFTER {
+            self.users.admit_sentinels(cx);
+        }
+    }
+
     pub(crate) fn set_file_reader(&mut self, read: ReadOnDisk) {
         self.users.set_reader(read);
     }
@@ -217,6 +255,11 @@ impl GroupState {
             Ok(Change::DeleteUsers(names)) => self.users.note_local_changes(cx, names),
             _ => {}
         }
+    }
+
+    /// Call it after an ACL LOAD that did not go through the leader.
+    pub(crate) fn on_local_load(&mut self, cx: &Context) {
+        self.users.note_local_load(cx);
     }
 
     /// After a return to an earlier `requirepass`, the next start would accept the passwords that were shared under it.
@@ -286,7 +329,7 @@ impl GroupState {
 
     #[inline]
     pub(crate) fn has_requests(&self) -> bool {
-        !self.requests.is_empty() || self.users.has_edits_to_offer()
+        !self.requests.is_empty() || self.users.has_changes_to_offer()
     }
 
     /// Call it between batches, when every session is in the hub.
@@ -307,8 +350,8 @@ impl GroupState {
         self.requests.end(cx, &mut self.users, &self.state, now, id, outcome);
     }
 
-    /// Takes the users of the server's files at startup, on SIGHUP, or for an ACL LOAD that stays local. A shared
-    /// user changes only if its line was edited: here at once, unless that locks out the group, and then everywhere.
+    /// Takes the users of the server's files at startup, on SIGHUP, or for an ACL LOAD that stays local. In a group, a
+    /// shared user stays as it is.
     pub(crate) fn reload_users(&mut self, cx: &mut Context, peers: Peers<'_>, files: Files) {
         if peers.replication.is_supervised() {
             self.users.note_reload(cx, &files);
@@ -324,10 +367,13 @@ impl GroupState {
                            into the file";
             cx.log(Level::Warning, message);
         }
-        let mut updates = self.users.reload(cx, &self.state, files);
-        lockout::keep_harmless(cx, peers, &mut updates);
-        self.users.install(cx, updates, None);
-        self.users.refresh_overridden(cx);
+        self.users.reload(cx, &self.state, files);
+        if !self.shares_users(cx, peers) {
+            self.users.apply_edits(cx);
+        }
+        if !self.users.known().is_empty() {
+            self.users.log_overridden(cx);
+        }
     }
 
     /// On a released server, ACL LOAD and ACL SAVE end the effect of the former group's users.
@@ -344,8 +390,7 @@ impl GroupState {
         self.leave_former_group(is_supervised);
         let acl = &cx.hub.auth.acl;
         let files = Files::new(acl.table().clone(), lines, acl.has_file);
-        let updates = self.users.on_saved(cx, &self.state, files);
-        self.users.install(cx, updates, None);
+        self.users.on_saved(cx, &self.state, files, None);
     }
 
     /// The configuration that CONFIG REWRITE writes. Group settings stay out of the file, or they could not be unset.
@@ -408,6 +453,7 @@ impl GroupState {
             },
             takes_updates: true,
             overridden: if is_admin { self.users.overridden() } else { Vec::new() },
+            has_edits: Some(self.users.has_edits()),
             has_aclfile: cx.hub.auth.acl.has_file,
             rotation: RotationState {
                 accepts_both_passwords: cx.hub.is_rotating_password(),

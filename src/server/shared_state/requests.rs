@@ -4,9 +4,11 @@
 use super::change::{Change, Part, is_revocation};
 use super::users::{Updates, Users};
 use super::{Peers, lockout};
-use crate::base::model::shared_state::{REQUEST_PUSH, RequestOutcome, SharedState};
+use super::lockout::SentinelLogins;
+use crate::base::model::shared_state::{LOGIN_PUSH, REQUEST_PUSH, RequestOutcome, SharedState};
 use crate::base::resp::{Protocol, Writer};
 use crate::base::session::acl::User;
+use crate::base::session::login::Login;
 use crate::base::session::{Class, Close, SessionId};
 use crate::base::stdx::text::one_line;
 use crate::base::stdx::time::{Duration, Instant};
@@ -19,9 +21,9 @@ const QUEUE_MAX: usize = 1024;
 const PUSH_PERIOD: Duration = Duration::from_millis(100);
 /// Longer than an election.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Until edits that the group has refused are offered again.
+/// Until the server's own changes are offered again after a refusal.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// A script may remove a password right after it has given the sentinels a new one, which they have yet to try.
+/// How long the sentinels get to name their current credentials before a change is refused as a lockout.
 const LOCKOUT_GRACE: Duration = Duration::from_millis(300);
 const NO_LEADER: &str = "TRYAGAIN no sentinel leader has confirmed this ACL change, which may still take effect; \
                          see `vedette status`, or send CONFIG SET share-users no to change only this server";
@@ -32,7 +34,10 @@ pub(super) struct Requests {
     /// The request for the first change, and all updates that this change still needs.
     open: Option<(Part, Updates)>,
     due_at: Option<Instant>,
-    edits_not_before: Instant,
+    own_not_before: Instant,
+    /// When the first change began to wait for `logins`.
+    logins_asked_at: Option<Instant>,
+    logins: SentinelLogins,
 }
 
 struct Queued {
@@ -72,6 +77,13 @@ impl Requests {
         Ok(())
     }
 
+    /// A sentinel has named the credentials with which it would log in now.
+    pub(super) fn note_login(&mut self, sentinel: SessionId, login: Login) {
+        if self.logins_asked_at.is_some() {
+            self.logins.insert(sentinel, login);
+        }
+    }
+
     /// Queues a change of the server's own, unless one of its kind is waiting.
     pub(super) fn push_once(&mut self, change: Change) {
         let kind = std::mem::discriminant(&change);
@@ -91,8 +103,8 @@ impl Requests {
         now: Instant,
     ) {
         let has_sentinel = peers.is_some_and(|peers| peers.supervisor.fleet_sessions().next().is_some());
-        if has_sentinel && users.has_edits_to_offer() && now >= self.edits_not_before {
-            self.push_once(Change::Edits);
+        if has_sentinel && users.has_changes_to_offer() && now >= self.own_not_before {
+            self.push_once(Change::Own);
         }
         for queued in self.queue.iter_mut().rev().take_while(|queued| queued.since.is_none()) {
             queued.since = Some(now);
@@ -103,7 +115,7 @@ impl Requests {
             let waited = now.since(first.since.unwrap_or(now));
             let result = match peers {
                 _ if waited >= TIMEOUT => Some(Err(timeout_error(cx, peers))),
-                Some(peers) => self.offer(cx, users, state, peers, waited),
+                Some(peers) => self.offer(cx, users, state, peers, now),
                 None => Some(first.updates(cx, users, state).and_then(|updates| {
                     first.apply_locally(cx, users, updates, "this server does not share users")
                 })),
@@ -152,7 +164,7 @@ impl Requests {
         users: &Users,
         state: &SharedState,
         peers: Peers<'_>,
-        waited: Duration,
+        now: Instant,
     ) -> Option<Result<(), String>> {
         if self.open.is_none() {
             let first = self.queue.front()?;
@@ -162,16 +174,23 @@ impl Requests {
             };
             // The lockout check needs a sentinel's login.
             peers.supervisor.fleet_sessions().next()?;
-            if let Err(refusal) = lockout::check(cx, peers, &updates) {
+            let is_own = matches!(first.change, Change::Own);
+            if let Err(refusal) = lockout::check(cx, peers, &self.logins, &updates) {
+                if now.since(*self.logins_asked_at.get_or_insert(now)) < LOCKOUT_GRACE {
+                    notify_sentinels(cx, peers, LOGIN_PUSH);
+                    return None;
+                }
                 // Edits are independent, and no other may keep a revocation from the group.
-                lockout::keep_harmless(cx, peers, &mut updates);
-                if updates.is_empty() || !matches!(first.change, Change::Edits) {
-                    return (waited >= LOCKOUT_GRACE).then_some(Err(refusal));
+                updates.retain(|name, user| {
+                    let alone = || Updates::from([(name.clone(), user.clone())]);
+                    is_own && lockout::check(cx, peers, &self.logins, &alone()).is_ok()
+                });
+                if updates.is_empty() {
+                    return Some(Err(refusal));
                 }
             }
             let revokes = |name: &str, user: &Option<User>| is_revocation(cx, state, name, user.as_ref());
-            if matches!(first.change, Change::Edits) && updates.iter().any(|(name, user)| revokes(name, user))
-            {
+            if is_own && updates.iter().any(|(name, user)| revokes(name, user)) {
                 updates.retain(|name, user| revokes(name, user));
             }
             match first.change.first_part(cx, users, state, &updates) {
@@ -179,7 +198,7 @@ impl Requests {
                 Err(error) => return Some(Err(error)),
             }
         }
-        notify_sentinels(cx, peers);
+        notify_sentinels(cx, peers, REQUEST_PUSH);
         None
     }
 
@@ -192,19 +211,22 @@ impl Requests {
         now: Instant,
         result: Result<(), String>,
     ) {
-        (self.open, self.due_at) = (None, None);
+        (self.open, self.due_at, self.logins_asked_at) = (None, None, None);
+        self.logins.clear();
         let Some(Queued { client, change, committed, deleted_locally, .. }) = self.queue.pop_front() else {
             return;
         };
         let mut reply = Vec::new();
         let mut out = Writer::new(&mut reply, Protocol::Resp2);
         match (result, change) {
-            (result, Change::Edits) => {
-                // The edits stay until their entries arrive.
-                self.edits_not_before = now + if result.is_ok() { PUSH_PERIOD } else { RETRY_DELAY };
-                if let Some(error) = result.err().filter(|error| !error.starts_with("TRYAGAIN")) {
-                    users.on_edits_refused(cx, &error);
-                }
+            (Ok(()), Change::Own) => {
+                // The changes stay until their entries arrive.
+                self.own_not_before = now + PUSH_PERIOD;
+                users.on_offer_taken();
+            }
+            (Err(error), Change::Own) => {
+                self.own_not_before = now + RETRY_DELAY;
+                users.on_offer_failed(cx, &error);
             }
             (Err(error), _) if committed.is_empty() => out.error(&one_line(&error)),
             (Err(error), _) => {
@@ -214,8 +236,7 @@ impl Requests {
                 out.integer((users.count_deletions(&names).max(deleted_locally)) as i64);
             }
             (Ok(()), Change::Load(files)) => {
-                let updates = users.on_loaded(cx, state, files);
-                users.install(cx, updates, client);
+                users.on_loaded(cx, state, files, client);
                 out.ok();
             }
             (Ok(()), _) => out.ok(),
@@ -249,7 +270,7 @@ impl Queued {
     ) -> Result<(), String> {
         match self.change {
             Change::Adopt { .. } => return Err(format!("ERR the users cannot be shared: {reason}")),
-            Change::Edits => return Err(format!("TRYAGAIN {reason}")),
+            Change::Own => return Err(format!("TRYAGAIN {reason}")),
             Change::DefaultPasswords => {}
             _ => {
                 cx.log(Level::Warning, format!("an ACL change applies to this server only: {reason}"));
@@ -275,11 +296,11 @@ fn timeout_error(cx: &Context, peers: Option<Peers<'_>>) -> String {
 }
 
 /// The server does not know which sentinel leads.
-fn notify_sentinels(cx: &Context, peers: Peers<'_>) {
+fn notify_sentinels(cx: &Context, peers: Peers<'_>, push: &str) {
     let mut message = Vec::new();
     let mut out = Writer::new(&mut message, Protocol::Resp3);
     out.push(1);
-    out.bulk(REQUEST_PUSH.as_bytes());
+    out.bulk(push.as_bytes());
     let (message, bytes_max) = (Bytes::from(message), cx.hub.settings.output_bytes_max(Class::Normal));
     for session in peers.supervisor.fleet_sessions().filter_map(|id| cx.hub.session(id)) {
         session.outbox.push_at_once(message.clone(), bytes_max);

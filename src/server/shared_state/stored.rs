@@ -23,6 +23,9 @@ pub(super) struct KnownLine {
     /// The user was in files before it was shared. A server that has missed that cannot tell that it was deleted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub predates_sharing: bool,
+    /// The sentinels log in as this user.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_sentinel_user: bool,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -1,12 +1,12 @@
-//! Decides for each user whether the group's definition or that of the server's own files is in effect: the one that
-//! was changed last.
+//! Decides for each user whether the group's definition or that of the server's own files is in effect. A file has no
+//! age, so an edited line of a shared user has no effect until the leader finds the same edit on every server.
 
 use super::definition::Definition;
-use super::files::{Digest, Files, Lines, OnDisk, ReadOnDisk};
+use super::files::{Digest, Files, Lines, OnDisk, ReadOnDisk, digest_of};
 use super::stored::KnownLine;
 use crate::base::config::limits::USERS_MAX;
 use crate::base::config::server::share_users::ShareUsers;
-use crate::base::model::shared_state::{SharedState, SharedUser, TombstoneQuery};
+use crate::base::model::shared_state::{AgreedEdits, ChangedLine, ChangedLines, SharedState, SharedUser, TombstoneQuery};
 use crate::base::session::SessionId;
 use crate::base::session::acl::User;
 use crate::server::Level;
@@ -31,12 +31,16 @@ pub(super) struct Users {
     known: BTreeMap<String, KnownLine>,
     /// The names whose entry or known line has changed since the last store.
     unstored: BTreeSet<String>,
-    /// Changes of shared users that the group has yet to take.
+    /// The loaded lines of shared users that were edited. They are not in effect.
     edits: Updates,
-    /// Why the group has not taken them.
-    edit_error: Option<String>,
-    /// They come from an empty `aclfile`, which is more often an accident than a decision for the whole group.
-    are_edits_withheld: bool,
+    /// The edits that the leader has last found in every server's files.
+    agreed: BTreeSet<String>,
+    /// Changes of shared users that are in effect here, and that the group has yet to take.
+    pending: Updates,
+    /// Why the group has not taken the agreed edits or the pending changes.
+    refusal: Option<String>,
+    /// The names of the sentinels' users, as last recorded in `known`.
+    sentinel_users: BTreeSet<String>,
     /// Users that are not shared, and that a reload has changed. They are no difference for the next ACL LOAD,
     /// although other servers may still have them as they were.
     reloaded: BTreeSet<String>,
@@ -96,17 +100,38 @@ impl Users {
         !self.unstored.is_empty()
     }
 
-    pub(super) fn edits(&self) -> &Updates {
-        &self.edits
+    pub(super) fn has_edits(&self) -> bool {
+        !self.edits.is_empty()
     }
 
-    pub(super) fn has_edits_to_offer(&self) -> bool {
-        !self.edits.is_empty() && !self.are_edits_withheld
+    /// Includes the lines that the server has not loaded, so that a rollout takes effect with its first restart.
+    pub(super) fn changed_lines(&mut self) -> ChangedLines {
+        self.look_at_disk();
+        let changed = self.known.iter().filter_map(|(name, known)| {
+            let line = self.line_on_disk(name);
+            let loaded = self.edits.get(name).filter(|_| self.files.lines().digest(name) == line);
+            (known.digest != line).then(|| (name.clone(), ChangedLine { line, user: loaded.map(user_digest) }))
+        });
+        changed.collect()
+    }
+
+    pub(super) fn on_edits_agreed(&mut self, mut agreed: AgreedEdits) {
+        agreed.retain(|name, digest| self.edits.get(name).map(user_digest) == Some(*digest));
+        self.agreed = agreed.into_keys().collect();
+    }
+
+    pub(super) fn has_changes_to_offer(&self) -> bool {
+        !self.agreed.is_empty() || !self.pending.is_empty()
+    }
+
+    pub(super) fn changes_to_offer(&self) -> Updates {
+        let agreed = self.agreed.iter().filter_map(|name| self.edits.get_key_value(name));
+        agreed.chain(&self.pending).map(|(name, user)| (name.clone(), user.clone())).collect()
     }
 
     /// The users that this server has changed by itself, and that the group may lack.
     pub(super) fn changed_alone(&self) -> impl Iterator<Item = &String> {
-        self.edits.keys().chain(&self.reloaded)
+        self.pending.keys().chain(&self.reloaded)
     }
 
     pub(super) fn overridden(&self) -> Vec<String> {
@@ -114,23 +139,26 @@ impl Users {
     }
 
     pub(super) fn error(&self) -> Option<&str> {
-        let edit_error = self.edit_error.as_ref().filter(|_| !self.edits.is_empty());
-        self.errors.values().next().or(edit_error).map(String::as_str)
+        let refusal = self.refusal.as_ref().filter(|_| self.has_edits() || !self.pending.is_empty());
+        self.errors.values().next().or(refusal).map(String::as_str)
     }
 
-    pub(super) fn on_edits_refused(&mut self, cx: &mut Context, reason: &str) {
-        let error = format!(
-            "the group has refused the edit of {} in this server's files ({reason})",
-            list(self.edits.keys())
-        );
-        if self.edit_error.as_ref() != Some(&error) {
+    /// The files may change before the next attempt, so the leader must compare them again.
+    pub(super) fn on_offer_failed(&mut self, cx: &mut Context, reason: &str) {
+        let names = list(self.changes_to_offer().keys());
+        let error = format!("the group has refused the change of {names} ({reason})");
+        self.agreed.clear();
+        if !reason.starts_with("TRYAGAIN") && self.refusal.as_ref() != Some(&error) {
             cx.log(Level::Error, error.clone());
-            self.edit_error = Some(error);
+            self.refusal = Some(error);
         }
     }
 
-    /// Applies the state of the last run, except for users whose lines were edited since. `known` lacks the users
-    /// that an earlier release has stored.
+    pub(super) fn on_offer_taken(&mut self) {
+        self.refusal = None;
+    }
+
+    /// Applies the state of the last run. `known` lacks the users that an earlier release has stored.
     pub(super) fn restore(
         &mut self,
         cx: &mut Context,
@@ -138,19 +166,65 @@ impl Users {
         known: BTreeMap<String, KnownLine>,
     ) {
         self.known = known;
+        self.sentinel_users =
+            self.known.iter().filter(|(_, known)| known.is_sentinel_user).map(|(name, _)| name.clone()).collect();
         let unknown =
             Vec::from_iter(state.users.keys().filter(|name| !self.known.contains_key(*name)).cloned());
         self.apply_all(cx, state);
         self.apply_changes(cx, state, unknown, None);
-        let updates = self.find_edits(cx, state);
-        self.install(cx, updates, None);
-        self.refresh_overridden(cx);
+        self.find_edits(cx, state, None);
+    }
+
+    /// A server without a group has no other files to wait for.
+    pub(super) fn apply_edits(&mut self, cx: &mut Context) {
+        if is_sharing(cx) {
+            self.install(cx, self.edits.clone(), None);
+            self.refresh_overridden(cx);
+        }
+    }
+
+    pub(super) fn log_overridden(&self, cx: &mut Context) {
         if !self.overridden.is_empty() {
-            let names = list(self.overridden.iter());
             let message = format!(
-                "the group overrides {names} of this server's files; ACL SAVE corrects the files, and ACL LOAD the group"
+                "the group overrides {} of this server's files; an edited line takes effect once every server's \
+                 file has it; ACL SAVE corrects the files, and ACL LOAD the group",
+                list(self.overridden.iter())
             );
             cx.log(Level::Warning, message);
+        }
+    }
+
+    /// Records the users that the connected sentinels have logged in as.
+    pub(super) fn note_sentinel_users(&mut self, mut names: BTreeSet<String>) {
+        names.retain(|name| self.known.contains_key(name));
+        for name in names.symmetric_difference(&self.sentinel_users) {
+            if let Some(known) = self.known.get_mut(name) {
+                known.is_sentinel_user = names.contains(name);
+                self.unstored.insert(name.clone());
+            }
+        }
+        self.sentinel_users = names;
+    }
+
+    /// Only the sentinels can commit an edit. If it changes their own password and they already use the new one, none
+    /// could log in to do so. So this server accepts the edited passwords of their user beside the group's.
+    pub(super) fn admit_sentinels(&mut self, cx: &mut Context) {
+        for name in self.sentinel_users.iter().filter(|_| is_sharing(cx)).collect::<Vec<_>>() {
+            let (Some(Some(edited)), Some(current)) = (self.edits.get(name), cx.hub.auth.acl.user(name)) else {
+                continue;
+            };
+            let mut user = current.clone();
+            if current.has_password() {
+                // A hash that a user has listed is a valid rule.
+                edited.hashes().for_each(|hash| _ = user.apply(format!("#{hash}").as_bytes()));
+            }
+            if !user.has_passwords_of(current) {
+                cx.hub.auth.acl.insert(user);
+                let message = format!(
+                    "no sentinel has logged in, so their user '{name}' also accepts the passwords of its edited line"
+                );
+                cx.log(Level::Warning, message);
+            }
         }
     }
 
@@ -170,9 +244,8 @@ impl Users {
         self.look_at_disk();
         let mut updates = Updates::new();
         for name in &names {
-            self.edits.remove(name);
+            self.forget_changes(name);
             self.reloaded.remove(name);
-            self.local_changes.remove(name);
             self.errors.remove(name);
             if state.users.get(name).is_none_or(|entry| entry.value.is_none()) {
                 // Like a shared definition, the return to the files must not undo a rotation.
@@ -183,20 +256,11 @@ impl Users {
                 continue;
             }
             let user = self.shared_user(cx, state, name);
-            let (loaded, line) = (self.files.lines().digest(name), self.line_on_disk(name));
-            let is_deleted = matches!(user, Ok(None));
-            let first = KnownLine { digest: loaded, predates_sharing: loaded.is_some() || is_deleted };
-            let known = self.known.entry(name.clone()).or_insert(first);
-            // Only a new user supersedes the removal of a line. Nothing would report that a revocation is lost.
-            let keeps_removal = line.is_none() && !is_deleted && cx.hub.auth.acl.user(name).is_some();
-            if !keeps_removal {
-                known.digest = line;
-            } else if loaded.is_none() {
-                known.digest = None;
-            }
+            let predates_sharing = self.files.defines(name) || matches!(user, Ok(None));
+            let (first, line) = (KnownLine { predates_sharing, ..KnownLine::default() }, self.line_on_disk(name));
+            self.known.entry(name.clone()).or_insert(first).digest = line;
             updates.extend(user.ok().map(|user| (name.clone(), user)));
         }
-        self.are_edits_withheld &= !self.edits.is_empty();
         if is_sharing(cx) {
             self.install(cx, updates, client);
         }
@@ -211,14 +275,14 @@ impl Users {
         }
         self.look_at_disk();
         if is_sharing(cx) {
-            let deleted = names.iter().filter(|name| !self.edits.contains_key(*name));
+            let deleted = names.iter().filter(|name| !self.pending.contains_key(*name));
             self.install(cx, deleted.map(|name| (name.clone(), None)).collect(), None);
         }
         for name in &names {
             self.errors.remove(name);
             // The leader could not ask this server. New servers may get the same files, so they need the tombstone.
             if self.is_in_files(name) && is_sharing(cx) {
-                self.edits.entry(name.clone()).or_insert(None);
+                self.pending.entry(name.clone()).or_insert(None);
             }
             self.forget_unless_defined(name);
             self.note_overridden(cx, name);
@@ -226,13 +290,19 @@ impl Users {
         self.unstored.extend(names);
     }
 
+    fn forget_changes(&mut self, name: &str) {
+        self.edits.remove(name);
+        self.agreed.remove(name);
+        self.pending.remove(name);
+        self.local_changes.remove(name);
+    }
+
     fn forget_unless_defined(&mut self, name: &str) {
         if self.is_in_files(name) {
             return;
         }
         self.known.remove(name);
-        self.edits.remove(name);
-        self.local_changes.remove(name);
+        self.forget_changes(name);
         self.forgotten.extend(self.uncounted_deletions.get(name).cloned());
         if self.forgotten.len() > FORGOTTEN_MAX
             && let Some(oldest) = self.forgotten.pop_front()
@@ -258,13 +328,20 @@ impl Users {
         }
     }
 
-    /// `share-users` is no longer `no`. The changes that were made meanwhile count as edits, or a revocation without
-    /// a leader would be undone.
+    /// Under `share-users no`, ACL LOAD is a command on the users whose lines were edited.
+    pub(super) fn note_local_load(&mut self, cx: &Context) {
+        if !is_sharing(cx) {
+            self.local_changes.extend(self.edits.clone());
+        }
+    }
+
+    /// `share-users` is no longer `no`. The group gets the changes that commands have made meanwhile, or a revocation
+    /// without a leader would be undone.
     pub(super) fn resume_sharing(&mut self, cx: &mut Context, state: &SharedState) {
         for (name, user) in std::mem::take(&mut self.local_changes) {
             if self.shared_user(cx, state, &name).is_ok_and(|shared| !is_same(shared.as_ref(), user.as_ref()))
             {
-                self.edits.insert(name, user);
+                self.pending.insert(name, user);
             }
         }
         self.apply_all(cx, state);
@@ -275,7 +352,7 @@ impl Users {
         if !is_sharing(cx) {
             return;
         }
-        let names = Vec::from_iter(self.known.keys().filter(|name| !self.edits.contains_key(*name)).cloned());
+        let names = Vec::from_iter(self.known.keys().filter(|name| !self.pending.contains_key(*name)).cloned());
         let updates = names.into_iter().filter_map(|name| {
             let user = self.shared_user(cx, state, &name).ok()?;
             Some((name, user))
@@ -319,13 +396,13 @@ impl Users {
         names.iter().filter(|name| self.uncounted_deletions.remove(*name)).count()
     }
 
-    /// Takes the files as they were just read, and installs the users that are not shared. Returns the changes of
-    /// shared users for the caller to install.
-    pub(super) fn reload(&mut self, cx: &mut Context, state: &SharedState, files: Files) -> Updates {
+    /// Takes the files as they were just read, and installs the users that are not shared.
+    pub(super) fn reload(&mut self, cx: &mut Context, state: &SharedState, files: Files) {
         let mut own = differences(cx, &files, |name| files.user(cx, name));
         own.retain(|name, _| !is_sharing(cx) || !self.known.contains_key(name));
         self.install(cx, own, None);
-        self.set_files(cx, state, files)
+        self.files = files;
+        self.find_edits(cx, state, None);
     }
 
     /// Call it before [`Self::reload`], unless the server is starting or has no group.
@@ -335,83 +412,87 @@ impl Users {
         self.reloaded.extend(changed.filter(|name| !self.known.contains_key(name)).take(room));
     }
 
-    /// The group has taken these files. Returns the changes of shared users.
-    pub(super) fn on_loaded(&mut self, cx: &mut Context, state: &SharedState, files: Files) -> Updates {
+    /// The group has taken these files from `client`.
+    pub(super) fn on_loaded(
+        &mut self,
+        cx: &mut Context,
+        state: &SharedState,
+        files: Files,
+        client: Option<SessionId>,
+    ) {
         self.reloaded.clear();
-        self.on_saved(cx, state, files)
+        self.on_saved(cx, state, files, client);
     }
 
-    /// The files have the users that were in effect a moment ago, so a difference is a later change of the group.
-    pub(super) fn on_saved(&mut self, cx: &mut Context, state: &SharedState, files: Files) -> Updates {
+    /// The files have the users that were in effect a moment ago, so none of their lines is an edit.
+    pub(super) fn on_saved(
+        &mut self,
+        cx: &mut Context,
+        state: &SharedState,
+        files: Files,
+        client: Option<SessionId>,
+    ) {
         for (name, known) in &mut self.known {
-            let is_ahead = self.edits.contains_key(name) || self.local_changes.contains_key(name);
-            if !is_ahead && known.digest != files.lines().digest(name) {
+            if known.digest != files.lines().digest(name) {
                 known.digest = files.lines().digest(name);
                 self.unstored.insert(name.clone());
             }
         }
-        self.set_files(cx, state, files)
-    }
-
-    fn set_files(&mut self, cx: &mut Context, state: &SharedState, files: Files) -> Updates {
         self.files = files;
-        self.look_at_disk();
-        let updates = self.find_edits(cx, state);
-        self.refresh_overridden(cx);
-        updates
+        self.find_edits(cx, state, client);
     }
 
-    /// Compares each line with the known one. Returns the new edits, and the group's definition where an edit was
-    /// taken back.
-    fn find_edits(&mut self, cx: &mut Context, state: &SharedState) -> Updates {
-        let mut updates = Updates::new();
+    /// Compares each loaded line with the known one. Call it when the files were just read or written.
+    fn find_edits(&mut self, cx: &mut Context, state: &SharedState, client: Option<SessionId>) {
+        self.look_at_disk();
+        self.agreed.clear();
+        let (earlier, mut restored) = (std::mem::take(&mut self.edits), Updates::new());
         for name in Vec::from_iter(self.known.keys().cloned()) {
             let line = self.files.lines().digest(&name);
-            let was_edited = self.edits.remove(&name).is_some();
-            if was_edited || self.known[&name].digest != line {
+            if earlier.contains_key(&name) || self.known[&name].digest != line {
                 let Ok(shared) = self.shared_user(cx, state, &name) else { continue };
                 let own = self.files.user_to_share(cx, &name, shared.as_ref());
                 let Some(known) = self.known.get_mut(&name) else { continue };
                 // Without a line, `default` may run everything. A file that was generated again must not grant that.
-                let is_edit = known.digest != line && (line.is_some() || name != "default");
-                if is_edit && !is_same(own.as_ref(), shared.as_ref()) {
-                    self.local_changes.remove(&name);
-                    updates.insert(name.clone(), own.clone());
-                    self.edits.insert(name, own);
-                    continue;
+                let has_changed = known.digest != line && (line.is_some() || name != "default");
+                if has_changed && !is_same(own.as_ref(), shared.as_ref()) {
+                    self.edits.insert(name.clone(), own);
+                } else {
+                    known.digest = line;
+                    self.unstored.insert(name.clone());
                 }
-                known.digest = line;
-                updates.extend(was_edited.then(|| (name.clone(), shared)));
-                self.unstored.insert(name.clone());
+                // An earlier edit may have taken effect here, through `apply_edits` or `admit_sentinels`.
+                if earlier.get(&name).is_some_and(|edit| self.edits.get(&name) != Some(edit))
+                    && !self.pending.contains_key(&name)
+                {
+                    restored.insert(name.clone(), shared);
+                }
             }
             if !state.users.contains_key(&name) && !self.is_in_files(&name) {
                 self.forget_unless_defined(&name);
                 self.unstored.insert(name);
             }
         }
-        self.are_edits_withheld = self.files.is_empty_aclfile() && !self.edits.is_empty() && is_sharing(cx);
-        self.edit_error = self.are_edits_withheld.then(|| {
-            let names = list(self.edits.keys());
-            format!(
-                "its aclfile is empty, which removes {names} only there; restore the file and reload it, or send \
-                 ACL LOAD to remove them from the group"
-            )
-        });
-        if is_sharing(cx) { updates } else { Updates::new() }
+        if is_sharing(cx) {
+            self.install(cx, restored, client);
+        }
+        self.refresh_overridden(cx);
     }
 
     /// The files now hold the users of the former group.
     pub(super) fn forget_shared(&mut self) {
         self.known.clear();
         self.edits.clear();
+        self.agreed.clear();
+        self.pending.clear();
         self.local_changes.clear();
         self.errors.clear();
         self.overridden.clear();
     }
 
     pub(super) fn refresh_overridden(&mut self, cx: &Context) {
-        self.overridden =
-            self.files.names().filter(|name| self.is_overridden(cx, name)).map(str::to_owned).collect();
+        let names = self.files.names().chain(self.edits.keys().map(String::as_str));
+        self.overridden = names.filter(|name| self.is_overridden(cx, name)).map(str::to_owned).collect();
     }
 
     pub(super) fn note_overridden(&mut self, cx: &Context, name: &str) {
@@ -428,9 +509,9 @@ impl Users {
             self.known.contains_key(name) || (name == "default" && cx.config.requirepass_file.is_some());
         is_sharing(cx)
             && is_managed
-            && self.files.defines(name)
+            && (self.files.defines(name) || self.edits.contains_key(name))
             && self.files.lines().digest(name) == self.line_on_disk(name)
-            && !self.edits.contains_key(name)
+            && !self.pending.contains_key(name)
             && !is_same(self.files.user(cx, name).as_ref(), cx.hub.auth.acl.user(name))
     }
 }
@@ -441,6 +522,10 @@ fn is_sharing(cx: &Context) -> bool {
 
 fn is_same(one: Option<&User>, other: Option<&User>) -> bool {
     one == other || one.map(User::full_text) == other.map(User::full_text)
+}
+
+fn user_digest(user: &Option<User>) -> Digest {
+    digest_of(&user.as_ref().map(User::full_text).unwrap_or_default())
 }
 
 fn list<'a>(names: impl ExactSizeIterator<Item = &'a String>) -> String {

@@ -11,6 +11,7 @@ use crate::base::stdx::text::shell_word;
 use std::collections::BTreeSet;
 
 const USERS_SHOWN_MAX: usize = 3;
+const SERVERS_SHOWN_MAX: usize = 5;
 
 /// `owner` is the group's cluster, or the group itself.
 pub(super) fn problems(group: &str, owner: &str, found: &Differences) -> impl Iterator<Item = Problem> {
@@ -64,19 +65,22 @@ fn overridden(group: &str, found: &Differences) -> Option<Problem> {
     let mut names = Vec::from_iter(users.iter().take(USERS_SHOWN_MAX).map(|name| format!("'{name}'")));
     names.extend((users.len() > USERS_SHOWN_MAX).then(|| "and more".to_owned()));
     let servers = distinct(found.overridden_files.iter().map(|file| &file.server));
-    let place = match servers.len() {
-        1 => first.server.to_string(),
-        count => format!("{} and {} more", first.server, count - 1),
-    };
-    let evidence =
-        format!("The files of {place} define users that were changed later: {}.", names.join(", "));
+    let mut place = Vec::from_iter(servers.iter().take(SERVERS_SHOWN_MAX).map(Address::to_string)).join(", ");
+    if servers.len() > SERVERS_SHOWN_MAX {
+        place += &format!(" and {} more", servers.len() - SERVERS_SHOWN_MAX);
+    }
+    let evidence = format!(
+        "The files of {place} differ from the users in effect: {}. An edited line takes effect once every server's \
+         file has the same edit.",
+        names.join(", ")
+    );
     let problem = Problem { servers, ..Problem::new(ProblemKind::UsersOverridden, group, evidence) };
     Some(match first.is_aclfile {
         true => problem,
         false => problem.with_step(Step::new(
             Action::Configure,
-            "Send the server CONFIG REWRITE to write the group's users into its file, or correct its user lines \
-             and restart it",
+            "Send the server CONFIG REWRITE to write the group's users into its file, or change the group's users \
+             with ACL SETUSER or ACL DELUSER",
         )),
     })
 }
