@@ -13,8 +13,9 @@ use crate::base::stdx::byte_text;
 use crate::io::disk::{atomic_file, config_files};
 use crate::io::process::logging;
 use crate::io::process::machine;
+use crate::io::secrets::secret_file;
 use crate::server::admin::config::{Change, ConfigApplier, Edit};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -67,6 +68,12 @@ impl ConfigApplier for ProcessConfigApplier {
 
     fn claim_log(&self, config: &ServerConfig) -> Result<(), String> {
         self.claims.upgrade().map_or(Ok(()), |claims| claims.take_log(config))
+    }
+
+    fn read_password_file(&self, path: &Path) -> Option<String> {
+        // The watcher of the file reports its faults.
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        Some(secret_file::read_password("", path, &logger).ok()?.expose().to_owned())
     }
 
     fn edit_file(&self, edit: &Edit<'_>) -> Result<(), String> {

@@ -98,7 +98,7 @@ fn my_id(call: &mut Call<'_, '_>) -> Outcome {
 }
 
 fn flush_config(call: &mut Call<'_, '_>) -> Outcome {
-    // Committed state is on disk before it is acknowledged, and configuration files are never rewritten.
+    // Committed state is on disk before it is acknowledged. The daemon answers for the state that it holds itself.
     call.reply.ok();
     Outcome::Replied
 }
@@ -270,7 +270,7 @@ const TABLE: &[Row] = &[
         Exactly(2),
         Admin,
         flush_config,
-        &["FLUSHCONFIG", "    No effect: all state is already on disk."],
+        &["FLUSHCONFIG", "    Save the ACL users to the aclfile. Fail if a restart would undo a change."],
     ),
     row(
         &["FORECAST"],

@@ -36,6 +36,12 @@ pub trait ConfigApplier: Send + Sync {
 
     /// Replaces the file's text atomically. On error the file is unchanged.
     fn edit_file(&self, edit: &Edit<'_>) -> Result<(), String>;
+
+    /// The password that a start would now read from this file. `None` if that is not known.
+    #[doc(hidden)]
+    fn read_password_file(&self, _path: &std::path::Path) -> Option<String> {
+        None
+    }
 }
 
 /// Directives without a value to show.

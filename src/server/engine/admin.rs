@@ -49,6 +49,7 @@ impl Server {
             b"set" => {
                 let next = self.prepare_config(&argv[2..])?;
                 self.apply_config(now, next);
+                self.group_state.on_config_set(&argv[2..]);
                 out.ok();
             }
             b"resetstat" => {
@@ -68,6 +69,7 @@ impl Server {
                 let config = self.group_state.config_to_rewrite(running, is_supervised);
                 rewrite::rewrite_config(&mut self.cx, &config, applier)?;
                 self.group_state.on_config_rewritten(&mut self.cx, config, is_supervised);
+                self.group_state.check_rewritten(&self.cx, applier).map_err(CommandError::Text)?;
                 out.ok();
             }
             b"help" => help::write(out, "config", config::SUBCOMMANDS),

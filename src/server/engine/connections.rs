@@ -198,7 +198,7 @@ impl Server {
             }),
             (Order::Save { text }, Ok(_)) => {
                 self.group_state.on_users_saved(&mut self.cx, Lines::of(definitions_in(text)), is_supervised);
-                Ok(())
+                self.group_state.check_saved_users(&self.cx, self.config_applier.as_deref())
             }
         };
         let reply = match result {

@@ -5,6 +5,7 @@
 //! - `settings` and `users` apply the state. `files` is what the server's own files say about users.
 //! - `change` computes the result of an ACL command, and `lockout` refuses a dangerous one.
 //! - `requests` holds those commands until the leader has committed them.
+//! - `unsaved` finds the changes that a restart would undo although they were saved.
 //! - `definition` is the text of one shared user, `stored` the file, and `command` parses the sentinels' commands.
 
 mod change;
@@ -16,6 +17,7 @@ mod lockout;
 mod requests;
 mod settings;
 mod stored;
+mod unsaved;
 mod users;
 
 use crate::base::config::server::ServerConfig;
@@ -61,6 +63,8 @@ pub(crate) struct GroupState {
     was_supervised: bool,
     /// Since when no sentinel is connected.
     without_sentinels_since: Option<Instant>,
+    /// The directives that CONFIG SET has changed since the start.
+    set_at_runtime: BTreeSet<&'static str>,
     writer: stored::Writer,
     is_store_due: bool,
     /// Whether the next start would load the AOF, given the stored state.
@@ -85,6 +89,7 @@ impl GroupState {
             digest: UsersDigest::default(),
             was_supervised: false,
             without_sentinels_since: None,
+            set_at_runtime: BTreeSet::new(),
             writer: stored::Writer::default(),
             is_store_due: false,
             starts_from_aof: cx.config.aof.enabled,

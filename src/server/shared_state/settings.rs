@@ -28,6 +28,10 @@ impl Settings {
         }
     }
 
+    pub(super) fn files(&self) -> &ServerConfig {
+        &self.files
+    }
+
     pub(super) fn set_files(&mut self, files: ServerConfig) {
         *self.files = files;
     }

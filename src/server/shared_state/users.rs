@@ -134,6 +134,12 @@ impl Users {
         self.pending.keys().chain(&self.reloaded)
     }
 
+    /// A shared user that a command has changed only here.
+    pub(super) fn first_unshared_change(&self, state: &SharedState) -> Option<&String> {
+        // The pending deletion of a user without an entry only asks for its tombstone.
+        self.local_changes.keys().chain(self.pending.keys().filter(|name| state.users.contains_key(*name))).next()
+    }
+
     pub(super) fn overridden(&self) -> Vec<String> {
         self.overridden.iter().take(NAMES_SHOWN_MAX).cloned().collect()
     }
@@ -446,6 +452,7 @@ impl Users {
     fn find_edits(&mut self, cx: &mut Context, state: &SharedState, client: Option<SessionId>) {
         self.look_at_disk();
         self.agreed.clear();
+        self.refusal = None;
         let (earlier, mut restored) = (std::mem::take(&mut self.edits), Updates::new());
         for name in Vec::from_iter(self.known.keys().cloned()) {
             let line = self.files.lines().digest(&name);

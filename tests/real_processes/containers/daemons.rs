@@ -26,7 +26,8 @@ fn config_rewrite_does_not_copy_variables_into_the_file() {
         "{}",
         server.read("redis.conf")
     );
-    assert!(wire.line("CONFIG SET hz 30").is_ok() && wire.line("CONFIG REWRITE").is_ok());
+    assert!(wire.line("CONFIG SET hz 30").is_ok());
+    assert!(flat(&wire.line("CONFIG REWRITE")).contains("would take hz from a VEDETTE_SERVER_ variable"));
     assert!(server.read("redis.conf").contains("hz 30\n"));
     assert!(wire.line("ACL SETUSER other on").is_ok());
     assert!(flat(&wire.line("CONFIG REWRITE")).contains("VEDETTE_SERVER_USER would replace them"));

@@ -16,6 +16,7 @@ mod rotation;
 mod rotation_scope;
 mod secret_warnings;
 mod secrets;
+mod sentinel_users;
 mod server_secrets;
 mod shared_users;
 mod slow_handshake;

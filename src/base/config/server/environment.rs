@@ -25,6 +25,11 @@ impl FromEnvironment {
         self.has_users
     }
 
+    /// The value that a variable gives this directive at each start.
+    pub(crate) fn value_of(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(Secret::expose)
+    }
+
     pub(super) fn warnings(&self) -> &[String] {
         &self.warnings
     }

@@ -3,16 +3,14 @@
 
 use super::accept::{self, NewClient};
 use super::reply_cache::{self, QUORUM_WAIT_MAX, ReplySource};
-use super::{ClientRequest, Clients};
-use crate::base::config::Secret;
-use crate::base::session::{Outbox, acl};
+use super::{ClientRequest, Clients, save};
+use crate::base::session::Outbox;
 use crate::base::stdx::time::Now;
 use crate::daemon::sentinel::lifecycle::restart::Restart;
 use crate::daemon::sentinel::{Fatal, Shell};
 use crate::io::net::sentinel_clients::Arrived;
 use crate::io::process::clock;
 use crate::io::process::logging;
-use crate::io::secrets::acl_file;
 use crate::sentinel::SessionId;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -115,24 +113,11 @@ impl Shell {
                 self.stopping = Some(format!("SHUTDOWN of session {session}"))
             }
             ClientRequest::AclFile { session, order } => {
-                let config = self.core.config();
-                let result = match order {
-                    // The file may belong to the Redis Sentinel that is being observed.
-                    acl::Order::Save { .. } if config.observe => {
-                        Err("this sentinel only observes and does not write its aclfile".to_owned())
-                    }
-                    _ => acl_file::execute(config.aclfile.as_deref(), &order, &self.logger),
-                };
-                let text = match (&order, &result) {
-                    (acl::Order::Save { text }, Ok(_)) | (acl::Order::Load, Ok(text)) => Some(text.clone()),
-                    _ => None,
-                };
-                let answer = self.clients.acl_file_done(&order, result, self.secrets.requirepass.as_ref());
-                // Remember this content so that the file watcher does not reload it, which would drop
-                // users set in the meantime.
-                if let Some(text) = text.filter(|_| answer.starts_with(b"+")) {
-                    self.secrets.users = Some(Secret::new(text));
-                }
+                let answer = save::reply(self.access_acl_file(&order));
+                self.answer_client(now, session, &answer)?;
+            }
+            ClientRequest::FlushConfig { session } => {
+                let answer = save::reply(self.flush_config());
                 self.answer_client(now, session, &answer)?;
             }
             ClientRequest::Settings { session, query } => self.request_settings(session, query)?,
@@ -146,6 +131,7 @@ impl Shell {
             ClientRequest::LogLevel(name) => {
                 self.cache.invalidate();
                 if let Some(level) = logging::level_named(&name) {
+                    self.clients.configured_log_level.get_or_insert(logging::level_name());
                     logging::set_level(level);
                 }
             }

@@ -11,9 +11,10 @@ pub(super) mod process_stats;
 mod proxies;
 pub(super) mod reply_cache;
 mod request;
+mod save;
+mod users;
 
 use crate::base::config::Secret;
-use crate::base::config::acl_users::UserLine;
 use crate::base::model::Address;
 use crate::base::model::event::EventKind;
 use crate::base::model::rotation::RotationInfo;
@@ -38,6 +39,7 @@ pub(super) enum ClientRequest {
     Submit { session: SessionId, command: Command },
     Shutdown { session: SessionId },
     AclFile { session: SessionId, order: Order },
+    FlushConfig { session: SessionId },
     Settings { session: SessionId, query: crate::sentinel::api::SettingsQuery },
     Simulate { flags: u8 },
     LogLevel(String),
@@ -101,6 +103,8 @@ pub(super) struct Clients {
     waiting: usize,
     /// The waiting clients that are blocked until quorum contact returns.
     held: Vec<SessionId>,
+    /// The log level of the start, once a command has set another.
+    configured_log_level: Option<&'static str>,
     /// The requests that the shell has yet to execute. `Some` only while it executes one.
     pending: Option<VecDeque<ClientRequest>>,
 }
@@ -143,6 +147,7 @@ impl Clients {
             errors_total: 0,
             waiting: 0,
             held: Vec::new(),
+            configured_log_level: None,
             pending: None,
         }
     }
@@ -164,52 +169,6 @@ impl Clients {
     pub(super) fn close_unauthenticated(&mut self, now: Now) {
         self.hub.close_late_logins(now.mono, AUTH_TIMEOUT);
         self.hub.limit_unauthenticated_memory();
-    }
-
-    /// Loads ACL users from the `aclfile` text, or else from the configuration.
-    pub(super) fn load_users(
-        &mut self,
-        text: Option<&Secret>,
-        lines: &[UserLine],
-        password: Option<&Secret>,
-    ) -> Result<(), String> {
-        let acl = &mut self.hub.auth.acl;
-        match text {
-            Some(text) => {
-                acl.has_file = true;
-                acl.load(text.expose(), "aclfile")?;
-            }
-            None => acl.define(lines.iter().map(|line| line.0.as_str()))?,
-        }
-        self.hub.kill_where(|session| self.hub.is_forbidden(session));
-        self.apply_requirepass(password);
-        Ok(())
-    }
-
-    /// `requirepass` wins after every load. The line of the default user may be missing, say `nopass`, or hold a
-    /// password from before a rotation.
-    fn apply_requirepass(&mut self, password: Option<&Secret>) {
-        if password.is_some() {
-            self.set_password(password);
-        }
-    }
-
-    /// Completes ACL LOAD or ACL SAVE and returns the reply.
-    pub(super) fn acl_file_done(
-        &mut self,
-        order: &Order,
-        result: Result<String, String>,
-        password: Option<&Secret>,
-    ) -> Vec<u8> {
-        match self.hub.acl_file_done(order, result) {
-            Ok(()) => {
-                if *order == Order::Load {
-                    self.apply_requirepass(password);
-                }
-                b"+OK\r\n".to_vec()
-            }
-            Err(why) => format!("-{}\r\n", why.replace(['\r', '\n'], " ")).into_bytes(),
-        }
     }
 
     /// Registers a connection. An error is the reply to send before closing it.

@@ -97,6 +97,10 @@ impl Request<'_> {
             reply.verbatim("txt", text.finish());
             return None;
         }
+        if matches!(argv, [command, verb] if is(command, &["SENTINEL"]) && is(verb, &["FLUSHCONFIG"])) {
+            self.requests.push(ClientRequest::FlushConfig { session: self.session.id });
+            return Some(Waiting::Answer { count: None });
+        }
         let facts = source.facts();
         if let [command, verb, group] = argv
             && is(command, &["SENTINEL"])

@@ -167,8 +167,7 @@ impl Shell {
             changed_keys.push("sentinel-pass-file");
         }
         if reloaded.users != self.secrets.users {
-            let (lines, password) = (&self.core.config().users, reloaded.requirepass.as_ref());
-            match self.clients.load_users(reloaded.users.as_ref(), lines, password) {
+            match self.clients.load_users(self.core.config(), &reloaded) {
                 Ok(()) => changed_keys.push("aclfile"),
                 Err(why) => error!(self.logger, "{}; keeping the previous users", why),
             }
