@@ -25,10 +25,16 @@ pub enum SharedRequest {
     /// The JSON of the edits on which all files agree. Its digests depend on passwords.
     ShareEdits(Secret),
     /// The credentials with which this sentinel would log in now.
-    CurrentLogin { user: String, password_hash: Secret },
+    CurrentLogin {
+        user: String,
+        password_hash: Secret,
+    },
     GetState,
     GetRequest,
-    EndRequest { id: u64, outcome: RequestOutcome },
+    EndRequest {
+        id: u64,
+        outcome: RequestOutcome,
+    },
 }
 
 impl SharedRequest {

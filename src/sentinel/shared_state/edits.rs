@@ -89,13 +89,15 @@ impl Comparison {
     /// Two servers agree if their lines have the same words, or if both have loaded the same user from them.
     fn add(&mut self, server: &Address, mut lines: ChangedLines) {
         let Some(common) = &mut self.common else {
-            let edits = lines.into_iter().map(|(name, changed)| (name, Edit { changed, server: server.clone() }));
+            let edits =
+                lines.into_iter().map(|(name, changed)| (name, Edit { changed, server: server.clone() }));
             self.common = Some(edits.collect());
             return;
         };
         common.retain(|name, edit| {
             let Some(other) = lines.remove(name) else { return false };
-            let agrees = other.line == edit.changed.line || (other.user.is_some() && other.user == edit.changed.user);
+            let agrees =
+                other.line == edit.changed.line || (other.user.is_some() && other.user == edit.changed.user);
             if edit.changed.user.is_none() {
                 *edit = Edit { changed: other, server: server.clone() };
             }
@@ -143,7 +145,8 @@ mod tests {
             for (index, file) in files.into_iter().enumerate() {
                 comparison.add(&address(index), file.map(|it| ("shop".to_owned(), it)).into_iter().collect());
             }
-            let expected = offered_by.map(|index| (address(index), AgreedEdits::from([("shop".to_owned(), 10)])));
+            let expected =
+                offered_by.map(|index| (address(index), AgreedEdits::from([("shop".to_owned(), 10)])));
             assert_eq!(comparison.take_agreed(), BTreeMap::from_iter(expected), "case {case}");
         }
     }

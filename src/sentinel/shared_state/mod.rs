@@ -94,7 +94,10 @@ fn send_current_login(context: &mut Context<'_>, member: Member<'_>) {
     if let Some(auth) = context.monitor.credentials().auth_of(context.ledger, &member.group.name) {
         let hash = Sha256::digest(byte_text::decode(&auth.password));
         let user = auth.user.unwrap_or_else(|| "default".to_owned());
-        context.send(member, SharedRequest::CurrentLogin { user, password_hash: Secret::new(hex::encode(hash)) });
+        context.send(
+            member,
+            SharedRequest::CurrentLogin { user, password_hash: Secret::new(hex::encode(hash)) },
+        );
     }
 }
 

@@ -179,7 +179,8 @@ impl OpenRequest {
             return true;
         };
         let is_stale = |member| {
-            context.is_responsive(member) && context.instance(member).is_some_and(|it| it.since(asked_at).is_none())
+            context.is_responsive(member)
+                && context.instance(member).is_some_and(|it| it.since(asked_at).is_none())
         };
         context.now.since(asked_at) < CHECK_WAIT_MAX && members(context.ledger, scope).any(is_stale)
     }

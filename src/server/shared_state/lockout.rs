@@ -40,7 +40,8 @@ pub(super) fn check(
     let loss_of = |id: SessionId| {
         let link = login_of(cx, id)?;
         let loss = lost_access(cx, updates, &link, &commands)?;
-        let keeps_access = current.get(&id).is_some_and(|next| may_replace(cx, updates, &link, next, &commands));
+        let keeps_access =
+            current.get(&id).is_some_and(|next| may_replace(cx, updates, &link, next, &commands));
         (!keeps_access).then_some(loss)
     };
     if let Some(loss) = peers.supervisor.fleet_sessions().find_map(loss_of) {

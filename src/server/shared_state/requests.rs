@@ -2,9 +2,9 @@
 //! effect here only when the committed state arrives, so a failed request changes nothing.
 
 use super::change::{Change, Part, is_revocation};
+use super::lockout::SentinelLogins;
 use super::users::{Updates, Users};
 use super::{Peers, lockout};
-use super::lockout::SentinelLogins;
 use crate::base::model::shared_state::{LOGIN_PUSH, REQUEST_PUSH, RequestOutcome, SharedState};
 use crate::base::resp::{Protocol, Writer};
 use crate::base::session::acl::User;

@@ -13,7 +13,8 @@ use crate::server::context::Context;
 impl GroupState {
     /// Call it with the arguments of a CONFIG SET that has succeeded.
     pub(crate) fn on_config_set(&mut self, pairs: &[&[u8]]) {
-        let rows = pairs.iter().step_by(2).filter_map(|name| directives::find(&String::from_utf8_lossy(name)));
+        let rows =
+            pairs.iter().step_by(2).filter_map(|name| directives::find(&String::from_utf8_lossy(name)));
         self.set_at_runtime.extend(rows.map(|row| row.name));
     }
 
@@ -28,7 +29,11 @@ impl GroupState {
     }
 
     /// The error is the reply to ACL SAVE.
-    pub(crate) fn check_saved_users(&self, cx: &Context, applier: Option<&dyn ConfigApplier>) -> Result<(), String> {
+    pub(crate) fn check_saved_users(
+        &self,
+        cx: &Context,
+        applier: Option<&dyn ConfigApplier>,
+    ) -> Result<(), String> {
         let will_share = self.settings.files().stock.share_users != ShareUsers::No;
         if let Some(name) = self.users.first_unshared_change(&self.state).filter(|_| will_share) {
             return Err(refusal(&format!(
@@ -62,7 +67,12 @@ impl GroupState {
         ))
     }
 
-    fn unsaved_directive(&self, config: &ServerConfig, row: &Directive, applier: &dyn ConfigApplier) -> Option<String> {
+    fn unsaved_directive(
+        &self,
+        config: &ServerConfig,
+        row: &Directive,
+        applier: &dyn ConfigApplier,
+    ) -> Option<String> {
         let (name, value) = (row.name, (row.get)(config));
         let password_file = match name {
             "requirepass" => config.requirepass_file.as_ref(),
@@ -70,11 +80,13 @@ impl GroupState {
             _ => None,
         };
         if let Some(path) = password_file {
-            return (applier.read_password_file(path)? != value)
-                .then(|| format!("take {name} from {name}-file; write the new password into {}", path.display()));
+            return (applier.read_password_file(path)? != value).then(|| {
+                format!("take {name} from {name}-file; write the new password into {}", path.display())
+            });
         }
         if let Some((_, shared)) = self.state.setting_values().find(|(other, _)| *other == name) {
-            return (shared != value).then(|| format!("take {name} from the group; use `vedette config set`"));
+            return (shared != value)
+                .then(|| format!("take {name} from the group; use `vedette config set`"));
         }
         (config.environment.value_of(name)? != value)
             .then(|| format!("take {name} from a VEDETTE_SERVER_ variable; change that variable"))

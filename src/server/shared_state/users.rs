@@ -6,7 +6,9 @@ use super::files::{Digest, Files, Lines, OnDisk, ReadOnDisk, digest_of};
 use super::stored::KnownLine;
 use crate::base::config::limits::USERS_MAX;
 use crate::base::config::server::share_users::ShareUsers;
-use crate::base::model::shared_state::{AgreedEdits, ChangedLine, ChangedLines, SharedState, SharedUser, TombstoneQuery};
+use crate::base::model::shared_state::{
+    AgreedEdits, ChangedLine, ChangedLines, SharedState, SharedUser, TombstoneQuery,
+};
 use crate::base::session::SessionId;
 use crate::base::session::acl::User;
 use crate::server::Level;
@@ -110,7 +112,8 @@ impl Users {
         let changed = self.known.iter().filter_map(|(name, known)| {
             let line = self.line_on_disk(name);
             let loaded = self.edits.get(name).filter(|_| self.files.lines().digest(name) == line);
-            (known.digest != line).then(|| (name.clone(), ChangedLine { line, user: loaded.map(user_digest) }))
+            (known.digest != line)
+                .then(|| (name.clone(), ChangedLine { line, user: loaded.map(user_digest) }))
         });
         changed.collect()
     }
@@ -137,7 +140,10 @@ impl Users {
     /// A shared user that a command has changed only here.
     pub(super) fn first_unshared_change(&self, state: &SharedState) -> Option<&String> {
         // The pending deletion of a user without an entry only asks for its tombstone.
-        self.local_changes.keys().chain(self.pending.keys().filter(|name| state.users.contains_key(*name))).next()
+        self.local_changes
+            .keys()
+            .chain(self.pending.keys().filter(|name| state.users.contains_key(*name)))
+            .next()
     }
 
     pub(super) fn overridden(&self) -> Vec<String> {
@@ -172,8 +178,12 @@ impl Users {
         known: BTreeMap<String, KnownLine>,
     ) {
         self.known = known;
-        self.sentinel_users =
-            self.known.iter().filter(|(_, known)| known.is_sentinel_user).map(|(name, _)| name.clone()).collect();
+        self.sentinel_users = self
+            .known
+            .iter()
+            .filter(|(_, known)| known.is_sentinel_user)
+            .map(|(name, _)| name.clone())
+            .collect();
         let unknown =
             Vec::from_iter(state.users.keys().filter(|name| !self.known.contains_key(*name)).cloned());
         self.apply_all(cx, state);
@@ -216,7 +226,8 @@ impl Users {
     /// could log in to do so. So this server accepts the edited passwords of their user beside the group's.
     pub(super) fn admit_sentinels(&mut self, cx: &mut Context) {
         for name in self.sentinel_users.iter().filter(|_| is_sharing(cx)).collect::<Vec<_>>() {
-            let (Some(Some(edited)), Some(current)) = (self.edits.get(name), cx.hub.auth.acl.user(name)) else {
+            let (Some(Some(edited)), Some(current)) = (self.edits.get(name), cx.hub.auth.acl.user(name))
+            else {
                 continue;
             };
             let mut user = current.clone();
@@ -263,7 +274,8 @@ impl Users {
             }
             let user = self.shared_user(cx, state, name);
             let predates_sharing = self.files.defines(name) || matches!(user, Ok(None));
-            let (first, line) = (KnownLine { predates_sharing, ..KnownLine::default() }, self.line_on_disk(name));
+            let (first, line) =
+                (KnownLine { predates_sharing, ..KnownLine::default() }, self.line_on_disk(name));
             self.known.entry(name.clone()).or_insert(first).digest = line;
             updates.extend(user.ok().map(|user| (name.clone(), user)));
         }
@@ -358,7 +370,8 @@ impl Users {
         if !is_sharing(cx) {
             return;
         }
-        let names = Vec::from_iter(self.known.keys().filter(|name| !self.pending.contains_key(*name)).cloned());
+        let names =
+            Vec::from_iter(self.known.keys().filter(|name| !self.pending.contains_key(*name)).cloned());
         let updates = names.into_iter().filter_map(|name| {
             let user = self.shared_user(cx, state, &name).ok()?;
             Some((name, user))

@@ -38,6 +38,8 @@ fn shared_file(input: &[u8], _: &mut Rng) -> Verdict {
     for line in input.split(|byte| *byte == b'\n') {
         bench.ask(&[b"VEDETTE", b"SETSHARED", b"g", line]);
         bench.ask(&[b"VEDETTE", b"GETSHARED", b"g", b"NEEDED", line]);
+        bench.ask(&[b"VEDETTE", b"SETSHARED", b"g", b"EDITS", line]);
+        bench.ask(&[b"VEDETTE", b"CHECKUSERS", b"g", b"LOGIN", line, line]);
         for action in bench.server.take_actions() {
             match action {
                 Action::StoreSharedState(content) => file = content.unwrap_or_default().to_vec(),

@@ -11,7 +11,8 @@ fn sentinel(dir: &Path, lines: &str) -> Daemon {
     let (port, file) = (free_port(), dir.join("sentinel.conf"));
     fs::write(&file, format!("port {port}\nbind 127.0.0.1\ndir {}\n{lines}\n", dir.display())).unwrap();
     let args = ["sentinel", file.to_str().unwrap(), "--id", "1", "--peers", &format!("1=127.0.0.1:{port}")];
-    Daemon::new("sentinel".to_owned(), port, vedette(), args.map(str::to_owned).into(), dir.join("log")).started()
+    Daemon::new("sentinel".to_owned(), port, vedette(), args.map(str::to_owned).into(), dir.join("log"))
+        .started()
 }
 
 #[test]
@@ -41,7 +42,10 @@ fn flushconfig_saves_the_users_to_an_aclfile() {
     let port = sentinel.port;
     assert_eq!(query(port, &["AUTH old", "SENTINEL FLUSHCONFIG"]), "OK");
     assert_eq!(fs::read_to_string(&aclfile).unwrap(), "", "nothing was unsaved");
-    assert_eq!(query(port, &["AUTH old", "ACL SETUSER admin on >secret +@all", "SENTINEL FLUSHCONFIG"]), "OK");
+    assert_eq!(
+        query(port, &["AUTH old", "ACL SETUSER admin on >secret +@all", "SENTINEL FLUSHCONFIG"]),
+        "OK"
+    );
     sentinel.kill();
     sentinel.start();
     assert!(accepts(port, "admin secret"));

@@ -274,8 +274,8 @@ fn own_files_work_with_the_shared_state() {
     ok(replica, "ACL SETUSER added on nopass");
     fs::write(&aclfile, "user filed on >two\n").unwrap();
     fleet.data[0].signal(Signal::HUP);
-    fleet.wait("the edit is shared", DEADLINE, || accepts(replica, "filed two"));
-    assert!(accepts(master, "added any"));
+    fleet.data[0].await_log("the group overrides user filed");
+    assert!(accepts(master, "filed one") && accepts(replica, "filed one") && accepts(master, "added any"));
 
     ok(master, "ACL SAVE");
     assert_eq!(ask(replica, "ACL DELUSER added"), "1");
@@ -284,6 +284,9 @@ fn own_files_work_with_the_shared_state() {
     fleet.wait("the setting applies", DEADLINE, || ask(master, "CONFIG GET hz") == "hz 30 ");
     ok(master, "CONFIG REWRITE");
     assert!(fs::read_to_string(&conf).unwrap().contains("hz 20"));
+    ok(master, "CONFIG SET hz 40");
+    assert!(ask(master, "CONFIG REWRITE").contains("would take hz from the group"));
+    ok(master, "CONFIG SET hz 30");
     await_stored(&fleet, 0, &[]);
 
     fleet.sentinels[0].kill();

@@ -1,7 +1,7 @@
 //! Shared users beside the servers' own files: edits, deleted users, large files and new servers.
 
 use super::shared_users::{accepts, ask, await_stored, ok, ports, query, stored_file};
-use crate::support::fleet::{Builder, Daemon, Fleet, GROUP};
+use crate::support::fleet::{Builder, Daemon, Fleet, GROUP, info_field};
 use crate::support::{DEADLINE, Process, free_port};
 use rustix::process::Signal;
 use std::fs;
@@ -64,30 +64,88 @@ fn lines(prefix: &str, count: usize) -> String {
     (0..count).map(|number| format!("user {prefix}{number} on >secret ~* +@read +@write\n")).collect()
 }
 
+/// Returns when the server has loaded its aclfile.
+fn reload(fleet: &Fleet, index: usize) {
+    let count = || fleet.data[index].log().matches("loaded the users from aclfile").count();
+    let before = count();
+    fleet.data[index].signal(Signal::HUP);
+    fleet.wait("the file is reloaded", DEADLINE, || count() > before);
+}
+
 #[test]
-fn an_edit_applies_without_sentinels_and_reaches_the_group_later() {
+fn an_edit_applies_once_every_file_has_it() {
+    let file = "user guest on >secret\nuser shop on >leaked\nuser team on >secret\n";
     let mut fleet = start(&Fleet::builder().nodes(2).sentinels(1), "");
-    let [master, replica] = ports(&fleet);
-    (0..2).for_each(|index| write_users(&fleet, index, "user shop on >leaked\nuser guest on >secret\n"));
-    [master, replica].into_iter().for_each(|port| ok(port, "ACL LOAD"));
+    let servers @ [master, replica] = ports(&fleet);
+    (0..2).for_each(|index| write_users(&fleet, index, file));
+    servers.into_iter().for_each(|port| ok(port, "ACL LOAD"));
 
-    fleet.sentinels[0].kill();
     write_users(&fleet, 1, "user shop on >fresh\n");
-    for _ in 0..2 {
-        restart(&mut fleet, 1);
-        assert!(accepts(replica, "shop fresh") && !accepts(replica, "shop leaked"));
-        assert!(!accepts(replica, "guest secret") && accepts(master, "guest secret"));
-    }
-    fleet.sentinels[0].start();
-    fleet.wait("the group takes the edit", DEADLINE, || accepts(master, "shop fresh"));
-    assert!(!accepts(master, "shop leaked") && !accepts(master, "guest secret"));
-
+    restart(&mut fleet, 1);
     let text = await_problem(&fleet, "users-overridden");
-    assert!(text.contains(&format!(":{master} ")) && text.contains("'guest', 'shop'"), "{text}");
-    assert!(text.contains("ACL SAVE"), "{text}");
-    ok(master, "ACL SAVE");
+    assert!(text.contains(&format!(":{replica} ")) && text.contains("'guest', 'shop', 'team'"), "{text}");
+    assert!(text.contains("ACL LOAD") && !text.contains(&format!(":{master}")), "{text}");
+
+    // The removal of `team` shows that the leader has compared the files.
+    write_users(&fleet, 0, "user guest on >secret\nuser shop on >other\n");
+    fleet.wait("the removal applies", DEADLINE, || servers.iter().all(|&port| !accepts(port, "team secret")));
+    for port in servers {
+        assert!(
+            accepts(port, "shop leaked") && accepts(port, "guest secret") && !accepts(port, "shop fresh")
+        );
+    }
+
+    write_users(&fleet, 0, "user shop ~* resetkeys on >fresh\n");
+    reload(&fleet, 0);
+    fleet.wait("the edits apply", DEADLINE, || {
+        servers.iter().all(|&port| accepts(port, "shop fresh") && !accepts(port, "guest secret"))
+    });
+    assert!(!accepts(master, "shop leaked") && !accepts(replica, "shop leaked"));
     fleet.wait("the files agree", DEADLINE, || problem(&fleet, "users-overridden").is_none());
-    fleet.wait("no file needs the tombstone", DEADLINE, || shared(&fleet).deleted_users.is_empty());
+    fleet.wait("no file needs a tombstone", DEADLINE, || shared(&fleet).deleted_users.is_empty());
+}
+
+#[test]
+fn the_password_of_the_sentinels_can_change_on_either_side_first() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    let line = |password: &str| format!("user watch on >{password} ~* &* +@all\n");
+    fs::write(secret.path(), "first\n").unwrap();
+    let login = format!("    auth-user: watch\n    auth-pass-file: {}\n", secret.path().display());
+    let mut fleet = start(&Fleet::builder().nodes(2).sentinels(1).extra(login), &line("first"));
+    let servers @ [master, _] = ports(&fleet);
+    let await_change = |fleet: &Fleet, old: &str, new: &str| {
+        let has_changed =
+            |port| accepts(port, &format!("watch {new}")) && !accepts(port, &format!("watch {old}"));
+        fleet.wait("only the new password works", DEADLINE, || servers.into_iter().all(has_changed));
+    };
+
+    fs::write(secret.path(), "second\n").unwrap();
+    fleet.sentinels[0].signal(Signal::HUP);
+    fleet.sentinels[0].await_log("new secrets loaded");
+    assert!(commit(&fleet, master, "ACL SETUSER watch resetpass >other").contains("would lock out"));
+    fleet.wait("the sentinel's new password counts", DEADLINE, || {
+        query(master, &["ACL SETUSER watch resetpass >second"]) == "OK"
+    });
+    await_change(&fleet, "first", "second");
+
+    (0..2).for_each(|index| write_users(&fleet, index, &line("third")));
+    (0..2).for_each(|index| reload(&fleet, index));
+    fs::write(secret.path(), "third\n").unwrap();
+    await_change(&fleet, "second", "third");
+
+    // After a restart of everything, no link with the old password is left to commit the edit.
+    for index in 0..2 {
+        fleet.wait("the server knows the sentinels' user", DEADLINE, || {
+            fs::read_to_string(stored_file(&fleet, index)).unwrap().contains("is_sentinel_user")
+        });
+        await_stored(&fleet, index, &[]);
+    }
+    fleet.sentinels.iter_mut().chain(&mut fleet.data).for_each(Daemon::kill);
+    (0..2).for_each(|index| write_users(&fleet, index, &line("fourth")));
+    fs::write(secret.path(), "fourth\n").unwrap();
+    fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(Daemon::start);
+    await_change(&fleet, "third", "fourth");
+    fleet.await_ready(1);
 }
 
 #[test]
@@ -130,9 +188,14 @@ fn user_directives_count_like_the_lines_of_an_aclfile() {
     fs::write(&users, "user shop on >edited\nuser guest on >secret\n").unwrap();
     assert_eq!(ask(master, "ACL DELUSER guest"), "0");
     restart(&mut fleet, 1);
-    assert!(!accepts(replica, "guest secret") && accepts(replica, "shop edited"));
-    fleet.wait("the group takes the edit", DEADLINE, || accepts(master, "shop edited"));
     assert!(await_problem(&fleet, "users-overridden").contains("CONFIG REWRITE"));
+    assert!(
+        [master, replica].iter().all(|&port| !accepts(port, "guest secret") && accepts(port, "shop shared"))
+    );
+    // Only the line of `shop` was written after the last command on its user.
+    let id = info_field(replica, "vedette_group_id").unwrap();
+    let edits = query(replica, &[&format!("VEDETTE GETSHARED {GROUP} EDITS GROUPID {id}")]);
+    assert!(edits.contains("shop") && !edits.contains("guest"), "{edits}");
 }
 
 #[test]
@@ -143,6 +206,7 @@ fn only_the_text_of_a_line_decides_whether_it_is_an_edit() {
     assert_eq!(ask(master, "ACL DELUSER gone"), "1");
     ok(master, "ACL SETUSER shop off");
     ok(master, "ACL SETUSER shop on");
+    write_users(&fleet, 0, &file.replace("shop on", "shop off"));
     write_users(&fleet, 1, &file.replace("shop on", "shop  off"));
     fleet.data[1].add_arguments(&["--acl-pubsub-default", "allchannels"]);
     restart(&mut fleet, 1);
@@ -158,15 +222,15 @@ fn an_empty_file_changes_the_group_only_with_acl_load() {
     ok(master, "ACL SETUSER shop resetpass >new");
     write_users(&fleet, 1, "");
     restart(&mut fleet, 1);
-    assert!(await_problem(&fleet, "shared-state-not-applied").contains("aclfile is empty"));
-    assert!(accepts(master, "shop new") && !accepts(replica, "shop new"));
+    assert!(await_problem(&fleet, "users-overridden").contains("'shop'"));
+    assert!(accepts(master, "shop new") && accepts(replica, "shop new"));
     write_users(&fleet, 1, "user shop on >old\nuser own on >secret\n");
-    fleet.data[1].signal(Signal::HUP);
-    fleet.wait("the group's user is back", DEADLINE, || accepts(replica, "shop new"));
+    reload(&fleet, 1);
+    assert!(accepts(replica, "shop new") && accepts(replica, "own secret"));
 
     write_users(&fleet, 1, "");
-    fleet.data[1].signal(Signal::HUP);
-    fleet.wait("the file is reloaded", DEADLINE, || query(replica, &["ACL USERS"]) == "default ");
+    reload(&fleet, 1);
+    assert_eq!(query(replica, &["ACL USERS"]), "default shop ");
     assert_eq!(commit(&fleet, replica, "ACL LOAD"), "OK");
     assert_eq!(ask(master, "ACL USERS"), "default ");
 }
@@ -232,8 +296,11 @@ fn no_reload_opens_the_group_or_locks_out_its_sentinels() {
         );
     }
 
+    write_users(&fleet, 0, &format!("{watch}user guest on >secret\n"));
+    assert_eq!(admin(master, "ACL LOAD"), "OK");
     assert_eq!(admin(master, "ACL SETUSER watch -flushall"), "OK");
-    write_users(&fleet, 1, "user other off\n");
+    await_stored(&fleet, 1, &["AUTH watch watch-secret"]);
+    (0..2).for_each(|index| write_users(&fleet, index, "user other off\n"));
     fleet.data[1].signal(Signal::HUP);
     let text = await_problem(&fleet, "shared-state-not-applied");
     assert!(text.contains("would lock out"), "{text}");
@@ -265,19 +332,25 @@ fn requirepass_file_outlasts_a_missing_or_stale_line() {
             assert!(ask(server.port, "PING").starts_with("NOAUTH"), "{text}");
             assert_eq!(query(server.port, &["AUTH current", "ACL LOAD"]), "OK");
         }
+        assert_eq!(query(server.port, &["AUTH current", "ACL SAVE"]), "OK");
+        let reply = query(server.port, &["AUTH current", "ACL SETUSER default resetpass >new", "ACL SAVE"]);
+        assert!(reply.contains("the next start would replace the passwords"), "{text}: {reply}");
     }
 }
 
 #[test]
 fn a_revocation_without_a_leader_outlasts_the_return_to_sharing() {
-    let fleet = Fleet::builder().nodes(2).sentinels(1).start();
+    let fleet = start(&Fleet::builder().nodes(2).sentinels(1), "");
     let [master, replica] = ports(&fleet);
     ok(master, "ACL SETUSER guest on >secret");
+    fleet.wait("the replica has the user", DEADLINE, || accepts(replica, "guest secret"));
     ok(replica, "CONFIG SET share-users no");
     assert_eq!(ask(replica, "ACL DELUSER guest"), "1");
+    assert!(ask(replica, "ACL SAVE").contains("would give 'guest' the group's definition"));
     ok(replica, "CONFIG SET share-users yes");
     assert!(!accepts(replica, "guest secret"));
     fleet.wait("the group takes the deletion", DEADLINE, || !accepts(master, "guest secret"));
+    fleet.wait("nothing is unsaved", DEADLINE, || ask(replica, "ACL SAVE") == "OK");
 }
 
 #[test]

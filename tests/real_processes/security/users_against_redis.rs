@@ -1,20 +1,25 @@
-//! Takes a group through seeded file edits, ACL commands, rotations, reloads, restarts, failovers and new servers.
-//! Each server has a Redis twin with the same files and commands, and after each step both must admit the same logins.
+//! Takes a group through seeded ACL commands, rotations, reloads, restarts, failovers, new servers and restores, and
+//! through files that are edited, late, reverted and generated again. Each server has a Redis twin with the same files
+//! and commands, and after each step both must admit the same logins.
 //!
-//! The twins also get what sharing promises: a changed user reaches every server and outlasts its restarts, until a
-//! later command or edit changes it. `VEDETTE_SEED` replays one run, and `VEDETTE_SEEDS` sets their number.
+//! The twins also get what sharing promises: no shared user and no setting changes, except by a command that says so,
+//! or by files that all agree. A second test checks the same for migrations and their rollbacks. `VEDETTE_SEED` replays
+//! one run, and `VEDETTE_SEEDS` sets their number.
 
 use super::flat;
 use super::shared_users::{await_stored, query};
-use crate::support::fleet::Fleet;
-use crate::support::{DEADLINE, Process, Wire, eventually, eventually_with_logs};
+use crate::support::fleet::{Data, Fleet, GROUP, PATIENT_RAFT};
+use crate::support::{DEADLINE, Process, Wire, eventually, eventually_with_logs, vedette};
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use vedette::base::stdx::Rng;
 
 const STEPS: usize = 45;
+const SWITCHES: usize = 4;
+const DEFAULT_HZ: u32 = 10;
 const SERVERS: usize = 3;
 /// The login of the sentinels, of replication and of this test. No step changes it.
 const ADMIN_LINE: &str = "user admin on >admin-secret ~* &* +@all\n";
@@ -22,13 +27,19 @@ const AUTH: &str = "AUTH admin admin-secret";
 
 /// Rules by user name, without `admin` and `default`.
 type Lines = BTreeMap<String, String>;
+/// `None` for a deleted user.
+type Shared = BTreeMap<String, Option<String>>;
 
 struct Twin {
     process: Process,
     /// What the server's aclfile has.
     file: Lines,
-    /// Each user's line when the server last read the file, or when the user last changed. Another line is an edit.
+    /// What it had when the server last read it.
+    loaded: Lines,
+    /// Each shared user's line when the user last changed. Another line is an edit.
     known: Lines,
+    /// The users of the edits that the server has loaded.
+    edits: Shared,
     /// The users that a SIGHUP has changed on this server alone.
     reloaded: BTreeSet<String>,
 }
@@ -41,8 +52,15 @@ struct Run {
     password: String,
     /// The files' line for `default`. It may be missing, or have an earlier password.
     default_line: String,
-    /// `None` for a deleted user.
-    shared: BTreeMap<String, Option<String>>,
+    shared: Shared,
+    /// The deleted users that no file has defined at some time. Their tombstones may be gone, and a line for one is
+    /// then that server's own user, as in Redis.
+    forgotten: BTreeSet<String>,
+    earlier_files: Vec<Lines>,
+    /// The group's setting.
+    hz: Option<u32>,
+    /// What the backup file has.
+    backup: Option<(Shared, Option<u32>)>,
     logins: Vec<(String, String)>,
     steps: Vec<String>,
 }
@@ -69,6 +87,19 @@ fn parse<'a>(lines: impl Iterator<Item = &'a str>) -> Lines {
     others.map(|(name, rules)| (name.to_owned(), rules.replace(" sanitize-payload", ""))).collect()
 }
 
+/// Whether `vedette` has succeeded, and all that it has printed.
+fn operate(fleet: &Fleet, args: &[&str]) -> (bool, String) {
+    let mut command = Command::new(vedette());
+    command.args(args).args(["--sentinel", &format!("127.0.0.1:{}", fleet.sentinels[0].port)]);
+    let output = command.current_dir(fleet.dir.path()).env("VEDETTE_CLI_CONFIG", "").output().unwrap();
+    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+fn seeds(count: u64) -> std::ops::Range<u64> {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
+    number("VEDETTE_SEED").map_or(0..number("VEDETTE_SEEDS").unwrap_or(count), |seed| seed..seed + 1)
+}
+
 impl Twin {
     fn ask(&self, line: &str) -> vedette::base::resp::Reply {
         let mut wire = self.process.connect();
@@ -83,14 +114,31 @@ impl Twin {
         parse(list.as_array().unwrap().iter().map(|line| line.as_str().unwrap()))
     }
 
-    /// Has the effect of a restart on the users. Returns the lines that were known before.
-    fn load(&mut self, password: &str) -> Lines {
+    /// Has the effect of a restart on the users.
+    fn load(&mut self, password: &str) {
         fs::write(self.process.path("users.acl"), file_text(&default_line(password), &self.file)).unwrap();
         let mut wire = self.process.connect();
         assert!(wire.line(AUTH).is_ok());
         // Redis closes the connections of all users whose definitions it replaces.
         assert!(wire.try_ask(&["ACL", "LOAD"]).is_none_or(|reply| reply.is_ok()));
-        std::mem::replace(&mut self.known, self.file.clone())
+        self.loaded = self.file.clone();
+    }
+
+    /// No line of the file counts as an edit.
+    fn accept_file(&mut self) {
+        (self.loaded, self.known) = (self.file.clone(), self.file.clone());
+        self.edits.clear();
+    }
+
+    fn accept_line(&mut self, name: &str) {
+        self.edits.remove(name);
+        self.known.remove(name);
+        self.known.extend(self.file.get(name).map(|line| (name.to_owned(), line.clone())));
+    }
+
+    /// The user of an edit that is loaded and still in the file.
+    fn edit(&self, name: &str) -> Option<&Option<String>> {
+        self.edits.get(name).filter(|_| self.loaded.get(name) == self.file.get(name))
     }
 }
 
@@ -98,6 +146,10 @@ fn differences(old: &Lines, new: &Lines) -> Vec<String> {
     let names = BTreeSet::from_iter(old.keys().chain(new.keys()));
     let changed = names.into_iter().filter(|name| old.get(*name) != new.get(*name));
     changed.cloned().collect()
+}
+
+fn defined(users: &Shared) -> Lines {
+    users.iter().filter_map(|(name, rules)| Some((name.clone(), rules.clone()?))).collect()
 }
 
 impl Run {
@@ -129,8 +181,8 @@ impl Run {
             fs::write(&path, ADMIN_LINE).unwrap();
             let process = Process::redis(&["--aclfile", path.to_str().unwrap()]);
             std::os::unix::fs::symlink(path, process.path("users.acl")).unwrap();
-            let mut twin =
-                Twin { process, file: Lines::new(), known: Lines::new(), reloaded: BTreeSet::new() };
+            let (file, loaded, known, edits, reloaded) = Default::default();
+            let mut twin = Twin { process, file, loaded, known, edits, reloaded };
             twin.load(&password);
             twin
         };
@@ -142,7 +194,11 @@ impl Run {
             logins: vec![("default".to_owned(), password.clone())],
             password,
             default_line: String::new(),
-            shared: BTreeMap::new(),
+            shared: Shared::new(),
+            forgotten: BTreeSet::new(),
+            earlier_files: vec![Lines::new()],
+            hz: None,
+            backup: None,
             steps: vec![format!("seed {seed}")],
         }
     }
@@ -165,7 +221,7 @@ impl Run {
             .unwrap_or_else(|| format!("user-{}", self.steps.len()))
     }
 
-    /// Gives these users of one twin to all.
+    /// Gives these users to all twins. That supersedes every earlier edit of them.
     fn share(&mut self, source: &Lines, names: impl IntoIterator<Item = String>) {
         for name in names {
             let rules = source.get(&name).cloned();
@@ -174,15 +230,9 @@ impl Run {
             }
             for twin in &mut self.twins {
                 twin.reloaded.remove(&name);
-                // A change supersedes an earlier edit, except that only a new user supersedes a removed line.
-                match twin.file.get(&name) {
-                    Some(line) => drop(twin.known.insert(name.clone(), line.clone())),
-                    None if rules.is_none() || self.shared.get(&name) == Some(&None) => {
-                        drop(twin.known.remove(&name))
-                    }
-                    None => {}
-                }
+                twin.accept_line(&name);
             }
+            self.forgotten.remove(&name);
             self.shared.insert(name, rules);
         }
         for twin in &self.twins {
@@ -193,6 +243,23 @@ impl Run {
                 };
             }
         }
+    }
+
+    /// Shares the edits that one server has loaded and every file has. Returns whether there are any.
+    fn share_agreed_edits(&mut self) -> bool {
+        let agreed = self.shared.keys().filter_map(|name| {
+            let (first, user) = self.twins.iter().find_map(|twin| Some((twin, twin.edit(name)?)))?;
+            let agrees = |twin: &Twin| {
+                let line = twin.file.get(name);
+                line != twin.known.get(name)
+                    && (line == first.file.get(name) || twin.edit(name) == Some(user))
+            };
+            self.twins.iter().all(agrees).then(|| (name.clone(), user.clone()))
+        });
+        let agreed = Shared::from_iter(agreed);
+        self.steps.extend(agreed.keys().map(|name| format!("all files agree on {name}")));
+        self.share(&defined(&agreed), agreed.keys().cloned());
+        !agreed.is_empty()
     }
 
     fn command(&mut self, index: usize, line: &str) {
@@ -213,13 +280,71 @@ impl Run {
             1 => self.default_line = default_line(&self.password),
             _ => {}
         }
-        self.steps.push(format!("all files: {name} becomes {rules:?}, with {:?}", self.default_line));
-        for index in 0..SERVERS {
-            let file = &mut self.twins[index].file;
+        let late = Some(self.rng.usize(..SERVERS * 3)).filter(|index| *index < SERVERS);
+        let default = &self.default_line;
+        self.steps.push(format!("all files except {late:?}: {name} becomes {rules:?}, with {default:?}"));
+        for index in (0..SERVERS).filter(|index| Some(*index) != late) {
+            let mut file = self.twins[index].file.clone();
             file.remove(&name);
             file.extend(rules.clone().map(|rules| (name.clone(), rules)));
-            let text = file_text(&self.default_line, file);
-            replace(&self.home(index).join("users.acl"), &text);
+            self.write_file(index, file);
+        }
+    }
+
+    fn write_file(&mut self, index: usize, mut file: Lines) {
+        file.retain(|name, _| !self.forgotten.contains(name));
+        replace(&self.home(index).join("users.acl"), &file_text(&self.default_line, &file));
+        self.earlier_files.push(file.clone());
+        self.twins[index].file = file;
+    }
+
+    /// One server gets a version that is late, reverted, or generated again without the saved users.
+    fn replace_file(&mut self, index: usize) {
+        let file = match self.rng.u32(..3) {
+            0 => self.twins[(index + 1) % SERVERS].file.clone(),
+            _ => self.earlier_files[self.rng.usize(..self.earlier_files.len())].clone(),
+        };
+        self.steps.push(format!("server {index}: the file becomes {file:?}"));
+        self.write_file(index, file);
+        // Otherwise the next step could begin before the leader has compared the files.
+        if self.share_agreed_edits() {
+            self.compare(None);
+        }
+    }
+
+    fn operate(&mut self, line: &str) {
+        self.steps.push(format!("vedette {line}"));
+        let password = self.secrets.path().join("admin");
+        let login = ["--server-user", "admin", "--server-password-file", password.to_str().unwrap()];
+        let (is_ok, output) = operate(&self.fleet, &Vec::from_iter(line.split(' ').chain(login)));
+        assert!(is_ok, "{output}\n{}", self.steps.join("\n"));
+    }
+
+    fn change_setting(&mut self) {
+        self.hz = self.hz.is_none().then(|| self.rng.u32(20..100));
+        let line = match self.hz {
+            Some(hz) => format!("SENTINEL SHARED SET {GROUP} hz {hz}"),
+            None => format!("SENTINEL SHARED UNSET {GROUP} hz"),
+        };
+        self.fleet.sentinel_command(self.fleet.sentinels[0].port, &Vec::from_iter(line.split(' ')));
+        self.steps.push(line);
+    }
+
+    /// Makes a backup, or restores the last one.
+    fn back_up_or_restore(&mut self) {
+        let Some((users, hz)) = self.backup.take() else {
+            let _ = fs::remove_file(self.fleet.dir.path().join("backup.rdb"));
+            self.operate("backup -o backup.rdb");
+            self.backup = Some((self.shared.clone(), self.hz));
+            return;
+        };
+        let flag = ["", "", " --restore-users", " --restore-settings"][self.rng.usize(..4)];
+        self.operate(&format!("restore {GROUP} backup.rdb --yes --no-save{flag}"));
+        if flag == " --restore-users" {
+            let users = defined(&users);
+            self.share(&users, users.keys().cloned());
+        } else if flag == " --restore-settings" {
+            self.hz = hz.or(self.hz);
         }
     }
 
@@ -249,6 +374,7 @@ impl Run {
         let twin = &mut self.twins[index];
         let before = twin.users();
         twin.load(&self.password);
+        twin.accept_file();
         let (after, reloaded) = (twin.users(), std::mem::take(&mut twin.reloaded));
         self.share(&after, differences(&before, &after).into_iter().chain(reloaded));
     }
@@ -259,7 +385,7 @@ impl Run {
             let text = fs::read_to_string(self.home(index).join("users.acl")).unwrap();
             let twin = &mut self.twins[index];
             twin.file = parse(text.lines());
-            twin.known = twin.file.clone();
+            twin.accept_file();
         }
         self.default_line = default_line(&self.password);
         // The servers store the saved lines in the background. A later revision shows when they have.
@@ -280,10 +406,17 @@ impl Run {
     /// After a restart or SIGHUP. Returns the users that have changed on this server alone.
     fn take_edits(&mut self, index: usize) -> Vec<String> {
         let twin = &mut self.twins[index];
-        let (before, known) = (twin.users(), twin.load(&self.password));
-        let (after, mut edits) = (twin.users(), differences(&known, &twin.file));
-        edits.retain(|name| self.shared.contains_key(name));
-        self.share(&after, edits);
+        let before = twin.users();
+        twin.load(&self.password);
+        let after = twin.users();
+        for (name, shared) in &self.shared {
+            if twin.file.get(name) == twin.known.get(name) || after.get(name) == shared.as_ref() {
+                twin.accept_line(name);
+            } else {
+                twin.edits.insert(name.clone(), after.get(name).cloned());
+            }
+        }
+        self.share(&Lines::new(), []);
         differences(&before, &after).into_iter().filter(|name| !self.shared.contains_key(name)).collect()
     }
 
@@ -316,7 +449,7 @@ impl Run {
             fs::remove_dir_all(&home).unwrap();
             fs::create_dir(&home).unwrap();
             fs::write(home.join("users.acl"), file).unwrap();
-            self.twins[index].load(&self.password);
+            self.twins[index].accept_file();
         }
         self.fleet.data[index].start();
         self.take_edits(index);
@@ -347,7 +480,8 @@ impl Run {
             );
         }
         wire.try_ask(&Vec::from_iter(AUTH.split(' ')))?;
-        admitted.push(flat(&wire.try_ask(&["ACL", "USERS"])?));
+        let list = wire.try_ask(&["ACL", "LIST"])?;
+        admitted.push(format!("{:?}", parse(list.as_array()?.iter().map(|line| line.as_str().unwrap()))));
         Some(admitted)
     }
 
@@ -365,12 +499,16 @@ impl Run {
                 assert!(at_once != Some(index) || admitted == expected, "{}", report());
                 admitted == expected
             });
+            let hz = format!("hz {} ", self.hz.unwrap_or(DEFAULT_HZ));
+            eventually_with_logs("the server has the group's setting", report, || {
+                query(self.fleet.data[index].port, &[AUTH, "CONFIG GET hz"]) == hz
+            });
         }
     }
 
     fn step(&mut self) {
         let index = self.rng.usize(..SERVERS);
-        let (mut at_once, choice) = (Some(index), self.rng.u32(..20));
+        let (mut at_once, choice) = (Some(index), self.rng.u32(..28));
         match choice {
             0..6 => self.edit_files(),
             6..9 => self.set_user(index),
@@ -382,8 +520,27 @@ impl Run {
                 at_once = None;
             }
             14..16 => self.reload(index),
-            _ => at_once = at_once.filter(|_| !self.restart(index, choice == 19)),
+            16..18 => {
+                self.replace_file(index);
+                self.reload(index);
+            }
+            18..20 => {
+                self.replace_file(index);
+                self.restart(index, false);
+            }
+            20 => self.change_setting(),
+            21..24 => {
+                self.back_up_or_restore();
+                at_once = None;
+            }
+            _ => at_once = at_once.filter(|_| !self.restart(index, choice == 27)),
         }
+        if self.share_agreed_edits() {
+            at_once = None;
+        }
+        let is_in_no_file = |name: &String| self.twins.iter().all(|twin| !twin.file.contains_key(name));
+        let deleted = self.shared.iter().filter(|(name, rules)| rules.is_none() && is_in_no_file(name));
+        self.forgotten.extend(deleted.map(|(name, _)| name.clone()));
         self.compare(at_once);
         self.await_group();
     }
@@ -391,11 +548,84 @@ impl Run {
 
 #[test]
 fn every_server_admits_the_logins_that_redis_admits() {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    for seed in number("VEDETTE_SEED").map_or(0..number("VEDETTE_SEEDS").unwrap_or(2), |seed| seed..seed + 1)
-    {
+    for seed in seeds(2) {
         let mut run = Run::start(seed);
         (0..STEPS).for_each(|_| run.step());
         assert!(run.shared.len() >= 2, "the run has shared too few users:\n{}", run.steps.join("\n"));
+    }
+}
+
+/// Sends an ACL command to each server of one kind.
+fn change_users(ports: &[u16], line: &str) {
+    for &port in ports {
+        let mut reply = String::new();
+        eventually("the change is decided", || {
+            reply = query(port, &[line]);
+            !reply.starts_with("TRYAGAIN")
+        });
+        assert!(reply == "OK" || reply.parse::<u32>().is_ok(), "{line}: {reply}");
+    }
+}
+
+#[test]
+fn no_migration_or_rollback_changes_a_login_silently() {
+    for seed in seeds(1) {
+        let mut rng = Rng::with_seed(seed);
+        let fleet = Fleet::builder().data(Data::Stock).nodes(1).sentinels(1).extra(PATIENT_RAFT).start();
+        fleet.write(fleet.data[0].port, &["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
+        let new = [(); 2].map(|()| Process::vedette(&["--require-supervision", "yes"]));
+        let servers = format!("{},{}", new[0].address(), new[1].address());
+        let (mut serving, mut other) = (vec![fleet.data[0].port], vec![new[0].port, new[1].port]);
+        let master_users = || {
+            let mut master = None;
+            eventually("there is a master", || {
+                master = fleet.master();
+                master.is_some()
+            });
+            let list = Wire::connect(master.unwrap()).line("ACL LIST");
+            parse(list.as_array().unwrap().iter().map(|line| line.as_str().unwrap()))
+        };
+        for round in 0..SWITCHES {
+            let command = match round % 2 {
+                0 => ["migrate", GROUP, "--servers", &servers].to_vec(),
+                _ => ["migrate", "rollback", GROUP].to_vec(),
+            };
+            // The first migration gives both kinds of servers the users that later rounds change.
+            let name = format!("user-{round}");
+            let line = match rng.u32(..4) {
+                _ if round == 0 => {
+                    let add = |number| format!("ACL SETUSER user-{number} on >first");
+                    (1..SWITCHES).for_each(|number| change_users(&serving, &add(number)));
+                    None
+                }
+                0 => Some(format!("ACL DELUSER {name}")),
+                1 => Some(format!("ACL SETUSER {name} off")),
+                2 => Some(format!("ACL SETUSER {name} resetpass >second")),
+                _ => Some(format!("ACL SETUSER {name}-new on >first")),
+            };
+            line.iter().for_each(|line| change_users(&serving, line));
+            let before = master_users();
+            let (has_switched, output) = operate(&fleet, &command);
+            let context = format!("seed {seed}, {line:?}, {command:?}: {output}");
+            assert!(output.contains(if round == 0 { "user-1" } else { &name }), "{context}");
+            if !has_switched {
+                assert_eq!(master_users(), before, "{context}");
+            }
+
+            // A server that is not attached yet keeps ACL changes to itself.
+            let lines = (1..SWITCHES).map(|number| format!("ACL SETUSER user-{number} on >first"));
+            line.map_or_else(|| lines.collect(), |line| vec![line])
+                .iter()
+                .for_each(|it| change_users(&other, it));
+            if !has_switched {
+                let (has_switched, output) = operate(&fleet, &command);
+                assert!(has_switched && !output.contains("user-"), "{context}\n{output}");
+            }
+            std::mem::swap(&mut serving, &mut other);
+            eventually("the other kind serves", || {
+                fleet.master().is_some_and(|port| serving.contains(&port))
+            });
+            assert_eq!(master_users(), before, "{context}");
+        }
     }
 }

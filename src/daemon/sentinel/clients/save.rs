@@ -30,7 +30,9 @@ impl Shell {
         self.clients.acl_file_done(order, result, config, self.secrets.requirepass.as_ref())?;
         // Otherwise the file watcher would reload this content, and drop the users that were set meanwhile.
         self.secrets.users = Some(Secret::new(text));
-        if *order != Order::Load && self.clients.unsaved_user(config, &self.secrets).is_some_and(|it| it == "default") {
+        if *order != Order::Load
+            && self.clients.unsaved_user(config, &self.secrets).is_some_and(|it| it == "default")
+        {
             let key = if config.requirepass_file.is_some() { "requirepass-file" } else { "requirepass" };
             return Err(format!(
                 "ERR the file was written, but the next start would take the default user's password from {key}; \

@@ -21,7 +21,11 @@ fn load(acl: &mut Acl, config: &SentinelConfig, secrets: &Secrets) -> Result<(),
 /// The line of the default user may be missing, say `nopass`, or hold a password from before a rotation, so
 /// `requirepass-file` replaces its passwords. The `requirepass` of a sentinel.conf only adds to them, because Redis
 /// Sentinel leaves that directive in the file after `ACL SETUSER default`, and then follows the line.
-fn apply_requirepass(acl: &mut Acl, config: &SentinelConfig, password: Option<&Secret>) -> Result<(), String> {
+fn apply_requirepass(
+    acl: &mut Acl,
+    config: &SentinelConfig,
+    password: Option<&Secret>,
+) -> Result<(), String> {
     let Some(password) = password.map(Secret::expose_bytes) else { return Ok(()) };
     if config.requirepass_file.is_some() {
         acl.set_default_password(Some(&password));

@@ -246,9 +246,7 @@ fn configure_clients(
     logger: &Logger,
 ) -> Result<Clients, Fatal> {
     let mut clients = Clients::new(config.protected_mode, secrets.requirepass.as_ref(), clients_max);
-    clients
-        .load_users(config, secrets)
-        .map_err(|why| Fatal::Unfit(format!("users: {why}")))?;
+    clients.load_users(config, secrets).map_err(|why| Fatal::Unfit(format!("users: {why}")))?;
     if let Some(why) = &secrets.requirepass_extra.incomplete {
         warn!(logger, "{}; ignoring that line", why);
     }
