@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 /// The variables that a test inherits. All others, such as proxies, credentials and the settings of an installed
 /// Vedette, could change its result or send it to another host.
 const INHERITED: &str = "HOME LOGNAME USER TMPDIR LD_LIBRARY_PATH LLVM_PROFILE_FILE CARGO_HOME RUSTUP_HOME \
-    RUSTUP_TOOLCHAIN RUST_BACKTRACE PROPTEST_CASES MINIO_BIN REDIS8_BIN VALKEY9_BIN";
+    RUSTUP_TOOLCHAIN RUST_BACKTRACE PROPTEST_CASES MINIO_BIN REDIS6_BIN REDIS8_BIN VALKEY9_BIN";
 /// The inherited `VEDETTE_*` variables, which only tests read. Those that end in `SEEDS` are inherited too.
 const TEST_SETTINGS: &str = "ARCHIVE_FAILOVERS ARCHIVE_SEED BLESS BUG CLIENT DIFFERENTIAL_BATCH DIFFERENTIAL_COMMANDS \
     DIFFERENTIAL_FIRST DISABLE FACTOR FAILOVERS FIRST FUZZ_SECONDS KEEP_GOING MINIMIZE PICTURES SCHEDULE SEED SHAPE SHARDS \

@@ -25,8 +25,16 @@ impl Peer {
             Peer::Redis8 => ("REDIS8_BIN", "redis-server"),
             Peer::Valkey9 => ("VALKEY9_BIN", "valkey-server"),
         };
-        let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/peers").join(self.name());
-        let folder = std::env::var_os(variable).map_or_else(|| installed.join("bin"), PathBuf::from);
-        available(&[self.name()]).then(|| folder.join(program))
+        available(&[self.name()]).then(|| bin_folder(self.name(), variable).join(program))
     }
+}
+
+/// Redis 6.2, for a test that requires `redis6`. It lacks too much to be compared with the bundled server.
+pub(super) fn redis6_program() -> PathBuf {
+    bin_folder("redis6", "REDIS6_BIN").join("redis-server")
+}
+
+fn bin_folder(name: &str, variable: &str) -> PathBuf {
+    let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/peers").join(name);
+    std::env::var_os(variable).map_or_else(|| installed.join("bin"), PathBuf::from)
 }

@@ -29,6 +29,7 @@ mod replace;
 mod scripts;
 mod situations;
 mod stock;
+mod stock_admission;
 mod stock_restarts;
 mod supervision;
 mod swapped_addresses;

@@ -166,6 +166,25 @@ fn nothing_is_repaired_from_a_master_that_no_replica_agrees_with() {
 }
 
 #[test]
+fn a_backup_does_not_copy_a_differing_replica() {
+    let mut fleet = diverged(Data::Stock, &["SET value ~"], "");
+    let (sentinel, [master, bad, good]) = (fleet.sentinels[0].port, [0, 1, 2].map(|at| fleet.data[at].port));
+    vedette(sentinel, "verify", 1);
+    let line = format!("backup --json --force -o {}", fleet.dir.path().join("backup.rdb").display());
+    let assert_backup = |options: &str, source: u16, warning: Option<&str>| {
+        let report = vedette(sentinel, &format!("{line}{options}"), 0).json();
+        assert_eq!(report["sources"][0], format!("127.0.0.1:{source}"));
+        let warnings = report["warnings"].to_string();
+        assert!(warning.map_or(warnings == "[]", |text| warnings.contains(text)), "{warnings}");
+    };
+    assert_backup("", good, None);
+    assert_backup(&format!(" --from 127.0.0.1:{bad}"), bad, Some("had different data"));
+    fleet.data[2].kill();
+    fleet.await_sync_set(&[bad]);
+    assert_backup("", master, Some("so its master sent the snapshot"));
+}
+
+#[test]
 fn a_switchover_does_not_choose_a_differing_replica() {
     let fleet = diverged(Data::Bundled, &["SET value ~"], "");
     let (sentinel, [master, bad, good]) = (fleet.sentinels[0].port, [0, 1, 2].map(|at| fleet.data[at].port));

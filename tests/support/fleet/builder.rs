@@ -1,6 +1,7 @@
 //! Configures and starts the servers and sentinels of a [`Fleet`].
 
 use super::{Daemon, Fleet, GROUP, info_field};
+use crate::support::peer::redis6_program;
 use crate::support::{Authority, DEADLINE, Peer, free_port, free_ports, vedette};
 use std::fs;
 use std::path::Path;
@@ -17,6 +18,8 @@ pub(crate) enum Data {
     Stock,
     /// Stock Redis with its own redis.conf, which it may rewrite, and an AOF.
     StockWithFile,
+    /// The oldest supported Redis, which must be installed.
+    Redis6,
     /// Current Redis or Valkey, which must be installed.
     Peer(Peer),
 }
@@ -173,6 +176,7 @@ impl Builder {
         let (program, args) = match self.data {
             Data::Bundled => (vedette(), [vec!["server".to_owned()], args].concat()),
             Data::Stock => ("redis-server".into(), args),
+            Data::Redis6 => (redis6_program(), args),
             Data::Peer(peer) => (peer.server_program().expect("the test has checked for it"), args),
             Data::StockWithFile => {
                 let file = home.with_extension("conf");

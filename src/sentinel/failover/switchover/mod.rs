@@ -224,8 +224,11 @@ impl FailoverAttempt {
         }
         if self.switchover.refusal.is_some() && failover.cause != Cause::Forced && may_write_when_frozen(view)
         {
+            // Only the freeze showed the setting, and the writes since then have not reached the replicas.
+            let advice = if self.switchover.fenced { "; run vedette verify" } else { "" };
             let reason = format!(
-                "{master} refuses CLIENT PAUSE, and nothing else stops its writes unless it has replica-read-only yes"
+                "{master} refuses CLIENT PAUSE, and nothing else stops its writes unless it has replica-read-only \
+                 yes{advice}"
             );
             self.abort(view, out, failover, AbortKind::RolledBack, reason);
             return true;
