@@ -1,7 +1,7 @@
 //! The compatibility checks that run before anything is changed.
 
-use super::group::{Group, replica_with_run_id};
-use super::users::UserList;
+use super::group::{Group, Kind, replica_with_run_id};
+use super::users::MasterLogins;
 use crate::base::model::Address;
 use crate::base::model::status::GroupStatus;
 use crate::base::session::acl::catalogue;
@@ -33,14 +33,14 @@ pub(super) struct Findings {
 struct OldMaster {
     connection: Connection,
     info: NodeInfo,
-    users: UserList,
+    logins: MasterLogins,
     has_requirepass: bool,
 }
 
 impl OldMaster {
     /// Why `server` cannot replicate from a server that needs a login as this one does.
     fn why_no_login(&self, server: &mut Connection) -> Result<Option<String>, String> {
-        let lacks_password = (self.has_requirepass || self.users.requires_login())
+        let lacks_password = (self.has_requirepass || self.logins.requires_login())
             && server.directive("masterauth")?.is_some_and(|password| password.is_empty());
         Ok(lacks_password.then(|| {
             format!(
@@ -63,9 +63,9 @@ pub(super) fn run(
     if info.number("cluster_enabled") > 0 {
         return Err("the master is a cluster node; use vedette cluster import".to_owned());
     }
-    let users = UserList::read(&mut connection)?;
+    let logins = MasterLogins::read(&mut connection)?;
     let has_requirepass = connection.directive("requirepass")?.is_some_and(|password| !password.is_empty());
-    let mut old = OldMaster { connection, info, users, has_requirepass };
+    let mut old = OldMaster { connection, info, logins, has_requirepass };
     let mut findings = Findings::default();
     let (mut run_ids, mut joining) = (BTreeSet::new(), 0);
     for server in servers.iter_mut() {
@@ -79,7 +79,7 @@ pub(super) fn run(
             Some(problem) => findings.problems.push(format!("{} {problem}", server.address)),
             None => {
                 findings.problems.extend(old.why_no_login(server)?);
-                findings.check_users(&old, server, group.options.allow_different_logins)?;
+                old.logins.check(server, Kind::Bundled, group.options.allow_different_logins, &mut findings)?;
                 findings.check_settings(&mut old, server)?;
             }
         }
@@ -100,6 +100,23 @@ pub(super) fn run(
     findings.problems.extend(types::find_unsupported(&mut old.connection, progress)?);
     findings.check_sync_quorum(group, status, joining);
     Ok(findings)
+}
+
+/// Compares the users of the replicas of one kind with the master's. A server that cannot be asked must not
+/// prevent a rollback, which needs no login to the servers otherwise.
+pub(super) fn before_switch(group: &Group, status: &GroupStatus, kind: Kind) -> Findings {
+    let mut findings = Findings::default();
+    let logins = MasterLogins::read(&mut group.connect(&status.master.address));
+    for replica in status.replicas.iter().filter(|replica| replica.reachable && Kind::of(replica) == kind) {
+        let (address, is_allowed) = (&replica.address, group.options.allow_different_logins);
+        let checked = logins.as_ref().map_err(String::clone).and_then(|logins| {
+            logins.check(&mut group.connect(address), kind, is_allowed, &mut findings)
+        });
+        if let Err(why) = checked {
+            findings.warnings.push(format!("the users of {address} were not compared with the master's: {why}"));
+        }
+    }
+    findings
 }
 
 /// After the switchover, the command may be repeated, but it attaches no further server.
@@ -176,49 +193,6 @@ impl Findings {
             {
                 self.warnings.push(format!("{address} has {name} {is:?}, and the master has {was:?}"));
             }
-        }
-        Ok(())
-    }
-
-    fn check_users(
-        &mut self,
-        old: &OldMaster,
-        new: &mut Connection,
-        allow_different_logins: bool,
-    ) -> Result<(), String> {
-        let found = UserList::read(new)?.compare(&old.users);
-        let address = &new.address;
-        if !found.missing.is_empty() {
-            self.problems.push(format!(
-                "{address} lacks the users {}; users are not replicated, so give it the same aclfile",
-                join(found.missing)
-            ));
-        }
-        // Attaching the server would give these logins the data.
-        if !found.opened.is_empty() {
-            let finding = format!(
-                "{address} accepts logins that the master refuses, for the users {}",
-                join(found.opened)
-            );
-            match allow_different_logins {
-                true => self.warnings.push(finding),
-                false => self.problems.push(format!(
-                    "{finding}; give it the passwords and the on or off flags that ACL LIST shows on the master, or add \
-                     --allow-different-logins if the difference is intended"
-                )),
-            }
-        }
-        if !found.logins.is_empty() {
-            self.warnings.push(format!(
-                "{address} refuses logins that the master accepts, for the users {}; compare ACL LIST on both",
-                join(found.logins)
-            ));
-        }
-        if !found.rules.is_empty() {
-            self.warnings.push(format!(
-                "{address} has other rules than the master for the users {}; compare ACL LIST on both",
-                join(found.rules)
-            ));
         }
         Ok(())
     }

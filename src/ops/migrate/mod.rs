@@ -42,7 +42,7 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<(), Failure> {
     match action {
         Action::Confirm => report.stopped = retire::stop_all(&mut group, Kind::Stock, &operator)?,
         Action::Cancel => report.stopped = retire::stop_all(&mut group, Kind::Bundled, &operator)?,
-        Action::Rollback => roll_back(&mut group, &operator)?,
+        Action::Rollback => roll_back(&mut group, &operator, &mut report)?,
         Action::Migrate => migrate(options, &mut group, &mut operator, &mut report)?,
         Action::Show => {}
     }
@@ -65,16 +65,9 @@ fn migrate(
     let mut servers: Vec<Connection> = options.servers.iter().map(|address| group.connect(address)).collect();
     let findings = check::run(group, &status, &mut servers, operator)
         .map_err(|reason| Failure::new(format!("{reason}; nothing was changed")))?;
-    findings.warnings.iter().for_each(|warning| operator.note(&format!("warning: {warning}")));
-    if !findings.problems.is_empty() {
-        return Err(Failure::new(format!(
-            "{} cannot be migrated, and nothing was changed:\n  - {}",
-            status.name,
-            findings.problems.join("\n  - ")
-        )));
-    }
+    let refusal = format!("{} cannot be migrated, and nothing was changed", status.name);
+    report.accept(findings, &refusal, operator)?;
     operator.note("the compatibility checks passed");
-    report.warnings = Some(findings.warnings);
     if options.dry_run {
         return Ok(());
     }
@@ -111,7 +104,9 @@ fn copy_and_switch(
         std::thread::sleep(POLL);
     }
     // The comparison and the question may have taken hours.
-    let (_, members) = attach::until_in_sync(group, servers, link_timeout, operator)?;
+    let (status, members) = attach::until_in_sync(group, servers, link_timeout, operator)?;
+    let refusal = format!("{} was not switched over", status.name);
+    report.accept(check::before_switch(group, &status, Kind::Bundled), &refusal, operator)?;
     members.first().map_or(Ok(()), |successor| group.switch_to(successor, operator))
 }
 
@@ -145,7 +140,7 @@ fn compare(
     Err(format!("the new server differs from the master in {first}{others}"))
 }
 
-fn roll_back(group: &mut Group, operator: &Operator) -> Result<(), Failure> {
+fn roll_back(group: &mut Group, operator: &Operator, report: &mut Report) -> Result<(), Failure> {
     let status = group.status()?;
     if !status.master.bundled {
         return Ok(());
@@ -157,6 +152,8 @@ fn roll_back(group: &mut Group, operator: &Operator) -> Result<(), Failure> {
             group.options.sentinel.command(&["explain", &status.name])
         ))
     })?;
+    let refusal = format!("{} was not switched back", status.name);
+    report.accept(check::before_switch(group, &status, Kind::Stock), &refusal, operator)?;
     group.switch_to(successor, operator)
 }
 

@@ -42,8 +42,8 @@ pub(crate) struct MigrateOptions {
     /// Do not read and compare the data before the switchover
     #[arg(long, requires = "servers")]
     pub(super) skip_comparison: bool,
-    /// Only warn if a new server accepts a login that the master refuses
-    #[arg(long, requires = "servers")]
+    /// Only warn if a new server, or in a rollback an old one, accepts a login that the master refuses
+    #[arg(long)]
     pub(super) allow_different_logins: bool,
     /// Switch over without asking on a terminal
     #[arg(long, short)]

@@ -1,6 +1,7 @@
 //! The result of `vedette migrate`: how far the group's migration is, and what to do next.
 
 use super::MigrateOptions;
+use super::check::Findings;
 use super::group::is_following;
 use crate::base::model::Address;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
@@ -111,6 +112,18 @@ impl Report {
     pub(super) fn warn(&mut self, warning: String, operator: &Operator) {
         operator.note(&format!("warning: {warning}"));
         self.warnings.get_or_insert_default().push(warning);
+    }
+
+    /// Shows the warnings that are new, and fails with `refusal` if there is a problem.
+    pub(super) fn accept(&mut self, findings: Findings, refusal: &str, operator: &Operator) -> Result<(), Failure> {
+        let shown = self.warnings.get_or_insert_default().clone();
+        for warning in findings.warnings.into_iter().filter(|warning| !shown.contains(warning)) {
+            self.warn(warning, operator);
+        }
+        match findings.problems.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::new(format!("{refusal}:\n  - {}", findings.problems.join("\n  - ")))),
+        }
     }
 
     pub(super) fn print(&self, status: &GroupStatus, options: &MigrateOptions) -> Result<(), Failure> {
