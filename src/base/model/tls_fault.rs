@@ -61,7 +61,10 @@ impl TlsFault {
                 "its certificate is for another name; issue one for the name or address used to connect, or set \
                  tls-server-name to the name in the certificate"
             }
-            TlsFault::BadCertificate => "its certificate is damaged, revoked, or not valid for this purpose",
+            TlsFault::BadCertificate => {
+                "its certificate is damaged, revoked, not valid for this purpose, or signed with an unsupported \
+                 algorithm, such as ECDSA with P-521 or SHA-512"
+            }
             TlsFault::WantsCertificate => {
                 "it requires a client certificate and none is configured; set tls-cert-file and tls-key-file"
             }
@@ -69,7 +72,7 @@ impl TlsFault {
                 "it does not accept our certificate; the certificate must be signed by a CA that it trusts, \
                  be within its validity period, and allow clientAuth"
             }
-            TlsFault::NothingInCommon => "it offers no supported TLS version (1.2 or 1.3) or cipher suite",
+            TlsFault::NothingInCommon => "it offers no supported TLS version (1.2 or 1.3), cipher suite or type of key",
             TlsFault::NotTls => {
                 "the server does not speak TLS on this port; use its TLS port, or turn TLS off for it"
             }

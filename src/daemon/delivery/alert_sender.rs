@@ -114,7 +114,8 @@ impl WebhookSecrets {
 struct Setup {
     config: WebhookConfig,
     template: Option<String>,
-    ca_certificates: Vec<reqwest::Certificate>,
+    /// The text of `ca-file`.
+    ca_certificates: Option<String>,
 }
 
 impl Setup {
@@ -126,7 +127,7 @@ impl Setup {
         let template = webhook.template_file.as_deref();
         let template =
             template.map(|path| read(webhook, "template-file", path, TEMPLATE_BYTES_MAX)).transpose()?;
-        Ok((Setup { config: webhook.clone(), template, ca_certificates: Vec::new() }, secrets))
+        Ok((Setup { config: webhook.clone(), template, ca_certificates: None }, secrets))
     }
 
     fn build(&self, secrets: &WebhookSecrets) -> Result<(Target, WebhookClient), BadTarget> {
@@ -385,14 +386,14 @@ fn warnings_of(secrets: &WebhookSecrets, target: &Target, client: &WebhookClient
     secrets.warning(target).into_iter().chain(no_client).collect()
 }
 
-/// Loads the CA certificates of `ca-file`. An empty list means that the system CAs are used.
-fn read_ca_certificates(webhook: &WebhookConfig) -> Result<Vec<reqwest::Certificate>, StartError> {
-    let Some(path) = &webhook.ca_file else { return Ok(Vec::new()) };
+/// Loads the CA certificates of `ca-file`. `None` means that the system CAs are used.
+fn read_ca_certificates(webhook: &WebhookConfig) -> Result<Option<String>, StartError> {
+    let Some(path) = &webhook.ca_file else { return Ok(None) };
     let text = read(webhook, "ca-file", path, CA_FILE_BYTES)?;
     let refuse = |why: &str| StartError::File(webhook.name.clone(), "ca-file", path.clone(), why.to_owned());
     let certificates = reqwest::Certificate::from_pem_bundle(text.as_bytes())
         .map_err(|_| refuse("is not a valid PEM certificate"))?;
-    if certificates.is_empty() { Err(refuse("contains no PEM certificate")) } else { Ok(certificates) }
+    if certificates.is_empty() { Err(refuse("contains no PEM certificate")) } else { Ok(Some(text)) }
 }
 
 fn read(

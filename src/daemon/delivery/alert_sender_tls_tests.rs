@@ -90,6 +90,24 @@ async fn private_ca_is_trusted_with_ca_file() {
 }
 
 #[tokio::test]
+async fn self_signed_certificate_is_trusted_as_its_own_ca_file() {
+    let mut parameters = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let (key, file) = (KeyPair::generate().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let certificate = parameters.self_signed(&key).unwrap();
+    std::fs::write(file.path(), certificate.pem()).unwrap();
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let private_key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
+    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config = config.with_single_cert(vec![certificate.der().clone()], private_key).unwrap();
+    let (port, mut requests) = receiver(TlsAcceptor::from(Arc::new(config))).await;
+    let (sender, _progress) = start(&[private(port, &Authority { issuer: Issuer::new(parameters, key), file })]);
+    sender.own("ops", from(1));
+    sender.event(event(1));
+    assert!(soon(requests.recv()).await.contains("+switch-master"));
+}
+
+#[tokio::test]
 async fn https_is_tunnelled_through_the_proxy_and_only_the_proxy_sees_its_password() {
     let authority = Authority::new("ours");
     let (port, mut requests) = receiver(acceptor("localhost", 2090, Some(&authority))).await;

@@ -5,7 +5,9 @@
 //! itself, so in that case the check can only run before the request. Error messages never contain the URL,
 //! which may be a secret.
 
+use crate::base::model::TlsFault;
 use crate::io::net::names::Names;
+use crate::io::net::tls::{UNSUPPORTED_ALGORITHM, is_unsupported_algorithm};
 use crate::monitoring::alerts::Endpoint;
 use crate::monitoring::alerts::destination_guard::Host;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
@@ -33,19 +35,20 @@ pub(crate) struct GuardedClient {
 }
 
 impl GuardedClient {
-    /// Builds the HTTP client. `ca_certificates` lists the trusted CAs; if it is empty, the system CAs are
-    /// used. `limit` is the timeout of a whole request.
+    /// Builds the HTTP client. Without `tls`, the system CAs are trusted. `limit` is the timeout of a whole request.
     pub(crate) fn client(
         self,
         receiver: &Endpoint,
         proxy: Option<&Endpoint>,
-        ca_certificates: &[reqwest::Certificate],
+        tls: Option<rustls::ClientConfig>,
         limit: Duration,
     ) -> reqwest::Result<reqwest::Client> {
         let mut builder = reqwest::Client::builder().http1_only().no_proxy();
-        // Loading the system's certificates fails where there are none, and plain HTTP does not need them.
-        if !ca_certificates.is_empty() || !(receiver.is_https() || proxy.is_some_and(Endpoint::is_https)) {
-            builder = builder.tls_certs_only(ca_certificates.to_vec());
+        if let Some(tls) = tls {
+            builder = builder.tls_backend_preconfigured(tls);
+        } else if !(receiver.is_https() || proxy.is_some_and(Endpoint::is_https)) {
+            // Loading the system's certificates fails where there are none, and plain HTTP does not need them.
+            builder = builder.tls_certs_only([]);
         }
         let mut resolver = self;
         if let Some(proxy) = proxy {
@@ -131,6 +134,14 @@ fn certificate_fault(error: &reqwest::Error) -> Option<String> {
                 .to_owned()
         }
         Fault::Revoked => "was revoked".to_owned(),
+        other if is_unsupported_algorithm(other) => UNSUPPORTED_ALGORITHM.to_owned(),
+        Fault::Other(other) if other.0.downcast_ref::<TlsFault>() == Some(&TlsFault::NoAltName) => {
+            "has no subjectAltName; issue one that lists the URL's host name".to_owned()
+        }
+        // The type of this error belongs to a dependency of rustls.
+        Fault::Other(other) if other.to_string() == "CaUsedAsEndEntity" => {
+            "is that of a CA; if it is self-signed, give it as the webhook's `ca-file`".to_owned()
+        }
         other => format!("is not accepted: {other}"),
     })
 }

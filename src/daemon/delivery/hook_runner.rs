@@ -283,7 +283,7 @@ async fn post(hook: &HookConfig, body: Vec<u8>) -> Result<(u16, String), String>
     let endpoint = Endpoint::parse(hook.url.as_deref().unwrap_or_default()).map_err(str::to_owned)?;
     let (limit, describe) = (hook.deadline(), |error| guarded_http::describe(&error, hook.deadline()));
     let resolver = GuardedClient { host: endpoint.host().clone(), allow_private: hook.allow_private };
-    let client = resolver.client(&endpoint, None, &[], limit).map_err(describe)?;
+    let client = resolver.client(&endpoint, None, None, limit).map_err(describe)?;
     let request = client
         .post(endpoint.reveal())
         .header("content-type", "application/json")

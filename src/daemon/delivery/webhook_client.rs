@@ -2,6 +2,7 @@
 
 use super::guarded_http::{self, GuardedClient};
 use crate::base::stdx::time::Wall;
+use crate::io::net::tls::https_client;
 use crate::monitoring::alerts::delivery::Answer;
 use crate::monitoring::alerts::{Endpoint, HttpRequest, Target, Vendor, error_body, retry};
 use std::time::Duration;
@@ -14,7 +15,8 @@ pub(crate) struct WebhookClient {
     endpoint: Endpoint,
     resolver: GuardedClient,
     proxy: Option<Endpoint>,
-    ca_certificates: Vec<reqwest::Certificate>,
+    /// The text of `ca-file`.
+    ca_certificates: Option<String>,
     vendor: Vendor,
     /// Secrets to redact from error responses.
     secrets: Vec<String>,
@@ -26,7 +28,7 @@ impl WebhookClient {
     pub(crate) fn new(
         target: &Target,
         proxy: Option<Endpoint>,
-        authority: Vec<reqwest::Certificate>,
+        authority: Option<String>,
     ) -> Self {
         let mut secrets = target.endpoint.secrets();
         secrets.extend(proxy.iter().flat_map(Endpoint::secrets));
@@ -51,10 +53,12 @@ impl WebhookClient {
     pub(crate) fn build(&self) -> Result<reqwest::Client, String> {
         // Fails only if a provider is already installed, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
+        let tls = self.ca_certificates.as_ref().map(|pem| https_client(pem.as_bytes())).transpose();
+        let tls = tls.map_err(|error| format!("cannot create an HTTPS client ({error}); correct ca-file"))?;
         let built = self.resolver.clone().client(
             &self.endpoint,
             self.proxy.as_ref(),
-            &self.ca_certificates,
+            tls,
             TOTAL_TIMEOUT,
         );
         built.map_err(|error| {

@@ -7,7 +7,7 @@ use crate::base::config::bind::Bind;
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::config::tls::{AuthClients, ClientFiles, ServerFiles, VerifyName};
 use crate::base::model::TlsFault;
-use crate::io::net::tls::{alt_names, common_name_only, dates};
+use crate::io::net::tls::{HandshakeFailure, UNSUPPORTED_ALGORITHM, alt_names, common_name_only, dates, failed_handshake};
 use crate::io::process::clock;
 use crate::io::secrets::tls_files::{self, TlsClientFiles, TlsServerFiles};
 use slog::Logger;
@@ -33,6 +33,33 @@ pub(super) fn check_loading(
     if let Some(why) = serving.or_else(|| dialling.next()) {
         report.error("", why);
     }
+}
+
+/// Warns if a daemon with the same files could not connect to this one. It is no error, because the others may
+/// have certificates of another CA.
+pub(super) fn check_handshake(
+    report: &mut Report,
+    serving: Option<ServerFiles>,
+    clients: AuthClients,
+    to_peers: Option<ClientFiles>,
+) {
+    let Some(serving) = serving else { return };
+    let connects_to_peers = to_peers.is_some();
+    // Otherwise the CA is that of the clients, and only shows whether the algorithms of its certificates work.
+    let as_client = |ca| ClientFiles { ca, identity: None, server_name: None, rules: serving.rules.clone() };
+    let Some(dialling) = to_peers.or_else(|| serving.ca.clone().map(as_client)) else { return };
+    let pems = (tls_files::server_pems(&serving, clients, None), tls_files::client_pems(&dialling));
+    let (Ok(server), Ok(client)) = pems else { return };
+    let shown = serving.certificate.display();
+    let message = match failed_handshake(&server, &client) {
+        Some(HandshakeFailure::UnsupportedAlgorithm) => format!("the certificate in {shown} {UNSUPPORTED_ALGORITHM}"),
+        // `check_expiry` reports an expired one.
+        Some(HandshakeFailure::Fault(fault)) if connects_to_peers && fault != TlsFault::Expired => {
+            format!("a TLS handshake of this daemon with itself fails for {shown}: {fault}")
+        }
+        _ => return,
+    };
+    report.warning("tls-cert-file", message);
 }
 
 /// A daemon starts with an expired certificate, so that is an error only if it cannot work without TLS.

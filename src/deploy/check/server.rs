@@ -197,6 +197,8 @@ fn check_tls(unit: Option<&Unit>, config: &mut ServerConfig, report: &mut Report
         }
     }
     if is_readable && let (Ok(serving), Ok(dialling)) = (config.tls_server(), config.tls_dialling()) {
+        let to_master = dialling.clone().filter(|_| config.tls_replication);
+        certificates::check_handshake(report, serving.clone(), config.tls_auth_clients, to_master);
         certificates::check_loading(report, serving.map(|files| (files, config.tls_auth_clients)), dialling);
     }
     if config.tls_port != 0 && config.tls.verify_name != VerifyName::No {

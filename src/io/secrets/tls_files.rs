@@ -50,7 +50,7 @@ fn read_ca(path: &Path) -> Result<Vec<u8>, String> {
     Ok(pems.concat())
 }
 
-fn server_pems(
+pub(crate) fn server_pems(
     files: &ServerFiles,
     clients: AuthClients,
     alpn: Option<&'static str>,
@@ -69,7 +69,7 @@ fn server_pems(
     })
 }
 
-fn client_pems(files: &ClientFiles) -> Result<ClientPems, String> {
+pub(crate) fn client_pems(files: &ClientFiles) -> Result<ClientPems, String> {
     let identity = match &files.identity {
         None => None,
         Some((certificate, key)) => Some((read("tls-cert-file", certificate)?, read("tls-key-file", key)?)),

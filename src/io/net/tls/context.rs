@@ -3,6 +3,7 @@
 use super::verify::{ClientVerifier, NameRule, ServerVerifier, Trust};
 use super::version_1::Version1;
 use super::x509::Certificate;
+use crate::base::config::tls::VerifyName;
 use crate::base::config::tls_rules::{Suites, TlsRules, Versions};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
@@ -109,16 +110,13 @@ fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, TlsContextError> {
     PrivateKeyDer::from_pem_slice(pem).map_err(|_| TlsContextError::NoKey)
 }
 
-fn roots(pem: &[u8]) -> Result<Arc<RootCertStore>, TlsContextError> {
-    let mut store = RootCertStore::empty();
-    for certificate in certificates(pem).ok_or(TlsContextError::NoCa)? {
-        store.add(certificate).map_err(unusable)?;
-    }
-    Ok(Arc::new(store))
-}
-
 fn trust(ca: &[u8], rules: &TlsRules) -> Result<Trust, TlsContextError> {
-    Ok(Trust { roots: roots(ca)?, algorithms: provider(rules).signature_verification_algorithms })
+    let (certificates, mut roots) = (certificates(ca).ok_or(TlsContextError::NoCa)?, RootCertStore::empty());
+    for certificate in &certificates {
+        roots.add(certificate.clone()).map_err(unusable)?;
+    }
+    let algorithms = provider(rules).signature_verification_algorithms;
+    Ok(Trust { roots: Arc::new(roots), certificates, algorithms })
 }
 
 /// Our own certificate chain with its key.
@@ -189,6 +187,14 @@ pub(super) fn server(pems: &ServerPems) -> Result<Arc<ServerConfig>, TlsContextE
 pub(super) fn client(pems: &ClientPems, names: NameRule) -> Result<Arc<ClientConfig>, TlsContextError> {
     let verifier = ServerVerifier { trust: trust(&pems.ca, &pems.rules)?, names };
     client_with(pems, Arc::new(verifier))
+}
+
+/// For an HTTP client that trusts only the certificates in `ca`.
+pub(crate) fn https_client(ca: &[u8]) -> Result<ClientConfig, TlsContextError> {
+    let pems = ClientPems { ca: ca.to_vec(), identity: None, rules: TlsRules::default() };
+    let mut config = Arc::unwrap_or_clone(client(&pems, NameRule { verify: VerifyName::Yes, configured: false })?);
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    Ok(config)
 }
 
 pub(super) fn client_with(

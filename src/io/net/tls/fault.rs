@@ -5,6 +5,10 @@ use rustls::{AlertDescription, CertificateError, Error, OtherError};
 use std::io;
 use std::sync::Arc;
 
+/// Follows the name of a certificate. These are the algorithms of the crypto library.
+pub(crate) const UNSUPPORTED_ALGORITHM: &str = "or its CA is signed with an unsupported algorithm; issue it with RSA (2048 \
+    to 8192 bits) and SHA-256, SHA-384 or SHA-512, with ECDSA (P-256 or P-384) and SHA-256 or SHA-384, or with Ed25519";
+
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error("{0}")]
@@ -36,7 +40,15 @@ pub(super) fn as_error(fault: TlsFault) -> Error {
     CertificateError::Other(OtherError(Arc::new(fault))).into()
 }
 
-fn fault(error: &Error) -> TlsFault {
+pub(crate) fn is_unsupported_algorithm(error: &CertificateError) -> bool {
+    matches!(
+        error,
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. }
+    )
+}
+
+pub(super) fn fault(error: &Error) -> TlsFault {
     match error {
         Error::InvalidCertificate(certificate) => match certificate {
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => TlsFault::Expired,

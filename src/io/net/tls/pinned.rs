@@ -13,7 +13,7 @@ pub(crate) fn pinned_client(pems: &ClientPems) -> Result<Arc<ClientConfig>, TlsC
     let first = context::certificates(&pems.ca).and_then(|chain| chain.into_iter().next());
     let certificate = first.ok_or(TlsContextError::NoCertificate)?;
     let algorithms = context::provider(&pems.rules).signature_verification_algorithms;
-    let trust = Trust { roots: Arc::new(RootCertStore::empty()), algorithms };
+    let trust = Trust { roots: Arc::new(RootCertStore::empty()), certificates: Vec::new(), algorithms };
     context::client_with(pems, Arc::new(Pinned { certificate, trust }))
 }
 

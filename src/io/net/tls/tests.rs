@@ -127,6 +127,38 @@ async fn each_misconfiguration_maps_to_its_fault() {
 }
 
 #[tokio::test]
+async fn self_signed_ca_certificate_is_accepted_only_if_it_is_trusted_itself() {
+    use rcgen::ExtendedKeyUsagePurpose::{ClientAuth as ForClient, ServerAuth as ForServer};
+    let self_signed = |name: &str, end: i32, purposes: &[rcgen::ExtendedKeyUsagePurpose]| {
+        let mut parameters = CertificateParams::new(vec![name.to_owned()]).unwrap();
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        parameters.not_after = rcgen::date_time_ymd(end, 1, 1);
+        parameters.extended_key_usages = purposes.to_vec();
+        let key = KeyPair::generate().unwrap();
+        let pem = parameters.self_signed(&key).unwrap().pem().into_bytes();
+        ((pem.clone(), key.serialize_pem().into_bytes()), Ca { issuer: Issuer::new(parameters, key), pem })
+    };
+    let good = || self_signed("127.0.0.1", 2090, &[]);
+    for ((pair, ca), expected) in [
+        (good(), Ok(())),
+        (self_signed("127.0.0.1", 2090, &[ForServer, ForClient]), Ok(())),
+        ((good().0, good().1), Err(TlsFault::UnknownCa)),
+        (self_signed("127.0.0.1", 2002, &[]), Err(TlsFault::Expired)),
+        (self_signed("127.0.0.2", 2090, &[]), Err(TlsFault::WrongName)),
+        (self_signed("127.0.0.1", 2090, &[ForClient]), Err(TlsFault::BadCertificate)),
+        (self_signed("127.0.0.1", 2090, &[ForServer]), Err(TlsFault::OursRefused)),
+    ] {
+        let acceptor = Acceptor::new(&server(&pair, &ca, ClientAuth::Required)).unwrap();
+        let connector = Connector::new(&client(&ca, Some(pair)), None).unwrap();
+        assert_eq!(echo(&acceptor, &connector).await.1, expected);
+    }
+    let (pair, ca) = good();
+    let acceptor = Acceptor::new(&server(&pair, &ca, ClientAuth::Required)).unwrap();
+    let stranger = Connector::new(&client(&ca, Some(good().0)), None).unwrap();
+    assert_eq!(echo(&acceptor, &stranger).await.1, Err(TlsFault::OursRefused));
+}
+
+#[tokio::test]
 async fn plaintext_server_is_detected_and_new_certificate_applies_immediately() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

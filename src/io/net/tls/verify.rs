@@ -1,8 +1,8 @@
 //! Verifies the peer's certificate. rustls verifies the chain of a version 3 certificate. This module adds
-//! support for version 1 certificates and the rules for matching a server's name.
+//! support for version 1 and self-signed certificates, and the rules for matching a server's name.
 
 use super::fault::as_error;
-use super::version_1::Version1;
+use super::version_1::{Version1, verify_dates};
 use super::x509::Certificate;
 use crate::base::config::tls::VerifyName;
 use crate::base::model::TlsFault;
@@ -16,6 +16,8 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
 };
 use std::sync::Arc;
+use x509_cert::der::oid::ObjectIdentifier;
+use x509_cert::der::oid::db::rfc5280::{ID_KP_CLIENT_AUTH, ID_KP_SERVER_AUTH};
 
 /// How the name in a server's certificate is checked.
 #[derive(Clone, Copy, Debug)]
@@ -29,10 +31,36 @@ pub(super) struct NameRule {
 #[derive(Debug)]
 pub(super) struct Trust {
     pub roots: Arc<RootCertStore>,
+    /// The certificates that `roots` was made from.
+    pub certificates: Vec<CertificateDer<'static>>,
     pub algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Trust {
+    /// Decides on a self-signed certificate for which rustls has found no chain. `openssl req -x509` marks it as a
+    /// CA, which rustls refuses in a peer. OpenSSL accepts it if the CA file has the very same certificate, and
+    /// then does not check its signature.
+    fn verify_self_signed(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        purpose: ObjectIdentifier,
+        now: UnixTime,
+        chain_error: Error,
+    ) -> Result<(), Error> {
+        let Some(certificate) = Certificate::parse(end_entity).filter(|it| it.subject == it.issuer) else {
+            return Err(chain_error);
+        };
+        if !self.certificates.iter().any(|trusted| trusted.as_ref() == end_entity.as_ref()) {
+            // That it is marked as a CA is not what the operator has to change.
+            let is_about_form = matches!(chain_error, Error::InvalidCertificate(CertificateError::Other(_)));
+            return Err(if is_about_form { CertificateError::UnknownIssuer.into() } else { chain_error });
+        }
+        if !certificate.allows(purpose) {
+            return Err(CertificateError::InvalidPurpose.into());
+        }
+        verify_dates(&certificate, now)
+    }
+
     pub(super) fn tls12_signature(
         &self,
         message: &[u8],
@@ -105,20 +133,15 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Trust { roots, algorithms } = &self.trust;
-        match Version1::parse(end_entity) {
-            Some(old) => old.verify_issuer(roots, !intermediates.is_empty(), now, algorithms)?,
+        let Trust { roots, algorithms, .. } = &self.trust;
+        let chain = match Version1::parse(end_entity) {
+            Some(old) => old.verify_issuer(roots, !intermediates.is_empty(), now, algorithms),
             None => {
                 let parsed = ParsedCertificate::try_from(end_entity)?;
-                verify_server_cert_signed_by_trust_anchor(
-                    &parsed,
-                    roots,
-                    intermediates,
-                    now,
-                    algorithms.all,
-                )?;
+                verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms.all)
             }
-        }
+        };
+        chain.or_else(|error| self.trust.verify_self_signed(end_entity, ID_KP_SERVER_AUTH, now, error))?;
         self.verify_name(end_entity, intermediates, server_name).map(|()| ServerCertVerified::assertion())
     }
 
@@ -166,10 +189,12 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let Some(old) = Version1::parse(end_entity) else {
-            return self.version_3.verify_client_cert(end_entity, intermediates, now);
+        let Trust { roots, algorithms, .. } = &self.trust;
+        let chain = match Version1::parse(end_entity) {
+            Some(old) => old.verify_issuer(roots, !intermediates.is_empty(), now, algorithms),
+            None => self.version_3.verify_client_cert(end_entity, intermediates, now).map(drop),
         };
-        old.verify_issuer(&self.trust.roots, !intermediates.is_empty(), now, &self.trust.algorithms)?;
+        chain.or_else(|error| self.trust.verify_self_signed(end_entity, ID_KP_CLIENT_AUTH, now, error))?;
         Ok(ClientCertVerified::assertion())
     }
 

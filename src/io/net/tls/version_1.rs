@@ -32,27 +32,25 @@ impl<'a> Version1<'a> {
         now: UnixTime,
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<(), Error> {
-        let Certificate { signed, signature, signature_algorithm, issuer, validity, .. } = self.0;
+        let Certificate { signed, signature, signature_algorithm, issuer, .. } = self.0;
         let named = roots.roots.iter().filter(|root| root.subject.as_ref() == issuer);
+        let fitting = algorithms.all.iter().filter(|one| one.signature_alg_id().as_ref() == signature_algorithm);
+        if fitting.clone().next().is_none() {
+            let signature_algorithm_id = signature_algorithm.to_vec();
+            let supported_algorithms = algorithms.all.iter().map(|one| one.signature_alg_id()).collect();
+            let error = CertificateError::UnsupportedSignatureAlgorithmContext { signature_algorithm_id, supported_algorithms };
+            return Err(error.into());
+        }
         let mut signers = named.filter(|root| {
-            let fitting =
-                algorithms.all.iter().filter(|one| one.signature_alg_id().as_ref() == signature_algorithm);
             let key = PublicKey::parse(root.subject_public_key_info.as_ref());
-            key.is_some_and(|key| is_signed(fitting, &key, signed, signature))
+            key.is_some_and(|key| is_signed(fitting.clone(), &key, signed, signature))
         });
         match signers.next() {
             Some(root) if root.name_constraints.is_none() => {}
             None if !has_intermediates => return Err(CertificateError::UnknownIssuer.into()),
             _ => return Err(super::fault::as_error(TlsFault::Version1)),
         }
-        let [Some(start_ms), Some(end_ms)] = validity.map(parse_time_ms) else {
-            return Err(CertificateError::BadEncoding.into());
-        };
-        match now.as_secs().saturating_mul(1000) {
-            now_ms if now_ms < start_ms => Err(CertificateError::NotValidYet.into()),
-            now_ms if now_ms > end_ms => Err(CertificateError::Expired.into()),
-            _ => Ok(()),
-        }
+        verify_dates(&self.0, now)
     }
 
     pub(super) fn verify_tls12_signature(
@@ -77,6 +75,17 @@ impl<'a> Version1<'a> {
     ) -> Result<HandshakeSignatureValid, Error> {
         let key = SubjectPublicKeyInfoDer::from(self.0.key_info);
         verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
+    }
+}
+
+pub(super) fn verify_dates(certificate: &Certificate<'_>, now: UnixTime) -> Result<(), Error> {
+    let [Some(start_ms), Some(end_ms)] = certificate.validity.map(parse_time_ms) else {
+        return Err(CertificateError::BadEncoding.into());
+    };
+    match now.as_secs().saturating_mul(1000) {
+        now_ms if now_ms < start_ms => Err(CertificateError::NotValidYet.into()),
+        now_ms if now_ms > end_ms => Err(CertificateError::Expired.into()),
+        _ => Ok(()),
     }
 }
 

@@ -7,8 +7,9 @@
 
 use std::net::IpAddr;
 use x509_cert::der::asn1::{AnyRef, BitStringRef};
+use x509_cert::der::oid::ObjectIdentifier;
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
-use x509_cert::der::oid::db::rfc5280::{ID_CE_NAME_CONSTRAINTS, ID_CE_SUBJECT_ALT_NAME};
+use x509_cert::der::oid::db::rfc5280::{ID_CE_EXT_KEY_USAGE, ID_CE_NAME_CONSTRAINTS, ID_CE_SUBJECT_ALT_NAME};
 use x509_cert::der::{Decode, Length, Reader, SliceReader, Tag, TagNumber, Tagged};
 
 const VERSION: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
@@ -143,14 +144,27 @@ impl<'a> Certificate<'a> {
         })
     }
 
-    /// The DNS names and IP addresses in the subjectAltName.
-    pub(super) fn alt_names(&self) -> Option<Vec<String>> {
-        let &(_, mut rest) =
-            self.extensions.iter().find(|(id, _)| *id == ID_CE_SUBJECT_ALT_NAME.as_bytes())?;
+    /// The items of an extension whose value is a SEQUENCE.
+    fn list_in(&self, extension: ObjectIdentifier) -> Option<Elements<'a>> {
+        let &(_, mut rest) = self.extensions.iter().find(|(id, _)| *id == extension.as_bytes())?;
         if rest.next_is(Tag::Boolean) {
             rest.any()?;
         }
-        let mut list = Elements(Elements(rest.take(Tag::OctetString)?).take(Tag::Sequence)?);
+        Elements(rest.take(Tag::OctetString)?).take(Tag::Sequence).map(Elements)
+    }
+
+    /// A certificate without an extendedKeyUsage allows every purpose.
+    pub(super) fn allows(&self, purpose: ObjectIdentifier) -> bool {
+        if self.extensions.iter().all(|(id, _)| *id != ID_CE_EXT_KEY_USAGE.as_bytes()) {
+            return true;
+        }
+        let Some(mut list) = self.list_in(ID_CE_EXT_KEY_USAGE) else { return false };
+        std::iter::from_fn(|| list.take(Tag::ObjectIdentifier)).any(|id| id == purpose.as_bytes())
+    }
+
+    /// The DNS names and IP addresses in the subjectAltName.
+    pub(super) fn alt_names(&self) -> Option<Vec<String>> {
+        let mut list = self.list_in(ID_CE_SUBJECT_ALT_NAME)?;
         let mut names = Vec::new();
         while let Some(name) = list.any() {
             let bytes = name.value();
