@@ -13,6 +13,7 @@ mod compat;
 pub(crate) mod conf_line;
 pub(crate) mod cron;
 pub mod drills;
+pub(crate) mod edit;
 pub mod environment;
 pub mod error;
 pub mod hooks;

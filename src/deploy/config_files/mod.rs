@@ -4,6 +4,7 @@ pub(crate) mod check_startup;
 pub(crate) mod flags;
 pub(crate) mod fleet_options;
 pub(crate) mod import;
+pub(super) mod installed;
 pub(crate) mod load;
 
 use crate::base::config::sentinel_conf::{self, Files, Fleet};

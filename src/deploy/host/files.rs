@@ -7,19 +7,19 @@ use super::placement::Server;
 use super::server_settings::{self, ANNOUNCE_IP, Choice, OldServer, Template, ZONE};
 use super::source::{self, INSTALLED, Source};
 use super::zones::Role;
+use crate::base::config::edit::{ConfigText, Syntax};
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::tally::majority;
 use crate::client::Failure;
 use crate::client::progress::warn;
 use crate::deploy::init::authority::{self, Authority};
+use crate::deploy::init::ca_file;
 use crate::deploy::init::certs::{CertificateOptions, issued_names};
 use crate::deploy::init::folder::Folder;
 use crate::deploy::init::host::Host;
 use crate::deploy::init::layout::SENTINEL_PORT;
 use crate::deploy::init::proxy;
 use crate::deploy::init::templates::{self, Archiver, InstallScript};
-use crate::deploy::rotate::config_text::{ConfigText, Syntax};
-use crate::io::disk::config_files;
 use crate::io::net::tls::chain::CaBundle;
 use serde_yaml::{Mapping, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +48,8 @@ pub(super) struct NewHost<'a> {
     pub(super) old_servers: BTreeMap<u16, OldServer>,
     /// The sync quorums that are fixed during the replacement, by group.
     pub(super) kept_sync_quorums: BTreeMap<String, usize>,
+    /// The labels of the logins in the source's files that no server has loaded.
+    pub(super) unloaded_logins: BTreeSet<String>,
     pub(super) source: &'a Source,
     pub(super) state: &'a State,
 }
@@ -123,8 +125,8 @@ impl NewHost<'_> {
     pub(super) fn archives(&self) -> Result<Vec<Archiver>, Failure> {
         let archiver = |name: &str| {
             let text = self.source.read(&format!("archive-{name}.env"))?;
-            let url = text.lines().rev().find_map(|line| line.trim().strip_prefix("ARCHIVE_URL="));
-            let directory = url.and_then(|url| url.trim_matches(['"', '\'']).strip_prefix("file://"));
+            let url = ConfigText::new(Syntax::Environment, text).get("ARCHIVE_URL");
+            let directory = url.as_deref().and_then(|url| url.strip_prefix("file://"));
             let credentials = format!("secrets/archive-{name}.credentials");
             Ok(Archiver { name: name.to_owned(), directory: directory.map(str::to_owned), credentials })
         };
@@ -158,7 +160,15 @@ impl NewHost<'_> {
             .kept_sync_quorums
             .iter()
             .map(|(group, quorum)| format!("--keep-sync-quorum={group}={quorum}"));
-        std::iter::once(self.host.to_string()).chain(servers).chain(replaces).chain(kept).collect()
+        let zone = self.changed_zone().filter(|_| self.old == Some(self.host)).map(|zone| format!("--zone={zone}"));
+        let logins = self.unloaded_logins.iter().map(|label| format!("--unloaded-login={label}"));
+        let flags = servers.chain(replaces).chain(kept).chain(zone).chain(logins);
+        std::iter::once(self.host.to_string()).chain(flags).collect()
+    }
+
+    /// The zone of a replacement, if it is not that of the old host.
+    fn changed_zone(&self) -> Option<String> {
+        self.state.changed_zone(self.old?, self.role.zone.as_deref()).filter(|_| !self.role.is_zone_inherited)
     }
 
     /// Whether `address` is on another host that stays in the fleet.
@@ -200,8 +210,8 @@ impl NewHost<'_> {
     fn proxy_file(&self, name: &str) -> Result<String, Failure> {
         let mut config = self.read_proxy_options(name)?;
         for (variable, address) in proxy_listeners(&config) {
-            let text = config.with(&[(variable, Some(self.own_listener(address)?.to_string()))]);
-            config = ConfigText::new(Syntax::Environment, text);
+            let setting = (variable, Some(self.own_listener(address)?.to_string()));
+            config = config.with(&[setting]).map_err(|why| cannot_copy(&proxy::options_file(name), &why))?;
         }
         Ok(self.header(&format!("The proxy of {name}"), &format!("proxy@{name}"))
             + without_header(config.text()))
@@ -298,9 +308,7 @@ impl NewHost<'_> {
                 && let Some(Value::Mapping(zones)) = config.get_mut("zones")
                 && let Some(zone) = zones.remove(old.with_port(server.port).to_string().as_str())
             {
-                let changed =
-                    self.state.changed_zone(old, self.role.zone.as_deref()).filter(|_| old != self.host);
-                zones.entry(address.to_string().into()).or_insert(changed.map_or(zone, Value::from));
+                zones.entry(address.to_string().into()).or_insert(self.changed_zone().map_or(zone, Value::from));
             }
             addresses.push(address);
         }
@@ -316,26 +324,23 @@ impl NewHost<'_> {
 
     fn server_file(&self, server: &Server) -> Result<String, Failure> {
         let Server { group, port } = server;
-        let (mut config, _) = self.server_template(server)?;
+        let (mut config, template) = self.server_template(server)?;
         let master =
             group.servers().map(|server| &server.address).find(|address| address.host != self.host.as_str());
-        let port_key = if config.get("port") == Some("0") { "tls-port" } else { "port" };
-        let lines = [
+        let port_key = if config.get("port").as_deref() == Some("0") { "tls-port" } else { "port" };
+        let mut settings = vec![
             (port_key, Some(port.to_string())),
-            (
-                "bind",
-                config.words("bind").map(|hosts| self.own_addresses(&hosts.replace('"', ""))).transpose()?,
-            ),
+            ("bind", config.get("bind").map(|hosts| self.own_addresses(&hosts)).transpose()?),
             // Release 6960f0bb wrote this only for synchronous groups.
-            ("require-supervision", Some(config.get("require-supervision").unwrap_or("yes").to_owned())),
+            ("require-supervision", config.get("require-supervision").or_else(|| Some("yes".to_owned()))),
             ("replicaof", master.map(|master| format!("{} {}", master.host, master.port))),
+            (ANNOUNCE_IP, Some(self.host.as_str().to_owned())),
         ];
-        for (key, words) in lines {
-            config.set_words(key, words.as_deref());
-        }
-        server_settings::set(&mut config, ANNOUNCE_IP, Some(self.host.as_str()));
-        for Choice { name, value, .. } in self.own_settings(server)? {
-            server_settings::set(&mut config, name, value.as_deref());
+        settings.extend(self.own_settings(server)?.into_iter().map(|choice| (choice.name, choice.value)));
+        // One at a time, so that each line stays below its comment.
+        for setting in settings {
+            let name = format!("server-{}.conf", template.port);
+            config = config.with(&[setting]).map_err(|why| cannot_copy(&name, &why))?;
         }
         let header = self.header(&format!("The data server of {}", group.name), &format!("server@{port}"));
         Ok(header + without_header(config.text()))
@@ -343,7 +348,7 @@ impl NewHost<'_> {
 
     pub(super) fn own_settings(&self, server: &Server) -> Result<Vec<Choice>, Failure> {
         let (text, address) = self.server_template(server)?;
-        let template = Template { address, config: server_settings::parse(self.source, text.text()) };
+        let template = Template { address, config: self.source.server_config(text.text()) };
         let old = self.old_servers.get(&server.port);
         let mut choices = server_settings::choose(&self.host.with_port(server.port), old, &template);
         if let Some(zone) = &self.role.zone {
@@ -355,7 +360,7 @@ impl NewHost<'_> {
 
     /// The source's file for the same group or, failing that, for another shard of its cluster. Also returns
     /// the address of that file's server.
-    fn server_template(&self, server: &Server) -> Result<(ConfigText, Address), Failure> {
+    pub(super) fn server_template(&self, server: &Server) -> Result<(ConfigText, Address), Failure> {
         let name = &server.group.name;
         let cluster_of = |group: &str| {
             self.state
@@ -385,7 +390,7 @@ impl NewHost<'_> {
             ))
         })?;
         let text = self.source.read(&format!("server-{}.conf", address.port))?;
-        Ok((ConfigText::new(Syntax::RedisConf, text), Address::new(source.as_str(), address.port)))
+        Ok((server_settings::as_copied(self.source, text), Address::new(source.as_str(), address.port)))
     }
 
     /// Copies the files that the configuration names, such as passwords, an ACL file or a hook. Returns their names.
@@ -398,8 +403,8 @@ impl NewHost<'_> {
             Vec::from_iter(files.iter().flat_map(|(_, text)| references(text)).map(str::to_owned));
         // Only a server's file names this one, but `vedette rotate` needs it on every host.
         pending.push("secrets/data.extra".to_owned());
-        let mut included =
-            BTreeSet::from_iter(files.iter().flat_map(|(_, text)| included_files(self.source, text)));
+        let servers = files.iter().filter(|(name, _)| name.starts_with("server-"));
+        let included = BTreeSet::from_iter(servers.flat_map(|(_, text)| included_files(self.source, text)));
         pending.extend(included.iter().cloned());
         let mut copied = BTreeSet::new();
         while let Some(name) = pending.pop() {
@@ -411,10 +416,7 @@ impl NewHost<'_> {
             }
             let mut text = self.source.read(&name)?;
             if included.contains(&name) {
-                text = server_settings::remove_all(text);
-                let nested = included_files(self.source, &text);
-                included.extend(nested.iter().cloned());
-                pending.extend(nested);
+                text = server_settings::remove_all(text).map_err(|why| cannot_copy(&name, &why))?;
             }
             pending.extend(references(&text).map(str::to_owned));
             match metadata.permissions().mode() & 0o100 {
@@ -438,20 +440,21 @@ impl NewHost<'_> {
             folder.add(self.path("tls/ca.crt"), trusted_cas(&self.source.path("tls/ca.crt"), dir)?);
             return Ok(());
         }
-        let (ca_file, trusted) =
+        let (ca_path, trusted) =
             (fleet_dir.join(authority::CERTIFICATE_FILE), self.source.read("tls/ca.crt")?);
-        let is_trusted = source::read(&ca_file).is_ok_and(|ca| trusted.contains(ca.trim()));
+        let issuer = source::read(&ca_path).unwrap_or_default();
+        let is_trusted = trusted.contains(issuer.trim());
         let authority = Authority::load(fleet_dir)?.filter(|_| is_trusted).ok_or_else(|| {
             Failure::usage(format!(
                 "{} is not a CA that the fleet trusts; complete `vedette rotate ca`, or pass a certificate from \
                  your own CA with --tls-dir DIR",
-                ca_file.display()
+                ca_path.display()
             ))
         })?;
         let names = self.inherited_names(fleet_dir)?;
         tls.certificate.issue(&authority, std::slice::from_ref(self.host), |_| Ok(names.clone()), folder)?;
         // The fleet may trust further CAs, as it does while one is being replaced.
-        folder.add(self.path("tls/ca.crt"), trusted);
+        folder.add(self.path("tls/ca.crt"), ca_file::with_inherited(&issuer, &trusted));
         Ok(())
     }
 
@@ -494,9 +497,9 @@ fn trusted_cas(of_fleet: &Path, dir: &Path) -> Result<String, Failure> {
     if !of_fleet.exists() {
         return source::read(&given);
     }
-    let trusted = source::read(of_fleet)?;
+    let (trusted, own) = (source::read(of_fleet)?, source::read(&given).unwrap_or_default());
     let bundle = |pem: &str| CaBundle::from_pem(pem.as_bytes());
-    if let Some((ours, theirs)) = bundle(&trusted).zip(source::read(&given).ok().and_then(|pem| bundle(&pem)))
+    if let Some((ours, theirs)) = bundle(&trusted).zip(bundle(&own))
         && theirs.count_missing_in(&ours) > 0
     {
         warn(&format!(
@@ -505,23 +508,26 @@ fn trusted_cas(of_fleet: &Path, dir: &Path) -> Result<String, Failure> {
             given.display()
         ));
     }
-    Ok(trusted)
+    Ok(ca_file::with_inherited(&own, &trusted))
 }
 
 fn relative_name(path: &str) -> Option<&str> {
-    let name = path.strip_prefix(INSTALLED)?.strip_prefix('/')?;
-    name.split('/').all(|part| !matches!(part, "" | "." | "..")).then_some(name)
+    path.strip_prefix(INSTALLED)?.strip_prefix('/').filter(|name| is_inside(name))
 }
 
-/// The files of `source` that a server's `include` directives name, with wildcards expanded.
+fn is_inside(name: &str) -> bool {
+    name.split('/').all(|part| !matches!(part, "" | "." | ".."))
+}
+
+/// The names of the files of `source` that a server's file includes.
 fn included_files(source: &Source, text: &str) -> Vec<String> {
-    let patterns = text.lines().filter_map(|line| {
-        let mut words = line.split_whitespace();
-        words.next().filter(|word| word.eq_ignore_ascii_case("include"))?;
-        relative_name(words.next()?.trim_matches(['"', '\'']))
-    });
-    let paths = patterns.flat_map(|pattern| config_files::matching(&source.path(pattern)));
-    paths.filter_map(|path| Some(path.strip_prefix(source.path("")).ok()?.to_str()?.to_owned())).collect()
+    let files = ConfigText::new(Syntax::RedisConf(source.include_reader()), text.to_owned()).included_files();
+    let name_in_source = |path: &str| Some(Path::new(path).strip_prefix(source.path("")).ok()?.to_str()?.to_owned());
+    files.iter().filter_map(|file| name_in_source(&file.name)).filter(|name| is_inside(name)).collect()
+}
+
+fn cannot_copy(name: &str, reason: &str) -> Failure {
+    Failure::usage(format!("cannot adapt {name} to the new host: {reason}; run this command on another host"))
 }
 
 /// Removes the two generated lines that name the source's host and unit.

@@ -24,6 +24,12 @@ pub(super) struct JoinOptions {
     /// A sync quorum that must not rise while the old and the new server both run
     #[arg(long, value_name = "GROUP=N", value_parser = parse_pair)]
     keep_sync_quorum: Vec<(String, u16)>,
+    /// The zone to which a host moves that keeps its address
+    #[arg(long, conflicts_with = "replaces")]
+    zone: Option<String>,
+    /// A login that was in the copied files, but that no server had loaded yet
+    #[arg(long, value_name = "USER:FINGERPRINT")]
+    unloaded_login: Vec<String>,
     /// Only prepare the fleet, because the units have not started yet
     #[arg(long)]
     before_start: bool,
@@ -56,7 +62,7 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
             if !is_known && let Some(reason) = maintenance(group) {
                 warn(&reason);
             }
-            revoked_users::check(&mut fleet, &source, group, *port)?;
+            revoked_users::check(&mut fleet, &source, group, *port, &join.unloaded_login)?;
         }
         let fixed = fleet.numbers("sync-quorum")?;
         for (group, quorum) in kept.filter(|(group, _)| !fixed.contains_key(group)) {
@@ -84,6 +90,8 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
     }
     if let Some(old) = old {
         move_zones(&mut fleet, join, old, state.changed_zone(old, source.zone().as_deref()))?;
+    } else if join.zone.is_some() {
+        move_zones(&mut fleet, join, host, join.zone.clone())?;
     }
     let retired = old.map(|old| retire::retire(&mut fleet, &source, old)).transpose()?;
     let fixed = fleet.numbers("sync-quorum")?;
@@ -104,7 +112,7 @@ pub(super) fn run(options: &HostOptions, join: &JoinOptions) -> Result<(), Failu
     print_result(options.json, &json!({ "host": host.as_str(), "retired": retired }), text)
 }
 
-/// The sentinels assign zones by address, so `prefer-zone` would no longer apply to the new servers.
+/// The setting `zones` assigns zones by address, and overrides what a server reports.
 fn move_zones(
     fleet: &mut Fleet,
     join: &JoinOptions,

@@ -5,6 +5,7 @@ use super::files::{NewHost, TlsOptions};
 use super::fleet::{Fleet, State, is_stock_group, note};
 use super::join::parse_pair;
 use super::placement::{self, Server};
+use super::revoked_users::{self, Login};
 use super::server_settings::{Choice, OldServer};
 use super::source::Source;
 use super::zones::{self, Role};
@@ -16,7 +17,7 @@ use crate::deploy::init::host::{self, Host};
 use crate::deploy::init::layout::{HOSTS_MAX, HTTP_PORT, SENTINEL_PORT};
 use crate::deploy::init::templates;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 struct Preparation<'a> {
     options: &'a HostOptions,
@@ -138,7 +139,10 @@ impl<'a> Preparation<'a> {
             None => self.servers_without_zone(host, old, &servers)?,
         };
         let source = &self.source;
-        let new = NewHost { host, id, old, role, servers, old_servers, kept_sync_quorums, source, state };
+        let unloaded_logins = BTreeSet::new();
+        let mut new =
+            NewHost { host, id, old, role, servers, old_servers, kept_sync_quorums, unloaded_logins, source, state };
+        new.unloaded_logins = self.unloaded_logins(&new)?;
         // This reads the source, which may be the folder that is replaced next.
         let notes = setting_notes(&new)?;
         new.folder(dir, tls)?.replace_subfolder(dir, host.as_str())?;
@@ -171,6 +175,18 @@ impl<'a> Preparation<'a> {
             result["witness"] = json!(true);
         }
         print_result(self.options.json, &result, templates::host_instructions(&result, dir)?)
+    }
+
+    /// A folder may be older than a revocation, so only installed files show that such a login is new.
+    fn unloaded_logins(&self, new: &NewHost) -> Result<BTreeSet<String>, Failure> {
+        let mut labels = BTreeSet::new();
+        for server in new.servers.iter().filter(|_| self.source.is_installed) {
+            let (_, template) = new.server_template(server)?;
+            // Invalid users are reported by `install`, after the operator has had the chance to correct the folder.
+            let logins = revoked_users::not_accepted(&self.fleet, &self.source, server.group, template.port);
+            labels.extend(logins.unwrap_or_default().iter().map(Login::label));
+        }
+        Ok(labels)
     }
 
     /// The installed files if the command runs on `host`, and otherwise its folder.

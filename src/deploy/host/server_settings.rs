@@ -2,16 +2,16 @@
 //! of another host's, so these are taken from the server that it replaces, or else left at their defaults.
 
 use super::fleet::Fleet;
-use super::source::{INSTALLED, Source};
+use super::source::Source;
+use crate::base::config::edit::{ConfigText, Syntax};
 use crate::base::config::server::group_settings::{self, SettingError};
 use crate::base::config::server::rewrite::quote_argument;
-use crate::base::config::server::{DIRECTIVES, Directive, ServerConfig, directives};
+use crate::base::config::server::{ConfigFile, DIRECTIVES, Directive, ServerConfig, directives};
 use crate::base::model::Address;
 use crate::base::model::status::InstanceStatus;
-use crate::deploy::rotate::config_text::{ConfigText, Syntax};
-use crate::io::disk::config_files;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::rc::Rc;
 
 const PRIORITY: &str = "replica-priority";
 const NO_FAILOVER: &str = "cluster-replica-no-failover";
@@ -57,16 +57,6 @@ fn default_of(row: &Directive) -> String {
     (row.get)(&ServerConfig::default())
 }
 
-/// Parses a server's file of `host`, with the files that it includes.
-pub(super) fn parse(host: &Source, text: &str) -> ServerConfig {
-    let read = |path: &Path| match path.strip_prefix(INSTALLED) {
-        Ok(name) => config_files::read(&host.path("").join(name)),
-        Err(_) if host.is_installed => config_files::read(path),
-        Err(_) => Ok(Vec::new()),
-    };
-    ServerConfig::said_by(text, &read)
-}
-
 impl OldServer {
     /// `files` are the old host's installed files, or its folder in the fleet's folder.
     pub(super) fn find(
@@ -95,7 +85,7 @@ impl OldServer {
 
     fn read_files(&mut self, host: &Source) {
         let Ok(text) = host.read(&format!("server-{}.conf", self.address.port)) else { return };
-        let config = parse(host, &text);
+        let config = host.server_config(&text);
         for row in rows() {
             let value = (row.get)(&config);
             if host.is_installed {
@@ -214,21 +204,20 @@ fn with_new_address(row: &Directive, value: &str, owner: &Address, new: &Address
     row.apply(&mut ServerConfig::default(), std::slice::from_ref(&value)).is_ok().then_some(value)
 }
 
-/// Sets or removes a directive, which the file may have under its legacy name.
-pub(super) fn set(config: &mut ConfigText, name: &str, value: Option<&str>) {
-    if let Some(alias) = directives::find(name).and_then(|row| row.alias) {
-        config.set_words(alias, None);
-    }
-    config.set_words(name, value.map(quote_argument).as_deref());
+/// Removes the settings from an included file, where they would override the new server's own.
+pub(super) fn remove_all(text: String) -> Result<String, String> {
+    let settings = Vec::from_iter(rows().map(|row| row.name).chain([ANNOUNCE_IP]).map(|name| (name, None)));
+    // Each file that this one includes is edited by itself.
+    let syntax = Syntax::RedisConf(Rc::new(|_: &Path| Ok(Vec::new())));
+    Ok(ConfigText::new(syntax, text).with(&settings)?.text().to_owned())
 }
 
-/// Removes the settings from an included file, where they would override the new server's own.
-pub(super) fn remove_all(text: String) -> String {
-    let mut config = ConfigText::new(Syntax::RedisConf, text);
-    for name in rows().map(|row| row.name).chain([ANNOUNCE_IP]) {
-        set(&mut config, name, None);
-    }
-    config.text().to_owned()
+/// A server's file of `source` as the new host will read it, that is, after [`remove_all`] on the included files.
+pub(super) fn as_copied(source: &Source, text: String) -> ConfigText {
+    let read = source.include_reader();
+    let copy = |ConfigFile { name, text }| remove_all(text).map(|text| ConfigFile { name, text }).map_err(std::io::Error::other);
+    let read_copies = move |path: &Path| -> std::io::Result<Vec<ConfigFile>> { read(path)?.into_iter().map(copy).collect() };
+    ConfigText::new(Syntax::RedisConf(Rc::new(read_copies)), text)
 }
 
 #[cfg(test)]
@@ -309,6 +298,6 @@ mod tests {
     #[test]
     fn included_files_lose_only_the_settings_of_one_server() {
         let text = "hz 20\nSLAVE-PRIORITY 0\navailability-zone near\nreplica-announce-ip db1\n";
-        assert_eq!(remove_all(text.to_owned()), "hz 20\n");
+        assert_eq!(remove_all(text.to_owned()).unwrap(), "hz 20\n");
     }
 }

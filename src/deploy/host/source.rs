@@ -3,20 +3,23 @@
 
 use super::server_settings::ZONE;
 use crate::base::config::cli::CliConfig;
+use crate::base::config::edit::{ConfigText, Syntax};
 use crate::base::config::limits::FILE_BYTES_MAX;
 use crate::base::config::policy::is_zone;
+use crate::base::config::server::{Reader, ServerConfig};
 use crate::base::model::NodeId;
 use crate::base::stdx::text::shell_word;
 use crate::client::Failure;
+pub(super) use crate::deploy::config_files::installed::INSTALLED;
+use crate::deploy::config_files::installed::include_reader;
 use crate::deploy::init::authority;
 use crate::deploy::init::host::Host;
 use crate::io::disk::text_file;
 use crate::io::net::tls::dates;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::Duration;
-
-pub(super) const INSTALLED: &str = "/etc/vedette";
 
 /// The files of one host.
 pub(super) struct Source {
@@ -64,6 +67,15 @@ impl Source {
         read(&self.path(name))
     }
 
+    pub(super) fn include_reader(&self) -> Rc<Reader<'static>> {
+        include_reader(&self.dir, self.is_installed)
+    }
+
+    /// Parses a server's file of this host, with the files that it includes.
+    pub(super) fn server_config(&self, text: &str) -> ServerConfig {
+        ServerConfig::said_by(text, &*self.include_reader())
+    }
+
     /// The ports that have a `server-PORT.conf`.
     pub(super) fn servers(&self) -> impl Iterator<Item = u16> {
         between(&self.names, "server-", ".conf").filter_map(|port| port.parse().ok())
@@ -86,8 +98,7 @@ impl Source {
     /// The zone in the sentinel's file.
     pub(super) fn zone(&self) -> Option<String> {
         let text = self.read(&format!("sentinel-{}.yaml", self.id)).ok()?;
-        let config: serde_yaml::Value = serde_yaml::from_str(&text).ok()?;
-        config.get(ZONE)?.as_str().filter(|zone| is_zone(zone)).map(str::to_owned)
+        ConfigText::new(Syntax::Yaml, text).get(ZONE).filter(|zone| is_zone(zone))
     }
 
     pub(super) fn cluster_secret(&self) -> Result<String, Failure> {

@@ -18,6 +18,8 @@ pub(super) struct Role {
     /// Run only a sentinel, and store no data; the default for the replacement of a witness
     #[arg(long)]
     pub(super) witness: bool,
+    #[arg(skip)]
+    pub(super) is_zone_inherited: bool,
 }
 
 impl Role {
@@ -47,7 +49,7 @@ impl Role {
         }
         // The sentinels forget lost servers, so only the files show that a host never had any.
         let was_witness = !has_servers && files.is_some_and(Source::has_only_sentinel);
-        Ok(Role { zone: self.zone.clone().or(old_zone), witness: self.witness || was_witness })
+        Ok(Role { zone: self.zone.clone().or(old_zone), witness: self.witness || was_witness, is_zone_inherited: self.zone.is_none() })
     }
 
     /// Without a zone, a host in the standby's region would count as part of the main site, and slow its writes.

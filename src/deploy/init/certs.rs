@@ -6,6 +6,7 @@ use super::folder::Folder;
 use super::host::{self, Host};
 use crate::client::{Failure, duration, print, print_json};
 use crate::io::net::tls::alt_names;
+use crate::io::net::tls::chain::CaBundle;
 use serde_json::json;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -132,6 +133,7 @@ pub(crate) fn run(options: &CertsOptions) -> Result<(), Failure> {
         Ok(names)
     };
     let names = options.certificates.issue(&authority, &options.hosts, kept, &mut folder)?;
+    let next_step = next_step(options, ca_created)?;
     folder.write(&options.dir)?;
     if ca_created {
         // A wrong --dir also ends here, and copying such certificates to a TLS fleet would break it.
@@ -159,11 +161,28 @@ pub(crate) fn run(options: &CertsOptions) -> Result<(), Failure> {
     for (_, dir, names) in issued {
         text.push_str(&format!("  {dir}  for {}\n", names.join(", ")));
     }
-    text.push_str(
-        "\nCopy each tls folder to its host, and run there:\n  \
-         sudo vedette rotate certificate tls   # to renew\n  \
-         sudo vedette rotate tls add tls       # to start turning on TLS\n  \
-         sudo vedette rotate ca add tls        # to start replacing the CA\n",
-    );
-    print(text)
+    print(format!("{text}\n{next_step}\n"))
+}
+
+/// What the new certificates are for, judging by the CA that the hosts' folders have had so far.
+fn next_step(options: &CertsOptions, ca_created: bool) -> Result<String, Failure> {
+    let rotate = |purpose: &str, step: &str| {
+        Ok(format!("To {purpose}, copy each tls folder to its host, and run there:\n  sudo vedette rotate {step} tls"))
+    };
+    let mut previous = None;
+    for host in &options.hosts {
+        previous = previous.or(authority::read(&options.dir.join(host.as_str()).join("tls/ca.crt"))?);
+    }
+    let Some(previous) = previous else { return rotate("start turning on TLS", "tls add") };
+    let current = authority::read(&options.dir.join(authority::CERTIFICATE_FILE))?.unwrap_or_default();
+    let start_ms = |pem: &str| CaBundle::from_pem(pem.as_bytes()).map(|ca| ca.latest.not_before_ms);
+    if !ca_created && previous.contains(current.trim()) {
+        rotate("complete the renewal", "certificate")
+    } else if !ca_created && start_ms(&current) <= start_ms(&previous) {
+        // The CA of a lost fleet has replaced the one that `vedette init` has just created.
+        Ok("The hosts' folders now use the earlier CA. Copy each folder to its host, and run its install script."
+            .to_owned())
+    } else {
+        rotate("start replacing the CA", "ca add")
+    }
 }

@@ -4,6 +4,7 @@
 
 mod archive;
 pub(super) mod authority;
+pub(super) mod ca_file;
 pub(crate) mod certs;
 pub(super) mod folder;
 pub(super) mod host;

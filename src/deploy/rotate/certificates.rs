@@ -1,11 +1,11 @@
 //! Installs a host certificate or a CA, after trying it on this host's name and against every daemon.
 
-use super::config_text::{ConfigText, Syntax};
 use super::{Context, Outcome, host};
 use crate::base::config::tls_rules::TlsRules;
 use crate::base::stdx::text::shell_word;
 use crate::client::Failure;
 use crate::client::progress::warn;
+use crate::deploy::init::ca_file;
 use crate::io::net::tls::chain::{CaBundle, Chain};
 use crate::io::net::tls::{Acceptor, ClientAuth, ClientPems, Connector, ServerPems, alt_names, dates};
 use crate::io::process::clock;
@@ -82,8 +82,7 @@ impl Pems {
     ) -> Result<Option<(String, String)>, Failure> {
         let mut names = Vec::new();
         for file in &context.host.servers {
-            let config = ConfigText::new(Syntax::RedisConf, context.host.read(file)?);
-            names.extend(config.get("replica-announce-ip").map(str::to_owned));
+            names.extend(context.host.server_file(file)?.get("replica-announce-ip").filter(|name| !name.is_empty()));
         }
         names.dedup();
         if names.is_empty() {
@@ -181,7 +180,7 @@ impl Pems {
 /// Whether the daemons verify the host's certificate when it connects to them. All hosts have the same settings.
 fn client_auth(context: &Context) -> Result<ClientAuth, Failure> {
     let is_verified = context.host.daemon_files()?.iter().any(|(_, config)| {
-        matches!(config.get("tls-auth-clients"), Some("yes" | "optional"))
+        (config.is_on("tls-auth-clients") || config.get("tls-auth-clients").as_deref() == Some("optional"))
             && config.get("tls-client-cert-file").is_none()
     });
     Ok(if is_verified { ClientAuth::Required } else { ClientAuth::Off })
@@ -197,7 +196,7 @@ fn with_exceptions(context: &Context, summary: &str, key: &str, installed: &str)
     let (mut text, installed) = (summary.to_owned(), host.path(installed).canonicalize().ok());
     for (name, config) in host.daemon_files()? {
         if let Some(path) = config.get(key)
-            && host.path(path).canonicalize().ok() != installed
+            && host.path(&path).canonicalize().ok() != installed
         {
             text += &format!(
                 "\nThis does not apply to {name}, which has {key} {path}; update that file yourself."
@@ -246,8 +245,7 @@ fn lost_cas_warning(context: &Context, dir: &Path, installed: &str, new: &str) -
     })
 }
 
-/// The folder of a host that joined during the rotation has both CAs. That is no error, because a repeated step
-/// with a further CA looks the same.
+/// It is no error to remove none, because a repeated step with a further CA does that.
 fn cas_if_none_is_removed(installed: &str, new: &str) -> Option<usize> {
     let installed = CaBundle::from_pem(installed.as_bytes())?.fingerprints();
     let kept = CaBundle::from_pem(new.as_bytes())?.fingerprints();
@@ -278,7 +276,7 @@ pub(super) fn replace_ca(context: &Context, step: &CaStep) -> Result<Outcome, Fa
             ..renew(context, dir)?
         }),
         CaStep::Finish { dir } => {
-            let ca = Pems::for_this_host(context, dir)?.ca;
+            let ca = ca_file::without_inherited(&Pems::for_this_host(context, dir)?.ca);
             let warning = lost_cas_warning(context, dir, &installed.ca, &ca);
             let (summary, next) = match cas_if_none_is_removed(&installed.ca, &ca) {
                 Some(count) => (

@@ -1,10 +1,11 @@
 //! This host's files, in the layout that `vedette init` installs. Every file is replaced atomically, so a
 //! daemon never reads half of one.
 
-use super::config_text::{ConfigText, Syntax};
+use crate::base::config::edit::{ConfigText, Syntax};
 use crate::base::config::limits::FILE_BYTES_MAX;
 use crate::base::stdx::byte_text;
 use crate::client::Failure;
+use crate::deploy::config_files::installed::include_reader;
 use crate::io::disk::{atomic_file, text_file};
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -56,9 +57,13 @@ impl Host {
 
     /// The files of the servers and sentinels, with their names.
     pub(super) fn daemon_files(&self) -> Result<Vec<(&String, ConfigText)>, Failure> {
-        let servers = self.servers.iter().map(|name| (name, Syntax::RedisConf));
-        let all = servers.chain(self.sentinels.iter().map(|name| (name, Syntax::Yaml)));
-        all.map(|(name, syntax)| Ok((name, ConfigText::new(syntax, self.read(name)?)))).collect()
+        let servers = self.servers.iter().map(|name| Ok((name, self.server_file(name)?)));
+        let sentinels = self.sentinels.iter().map(|name| Ok((name, ConfigText::new(Syntax::Yaml, self.read(name)?))));
+        servers.chain(sentinels).collect()
+    }
+
+    pub(super) fn server_file(&self, name: &str) -> Result<ConfigText, Failure> {
+        Ok(ConfigText::new(Syntax::RedisConf(include_reader(&self.dir, true)), self.read(name)?))
     }
 
     pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {

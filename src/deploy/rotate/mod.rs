@@ -4,9 +4,9 @@
 //! edits only this host's files, and only after every daemon of the fleet has completed the step before it.
 
 mod certificates;
-pub(crate) mod config_text;
 mod fleet;
 mod host;
+pub(super) mod logins;
 mod passwords;
 pub(super) mod revoked;
 mod scope;
@@ -15,6 +15,7 @@ mod tls;
 
 use crate::client::data::access::ServerAccessOptions;
 use crate::client::{Failure, SentinelOptions, duration, print, print_json};
+use crate::deploy::config_files::installed::INSTALLED;
 use fleet::{Daemon, Fleet, Kind};
 use host::Host;
 use scope::{Scope, Subject};
@@ -23,7 +24,6 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-const CONFIG_DIR: &str = "/etc/vedette";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(clap::Args, Debug)]
@@ -31,7 +31,7 @@ pub(crate) struct RotateOptions {
     #[command(subcommand)]
     action: Action,
     /// Directory with this host's files, as `vedette init` installs them
-    #[arg(long, global = true, default_value = CONFIG_DIR, value_name = "DIR")]
+    #[arg(long, global = true, default_value = INSTALLED, value_name = "DIR")]
     config_dir: PathBuf,
     /// Time to wait until the fleet is ready for the step
     #[arg(long, global = true, default_value_t = 30, value_name = "DURATION", value_parser = duration::seconds(0..=u64::MAX))]
@@ -113,7 +113,7 @@ impl Context {
         let dir = self.config_dir.to_string_lossy();
         let mut line = vec!["rotate"];
         line.extend(words.iter().copied());
-        if self.config_dir != Path::new(CONFIG_DIR) {
+        if self.config_dir != Path::new(INSTALLED) {
             line.extend(["--config-dir", &*dir]);
         }
         format!("sudo {}", self.to.command(&line))

@@ -2,9 +2,10 @@
 //! `secrets/NAME.extra` is the new one.
 
 use super::fleet::{Daemon, Kind};
-use super::{Context, Outcome, host};
+use super::{Context, Outcome, host, logins};
 use crate::base::config::Secret;
 use crate::base::model::rotation::fingerprint;
+use crate::base::session::acl::User;
 use crate::client::Failure;
 use crate::client::progress::warn;
 use crate::client::sentinel::warn_about_password;
@@ -36,6 +37,8 @@ struct Rotation<'a> {
     name: &'static str,
     current: Secret,
     extra: Vec<Secret>,
+    /// The users other than `default` as which this host's daemons log in with the password.
+    named_users: BTreeSet<String>,
 }
 
 pub(super) fn run(context: &Context, kind: Kind, step: &Step) -> Result<Outcome, Failure> {
@@ -43,7 +46,11 @@ pub(super) fn run(context: &Context, kind: Kind, step: &Step) -> Result<Outcome,
     let current = read_password(&context.host.path(&format!("secrets/{name}.pass")))?;
     let extra = context.host.read(&format!("secrets/{name}.extra"))?;
     let extra = extra.lines().filter_map(Secret::from_file_text).collect();
-    let rotation = Rotation { context, kind, name, current, extra };
+    let named_users = match kind {
+        Kind::Server => logins::users_of_data_password(&context.host)?,
+        Kind::Sentinel => BTreeSet::new(),
+    };
+    let rotation = Rotation { context, kind, name, current, extra, named_users };
     match step {
         Step::Add { file } => rotation.add(read_password(file)?),
         Step::Use => rotation.switch(),
@@ -69,6 +76,12 @@ impl Rotation<'_> {
             )));
         }
         self.write("extra", &accepted)?;
+        for user in &self.named_users {
+            warn(&format!(
+                "this host also logs in as {user} with the data password; before the next step, give that user the \
+                 new one with `ACL SETUSER {user} >PASSWORD`"
+            ));
+        }
         Ok(Outcome::new(
             format!("This host now also accepts the new {} password ({}).", self.name, fingerprint_of(&new)),
             format!("After this step on every host: {}", self.command("use")),
@@ -83,8 +96,17 @@ impl Rotation<'_> {
         let daemons =
             self.require(&format!("every {} accepts the new password ({wanted})", self.kind), |daemon| {
                 let mut accepted = daemon.info.passwords.iter().chain(&daemon.info.extra_passwords);
-                (daemon.kind == self.kind && !accepted.any(|known| *known == wanted))
-                    .then(|| format!("does not; on its host, run: {}", self.command("add FILE")))
+                if daemon.kind == self.kind && !accepted.any(|known| *known == wanted) {
+                    return Some(format!("does not; on its host, run: {}", self.command("add FILE")));
+                }
+                // A server where the login does not work now belongs to a group that does not use it.
+                let loses_login = |user: &User| {
+                    user.accepts(&self.current.expose_bytes()) && !user.accepts(&new.expose_bytes())
+                };
+                let name = self.named_users_on(daemon).into_iter().find(loses_login)?.name;
+                Some(format!(
+                    "does not for the user {name}, as which this host logs in; send it `ACL SETUSER {name} >PASSWORD`"
+                ))
             })?;
         // A changed `requirepass-file` replaces all passwords of the user, so its clients get no time to switch.
         let changing = daemons.iter().filter(|daemon| daemon.kind == self.kind).map(|daemon| &daemon.info);
@@ -117,7 +139,7 @@ impl Rotation<'_> {
             )));
         }
         let wanted = fingerprint_of(&self.current);
-        self.require(&format!("every daemon uses the new password ({wanted})"), |daemon| {
+        let daemons = self.require(&format!("every daemon uses the new password ({wanted})"), |daemon| {
             let command = self.command("use");
             if daemon.kind == self.kind && !daemon.info.passwords.contains(&wanted) {
                 return Some(format!("has another password; on its host, run: {command}"));
@@ -141,11 +163,29 @@ impl Rotation<'_> {
                 format!("logs in with another password; on its host, run: {command}{stored}")
             })
         })?;
+        let has_old = |user: &User| {
+            self.extra.iter().any(|old| *old != self.current && user.lists_password(&old.expose_bytes()))
+        };
+        let users = daemons.iter().flat_map(|daemon| self.named_users_on(daemon));
+        for name in BTreeSet::from_iter(users.filter(has_old).map(|user| user.name)) {
+            warn(&format!(
+                "the user {name} keeps the old password; remove it with `ACL SETUSER {name} <PASSWORD`, and from the \
+                 files"
+            ));
+        }
         self.write("extra", &[])?;
         Ok(Outcome::new(
             format!("Within 2 s, this host accepts only the new {} password ({wanted}).", self.name),
             "After this step on every host, the rotation is complete.",
         ))
+    }
+
+    fn named_users_on(&self, daemon: &Daemon) -> Vec<User> {
+        if daemon.kind != Kind::Server || self.named_users.is_empty() {
+            return Vec::new();
+        }
+        let users = logins::listed_users(&mut self.context.fleet.connect(Kind::Server, &daemon.address));
+        users.into_values().filter(|user| self.named_users.contains(&user.name)).collect()
     }
 
     fn require(

@@ -29,10 +29,8 @@ pub(in crate::deploy) fn check(config_dir: &Path, to: &SentinelOptions) -> Resul
         }
     }
     let files = host.daemon_files()?;
-    let settings = |key: &str| {
-        let of_sentinels = files.iter().filter(|(name, _)| host.sentinels.contains(name));
-        Vec::from_iter(of_sentinels.filter_map(|(_, config)| config.get(key)))
-    };
+    let configs = || files.iter().filter(|(name, _)| host.sentinels.contains(name)).map(|(_, config)| config);
+    let settings = |key: &str| Vec::from_iter(configs().filter_map(|config| config.get(key)));
     if settings("tls-ca-cert-file").iter().any(|path| path.ends_with(CA))
         && let Some(own) = CaBundle::from_pem(host.read(CA).unwrap_or_default().as_bytes())
         && has_revoked(
@@ -42,7 +40,7 @@ pub(in crate::deploy) fn check(config_dir: &Path, to: &SentinelOptions) -> Resul
     {
         revoked.push(format!("a CA in {CA}"));
     }
-    if settings("tls-allow-plaintext").contains(&"yes")
+    if configs().any(|config| config.is_on("tls-allow-plaintext"))
         && !sentinels.is_empty()
         && !sentinels.iter().any(|info| info.accepts_plaintext)
     {

@@ -2,9 +2,9 @@
 //! last step, the files are those of `vedette init --tls`.
 
 use super::certificates::{CA, CERTIFICATE, KEY, Pems};
-use super::config_text::{ConfigText, Syntax};
 use super::fleet::{Daemon, Fleet, Kind};
 use super::{Context, Outcome};
+use crate::base::config::edit::{ConfigText, Setting, Syntax};
 use crate::base::config::sentinel;
 use crate::base::model::Address;
 use crate::client::Failure;
@@ -26,8 +26,8 @@ pub(super) enum Step {
     Finish,
 }
 
-/// Keys with their values. `None` removes the line, which means `no` for a switch.
-type Settings = Vec<(&'static str, Option<String>)>;
+/// A switch without a value is `no`.
+type Settings = Vec<Setting<'static>>;
 
 pub(super) fn run(context: &Context, step: &Step) -> Result<Outcome, Failure> {
     context.host.check_writable()?;
@@ -98,10 +98,14 @@ fn plaintext_use(daemon: &Daemon) -> Option<String> {
 /// after the server has accepted the settings, which proves that it can start with them.
 fn apply(context: &Context, fleet: &Fleet, step: &Step) -> Result<(), Failure> {
     let host = &context.host;
+    let edit = |name: &str, config: &ConfigText, settings: &Settings| {
+        let edited = config.with(settings).map_err(|why| edit_by_hand(context, name, &why));
+        edited.map(|config| config.text().to_owned())
+    };
     let mut files = Vec::new();
     for name in &host.sentinels {
         let config = ConfigText::new(Syntax::Yaml, host.read(name)?);
-        let text = config.with(&daemon_settings(context, name, &config, Kind::Sentinel, step)?.1);
+        let text = edit(name, &config, &daemon_settings(context, name, &config, Kind::Sentinel, step)?.1)?;
         // A file that needs environment variables cannot be checked here.
         if let (Ok(_), Err(errors)) = (sentinel::parse(config.text()), sentinel::parse(&text)) {
             let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
@@ -110,17 +114,18 @@ fn apply(context: &Context, fleet: &Fleet, step: &Step) -> Result<(), Failure> {
         files.push((name.as_str(), text));
     }
     let cli = ConfigText::new(Syntax::Yaml, host.read("cli.yaml")?);
-    files.push(("cli.yaml", cli.with(&cli_settings(context, &cli, step))));
+    files.push(("cli.yaml", edit("cli.yaml", &cli, &cli_settings(context, &cli, step))?));
     for name in &host.proxies {
         let config = ConfigText::new(Syntax::Environment, host.read(name)?);
-        files.push((name.as_str(), config.with(&proxy_settings(context, &config, step))));
+        files.push((name.as_str(), edit(name, &config, &proxy_settings(context, &config, step))?));
     }
     let mut servers = Vec::new();
     for name in &host.servers {
-        let config = ConfigText::new(Syntax::RedisConf, host.read(name)?);
+        let config = host.server_file(name)?;
         let (port, settings) = daemon_settings(context, name, &config, Kind::Server, step)?;
-        let address = Address::new(config.get("replica-announce-ip").unwrap_or("127.0.0.1"), port);
-        servers.push((name, address, config.with(&settings), settings));
+        let announced = config.get("replica-announce-ip").filter(|host| !host.is_empty());
+        let address = Address::new(announced.as_deref().unwrap_or("127.0.0.1"), port);
+        servers.push((name, address, edit(name, &config, &settings)?, settings));
     }
     let members = context.timeout.map(|_| context.fleet.members()).transpose()?;
     for (name, address, text, settings) in servers {
@@ -147,7 +152,8 @@ fn daemon_settings(
     step: &Step,
 ) -> Result<(u16, Settings), Failure> {
     let default_port = if kind == Kind::Server { "6379" } else { "26379" };
-    let ports = (config.get("port").unwrap_or(default_port), config.get("tls-port").unwrap_or("0"));
+    let (plain_port, tls_port) = (config.get("port"), config.get("tls-port"));
+    let ports = (plain_port.as_deref().unwrap_or(default_port), tls_port.as_deref().unwrap_or("0"));
     let port: Option<u16> = match ports {
         (port, "0") | ("0", port) => port.parse().ok().filter(|&port| port != 0),
         _ => None,
@@ -162,7 +168,7 @@ fn daemon_settings(
         file_setting(context, config, "tls-cert-file", CERTIFICATE),
         file_setting(context, config, "tls-key-file", KEY),
         file_setting(context, config, "tls-ca-cert-file", CA),
-        ("tls-auth-clients", Some(config.get("tls-auth-clients").unwrap_or("optional").to_owned())),
+        ("tls-auth-clients", Some(config.get("tls-auth-clients").unwrap_or_else(|| "optional".to_owned()))),
     ];
     let is_sentinel = kind == Kind::Sentinel;
     settings.extend(is_sentinel.then(|| switch("tls-peers", connects_with_tls)));
@@ -206,7 +212,7 @@ fn file_setting(
     default: &str,
 ) -> (&'static str, Option<String>) {
     let default = || context.host.path(default).display().to_string();
-    (key, Some(config.get(key).map_or_else(default, str::to_owned)))
+    (key, Some(config.get(key).filter(|path| !path.is_empty()).unwrap_or_else(default)))
 }
 
 fn edit_by_hand(context: &Context, name: &str, reason: &str) -> Failure {

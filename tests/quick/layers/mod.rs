@@ -60,7 +60,7 @@ const PARTS: Layers = &[
     ("daemon", "base data server sentinel/consensus sentinel/agent sentinel monitoring io client ops"),
     (
         "deploy",
-        "base/stdx base/model base/resp base/config data/backup io client proxy/io archive archive/io ops/drill/scoring ops daemon",
+        "base/stdx base/model base/resp base/config base/session data/backup io client proxy/io archive archive/io ops/drill/scoring ops daemon",
     ),
     (
         "cli",

@@ -96,7 +96,7 @@ fn join_lines(lines: &[String]) -> String {
 }
 
 /// Formats a directive as file lines. Returns none if the value is empty and that is the default.
-fn format_directive(row: &Directive, value: &str) -> Vec<String> {
+pub(in crate::base::config) fn format_directive(row: &Directive, value: &str) -> Vec<String> {
     let name = row.name;
     let groups = |count: usize| -> Vec<String> {
         let args: Vec<&str> = value.split_whitespace().collect();
@@ -125,7 +125,7 @@ pub fn quote_argument(value: &str) -> String {
 }
 
 /// The canonical name of the directive on this line.
-fn directive_name(line: &str) -> Option<&'static str> {
+pub(in crate::base::config) fn directive_name(line: &str) -> Option<&'static str> {
     directives::find(conf_line::split(line)?.first()?).map(|row| row.name)
 }
 

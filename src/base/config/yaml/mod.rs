@@ -9,6 +9,7 @@ mod reference_pages_tests;
 mod shape;
 mod size;
 mod substitution;
+pub(super) mod top_level;
 mod tree;
 mod watch;
 
