@@ -133,6 +133,15 @@ impl Applicant {
         self.inviter.as_ref().filter(|inviter| matches!(self.replies.get(*inviter), Some(None)))
     }
 
+    /// Whether this sentinel can only join, and has long found no fleet to join.
+    fn finds_no_fleet(&self, now: Instant) -> bool {
+        self.mode == Mode::Joining
+            && self.bootstrap_peers.is_empty()
+            && self.inviter.is_none()
+            && self.since.is_some_and(|since| now.since(since) >= FAST_PERIOD)
+            && !self.has_verdict(|verdict| *verdict != JoinVerdict::NoFleet)
+    }
+
     fn begin_request_round(&mut self, now: Instant) -> bool {
         let Some(since) = self.since.filter(|_| self.next_request.is_none_or(|at| at <= now)) else {
             return false;
@@ -237,6 +246,14 @@ impl MembershipManager {
                  but does not answer. Start or reconnect that sentinel. If its fleet is gone for good, restart this one"
             ));
         }
+        if node.has_empty_log() && self.applicant.finds_no_fleet(now) {
+            return Some(
+                "this sentinel has an empty directory and waits to join: it reaches no sentinel that has a fleet. Start \
+                 or reconnect them. If all their directories are lost, remove `join` from every sentinel's file, list the \
+                 same current sentinels as `peers` in each, and restart them"
+                    .to_owned(),
+            );
+        }
         let (verdict, since) = self.applicant.obstacle.as_ref()?;
         if !node.has_empty_log() || node.local.is_removed() || now.since(*since) < REPORT_AFTER {
             return None;
@@ -281,6 +298,16 @@ mod tests {
     fn reply(applicant: &mut Applicant, ms: u64, from: NodeId, verdict: Option<JoinVerdict>) {
         let reply = verdict.map(|verdict| JoinReply { from, verdict });
         applicant.note_reply(Instant::from_millis(ms), address(from), reply);
+    }
+
+    #[test]
+    fn a_sentinel_that_can_only_join_notices_that_there_is_no_fleet() {
+        let (mut applicant, late) = (Applicant::new(Instant::ZERO, BTreeMap::new(), true), Instant::ZERO + FAST_PERIOD);
+        reply(&mut applicant, 10, 1, None);
+        reply(&mut applicant, 10, 2, Some(JoinVerdict::NoFleet));
+        assert!(!applicant.finds_no_fleet(Instant::from_millis(10)) && applicant.finds_no_fleet(late));
+        reply(&mut applicant, 20, 1, Some(JoinVerdict::NoMajority));
+        assert!(!applicant.finds_no_fleet(late) && !third_of_three().finds_no_fleet(late));
     }
 
     #[test]
