@@ -314,6 +314,32 @@ fn certs_creates_a_ca_but_never_replaces_a_damaged_one() {
 }
 
 #[test]
+fn certs_prints_only_the_step_that_applies() {
+    let (workspace, later) = (Workspace::new(), Workspace::new());
+    let assert_step = |workspace: &Workspace, step: &str| {
+        let output = workspace.succeed(&["certs", "--hosts", HOSTS]);
+        assert!(output.contains(step), "{output}");
+        assert_eq!(
+            output.matches("vedette rotate").count(),
+            usize::from(step.starts_with("rotate")),
+            "{output}"
+        );
+    };
+    assert_step(&workspace, "rotate tls add");
+    assert_step(&workspace, "rotate certificate");
+
+    // After a disaster, the old CA signs the certificates of a new installation.
+    later.succeed(&["init", "--hosts", HOSTS, "--tls"]);
+    for name in ["ca/ca.crt", "ca/ca.key"] {
+        fs::write(later.path(name), workspace.read(name)).unwrap();
+    }
+    assert_step(&later, "install script");
+
+    fs::remove_dir_all(workspace.path("ca")).unwrap();
+    assert_step(&workspace, "rotate ca add");
+}
+
+#[test]
 fn durability_is_set_on_the_group_or_on_the_cluster() {
     use vedette::base::model::durability::{Durability, WhenDegraded};
 

@@ -48,9 +48,10 @@ impl ConfigText {
                 is_set.then(|| (row.get)(&ServerConfig::said_by(&self.text, &**read)))
             }
             Syntax::Yaml => top_level::scalar(&self.text, key),
-            Syntax::Environment => {
-                environment_file(&self.text).into_iter().rfind(|(name, _)| name == key).map(|(_, value)| value)
-            }
+            Syntax::Environment => environment_file(&self.text)
+                .into_iter()
+                .rfind(|(name, _)| name == key)
+                .map(|(_, value)| value),
         }
     }
 
@@ -134,7 +135,8 @@ impl ConfigText {
         for (key, value) in settings {
             let Some(value) = value else { continue };
             let is_plain = value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
-            let quoted = if is_plain { value.clone() } else { serde_json::Value::from(value.as_str()).to_string() };
+            let quoted =
+                if is_plain { value.clone() } else { serde_json::Value::from(value.as_str()).to_string() };
             let lines = match self.syntax {
                 Syntax::RedisConf(_) => {
                     directives::find(key).map(|row| format_directive(row, value)).unwrap_or_default()
@@ -163,7 +165,8 @@ mod tests {
 
     #[test]
     fn directives_are_read_as_the_server_reads_them() {
-        let config = redis_conf("PORT 1\n\"slave-announce-ip\" 'a'\ntls-cert-file \"/\\x41\"\ninclude x\n", "port 2");
+        let config =
+            redis_conf("PORT 1\n\"slave-announce-ip\" 'a'\ntls-cert-file \"/\\x41\"\ninclude x\n", "port 2");
         let values = ["port", "replica-announce-ip", "tls-cert-file", "tls-port"].map(|key| config.get(key));
         assert_eq!(values.each_ref().map(Option::as_deref), [Some("2"), Some("a"), Some("/A"), None]);
     }
@@ -171,7 +174,8 @@ mod tests {
     #[test]
     fn an_edit_wins_over_an_included_file() {
         let config = redis_conf("# mine\nport 1\ninclude x\n", "port 2\ntls-allow-plaintext yes");
-        let new = config.with(&[set("port", "0"), set("tls-port", "2"), ("tls-allow-plaintext", None)]).unwrap();
+        let new =
+            config.with(&[set("port", "0"), set("tls-port", "2"), ("tls-allow-plaintext", None)]).unwrap();
         assert_eq!(new.text(), "# mine\nport 0\ntls-port 2\ninclude x\nport 0\ntls-allow-plaintext no\n");
         assert!(config.with(&[set("port", "many")]).is_err());
     }
@@ -189,7 +193,10 @@ mod tests {
     #[test]
     fn a_yaml_edit_that_would_change_other_keys_fails() {
         for text in ["{id: 1, port: 2}\n", "port: &port 2\nannounce-port: *port\n", "port: [\n"] {
-            assert!(ConfigText::new(Syntax::Yaml, text.to_owned()).with(&[set("port", "0")]).is_err(), "{text}");
+            assert!(
+                ConfigText::new(Syntax::Yaml, text.to_owned()).with(&[set("port", "0")]).is_err(),
+                "{text}"
+            );
         }
     }
 

@@ -72,7 +72,9 @@ impl TlsFault {
                 "it does not accept our certificate; the certificate must be signed by a CA that it trusts, \
                  be within its validity period, and allow clientAuth"
             }
-            TlsFault::NothingInCommon => "it offers no supported TLS version (1.2 or 1.3), cipher suite or type of key",
+            TlsFault::NothingInCommon => {
+                "it offers no supported TLS version (1.2 or 1.3), cipher suite or type of key"
+            }
             TlsFault::NotTls => {
                 "the server does not speak TLS on this port; use its TLS port, or turn TLS off for it"
             }

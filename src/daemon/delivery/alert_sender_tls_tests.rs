@@ -101,7 +101,8 @@ async fn self_signed_certificate_is_trusted_as_its_own_ca_file() {
     let config = rustls::ServerConfig::builder().with_no_client_auth();
     let config = config.with_single_cert(vec![certificate.der().clone()], private_key).unwrap();
     let (port, mut requests) = receiver(TlsAcceptor::from(Arc::new(config))).await;
-    let (sender, _progress) = start(&[private(port, &Authority { issuer: Issuer::new(parameters, key), file })]);
+    let (sender, _progress) =
+        start(&[private(port, &Authority { issuer: Issuer::new(parameters, key), file })]);
     sender.own("ops", from(1));
     sender.event(event(1));
     assert!(soon(requests.recv()).await.contains("+switch-master"));

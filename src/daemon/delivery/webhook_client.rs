@@ -25,11 +25,7 @@ pub(crate) struct WebhookClient {
 }
 
 impl WebhookClient {
-    pub(crate) fn new(
-        target: &Target,
-        proxy: Option<Endpoint>,
-        authority: Option<String>,
-    ) -> Self {
+    pub(crate) fn new(target: &Target, proxy: Option<Endpoint>, authority: Option<String>) -> Self {
         let mut secrets = target.endpoint.secrets();
         secrets.extend(proxy.iter().flat_map(Endpoint::secrets));
         let tokens = target.key.iter().chain(target.headers.iter().map(|(_, value)| value));
@@ -55,12 +51,7 @@ impl WebhookClient {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let tls = self.ca_certificates.as_ref().map(|pem| https_client(pem.as_bytes())).transpose();
         let tls = tls.map_err(|error| format!("cannot create an HTTPS client ({error}); correct ca-file"))?;
-        let built = self.resolver.clone().client(
-            &self.endpoint,
-            self.proxy.as_ref(),
-            tls,
-            TOTAL_TIMEOUT,
-        );
+        let built = self.resolver.clone().client(&self.endpoint, self.proxy.as_ref(), tls, TOTAL_TIMEOUT);
         built.map_err(|error| {
             let why = guarded_http::innermost(&error);
             format!(

@@ -7,7 +7,9 @@ use crate::base::config::bind::Bind;
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::config::tls::{AuthClients, ClientFiles, ServerFiles, VerifyName};
 use crate::base::model::TlsFault;
-use crate::io::net::tls::{HandshakeFailure, UNSUPPORTED_ALGORITHM, alt_names, common_name_only, dates, failed_handshake};
+use crate::io::net::tls::{
+    HandshakeFailure, UNSUPPORTED_ALGORITHM, alt_names, common_name_only, dates, failed_handshake,
+};
 use crate::io::process::clock;
 use crate::io::secrets::tls_files::{self, TlsClientFiles, TlsServerFiles};
 use slog::Logger;
@@ -52,7 +54,9 @@ pub(super) fn check_handshake(
     let (Ok(server), Ok(client)) = pems else { return };
     let shown = serving.certificate.display();
     let message = match failed_handshake(&server, &client) {
-        Some(HandshakeFailure::UnsupportedAlgorithm) => format!("the certificate in {shown} {UNSUPPORTED_ALGORITHM}"),
+        Some(HandshakeFailure::UnsupportedAlgorithm) => {
+            format!("the certificate in {shown} {UNSUPPORTED_ALGORITHM}")
+        }
         // `check_expiry` reports an expired one.
         Some(HandshakeFailure::Fault(fault)) if connects_to_peers && fault != TlsFault::Expired => {
             format!("a TLS handshake of this daemon with itself fails for {shown}: {fault}")

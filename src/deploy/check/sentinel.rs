@@ -227,7 +227,12 @@ fn check_certificates(config: &SentinelConfig, report: &mut Report) {
         let key = format!("masters[{index}].tls-cert-file");
         certificates::check_expiry(report, &key, master.tls_cert_file.as_deref(), false);
     }
-    certificates::check_handshake(report, config.tls_server(), config.tls_auth_clients, config.tls_to_peers());
+    certificates::check_handshake(
+        report,
+        config.tls_server(),
+        config.tls_auth_clients,
+        config.tls_to_peers(),
+    );
     if config.tls_port != 0 && config.tls_verify_name != VerifyName::No {
         let announced =
             config.announce_ip.as_deref().or(config.own_peer().map(|own| own.address.host.as_str()));

@@ -160,7 +160,8 @@ impl NewHost<'_> {
             .kept_sync_quorums
             .iter()
             .map(|(group, quorum)| format!("--keep-sync-quorum={group}={quorum}"));
-        let zone = self.changed_zone().filter(|_| self.old == Some(self.host)).map(|zone| format!("--zone={zone}"));
+        let zone =
+            self.changed_zone().filter(|_| self.old == Some(self.host)).map(|zone| format!("--zone={zone}"));
         let logins = self.unloaded_logins.iter().map(|label| format!("--unloaded-login={label}"));
         let flags = servers.chain(replaces).chain(kept).chain(zone).chain(logins);
         std::iter::once(self.host.to_string()).chain(flags).collect()
@@ -308,7 +309,9 @@ impl NewHost<'_> {
                 && let Some(Value::Mapping(zones)) = config.get_mut("zones")
                 && let Some(zone) = zones.remove(old.with_port(server.port).to_string().as_str())
             {
-                zones.entry(address.to_string().into()).or_insert(self.changed_zone().map_or(zone, Value::from));
+                zones
+                    .entry(address.to_string().into())
+                    .or_insert(self.changed_zone().map_or(zone, Value::from));
             }
             addresses.push(address);
         }
@@ -522,7 +525,8 @@ fn is_inside(name: &str) -> bool {
 /// The names of the files of `source` that a server's file includes.
 fn included_files(source: &Source, text: &str) -> Vec<String> {
     let files = ConfigText::new(Syntax::RedisConf(source.include_reader()), text.to_owned()).included_files();
-    let name_in_source = |path: &str| Some(Path::new(path).strip_prefix(source.path("")).ok()?.to_str()?.to_owned());
+    let name_in_source =
+        |path: &str| Some(Path::new(path).strip_prefix(source.path("")).ok()?.to_str()?.to_owned());
     files.iter().filter_map(|file| name_in_source(&file.name)).filter(|name| is_inside(name)).collect()
 }
 

@@ -140,8 +140,18 @@ impl<'a> Preparation<'a> {
         };
         let source = &self.source;
         let unloaded_logins = BTreeSet::new();
-        let mut new =
-            NewHost { host, id, old, role, servers, old_servers, kept_sync_quorums, unloaded_logins, source, state };
+        let mut new = NewHost {
+            host,
+            id,
+            old,
+            role,
+            servers,
+            old_servers,
+            kept_sync_quorums,
+            unloaded_logins,
+            source,
+            state,
+        };
         new.unloaded_logins = self.unloaded_logins(&new)?;
         // This reads the source, which may be the folder that is replaced next.
         let notes = setting_notes(&new)?;

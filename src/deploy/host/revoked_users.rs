@@ -51,7 +51,8 @@ pub(super) fn check(
         let (name, users) = (&group.name, enumerate(users, "and"));
         format!("server-{port}.conf or its aclfile defines logins that no server of {name} accepts: {users}")
     };
-    let (new, revoked): (Vec<_>, Vec<_>) = logins.into_iter().partition(|login| unloaded.contains(&login.label()));
+    let (new, revoked): (Vec<_>, Vec<_>) =
+        logins.into_iter().partition(|login| unloaded.contains(&login.label()));
     if !revoked.is_empty() {
         return Err(Failure::new(format!(
             "{}. If they were revoked, write this host's folder again with `vedette host add` or `replace`. If they \
@@ -84,7 +85,8 @@ pub(super) fn not_accepted(
         return Ok(own);
     }
     let servers = group.servers().filter(|server| server.reachable);
-    let listed = Vec::from_iter(servers.flat_map(|it| listed_users(&mut fleet.server(&it.address)).into_values()));
+    let listed =
+        Vec::from_iter(servers.flat_map(|it| listed_users(&mut fleet.server(&it.address)).into_values()));
     if listed.is_empty() {
         return Ok(Vec::new());
     }

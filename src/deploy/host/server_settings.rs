@@ -215,8 +215,12 @@ pub(super) fn remove_all(text: String) -> Result<String, String> {
 /// A server's file of `source` as the new host will read it, that is, after [`remove_all`] on the included files.
 pub(super) fn as_copied(source: &Source, text: String) -> ConfigText {
     let read = source.include_reader();
-    let copy = |ConfigFile { name, text }| remove_all(text).map(|text| ConfigFile { name, text }).map_err(std::io::Error::other);
-    let read_copies = move |path: &Path| -> std::io::Result<Vec<ConfigFile>> { read(path)?.into_iter().map(copy).collect() };
+    let copy = |ConfigFile { name, text }| {
+        remove_all(text).map(|text| ConfigFile { name, text }).map_err(std::io::Error::other)
+    };
+    let read_copies = move |path: &Path| -> std::io::Result<Vec<ConfigFile>> {
+        read(path)?.into_iter().map(copy).collect()
+    };
     ConfigText::new(Syntax::RedisConf(Rc::new(read_copies)), text)
 }
 

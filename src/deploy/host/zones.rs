@@ -49,7 +49,11 @@ impl Role {
         }
         // The sentinels forget lost servers, so only the files show that a host never had any.
         let was_witness = !has_servers && files.is_some_and(Source::has_only_sentinel);
-        Ok(Role { zone: self.zone.clone().or(old_zone), witness: self.witness || was_witness, is_zone_inherited: self.zone.is_none() })
+        Ok(Role {
+            zone: self.zone.clone().or(old_zone),
+            witness: self.witness || was_witness,
+            is_zone_inherited: self.zone.is_none(),
+        })
     }
 
     /// Without a zone, a host in the standby's region would count as part of the main site, and slow its writes.

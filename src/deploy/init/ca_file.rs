@@ -4,7 +4,8 @@
 //! what `vedette rotate ca finish` reads the remaining CAs from. Comments, which PEM readers skip, therefore
 //! enclose the CAs that the folder from `vedette certs` would not have.
 
-const START: &str = "# Inherited from the fleet. `vedette rotate ca finish` keeps only the CAs outside this part.\n";
+const START: &str =
+    "# Inherited from the fleet. `vedette rotate ca finish` keeps only the CAs outside this part.\n";
 const END: &str = "# End of the inherited part.\n";
 const PEM_START: &str = "-----BEGIN ";
 

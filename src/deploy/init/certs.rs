@@ -167,7 +167,9 @@ pub(crate) fn run(options: &CertsOptions) -> Result<(), Failure> {
 /// What the new certificates are for, judging by the CA that the hosts' folders have had so far.
 fn next_step(options: &CertsOptions, ca_created: bool) -> Result<String, Failure> {
     let rotate = |purpose: &str, step: &str| {
-        Ok(format!("To {purpose}, copy each tls folder to its host, and run there:\n  sudo vedette rotate {step} tls"))
+        Ok(format!(
+            "To {purpose}, copy each tls folder to its host, and run there:\n  sudo vedette rotate {step} tls"
+        ))
     };
     let mut previous = None;
     for host in &options.hosts {

@@ -82,7 +82,9 @@ impl Pems {
     ) -> Result<Option<(String, String)>, Failure> {
         let mut names = Vec::new();
         for file in &context.host.servers {
-            names.extend(context.host.server_file(file)?.get("replica-announce-ip").filter(|name| !name.is_empty()));
+            names.extend(
+                context.host.server_file(file)?.get("replica-announce-ip").filter(|name| !name.is_empty()),
+            );
         }
         names.dedup();
         if names.is_empty() {

@@ -58,7 +58,8 @@ impl Host {
     /// The files of the servers and sentinels, with their names.
     pub(super) fn daemon_files(&self) -> Result<Vec<(&String, ConfigText)>, Failure> {
         let servers = self.servers.iter().map(|name| Ok((name, self.server_file(name)?)));
-        let sentinels = self.sentinels.iter().map(|name| Ok((name, ConfigText::new(Syntax::Yaml, self.read(name)?))));
+        let sentinels =
+            self.sentinels.iter().map(|name| Ok((name, ConfigText::new(Syntax::Yaml, self.read(name)?))));
         servers.chain(sentinels).collect()
     }
 

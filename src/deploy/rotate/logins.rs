@@ -25,7 +25,9 @@ pub(super) fn users_of_data_password(host: &Host) -> Result<BTreeSet<String>, Fa
         logins.extend(config.masters.into_iter().map(|group| (group.auth_user, group.auth_pass_file)));
     }
     let is_rotated = |file: &Path| file.ends_with("secrets/data.pass");
-    let users = logins.into_iter().filter_map(|(user, file)| user.filter(|_| file.as_deref().is_some_and(is_rotated)));
+    let users = logins
+        .into_iter()
+        .filter_map(|(user, file)| user.filter(|_| file.as_deref().is_some_and(is_rotated)));
     Ok(users.filter(|user| !matches!(user.as_str(), "" | "default")).collect())
 }
 
@@ -33,6 +35,7 @@ pub(super) fn users_of_data_password(host: &Host) -> Result<BTreeSet<String>, Fa
 /// rules the parser does not know, and those are left out.
 pub(in crate::deploy) fn listed_users(server: &mut Connection) -> UserTable {
     let Ok(reply) = server.call(&["ACL", "LIST"]) else { return UserTable::new() };
-    let (acl, lines) = (Acl::default(), reply.as_array().unwrap_or_default().iter().filter_map(Reply::as_bytes));
+    let (acl, lines) =
+        (Acl::default(), reply.as_array().unwrap_or_default().iter().filter_map(Reply::as_bytes));
     lines.filter_map(|line| acl.parse_file(&byte_text::encode(line), "ACL LIST").ok()).flatten().collect()
 }

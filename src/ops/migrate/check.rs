@@ -79,7 +79,12 @@ pub(super) fn run(
             Some(problem) => findings.problems.push(format!("{} {problem}", server.address)),
             None => {
                 findings.problems.extend(old.why_no_login(server)?);
-                old.logins.check(server, Kind::Bundled, group.options.allow_different_logins, &mut findings)?;
+                old.logins.check(
+                    server,
+                    Kind::Bundled,
+                    group.options.allow_different_logins,
+                    &mut findings,
+                )?;
                 findings.check_settings(&mut old, server)?;
             }
         }
@@ -109,11 +114,14 @@ pub(super) fn before_switch(group: &Group, status: &GroupStatus, kind: Kind) -> 
     let logins = MasterLogins::read(&mut group.connect(&status.master.address));
     for replica in status.replicas.iter().filter(|replica| replica.reachable && Kind::of(replica) == kind) {
         let (address, is_allowed) = (&replica.address, group.options.allow_different_logins);
-        let checked = logins.as_ref().map_err(String::clone).and_then(|logins| {
-            logins.check(&mut group.connect(address), kind, is_allowed, &mut findings)
-        });
+        let checked = logins
+            .as_ref()
+            .map_err(String::clone)
+            .and_then(|logins| logins.check(&mut group.connect(address), kind, is_allowed, &mut findings));
         if let Err(why) = checked {
-            findings.warnings.push(format!("the users of {address} were not compared with the master's: {why}"));
+            findings
+                .warnings
+                .push(format!("the users of {address} were not compared with the master's: {why}"));
         }
     }
     findings

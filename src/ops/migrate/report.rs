@@ -115,7 +115,12 @@ impl Report {
     }
 
     /// Shows the warnings that are new, and fails with `refusal` if there is a problem.
-    pub(super) fn accept(&mut self, findings: Findings, refusal: &str, operator: &Operator) -> Result<(), Failure> {
+    pub(super) fn accept(
+        &mut self,
+        findings: Findings,
+        refusal: &str,
+        operator: &Operator,
+    ) -> Result<(), Failure> {
         let shown = self.warnings.get_or_insert_default().clone();
         for warning in findings.warnings.into_iter().filter(|warning| !shown.contains(warning)) {
             self.warn(warning, operator);

@@ -52,7 +52,8 @@ impl MasterLogins {
     pub(super) fn read(master: &mut Connection) -> Result<Self, String> {
         let clients = master.exchange(&["CLIENT", "LIST", "TYPE", "normal"])?;
         let clients = clients.as_bytes().unwrap_or_default().split(|byte| *byte == b'\n');
-        let sentinel_users = clients.filter_map(|line| sentinel_user(&line.escape_ascii().to_string())).collect();
+        let sentinel_users =
+            clients.filter_map(|line| sentinel_user(&line.escape_ascii().to_string())).collect();
         Ok(MasterLogins { users: UserList::read(master)?, sentinel_users })
     }
 
@@ -83,7 +84,9 @@ impl MasterLogins {
             ));
         }
         let missing = names(&found.missing).map(|names| {
-            format!("{address} lacks the users {names}; users are not replicated, so give it the same aclfile")
+            format!(
+                "{address} lacks the users {names}; users are not replicated, so give it the same aclfile"
+            )
         });
         let of_sentinels = self.sentinel_users.iter().filter_map(|name| users.why_unsupervised(name, kind));
         let blocking = if is_rollback { &mut findings.warnings } else { &mut findings.problems };
@@ -111,7 +114,8 @@ impl MasterLogins {
             (&found.logins, "refuses logins that the master accepts,"),
             (&found.rules, "has other rules than the master"),
         ] {
-            let warning = |names| format!("{address} {difference} for the users {names}; compare ACL LIST on both");
+            let warning =
+                |names| format!("{address} {difference} for the users {names}; compare ACL LIST on both");
             findings.warnings.extend(names(users).map(warning));
         }
         Ok(())
@@ -168,8 +172,12 @@ impl UserList {
         // A list is empty only if the server has refused the command.
         if !self.names.is_empty() && !master.names.is_empty() {
             found.missing = master.names.difference(&self.names).cloned().collect();
-            found.extra =
-                self.names.difference(&master.names).filter(|name| !self.has_flag(name, "off")).cloned().collect();
+            found.extra = self
+                .names
+                .difference(&master.names)
+                .filter(|name| !self.has_flag(name, "off"))
+                .cloned()
+                .collect();
         }
         let (ours, theirs) = (Users::parse(self.lines.values()), Users::parse(master.lines.values()));
         for (name, mismatch) in ours.differences(&theirs, false) {

@@ -39,3 +39,7 @@ with Fleet(spare=1) as fleet:
     first.run("rm -r vedette-fleet/10.0.0.4")
     assert "availability-zone is not set" in first.run("vedette host replace 10.0.0.4")
     assert not first.succeeds("grep -r availability-zone vedette-fleet/10.0.0.4")
+
+    print("A host that is rebuilt in another zone also changes its entry in `zones`.")
+    first.run("vedette host replace 10.0.0.4 --zone other")
+    assert "--zone=other" in first.read("vedette-fleet/10.0.0.4/install")

@@ -182,6 +182,38 @@ fn incompatibilities_and_different_data_stop_a_migration() {
 }
 
 #[test]
+fn users_are_checked_before_attaching_and_before_either_switch() {
+    let fleet = stock_fleet(Data::Stock);
+    let on_old_servers =
+        |line: &str| fleet.data.iter().for_each(|old| run(&mut Wire::connect(old.port), &[line]));
+    on_old_servers("ACL SETUSER leaver on >secret");
+    let new = Process::vedette(&["--share-users", "no", "--user", "leaver on >secret"]);
+    let (mut wire, address) = (new.connect(), new.address());
+
+    // The sentinels log in as `default`.
+    run(&mut wire, &["ACL SETUSER default -vedette"]);
+    let error = migrate(&fleet, &["--servers", &address]).unwrap_err();
+    assert!(error.contains("sentinels' user default") && error.contains("+vedette"), "{error}");
+    assert!(wire.line("INFO replication").as_str().unwrap().contains("role:master"));
+    run(&mut wire, &["ACL SETUSER default +@all", "ACL SETUSER further on >secret"]);
+    let result = migrate(&fleet, &["--servers", &address]).unwrap();
+    assert_eq!(
+        result["warnings"].to_string().matches("users that the master lacks: further").count(),
+        1,
+        "{result}"
+    );
+
+    run(&mut wire, &["ACL DELUSER leaver"]);
+    let error = migrate(&fleet, &["--rollback"]).unwrap_err();
+    assert!(error.contains("users that the master lacks: leaver"), "{error}");
+    assert_eq!(fleet.master(), Some(new.port));
+    on_old_servers("ACL DELUSER leaver");
+    let result = migrate(&fleet, &["--rollback"]).unwrap();
+    assert_eq!(result["phase"], "attached");
+    assert!(result["warnings"].to_string().contains("lacks the users further"), "{result}");
+}
+
+#[test]
 fn the_comparison_needs_no_transactions_or_pauses() {
     let fleet = stock_fleet(Data::Stock);
     let mut old = fill(&fleet);

@@ -13,6 +13,7 @@ mod moved_name;
 mod one;
 mod own_settings;
 mod rotation;
+mod rotation_hosts;
 mod rotation_scope;
 mod secret_warnings;
 mod secrets;

@@ -124,6 +124,41 @@ fn vedette_output(args: &[&str]) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
+#[test]
+fn check_makes_a_handshake_with_itself() {
+    let files = Files::new();
+    let new_ca = |name: &str, key: &str| {
+        files.openssl(&format!(
+            "req -x509 -newkey {key} -nodes -keyout {name}.key -subj /CN={name} -out {name}.crt"
+        ));
+    };
+    new_ca("own", "ec -pkeyopt ec_paramgen_curve:P-256 -sha512");
+    new_ca("p521", "ec -pkeyopt ec_paramgen_curve:P-521");
+    files.issue("of-p521", "p521", 90, Some(NO_ALT_NAME));
+    files.issue("foreign", "stranger", 90, Some(NO_ALT_NAME));
+    for (certificate, key, ca, warning) in [
+        ("own", "own", "own", None),
+        ("of-p521", "leaf", "p521", Some("signed with an unsupported algorithm; issue it with")),
+        ("foreign", "leaf", "ca", Some("not signed by a trusted CA")),
+    ] {
+        let [certificate, key, ca] =
+            [format!("{certificate}.crt"), format!("{key}.key"), format!("{ca}.crt")]
+                .map(|name| files.path(&name));
+        let text = format!(
+            "port 0\ntls-port {}\ntls-replication yes\ntls-cert-file {certificate}\ntls-key-file {key}\n\
+             tls-ca-cert-file {ca}\n",
+            free_ports(1)[0]
+        );
+        fs::write(files.path("server.conf"), text).unwrap();
+        let output = vedette_output(&["check", &files.path("server.conf")]);
+        let output = Vec::from_iter(output.split_whitespace()).join(" ");
+        match warning {
+            Some(warning) => assert!(output.contains(warning) && output.contains(&certificate), "{output}"),
+            None => assert!(!output.contains("handshake") && !output.contains("algorithm"), "{output}"),
+        }
+    }
+}
+
 fn start_sentinel(dir: &Path, file: &str, port: u16, flags: &[&str]) -> Daemon {
     let args = ["sentinel", file].iter().chain(flags).map(|word| (*word).to_owned()).collect();
     Daemon::new("sentinel".into(), port, vedette(), args, dir.join(format!("{port}.log"))).started()

@@ -192,7 +192,8 @@ pub(super) fn client(pems: &ClientPems, names: NameRule) -> Result<Arc<ClientCon
 /// For an HTTP client that trusts only the certificates in `ca`.
 pub(crate) fn https_client(ca: &[u8]) -> Result<ClientConfig, TlsContextError> {
     let pems = ClientPems { ca: ca.to_vec(), identity: None, rules: TlsRules::default() };
-    let mut config = Arc::unwrap_or_clone(client(&pems, NameRule { verify: VerifyName::Yes, configured: false })?);
+    let mut config =
+        Arc::unwrap_or_clone(client(&pems, NameRule { verify: VerifyName::Yes, configured: false })?);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)
 }

@@ -15,10 +15,10 @@ mod verify;
 mod version_1;
 mod x509;
 
-pub use context::{ClientAuth, ClientPems, ServerPems, TlsContextError, alt_names, common_name_only};
 pub(crate) use context::https_client;
-pub(crate) use fault::{UNSUPPORTED_ALGORITHM, is_unsupported_algorithm};
+pub use context::{ClientAuth, ClientPems, ServerPems, TlsContextError, alt_names, common_name_only};
 pub use fault::{TlsError, fault_of};
+pub(crate) use fault::{UNSUPPORTED_ALGORITHM, is_unsupported_algorithm};
 pub(crate) use pinned::pinned_client;
 pub(crate) use self_test::{HandshakeFailure, failed_handshake, self_test};
 

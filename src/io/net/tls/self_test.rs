@@ -37,7 +37,12 @@ pub(crate) fn failed_handshake(server: &ServerPems, client: &ClientPems) -> Opti
     })
 }
 
-fn handshake(pems: &ServerPems, client: &ClientPems, host: &str, names: VerifyName) -> Result<(), Box<dyn Error>> {
+fn handshake(
+    pems: &ServerPems,
+    client: &ClientPems,
+    host: &str,
+    names: VerifyName,
+) -> Result<(), Box<dyn Error>> {
     let (config, name) = Connector::verifying(client, None, names)?.parts(host)?;
     let mut sender = Connection::from(ClientConnection::new(config, name)?);
     let mut receiver = Connection::from(ServerConnection::new(context::server(pems)?)?);

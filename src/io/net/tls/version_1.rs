@@ -34,11 +34,15 @@ impl<'a> Version1<'a> {
     ) -> Result<(), Error> {
         let Certificate { signed, signature, signature_algorithm, issuer, .. } = self.0;
         let named = roots.roots.iter().filter(|root| root.subject.as_ref() == issuer);
-        let fitting = algorithms.all.iter().filter(|one| one.signature_alg_id().as_ref() == signature_algorithm);
+        let fitting =
+            algorithms.all.iter().filter(|one| one.signature_alg_id().as_ref() == signature_algorithm);
         if fitting.clone().next().is_none() {
             let signature_algorithm_id = signature_algorithm.to_vec();
             let supported_algorithms = algorithms.all.iter().map(|one| one.signature_alg_id()).collect();
-            let error = CertificateError::UnsupportedSignatureAlgorithmContext { signature_algorithm_id, supported_algorithms };
+            let error = CertificateError::UnsupportedSignatureAlgorithmContext {
+                signature_algorithm_id,
+                supported_algorithms,
+            };
             return Err(error.into());
         }
         let mut signers = named.filter(|root| {

@@ -302,7 +302,8 @@ mod tests {
 
     #[test]
     fn a_sentinel_that_can_only_join_notices_that_there_is_no_fleet() {
-        let (mut applicant, late) = (Applicant::new(Instant::ZERO, BTreeMap::new(), true), Instant::ZERO + FAST_PERIOD);
+        let (mut applicant, late) =
+            (Applicant::new(Instant::ZERO, BTreeMap::new(), true), Instant::ZERO + FAST_PERIOD);
         reply(&mut applicant, 10, 1, None);
         reply(&mut applicant, 10, 2, Some(JoinVerdict::NoFleet));
         assert!(!applicant.finds_no_fleet(Instant::from_millis(10)) && applicant.finds_no_fleet(late));
