@@ -7,8 +7,8 @@
 //! reply persists it first. This module does not depend on sockets, files, system clocks or threads.
 //!
 //! A folder may import only this file and the folders before it: `common`, `metrics`, `proxied::records`, `context`,
-//! `proxied::messages`, `memory`, `supervision::state`, `replication`, `supervision::orders`, `persistence`,
-//! `durability`, `cluster`, `proxied::link`, `pipeline`, `blocking`, `migrate`, `script`, `function`, `restore`,
+//! `proxied::messages`, `memory`, `supervision::state`, `replication`, `supervision::orders`,
+//! `supervision::readiness`, `persistence`, `durability`, `cluster`, `proxied::link`, `pipeline`, `blocking`, `migrate`, `script`, `function`, `restore`,
 //! `shared_state`, `admin`, `engine`. Only `engine` sees the whole [`Server`].
 
 pub mod admin;
@@ -87,6 +87,8 @@ pub enum Input {
     DivergentKept { report: Diverged, result: Result<(), String> },
     /// An event of a connection that `Action::Link` opened.
     Link(cluster::link::LinkEvent),
+    /// `Action::CheckReadiness` has finished, with the fault of each login and of the test write.
+    ReadinessChecked { logins: Vec<(Address, Option<String>)>, disk_fault: Option<String> },
     /// The map of an `Action::StoreMap` is on disk.
     MapStored { cluster_id: crate::base::model::GroupId, layout: u64 },
     /// A result of [`Action::Restore`].
@@ -177,6 +179,11 @@ pub enum Action {
     /// Replicate from the master returned by `Server::link_terms`. Closes any earlier link.
     Follow {
         generation: u64,
+    },
+    /// Try the replication login on these servers, and a test write. Completes with `Input::ReadinessChecked`.
+    CheckReadiness {
+        peers: Vec<Address>,
+        tests_disk: bool,
     },
     /// End the link to a master.
     Unfollow,

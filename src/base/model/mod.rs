@@ -38,6 +38,7 @@ pub mod policy;
 pub mod problems;
 #[doc(hidden)]
 pub mod proxy_status;
+pub(crate) mod readiness;
 pub(crate) mod recovery;
 #[doc(hidden)]
 pub mod remedy;

@@ -1,5 +1,6 @@
 //! What the loss of hosts or zones would do to a fleet (guarantee P21). Plain data, produced by the sentinel.
 
+use super::problems::Problem;
 use super::remedy::Finding;
 use super::{Address, NodeId};
 use serde::{Deserialize, Serialize};
@@ -117,6 +118,9 @@ pub struct GroupForecast {
     pub reason: Option<String>,
     /// The smallest change that removes that reason.
     pub remedy: Option<String>,
+    /// What the forecast assumes about the servers without having checked it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unchecked: Vec<String>,
 }
 
 /// The effect of losing several places at once, in addition to what is down now.
@@ -129,6 +133,9 @@ pub struct Forecast {
     pub voters: usize,
     pub voters_left: usize,
     pub groups: Vec<GroupForecast>,
+    /// What the forecast assumes about the sentinels without having checked it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unchecked: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,4 +172,6 @@ pub struct GroupTolerance {
     pub(crate) critical: Vec<Place>,
     /// A loss that its layout should survive, but that it would not survive now.
     pub(crate) lost: Option<Finding>,
+    /// What its servers have tried in advance without success.
+    pub(crate) failed_checks: Vec<Problem>,
 }

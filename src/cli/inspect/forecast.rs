@@ -67,10 +67,11 @@ fn names_in_fleet<'a>(status: &'a Status, name: &'a str) -> BTreeSet<&'a str> {
 fn text(forecast: &Forecast, subject: &str) -> String {
     let Forecast { voters, voters_left, .. } = forecast;
     let verdict = if forecast.survives { "survives" } else { "does not survive" };
+    let unchecked = unchecked_text(&forecast.unchecked);
     let mut groups = Vec::from_iter(&forecast.groups);
     groups.sort_by_key(|group| std::cmp::Reverse(group.outcome));
     format!(
-        "{subject} {verdict} the loss of {}.\n\nsentinels: {voters_left} of {voters} voters left, {} needed\n{}",
+        "{subject} {verdict} the loss of {}.\n\nsentinels: {voters_left} of {voters} voters left, {} needed\n{unchecked}{}",
         enumerate(&forecast.lost, "and"),
         majority(*voters),
         String::from_iter(groups.into_iter().map(group_text))
@@ -79,7 +80,9 @@ fn text(forecast: &Forecast, subject: &str) -> String {
 
 fn group_text(group: &GroupForecast) -> String {
     let outcome = match (group.outcome, &group.successor) {
-        (Outcome::NoEffect, _) => return format!("{}: no effect\n", group.group),
+        (Outcome::NoEffect, _) => {
+            return format!("{}: no effect\n{}", group.group, unchecked_text(&group.unchecked));
+        }
         (Outcome::Pause, _) => "the master stays; writes stop for up to down-after".to_owned(),
         (Outcome::Failover, Some(successor)) => format!("automatic failover, probably to {successor}"),
         (Outcome::Unsupervised, _) => "the master takes writes, but new clients cannot find it".to_owned(),
@@ -97,5 +100,9 @@ fn group_text(group: &GroupForecast) -> String {
         ("Remedy", group.remedy.as_deref()),
     ];
     let details = rows.into_iter().filter_map(|(label, value)| Some(format!("  {label}: {}\n", value?)));
-    format!("{}: {outcome}\n{}", group.group, String::from_iter(details))
+    format!("{}: {outcome}\n{}{}", group.group, String::from_iter(details), unchecked_text(&group.unchecked))
+}
+
+fn unchecked_text(unchecked: &[String]) -> String {
+    String::from_iter(unchecked.iter().map(|what| format!("  Not checked: {what}\n")))
 }

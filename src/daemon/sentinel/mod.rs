@@ -178,6 +178,7 @@ struct Shell {
     logged_snapshot_too_large: bool,
     majority_warning: status::majority_warning::MajorityWarning,
     limit_warnings: status::capacity::LimitWarnings,
+    readiness_checks: status::readiness::ReadinessChecks,
     logged_unreadable: Option<String>,
     logged_config_differences: bool,
     stopping: Option<String>,

@@ -3,8 +3,10 @@
 use super::cluster_links::LinkWorker;
 use super::engine::Engine;
 use super::file_writer::FileWriter;
+use super::readiness;
 use super::snapshot_writer::SnapshotJob;
 use super::state_writer;
+use super::tls::Credentials;
 use crate::base::model::RunId;
 use crate::base::session::SessionId;
 use crate::data::store::garbage::Garbage;
@@ -34,6 +36,7 @@ pub(super) struct Workers {
     pub(super) log_writer_file: WriterFile,
     pub(super) link: ReplicaLink,
     pub(super) cluster_links: LinkWorker,
+    pub(super) credentials: Arc<Credentials>,
     pub(super) snapshot_jobs: Sender<SnapshotJob>,
     pub(super) restore_jobs: Sender<crate::server::restore::job::Job>,
     pub(super) spill_jobs: Sender<crate::server::replication::spill::Job>,
@@ -132,6 +135,10 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
             }
             Action::Follow { generation } => workers.link.order(Some(generation)),
             Action::Link(action) => workers.cluster_links.execute(action),
+            Action::CheckReadiness { peers, tests_disk } => {
+                let dir = tests_disk.then(|| workers.dir.clone());
+                tokio::spawn(readiness::check(engine.clone(), workers.credentials.clone(), peers, dir));
+            }
             Action::Unfollow => workers.link.order(None),
             Action::Exit { code } => return Some(code),
         }

@@ -15,6 +15,7 @@ pub(crate) mod loading;
 pub(crate) mod migration;
 pub mod passwords;
 pub(crate) mod ports;
+mod readiness;
 pub(crate) mod replica_follower;
 mod restore_worker;
 pub mod snapshot_writer;

@@ -232,6 +232,7 @@ pub(super) fn start_workers(
         log_writer_file: WriterFile::of(&aof_start::folder(config)),
         link,
         cluster_links: LinkWorker::new(engine.clone(), credentials.clone()),
+        credentials: credentials.clone(),
         snapshot_jobs: orders,
         restore_jobs,
         spill_jobs,

@@ -20,3 +20,4 @@ pub(crate) mod staged_file;
 pub mod state_file;
 pub(crate) mod text_file;
 pub(crate) mod variable;
+pub(crate) mod write_test;

@@ -7,7 +7,7 @@ use super::dial::{DialError, Dialer};
 use super::stream::Stream;
 use super::tls::Connector;
 use crate::base::model::Address;
-use crate::base::resp::encode;
+use crate::base::resp::{RedisError, encode};
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId, LinkLogin};
 use crate::server::replication::handshake::describe_auth_error;
 use bytes::Bytes;
@@ -107,7 +107,8 @@ async fn run(
     address: &Address,
     queued: UnboundedReceiver<Bytes>,
 ) -> Result<Infallible, String> {
-    let stream = tokio::time::timeout(CONNECT_TIMEOUT, connect(owner, dialer, address)).await;
+    let (login, tls) = (owner.login(), owner.tls());
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, log_in(dialer, address, &login, tls.as_deref())).await;
     let stream = stream.map_err(|_| "no answer to the connection attempt".to_owned())??;
     let (reader, writer) = tokio::io::split(stream);
     let receiving = receive(owner, link, reader);
@@ -122,27 +123,39 @@ async fn run(
     ended.unwrap_or_else(|_| Err("connection lost while writing".to_owned()))
 }
 
-async fn connect(owner: &dyn LinkOwner, dialer: Dialer, address: &Address) -> Result<Stream, String> {
-    let (login, tls) = (owner.login(), owner.tls());
+pub(super) async fn log_in(
+    dialer: Dialer,
+    address: &Address,
+    login: &LinkLogin,
+    tls: Option<&Connector>,
+) -> Result<Stream, String> {
     let dialer = Dialer { source: login.source, ..dialer };
-    let mut stream = dialer.dial(address, tls.as_deref()).await.map_err(|error| match error {
+    let mut stream = dialer.dial(address, tls).await.map_err(|error| match error {
         DialError::Tls(fault) => format!("no TLS session: {fault}"),
         error => format!("cannot connect: {error}"),
     })?;
     stream.set_peer_timeout(PEER_TIMEOUT);
     let Some(password) = &login.password else { return Ok(stream) };
     let args = encode::auth_command("AUTH", login.user.as_deref(), password.expose());
-    let mut request = Vec::new();
-    encode::command(&mut request, &args);
-    stream.write_all(&request).await.map_err(connection_lost)?;
-    stream.flush().await.map_err(connection_lost)?;
-    match read_line(&mut stream).await?.strip_prefix('-') {
+    match call(&mut stream, &args).await?.strip_prefix('-') {
+        Some(error) if RedisError::of(error) == RedisError::MaxClients => {
+            Err("it is at maxclients".to_owned())
+        }
         Some(error) => Err(format!(
             "it refused our credentials (masterauth, masteruser): {}",
             describe_auth_error(error)
         )),
         None => Ok(stream),
     }
+}
+
+/// Sends a command whose reply is one line.
+pub(super) async fn call(stream: &mut Stream, args: &[impl AsRef<[u8]>]) -> Result<String, String> {
+    let mut request = Vec::new();
+    encode::command(&mut request, args);
+    stream.write_all(&request).await.map_err(connection_lost)?;
+    stream.flush().await.map_err(connection_lost)?;
+    read_line(stream).await
 }
 
 async fn read_line(stream: &mut Stream) -> Result<String, String> {

@@ -18,6 +18,7 @@ pub mod probe_link;
 mod rdb_pipe;
 pub(crate) mod ready;
 pub mod replica_link;
+pub(crate) mod replication_login;
 pub(crate) mod ring;
 pub(crate) mod send_queue;
 pub mod sentinel_clients;

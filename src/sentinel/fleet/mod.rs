@@ -11,5 +11,6 @@ pub mod membership;
 pub mod peer;
 pub(crate) mod peers;
 pub(crate) mod proposals;
+pub(crate) mod readiness;
 pub(crate) mod secrets;
 pub(crate) mod view;

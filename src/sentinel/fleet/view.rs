@@ -4,6 +4,7 @@ use super::leadership::Leadership;
 use super::leadership::liveness::STARTUP_GRACE;
 use super::local::LocalNode;
 use super::peers::Peers;
+use super::readiness::Readiness;
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::model::NodeId;
 use crate::base::stdx::time::{Duration, Instant};
@@ -19,6 +20,7 @@ pub(crate) struct NodeView<'a> {
     pub ledger: &'a Ledger,
     pub leadership: &'a Leadership,
     pub peers: &'a Peers,
+    pub readiness: &'a Readiness,
     pub bugs: &'a InjectedBugs,
 }
 

@@ -2,6 +2,7 @@
 //! help, and what a fleet will survive before it is installed.
 
 use super::outcome::{Survivors, Votes, is_lost};
+use super::servers::Servers;
 use crate::base::model::durability::{Durability, WhenDegraded};
 use crate::base::model::tolerance::{AtRisk, Place};
 use crate::base::model::{Address, RunId};
@@ -30,6 +31,8 @@ pub(super) struct Layout {
     /// `with` keeps its sync set complete.
     group: Group,
     ineligible: BTreeSet<Address>,
+    /// The master's value, which is taken for the operator's choice for all servers.
+    min_replicas: usize,
 }
 
 impl Layout {
@@ -42,7 +45,7 @@ impl Layout {
             ..Settings::with_quorum(plan.quorum)
         };
         let group = Group::new(&plan.name, master, &settings, 0);
-        Some(Layout { group, ineligible: BTreeSet::new() }.with(|group| {
+        Some(Layout { group, ineligible: BTreeSet::new(), min_replicas: 0 }.with(|group| {
             group.replicas.extend(replicas.iter().map(|(at, _)| at.clone()));
             group
                 .settings
@@ -70,8 +73,9 @@ impl Layout {
             managed: group.managed.clone(),
             ..Group::new(&group.name, &group.master, &group.settings, 0)
         };
-        Layout { group: intact, ineligible: group.replicas.iter().filter(is_ineligible).cloned().collect() }
-            .with(|_| {})
+        let ineligible = group.replicas.iter().filter(is_ineligible).cloned().collect();
+        let min_replicas = Servers { group, registry }.min_replicas(&group.master);
+        Layout { group: intact, ineligible, min_replicas }.with(|_| {})
     }
 
     pub fn group(&self) -> &Group {
@@ -112,7 +116,17 @@ impl Layout {
         let (members, streaming) =
             (members().count(), group.replicas.iter().filter(|at| is_left(at)).count());
         let lease_quorum = group.lease_quorum();
-        Survivors { promotion, at_risk: AtRisk::None, members, confirming: members, streaming, lease_quorum }
+        Survivors {
+            promotion,
+            at_risk: AtRisk::None,
+            members,
+            confirming: members,
+            streaming,
+            lease_quorum,
+            min_replicas: self.min_replicas,
+            candidates: Vec::new(),
+            failed_check: None,
+        }
     }
 
     /// Whether it survives, given enough sentinels.

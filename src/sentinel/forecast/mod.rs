@@ -1,8 +1,10 @@
 //! Predicts what the loss of hosts or zones would do (guarantee P21), from one sentinel's current view.
 
 mod layout;
+mod leaders;
 mod outcome;
 mod remedy;
+mod servers;
 mod summary;
 
 pub(crate) use layout::PlannedGroup;
@@ -22,8 +24,9 @@ use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::settings::group::printable;
 use crate::sentinel::monitor::instances::Registry;
 use layout::Layout;
-use outcome::{Obstacle, Survivors, Votes, is_lost};
+use outcome::{Obstacle, Prediction, Votes, is_lost};
 use remedy::Case;
+use servers::Servers;
 use std::collections::BTreeSet;
 use summary::Places;
 
@@ -50,7 +53,10 @@ impl<'a> Forecaster<'a> {
                     true => peer.heard_at.is_some_and(|at| now.since(at) < node.leader_limit()),
                     false => !ledger.groups.values().next().is_some_and(|group| group.silent.contains(&id)),
                 };
-                peer.connected && !peer.rejected && is_heard
+                // A follower's own link to a peer is a fault of that link only.
+                let is_linked = (peer.connected && !peer.rejected)
+                    || node.remote_leader().is_some_and(|leader| node.readiness.reports_link(leader, id));
+                is_linked && is_heard
             })
         };
         let sentinels = ledger.membership.members.iter().map(|(&id, member)| SentinelPlace {
@@ -72,28 +78,89 @@ impl<'a> Forecaster<'a> {
     ) -> Result<Forecast, String> {
         let lost = self.places_named(names)?;
         let (votes, is_held) = (Votes::after(&self.sentinels, &lost), self.would_hold(&lost));
-        let groups = Vec::from_iter(self.groups().filter_map(|group| {
-            let survivors = Survivors::observed(group, self.registry, offsets(&group.name)?, &lost, self.now);
-            let prediction = survivors.predict(group, votes, is_held);
-            let (reason, remedy) = prediction
-                .obstacle
-                .map(|obstacle| {
-                    let layout = &Layout::of(group, self.registry, self.now);
-                    let case = Case { group, layout, sentinels: &self.sentinels, lost: &lost };
-                    (case.reason(&obstacle), case.remedy(&obstacle).sentence())
-                })
-                .unzip();
-            Some(GroupForecast {
-                group: group.name.clone(),
-                outcome: prediction.outcome,
-                successor: prediction.successor,
-                at_risk: prediction.at_risk,
-                reason,
-                remedy,
-            })
+        let groups = Vec::from_iter(
+            self.groups()
+                .filter_map(|group| Some(self.group_forecast(group, offsets(&group.name)?, &lost, is_held))),
+        );
+        let survives = self.can_elect(&lost) && groups.iter().all(|group| group.outcome.survives());
+        let unchecked = self.unchecked_sentinels(&lost);
+        Ok(Forecast { lost, survives, voters: votes.all, voters_left: votes.left, groups, unchecked })
+    }
+
+    fn group_forecast(
+        &self,
+        group: &Group,
+        offsets: &OffsetHistory,
+        lost: &[Place],
+        is_held: bool,
+    ) -> GroupForecast {
+        let mut prediction = self.predict(group, offsets, lost, is_held);
+        let is_left = |at: &Address| !is_lost(lost, at, group.zone(at));
+        let mut unchecked =
+            Servers { group, registry: self.registry }.unchecked(&prediction.candidates, is_left);
+        let zoneless = Vec::from_iter(group.instances().filter(|at| {
+            has_zone(lost) && group.zone(at).is_none() && is_left(at) && !group.is_replaced(at)
         }));
-        let survives = votes.has_majority() && groups.iter().all(|group| group.outcome.survives());
-        Ok(Forecast { lost, survives, voters: votes.all, voters_left: votes.left, groups })
+        if !zoneless.is_empty() && prediction.obstacle.is_none() {
+            let hosts = zoneless.iter().flat_map(|at| Place::of(at, None));
+            let worst =
+                self.predict(group, offsets, &Vec::from_iter(lost.iter().cloned().chain(hosts)), is_held);
+            let names = enumerate(&zoneless, "and");
+            unchecked.push(format!("the zone of {names}"));
+            if worst.obstacle.is_some() {
+                let step = Step::new(Action::Configure, "Give each server its zone with").template(&[
+                    "config",
+                    "set",
+                    &group.name,
+                    "zones",
+                    "HOST:PORT=ZONE,...",
+                ]);
+                let finding =
+                    Finding::new(format!("no zone is known for {names}, which may be lost too")).step(step);
+                prediction = Prediction { obstacle: Some(Obstacle::FailedCheck(finding)), ..worst };
+            }
+        }
+        let (reason, remedy) =
+            prediction.obstacle.map(|obstacle| self.explain(group, lost, &obstacle)).unzip();
+        GroupForecast {
+            group: group.name.clone(),
+            unchecked: if reason.is_none() { unchecked } else { Vec::new() },
+            outcome: prediction.outcome,
+            successor: prediction.successor,
+            at_risk: prediction.at_risk,
+            reason,
+            remedy,
+        }
+    }
+
+    /// The reason and the remedy.
+    fn explain(&self, group: &Group, lost: &[Place], obstacle: &Obstacle) -> (String, String) {
+        let layout = &Layout::of(group, self.registry, self.now);
+        let case = Case { group, layout, sentinels: &self.sentinels, lost };
+        let (table, ledger) = (self.node.readiness, self.node.ledger);
+        let cause = match obstacle {
+            Obstacle::Election => table.election_finding(ledger),
+            Obstacle::Access => {
+                table.access_finding(ledger, |_, at| group.knows(at) && !is_lost(lost, at, group.zone(at)))
+            }
+            _ => None,
+        };
+        let step =
+            cause.iter().flat_map(|it| &it.steps).next().cloned().unwrap_or_else(|| case.remedy(obstacle));
+        let reason = case.reason(obstacle);
+        (cause.map(|it| it.after(&reason).evidence).unwrap_or(reason), step.sentence())
+    }
+
+    fn unchecked_sentinels(&self, lost: &[Place]) -> Vec<String> {
+        let list = |what: &str, is_unknown: &dyn Fn(&SentinelPlace) -> bool| {
+            let ids = Vec::from_iter(self.voters_left(lost).filter(|it| is_unknown(it)).map(|it| it.id));
+            (!ids.is_empty()).then(|| format!("{what} of sentinel {}", enumerate(ids, "and")))
+        };
+        let lists = [
+            list("the links, logins and disk", &|it| !self.node.readiness.has_report(it.id)),
+            list("the zone", &|it| has_zone(lost) && it.zone.is_none()),
+        ];
+        lists.into_iter().flatten().collect()
     }
 
     /// Tries only the places of the group's own servers, so that its cost does not grow with the fleet.
@@ -101,11 +168,12 @@ impl<'a> Forecaster<'a> {
         if group.is_abandoned() || self.node.config.observe {
             return GroupTolerance::default();
         }
-        let obstacle = |lost: &[Place]| {
-            let survivors = Survivors::observed(group, self.registry, offsets, lost, self.now);
-            survivors.predict(group, Votes::after(&self.sentinels, lost), false).obstacle
+        let obstacle = |lost: &[Place]| self.predict(group, offsets, lost, false).obstacle;
+        let mut tolerance = GroupTolerance {
+            is_down: obstacle(&[]).is_some(),
+            failed_checks: Servers { group, registry: self.registry }.problems(),
+            ..GroupTolerance::default()
         };
-        let mut tolerance = GroupTolerance { is_down: obstacle(&[]).is_some(), ..GroupTolerance::default() };
         tolerance.lost = self.node.ledger.missing_standby_zone(group).map(|zone| {
             Finding::new(
                 "the group has servers in both sites but no standby-zone, so a takeover would skip it",
@@ -121,8 +189,9 @@ impl<'a> Forecaster<'a> {
         for place in places_of(group) {
             let lost = std::slice::from_ref(&place);
             let Some(obstacle) = obstacle(lost) else { continue };
-            // Missing sentinels and holds have problems of their own.
-            if tolerance.lost.is_none() && !tolerance.is_down && matches!(obstacle, Obstacle::Servers(_)) {
+            // The sentinels and holds have problems of their own.
+            let is_of_servers = matches!(obstacle, Obstacle::Servers(_) | Obstacle::FailedCheck(_));
+            if tolerance.lost.is_none() && !tolerance.is_down && is_of_servers {
                 let layout = &Layout::of(group, self.registry, self.now);
                 let case = Case { group, layout, sentinels: &self.sentinels, lost };
                 tolerance.lost = layout.survives(lost).then(|| {
@@ -142,9 +211,10 @@ impl<'a> Forecaster<'a> {
         }
         let is_down = !self.node.is_fresh(self.now) || groups.iter().any(|group| group.tolerance.is_down);
         let critical = BTreeSet::from_iter(groups.iter().flat_map(|group| &group.tolerance.critical));
-        let mut tolerance = Places::new(&self.sentinels, self.groups())
-            .summarize(self.sentinels.clone(), |place| {
-                is_down || critical.contains(place) || self.would_hold(std::slice::from_ref(place))
+        let mut tolerance =
+            Places::new(&self.sentinels, self.groups()).summarize(self.sentinels.clone(), |place| {
+                let lost = std::slice::from_ref(place);
+                is_down || critical.contains(place) || !self.can_elect(lost) || self.would_hold(lost)
             });
         if is_down {
             "Survives no further loss.".clone_into(&mut tolerance.summary);
@@ -197,4 +267,8 @@ impl<'a> Forecaster<'a> {
 
 fn places_of(group: &Group) -> BTreeSet<Place> {
     group.instances().flat_map(|at| Place::of(at, group.zone(at))).collect()
+}
+
+fn has_zone(places: &[Place]) -> bool {
+    places.iter().any(|place| place.kind == PlaceKind::Zone)
 }

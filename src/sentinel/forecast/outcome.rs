@@ -1,7 +1,9 @@
 //! The outcome of a loss for one group. The failover preview decides on the promotion, so the forecast has no promotion
 //! rule of its own.
 
+use super::servers::Servers;
 use crate::base::model::Address;
+use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::tolerance::{AtRisk, Outcome, Place, SentinelPlace};
 use crate::base::stdx::tally::majority;
 use crate::base::stdx::time::Instant;
@@ -37,6 +39,10 @@ impl Votes {
         Votes { all: voters().count(), left, may_need_election: left < reachable().count() }
     }
 
+    pub fn with_left(self, left: usize) -> Votes {
+        Votes { left, ..self }
+    }
+
     pub fn has_majority(self) -> bool {
         self.left >= majority(self.all)
     }
@@ -51,6 +57,12 @@ pub(super) enum Obstacle {
     BlastRadius,
     /// The remaining servers are not enough, for this reason.
     Servers(String),
+    /// A check of the remaining servers has failed.
+    FailedCheck(Finding),
+    /// Enough voters are left, but their links or disks are broken.
+    Election,
+    /// No possible leader can use the remaining servers.
+    Access,
 }
 
 #[derive(Clone, Debug)]
@@ -59,6 +71,8 @@ pub(super) struct Prediction {
     pub successor: Option<Address>,
     pub at_risk: AtRisk,
     pub obstacle: Option<Obstacle>,
+    /// The replicas of which a failover may promote any.
+    pub candidates: Vec<Address>,
 }
 
 /// The servers of a group that a loss leaves.
@@ -75,22 +89,33 @@ pub(super) struct Survivors {
     pub streaming: usize,
     /// The members that together renew the master's lease. 0 if only the leader does.
     pub lease_quorum: usize,
+    /// The operator's `min-replicas-to-write` on the server that will be the master.
+    pub min_replicas: usize,
+    /// The replicas that may be promoted. Which of them has the newest writes is decided only by the failure.
+    pub candidates: Vec<Address>,
+    /// Why one of them would take no writes as master.
+    pub failed_check: Option<Finding>,
 }
 
 impl Survivors {
+    /// `is_blocked` tells which servers the leader cannot use.
     pub fn observed(
         group: &Group,
         registry: &Registry,
         offsets: &OffsetHistory,
         lost: &[Place],
+        is_blocked: impl Fn(&Address) -> bool,
         now: Instant,
     ) -> Survivors {
-        let left = |address: &Address| {
+        let running = |address: &Address| {
             let server = registry.get(address).filter(|it| it.up() && !sdown::suspect(it, group, now))?;
             server.current().filter(|_| !is_lost(lost, address, group.zone(address)))
         };
         let has_master =
-            left(&group.master).is_some_and(|info| info.is_master() && info.run_id == group.run_id);
+            running(&group.master).is_some_and(|info| info.is_master() && info.run_id == group.run_id);
+        // A replica keeps following a master that stays, whether or not the leader can use it.
+        let left = |address: &Address| running(address).filter(|_| has_master || !is_blocked(address));
+        let servers = Servers { group, registry };
         let is_member = |at: &Address| {
             group
                 .sync_set()
@@ -108,6 +133,9 @@ impl Survivors {
             confirming: members,
             streaming: streaming().count(),
             lease_quorum: replica_quorum(group, registry),
+            min_replicas: servers.min_replicas(&group.master),
+            candidates: Vec::new(),
+            failed_check: None,
         };
         if has_master && !group.failing_over() {
             return survivors;
@@ -140,33 +168,44 @@ impl Survivors {
                 modified_master::refusal(group, registry).map_or(Ok(at.clone()), |it| Err(it.evidence))
             }
         });
+        survivors.candidates = preview.candidates.keys().filter(|at| !is_unused(at)).cloned().collect();
+        // A higher value than the master's is a failed check, which names its server.
+        let highest = survivors.candidates.iter().map(|at| servers.min_replicas(at)).max();
+        survivors.min_replicas = survivors.min_replicas.min(highest.unwrap_or(usize::MAX));
+        let check = |candidate: &Address| {
+            let others = || streaming().filter(|at| *at != candidate);
+            let followers = || others().filter(|at| servers.login_fault(at, candidate).is_none());
+            let needed = servers.min_replicas(candidate);
+            let lacking =
+                shortage(group, followers().filter(|at| is_member(at)).count(), followers().count(), needed);
+            let cause = |lacking: String| match others().find_map(|at| servers.login_fault(at, candidate)) {
+                Some(login) => login.after(&lacking),
+                None => Finding::new(lacking)
+                    .after(&format!("{candidate} may be promoted"))
+                    .about([candidate])
+                    .step(
+                        Step::new(Action::Configure, format!("Lower min-replicas-to-write on {candidate}"))
+                            .on([candidate]),
+                    ),
+            };
+            servers.disk_fault(candidate).or_else(|| lacking.map(cause))
+        };
+        survivors.failed_check = survivors.candidates.iter().find_map(check);
         survivors
     }
 
-    /// Why the master, or its successor, would refuse writes even after the sync set has shrunk.
     fn shortage(&self, group: &Group) -> Option<String> {
         let promoted = usize::from(self.promotion.is_some());
         let (confirming, streaming) =
             (self.confirming.saturating_sub(promoted), self.streaming.saturating_sub(promoted));
-        let (mode, needed) = (
-            group.required_durability(),
-            group.settings.policy.sync_quorum.unwrap_or(quorum_for(confirming)),
-        );
-        if !mode.is_async() && group.settings.when_degraded.is_refuse() && confirming < needed {
-            return Some(format!(
-                "the master would have {confirming} replica(s) in sync, and durability {mode} needs {needed}"
-            ));
-        }
-        let needed = group.managed.get(&group.master).map_or(0, |managed| managed.own.count);
-        (streaming < needed).then(|| {
-            format!("the master would have {streaming} replica(s), and min-replicas-to-write is {needed}")
-        })
+        shortage(group, confirming, streaming, self.min_replicas)
     }
 
     /// Whether the master keeps taking writes without a change of its sync set.
     fn has_enough_members(&self, group: &Group) -> bool {
         let set = group.sync_set();
-        let min_replicas = group.managed.get(&group.master).map_or(0, |managed| managed.value.count);
+        let min_replicas =
+            group.managed.get(&group.master).map_or(self.min_replicas, |managed| managed.value.count);
         self.streaming >= min_replicas && (set.durability.is_async() || self.members >= set.required_acks())
     }
 
@@ -178,6 +217,7 @@ impl Survivors {
                 .and_then(Result::err)
                 .or_else(|| self.shortage(group))
                 .map(Obstacle::Servers)
+                .or_else(|| self.failed_check.clone().map(Obstacle::FailedCheck))
         };
         let obstacle = match self.promotion {
             _ if !votes.has_majority() => Some(Obstacle::Majority),
@@ -198,6 +238,26 @@ impl Survivors {
             (Some(_), _) => Outcome::Outage,
         };
         let successor = self.promotion.clone().and_then(Result::ok).filter(|_| outcome == Outcome::Failover);
-        Prediction { outcome, successor, at_risk: self.at_risk, obstacle }
+        Prediction {
+            outcome,
+            successor,
+            at_risk: self.at_risk,
+            obstacle,
+            candidates: self.candidates.clone(),
+        }
     }
+}
+
+/// Why a master with these replicas would refuse writes even after the sync set has shrunk.
+fn shortage(group: &Group, confirming: usize, streaming: usize, min_replicas: usize) -> Option<String> {
+    let (mode, needed) =
+        (group.required_durability(), group.settings.policy.sync_quorum.unwrap_or(quorum_for(confirming)));
+    if !mode.is_async() && group.settings.when_degraded.is_refuse() && confirming < needed {
+        return Some(format!(
+            "the master would have {confirming} replica(s) in sync, and durability {mode} needs {needed}"
+        ));
+    }
+    (streaming < min_replicas).then(|| {
+        format!("the master would have {streaming} replica(s), and min-replicas-to-write is {min_replicas}")
+    })
 }

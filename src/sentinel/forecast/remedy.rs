@@ -32,6 +32,9 @@ impl Case<'_> {
             Obstacle::Maintenance => "the group is in maintenance".to_owned(),
             Obstacle::BlastRadius => "blast-radius-percent would hold the failovers".to_owned(),
             Obstacle::Servers(reason) => reason.clone(),
+            Obstacle::FailedCheck(finding) => finding.evidence.clone(),
+            Obstacle::Election => "too few of the remaining sentinels could vote together".to_owned(),
+            Obstacle::Access => "no remaining sentinel could lead with these servers".to_owned(),
         }
     }
 
@@ -51,6 +54,10 @@ impl Case<'_> {
         let start = || Step::new(Action::Start, format!("Start sentinel {}", enumerate(&down, "and")));
         let step = match obstacle {
             Obstacle::Servers(_) => return self.change_of_servers(),
+            Obstacle::FailedCheck(finding) => return finding.steps.first().cloned().unwrap_or_default(),
+            Obstacle::Election | Obstacle::Access => {
+                Step::new(Action::Inspect, "Remove the cause that is shown by").command(&["status"])
+            }
             Obstacle::Majority if possible >= majority(votes.all) => start(),
             Obstacle::Majority => {
                 let needed = (votes.all + 1).saturating_sub(2 * possible);

@@ -8,6 +8,7 @@ use super::known_data::KnownData;
 use super::latency::Latency;
 use super::login_check::PasswordHistory;
 use super::overload::Overload;
+use super::readiness::ServerChecks;
 use super::request::{Request, RequestId};
 use super::servers::{Forks, Ownership};
 use super::shared_state::SharedProgress;
@@ -91,6 +92,7 @@ pub struct Instance {
     /// Why the server rejected the last new connection. The link may still be up.
     pub rejection: Option<Rejection>,
     pub password: PasswordHistory,
+    pub checks: ServerChecks,
     /// When the server began to report LOADING, while it does.
     pub loading_since: Option<Instant>,
     /// Time of the first refused or reset connection since the link was last up.
@@ -175,6 +177,7 @@ impl Instance {
             login_refused: false,
             rejection: None,
             password: PasswordHistory::default(),
+            checks: ServerChecks::default(),
             loading_since: None,
             refused_since: None,
             is_port_closed: false,

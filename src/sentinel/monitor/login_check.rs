@@ -1,10 +1,11 @@
-//! What new connections to a server show while the link stays logged in. No failover depends on it.
+//! What new connections to a server show while the link stays logged in.
 
 use super::Monitor;
 use super::instances::{Instance, Registry};
+use super::readiness::Cause;
 use super::rejection::Rejection;
-use crate::base::model::Address;
 use crate::base::model::server_fault::LoginFault;
+use crate::base::model::{Address, TlsFault};
 use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::Group;
 
@@ -20,11 +21,15 @@ pub enum LoginResult {
     NoPassword,
     CredentialsRefused,
     Rejected(Rejection),
+    /// The TLS handshake failed.
+    Tls(TlsFault),
+    /// Consecutive connections failed or got no answer.
+    Unanswered,
 }
 
 impl LoginResult {
     pub(crate) fn is_accepted(self) -> bool {
-        !matches!(self, LoginResult::CredentialsRefused | LoginResult::Rejected(_))
+        matches!(self, LoginResult::Accepted | LoginResult::PasswordRequired | LoginResult::NoPassword)
     }
 }
 
@@ -48,7 +53,10 @@ impl PasswordHistory {
                 self.is_missing = true;
                 self.first_missing.get_or_insert(now);
             }
-            LoginResult::CredentialsRefused | LoginResult::Rejected(_) => {}
+            LoginResult::CredentialsRefused
+            | LoginResult::Rejected(_)
+            | LoginResult::Tls(_)
+            | LoginResult::Unanswered => {}
         }
     }
 
@@ -93,6 +101,11 @@ impl Monitor {
         instance.login_refused = result == LoginResult::CredentialsRefused;
         instance.rejection = match result {
             LoginResult::Rejected(rejection) => Some(rejection),
+            _ => None,
+        };
+        instance.checks.connection_fault = match result {
+            LoginResult::Tls(fault) => Some(Cause::Tls { fault }),
+            LoginResult::Unanswered => Some(Cause::Unanswered),
             _ => None,
         };
         instance.password.record(now, result);

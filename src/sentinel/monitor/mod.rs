@@ -19,6 +19,7 @@ pub(crate) mod odown;
 mod overload;
 pub(crate) mod peer_reports;
 pub(crate) mod probe;
+pub(crate) mod readiness;
 pub(crate) mod reboot_grace;
 pub(crate) mod rejection;
 pub mod request;

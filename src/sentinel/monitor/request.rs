@@ -186,6 +186,15 @@ pub enum Request {
     SampleClock,
     /// Stock: ping the replicas only once an hour, until `SetPingPeriod`.
     SuspendPings,
+    /// Asks a bundled server to try its login on `peers`, and for the results of its checks.
+    CheckReadiness {
+        group: String,
+        peers: Vec<Address>,
+    },
+    /// A command that changes a role, with invalid arguments. Its error shows whether it is permitted.
+    TestPermission {
+        words: &'static [&'static str],
+    },
 }
 
 impl Request {
@@ -412,7 +421,13 @@ impl Request {
             Request::SuspendPings => {
                 ["CONFIG", "SET", "repl-ping-replica-period", "3600"].map(String::from).into()
             }
-            Request::CheckRight { words: args, .. } => args.iter().map(|word| (*word).to_owned()).collect(),
+            Request::CheckReadiness { group, peers } => {
+                let head = ["VEDETTE", "CHECK", group].map(String::from);
+                head.into_iter().chain(peers.iter().map(Address::to_string)).collect()
+            }
+            Request::CheckRight { words: args, .. } | Request::TestPermission { words: args } => {
+                args.iter().map(|word| (*word).to_owned()).collect()
+            }
             Request::SetMinReplicas { count } => {
                 vec!["CONFIG".into(), "SET".into(), "min-replicas-to-write".into(), count.to_string()]
             }

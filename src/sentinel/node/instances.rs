@@ -72,9 +72,14 @@ impl Sentinel {
                 let verdict_changed = self.monitor.identify_servers(now, &self.ledger, &group, actions);
                 self.monitor.check_pause(now, &self.ledger, address, actions);
                 self.monitor.read_configuration(now, &self.ledger, address, actions);
+                self.monitor.check_readiness(now, &self.ledger, address, actions);
                 self.on_shared_reply(now, address, &asked.request, reply, actions);
                 self.on_cluster_reply(now, address, &asked.request, reply, actions);
                 info_changed || verdict_changed
+            }
+            Request::CheckReadiness { .. } | Request::TestPermission { .. } => {
+                self.monitor.on_readiness_reply(address, &asked.request, asked.at, reply);
+                false
             }
             Request::Map { .. } | Request::GetMap { .. } => {
                 self.on_cluster_reply(now, address, &asked.request, reply, actions);

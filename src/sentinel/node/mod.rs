@@ -15,6 +15,7 @@ macro_rules! view {
             ledger: &$sentinel.ledger,
             leadership: &$sentinel.leadership,
             peers: &$sentinel.peers,
+            readiness: &$sentinel.readiness,
             bugs: &$sentinel.bugs,
         }
     };
@@ -54,6 +55,7 @@ use super::fleet::local::LocalNode;
 use super::fleet::membership::{FirstElection, MembershipManager};
 use super::fleet::peers::{Handshake, Peers};
 use super::fleet::proposals::Proposals;
+use super::fleet::readiness::Readiness;
 use super::group::GroupRuntime;
 use super::hooks::Hooks;
 use super::injected_bugs::InjectedBugs;
@@ -91,6 +93,7 @@ pub struct Sentinel {
     applying: ApplyState,
     leadership: Leadership,
     peers: Peers,
+    readiness: Readiness,
     membership: MembershipManager,
     first_election: FirstElection,
     proposals: Proposals,
@@ -144,6 +147,7 @@ impl Sentinel {
             Input::Removed => return self.leave(actions),
             Input::PeerDown { id } => {
                 self.peers.disconnect(id);
+                self.readiness.disconnect(id);
                 self.step_consensus(now, consensus::Input::Unreachable { peer: id }, actions);
             }
             Input::Peer { from, message } => self.on_peer_message(now, from, message, actions),
@@ -247,5 +251,6 @@ impl Sentinel {
         self.monitor.on_process_pause(now, late, &self.ledger);
         self.leadership.on_process_pause(late);
         self.peers.on_process_pause(late);
+        self.readiness.on_process_pause(late);
     }
 }

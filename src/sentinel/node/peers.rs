@@ -114,6 +114,7 @@ impl Sentinel {
                 }
             }
             PeerMessage::ClientLimit(limit) => self.note_peer_client_limit(now.mono, from, limit),
+            PeerMessage::Readiness(report) => self.readiness.record(now.mono, from, report),
             PeerMessage::Zone(zone) => self.commit_zone(now, from, &zone, actions),
             PeerMessage::Join(request) => self.admit(now, &request, actions),
             PeerMessage::Forwarded { id, error } => {

@@ -11,6 +11,7 @@ use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::api::status;
 use crate::sentinel::fleet::local_settings::LocalSettings;
+use crate::sentinel::fleet::readiness::{ProcessChecks, Readiness};
 use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL};
 use crate::sentinel::monitor::configuration::shared_report;
 use crate::sentinel::monitor::instances::Instance;
@@ -39,6 +40,7 @@ pub(crate) struct ProcessReport {
     pub config_path: Option<String>,
     pub proxies: Vec<ProxyStatus>,
     pub rotation: RotationState,
+    pub checks: ProcessChecks,
 }
 
 #[derive(Debug, Default)]
@@ -101,6 +103,19 @@ impl Sentinel {
         }
     }
 
+    fn report_readiness(&mut self, now: Instant, actions: &mut Vec<Action>) {
+        let (registry, checks) = (self.monitor.registry(), self.problem_inputs.process.checks.clone());
+        let report = self.readiness.update(now, self.config.id, &self.ledger, &self.peers, registry, checks);
+        for to in Readiness::recipients(&self.ledger, &self.peers) {
+            actions.push(Action::SendPeer { to, message: PeerMessage::Readiness(report.clone()) });
+        }
+    }
+
+    /// Without a majority, this sentinel cannot tell its own faults from those of the others.
+    fn readiness_problems(&self, status: &Status) -> Vec<Problem> {
+        if status.fresh { self.readiness.problems(&self.ledger) } else { Vec::new() }
+    }
+
     pub(crate) fn local_settings(&self) -> LocalSettings {
         let mut settings = LocalSettings::new(&self.config);
         settings.rotation.clone_from(&self.problem_inputs.process.rotation);
@@ -145,6 +160,7 @@ impl Sentinel {
         status.problems = problems::derive(status);
         status.problems.extend(self.problem_inputs.of_peers());
         status.problems.extend(self.rotation_problem());
+        status.problems.extend(self.readiness_problems(status));
         if status.fresh && !view!(self).is_active_leader() {
             let alerts = self.ledger.alerts.values().map(|open| &open.alert);
             let of_leader =
@@ -212,6 +228,7 @@ impl Sentinel {
         }
         self.report_client_limit(actions);
         self.report_rotation(actions);
+        self.report_readiness(now.mono, actions);
         self.track_missing_webhooks(now.mono);
         self.problem_inputs
             .peer_client_limits
@@ -230,6 +247,7 @@ impl Sentinel {
         let mut found = problems::of_fleet(&status);
         found.extend(self.problem_inputs.of_peers());
         found.extend(self.rotation_problem());
+        found.extend(self.readiness_problems(&status));
         let has_outage = |shard: &str| self.problems.of_group(shard).iter().any(Problem::is_outage);
         for (cluster, warnings) in self.described_clusters(now.mono) {
             found.extend(problems::of_cluster(&cluster, Some(&warnings), status.time_ms, &has_outage));

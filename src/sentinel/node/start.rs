@@ -103,6 +103,7 @@ impl Sentinel {
             shared_states: Default::default(),
             archives: Default::default(),
             setting_checks: Default::default(),
+            readiness: Default::default(),
             problems: Default::default(),
             problem_inputs: Default::default(),
             simulated_failures: 0,

@@ -42,6 +42,7 @@ pub struct Server {
 
     replication: server::replication::Replicator,
     supervisor: server::supervision::orders::Supervisor,
+    readiness: server::supervision::readiness::ReadinessChecks,
     group_state: server::shared_state::GroupState,
 
     persistence: server::persistence::Persistence,
@@ -103,6 +104,7 @@ impl Server {
             Input::Terminate { by_interrupt } => self.terminate(now, by_interrupt),
             Input::Secrets(secrets) => self.apply_secrets(now, secrets),
             Input::Migrated { session, outcome } => self.migrated(now, session, outcome),
+            Input::ReadinessChecked { logins, disk_fault } => self.readiness.finished(logins, disk_fault),
             Input::Log(event) => self.handle_aof_event(now, event),
             Input::Kept { ticket, result } => self.on_state_persisted(now, ticket, result),
             Input::DivergentKept { report, result } => {

@@ -32,6 +32,7 @@ impl Server {
 
             replication,
             supervisor: Default::default(),
+            readiness: Default::default(),
             group_state: crate::server::shared_state::GroupState::new(&cx),
 
             persistence: crate::server::persistence::Persistence::new(now),

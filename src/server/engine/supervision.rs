@@ -333,6 +333,12 @@ fn vedette(
         out.ok();
         return Ok(());
     }
+    if argv[1].eq_ignore_ascii_case(b"CHECK") {
+        let group = &server.replication.supervision().group;
+        let report = server.readiness.command(&mut server.cx, session, group, now.mono, argv)?;
+        out.bulk(&serde_json::to_vec(&report).unwrap_or_default());
+        return Ok(());
+    }
     if argv[1].eq_ignore_ascii_case(b"VERIFY") {
         return server.verify_command(now, &argv[2..], out);
     }

@@ -5,6 +5,7 @@ use super::replica::{Phase, Replica, WithoutKeys};
 use super::snapshot_channel::ChannelProtocol;
 use super::stream::Resume;
 use super::{Replicator, Role, Settings};
+use crate::base::model::readiness::PSYNC_CHECK_CAPABILITY;
 use crate::base::model::timestamp::{ARCHIVER_CAPABILITY, TIMESTAMPS_OPTION};
 use crate::base::model::{Address, ReplId};
 use crate::base::resp::Writer;
@@ -134,6 +135,12 @@ impl Replicator {
                     return Ok(true);
                 }
                 b"getack" => return Ok(false),
+                b"capa" if value == PSYNC_CHECK_CAPABILITY.as_bytes() => {
+                    if !cx.hub.auth.acl.allows(&session.user, "psync") {
+                        return Err("NOPERM this user has no permissions to run the 'psync' command".into());
+                    }
+                    continue;
+                }
                 option if option == TIMESTAMPS_OPTION.as_bytes() => {
                     self.enable_timestamps(now);
                     continue;

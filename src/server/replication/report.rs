@@ -10,7 +10,7 @@ use crate::server::supervision::state::LeaseSource;
 use crate::server::supervision::state::record::list;
 
 /// Protocol extensions that a sentinel may use with this server.
-const CAPABILITIES: &str = "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify,restore,shared-state,proxy";
+const CAPABILITIES: &str = "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify,restore,shared-state,proxy,check";
 
 /// What INFO shows besides the state in [`Replication`].
 #[derive(Default)]

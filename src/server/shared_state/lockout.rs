@@ -16,7 +16,8 @@ const REPLICATION_COMMANDS: [&str; 3] = ["ping", "replconf", "psync"];
 /// The cluster bus and slot moves use the login of replication.
 const CLUSTER_COMMANDS: [&str; 2] = ["replconf|vedette-bus", "replconf|vedette-import"];
 /// Supervision works without these subcommands.
-const OPTIONAL: [&str; 6] = [
+const OPTIONAL: [&str; 7] = [
+    "vedette|check",
     "vedette|drill",
     "vedette|proxy",
     "vedette|restore",

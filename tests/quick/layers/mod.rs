@@ -76,7 +76,7 @@ const ROOT_FUNCTIONS: &[&str] = &["all_commands", "sentinel_acl_entries"];
 const INNER_LAYERS: &[(&str, &str)] = &[
     (
         "server",
-        "injected_bugs common metrics proxied/records context proxied/messages memory supervision/state replication supervision/orders persistence durability cluster proxied/link pipeline blocking migrate script function restore shared_state admin engine",
+        "injected_bugs common metrics proxied/records context proxied/messages memory supervision/state replication supervision/orders supervision/readiness persistence durability cluster proxied/link pipeline blocking migrate script function restore shared_state admin engine",
     ),
     (
         "sentinel",

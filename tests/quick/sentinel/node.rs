@@ -268,7 +268,8 @@ impl Node {
                 Reply::Simple("OK".into())
             }
             "REPLICAOF" | "SLAVEOF" => {
-                self.follow(Address::new(word(1), word(2).parse().unwrap()));
+                let Ok(port) = word(2).parse() else { return Reply::Error("ERR Invalid master port".into()) };
+                self.follow(Address::new(word(1), port));
                 Reply::Simple("OK".into())
             }
             "CONFIG" if word(1) == "GET" => {

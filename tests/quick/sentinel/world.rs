@@ -395,6 +395,7 @@ impl World {
                     }
                     let routine = ["PING", "INFO", "PUBLISH", "PUBSUB"].contains(&words[0].as_str())
                         || words.get(1).is_some_and(|word| word == "LEASE")
+                        || words.get(2).is_some_and(|word| word == "acl-check")
                         || words.starts_with(&["CLIENT".into(), "LIST".into()])
                         || words.starts_with(&["CONFIG".into(), "GET".into()]);
                     if !routine {

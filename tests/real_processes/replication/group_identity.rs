@@ -33,7 +33,7 @@ fn same_epoch_lease_sets_group_id_that_survives_restart() {
     assert_eq!(
         info(&mut master.connect(), "vedette_capabilities").as_deref(),
         Some(
-            "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify,restore,shared-state,proxy"
+            "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify,restore,shared-state,proxy,check"
         )
     );
     assert_eq!(info(&mut master.connect(), "vedette_group_id").as_deref(), Some(""));

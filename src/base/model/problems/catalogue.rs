@@ -76,6 +76,14 @@ kinds! {
         [Start "Start it"]
         [Replace "If its directory is lost, start it with an empty one"]
         [RepairNetwork "If it runs, repair the network"];
+    SentinelLink "sentinel-link" Warning
+        [RepairNetwork "Repair the network between the sentinels"]
+        [Configure "Compare their cluster secrets and certificates"];
+    SentinelAccess "sentinel-access" Warning
+        [Configure "Correct the sentinel's credentials, certificates or permissions for those servers"]
+        [RepairNetwork "If they do not answer it, repair the network"];
+    SentinelDisk "sentinel-disk" Warning [RepairDisk "Free space on the sentinel's disk, or repair the disk"];
+    SentinelUnchecked "sentinel-unchecked" Warning [Other "Check the load of its host, or restart that sentinel"];
     SentinelsNotReplaced "sentinels-not-replaced" Warning
         [Start "Start them"]
         [Replace "If one exits or its host is lost, start it with its old configuration and an empty directory"];
@@ -186,6 +194,9 @@ kinds! {
     ReplicaAway "replica-away" Warning
         [Wait "Wait while the replica syncs"]
         [RepairNetwork "If it does not, read its log, and check masterauth and the network"];
+    ReplicationLogin "replication-login" Warning
+        [Configure "Give every server a masteruser and masterauth that all the others accept"]
+        [RepairNetwork "If the connection fails, repair the network or the certificates between the servers"];
     PersistenceFailing "persistence-failing" Warning
         [RepairDisk "Free space on its disk, or repair the disk; its log has the error"]
         [Other "Then send a stock server BGSAVE"];

@@ -23,7 +23,7 @@ pub(crate) use rotation::of_rotation;
 pub(crate) use tracker::Tracker;
 
 use super::Address;
-use super::remedy::{Action, Step, command_line};
+use super::remedy::{Action, Finding, Step, command_line};
 use super::status::Status;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -177,13 +177,20 @@ impl Problem {
     }
 
     /// For a kind that a group can have once per server.
-    fn for_server(self, address: &Address) -> Self {
+    pub(crate) fn for_server(self, address: &Address) -> Self {
         Problem { key: format!("{}/{address}", self.key), servers: vec![address.clone()], ..self }
     }
 
     fn silence(self) -> Self {
         Problem { severity: Severity::Notice, silenced: true, ..self }
     }
+}
+
+/// The problem for a cause that a sentinel has found. Without steps, the finding gets the catalogue's remedy.
+pub(crate) fn of_finding(kind: ProblemKind, subject: &str, severity: Severity, finding: &Finding) -> Problem {
+    let problem = Problem::new(kind, subject, sentence(&finding.evidence));
+    let problem = Problem { severity, servers: finding.servers.clone(), ..problem };
+    if finding.steps.is_empty() { problem } else { problem.with_steps(finding.steps.clone()) }
 }
 
 /// Adds the capital letter and the period. A leading host name keeps its spelling.

@@ -27,7 +27,15 @@ pub(super) fn problems(group: &GroupStatus, found: &[Problem]) -> Vec<Problem> {
                 .push(Problem::new(ProblemKind::StandbyBehind, name, evidence).for_server(&replica.address));
         }
     }
-    if let Some(lost) = group.tolerance.lost.as_ref().filter(|_| alerting().next().is_none()) {
+    let is_reported = |failed: &&Problem| {
+        alerting().any(|problem| {
+            problem.key == failed.key || problem.servers.iter().any(|at| failed.servers.contains(at))
+        })
+    };
+    let failed_checks = || group.tolerance.failed_checks.iter().filter(|failed| !is_reported(failed));
+    problems.extend(failed_checks().cloned());
+    let is_explained = alerting().next().is_some() || failed_checks().any(Problem::fails_status);
+    if let Some(lost) = group.tolerance.lost.as_ref().filter(|_| !is_explained) {
         let problem = Problem::new(ProblemKind::ToleranceLost, name, sentence(&lost.evidence));
         problems.push(lost.steps.iter().cloned().fold(problem, Problem::prepend));
     }

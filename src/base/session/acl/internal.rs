@@ -52,8 +52,8 @@ const VEDETTE: &[Row] = &[
     Row { subcommands: &["checksettings"], has_equivalent: |it| it.has_command("config|set") },
     Row {
         subcommands: &[
-            "endrestore", "fence", "fleet", "follow", "lease", "map", "noswitchover", "promote", "release",
-            "supply", "switch", "takeover",
+            "check", "endrestore", "fence", "fleet", "follow", "lease", "map", "noswitchover", "promote",
+            "release", "supply", "switch", "takeover",
         ],
         has_equivalent: may_change_role,
     },

@@ -105,6 +105,7 @@ impl Shell {
             self.tls.certificates.check_next_server(now);
             self.core.note_client_limit(self.clients.reached_limit());
             self.core.note_process_report(ProcessReport {
+                checks: self.readiness_checks.tick(self.core.config(), &self.peers),
                 certificate_files: self.tls.certificates.files(),
                 server_certificates: self.tls.certificates.with_problems(now.wall.as_millis()),
                 webhooks: self.alert_status.borrow().clone(),

@@ -154,6 +154,8 @@ impl Shell {
         let reason = match result {
             LoginResult::CredentialsRefused => "it rejects the sentinel's credentials",
             LoginResult::Rejected(rejection) => rejection.sentence(),
+            LoginResult::Tls(fault) => fault.sentence(),
+            LoginResult::Unanswered => "the connection fails or gets no answer",
             _ => return,
         };
         warn!(self.logger, "a new login to {} failed: {}", instance, reason);

@@ -201,6 +201,7 @@ pub(crate) async fn start(
         logged_snapshot_too_large: false,
         majority_warning: Default::default(),
         limit_warnings: LimitWarnings::new(descriptors),
+        readiness_checks: Default::default(),
         logged_unreadable: None,
         logged_config_differences: false,
         stopping: None,

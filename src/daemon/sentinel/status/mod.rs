@@ -4,3 +4,4 @@ pub(super) mod capacity;
 pub(super) mod config_file;
 pub(super) mod majority_warning;
 pub(super) mod publisher;
+pub(super) mod readiness;

@@ -4,6 +4,7 @@
 
 use super::login::try_login;
 use super::{LinkEvent, Links, State};
+use crate::base::model::TlsFault;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::{LinkError, LoginResult};
 use tokio::task::{self, AbortHandle};
@@ -11,6 +12,7 @@ use tokio::time::{sleep, timeout};
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
+const SECOND_ATTEMPT_DELAY: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(10);
 /// With more links, each is checked less often, so that the cost stays constant.
 const LINKS_PER_INTERVAL: usize = 100;
@@ -32,7 +34,7 @@ impl Drop for CredentialCheck {
 pub(super) struct LoginAttempt {
     number: u64,
     task: task::Id,
-    /// `None` if the server did not answer.
+    /// `None` if the server's answer shows nothing.
     result: Option<LoginResult>,
 }
 
@@ -76,13 +78,22 @@ impl<K: Ord + Clone> Links<K> {
         let (address, auth, route) = (link.address.clone(), link.auth.clone(), link.route.clone());
         let attempts = self.login_attempt_sender.clone();
         let handle = tokio::spawn(async move {
+            let mut was_unanswered = false;
             loop {
                 let login = try_login(&address, auth.as_ref(), &route, &client_name);
                 let result = match timeout(ATTEMPT_TIMEOUT, login).await {
                     Ok(Ok(result)) => result,
                     Ok(Err(LinkError::AuthRefused)) => Some(LoginResult::CredentialsRefused),
                     Ok(Err(LinkError::Rejected(rejection))) => Some(LoginResult::Rejected(rejection)),
-                    _ => None,
+                    Ok(Err(LinkError::Tls(fault))) if fault != TlsFault::Broken => {
+                        Some(LoginResult::Tls(fault))
+                    }
+                    // One timeout may be a stall. A longer stall also ends the link, and with it this check.
+                    _ if !std::mem::replace(&mut was_unanswered, true) => {
+                        sleep(SECOND_ATTEMPT_DELAY).await;
+                        continue;
+                    }
+                    _ => Some(LoginResult::Unanswered),
                 };
                 // The receiver is dropped only when the process exits.
                 let _ = attempts.send(LoginAttempt { number, task: task::id(), result });
@@ -103,7 +114,8 @@ impl<K: Ord + Clone> Links<K> {
         };
         // Without an answer, a periodic check waits for its next turn. Otherwise an expired certificate would
         // make a large fleet repeat thousands of handshakes.
-        if result.map_or(check.is_periodic, LoginResult::is_accepted) {
+        let answer = result.filter(|it| !matches!(it, LoginResult::Tls(_) | LoginResult::Unanswered));
+        if answer.map_or(check.is_periodic, LoginResult::is_accepted) {
             link.credential_check = None;
         }
         self.report_login(number, result);

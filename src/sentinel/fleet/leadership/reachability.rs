@@ -1,4 +1,5 @@
-//! Moves leadership away from a sentinel that a partial partition has cut off from a server.
+//! Moves leadership away from a sentinel that cannot use a server or its own disk, if another can. The views of each
+//! heartbeat show a partition at once, and the readiness table shows all other causes.
 //!
 //! While other sentinels reach the master, no failover starts, and they relay its lease. But only a leader that reads the
 //! master can change its sync set, so writes would wait for replicas that the partition has cut off too. Likewise, a
@@ -7,6 +8,7 @@
 
 use super::Leadership;
 use crate::base::model::{Address, NodeId};
+use crate::base::stdx::tally::majority;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::Cause;
@@ -15,7 +17,7 @@ use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::odown::{self, Verdict};
 use crate::sentinel::monitor::peer_reports::{MAX_VIEWS, View};
 use crate::sentinel::monitor::sdown;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A transfer interrupts proposals, and fails if the successor reaches no majority.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -81,9 +83,14 @@ pub(crate) fn better_leaders(node: &NodeView<'_>, registry: &Registry, now: Inst
             && group.local_replicas().filter(|at| !is_down(group, at)).count() < group.sync_set().quorum
     };
     let servers = groups().flat_map(|group| group.instances().map(move |at| (group, at)));
-    let down = Vec::from_iter(servers.filter(|(group, at)| is_down(group, at)));
+    let (table, own_id) = (node.readiness, node.config.id);
+    let down =
+        Vec::from_iter(servers.filter(|(group, at)| is_down(group, at) || table.is_blocked(own_id, at)));
+    let has_broken_disk = table.has_broken_disk(own_id);
     let mut better = BetterLeaders::default();
-    if down.is_empty() || groups().any(|group| group.failing_over() && !switchover_waits(group)) {
+    if (down.is_empty() && !has_broken_disk)
+        || groups().any(|group| group.failing_over() && !switchover_waits(group))
+    {
         return better;
     }
     let (lacks_master, lacks_replica) = (groups().any(needs_master), groups().any(needs_replica));
@@ -97,19 +104,33 @@ pub(crate) fn better_leaders(node: &NodeView<'_>, registry: &Registry, now: Inst
         group.instances().find(|at| is_silent && **at == view.instance).map(|at| (group, at))
     };
     for (id, peer) in odown::reporting_voters(node.peers, now) {
-        let other = Unreached::count(peer.views.iter().filter_map(silent_server));
-        let reaches_more = peer.views.len() < MAX_VIEWS && other < own_reported;
+        let voters = &node.consensus.members().voters;
+        if table.votes_for(*id, voters.iter().copied()) < majority(voters.len()) {
+            continue;
+        }
+        let unproven = table.blocked_servers(own_id).filter(|at| !table.can_use(*id, at));
+        let blocked = table.blocked_servers(*id).chain(unproven);
+        let blocked = blocked.filter_map(|at| Some((node.ledger.group(&registry.get(at)?.group)?, at)));
+        let unusable = peer.views.iter().filter_map(silent_server).chain(blocked);
+        let unusable = BTreeMap::from_iter(unusable.map(|(group, at)| (at, group)));
+        let other = Unreached::count(unusable.into_iter().map(|(at, group)| (group, at)));
+        // A leader exits at its next write to a broken disk.
+        let is_better =
+            other < own_reported || (has_broken_disk && table.has_report(*id) && other == own_reported);
+        let reaches_more = peer.views.len() < MAX_VIEWS && is_better;
         if reaches_more {
             better.all.insert(*id);
         }
-        if (lacks_master && other.masters < own.masters) || (lacks_replica && reaches_more) {
+        // A fault in the table has already lasted.
+        let is_blocked = table.blocked_count(own_id) > 0;
+        if (lacks_master && other.masters < own.masters) || ((lacks_replica || is_blocked) && reaches_more) {
             better.urgent.insert(*id);
         }
     }
     better
 }
 
-/// The servers that one sentinel does not reach. Ordered by masters first.
+/// The servers that one sentinel cannot use. Ordered by masters first.
 #[derive(Default, PartialEq, PartialOrd)]
 struct Unreached {
     masters: usize,

@@ -8,6 +8,7 @@ use crate::base::model::Address;
 use crate::base::model::software::VERSION_BYTES_MAX;
 use crate::base::stdx::cursor::{Malformed, Put, Reader};
 use crate::sentinel::fleet::membership::JoinRequest;
+use crate::sentinel::fleet::readiness::report::{self, Report};
 use crate::sentinel::monitor::peer_reports::MAX_VIEWS;
 use crate::sentinel::monitor::slow_master::SlowReport;
 
@@ -112,6 +113,10 @@ pub fn encode(message: &PeerMessage) -> Vec<u8> {
             out.put_u8(42);
             out.put_bytes(zone.as_bytes());
         }
+        PeerMessage::Readiness(report) => {
+            out.put_u8(43);
+            out.put_bytes(&report.encode());
+        }
         PeerMessage::ClientLimit(limit) => {
             out.put_u8(41);
             out.put_u64(*limit);
@@ -185,6 +190,9 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
         }
         41 => PeerMessage::ClientLimit(reader.u64()?),
         42 => PeerMessage::Zone(reader.text(ZONE_BYTES_MAX)?.to_owned()),
+        43 => PeerMessage::Readiness(
+            Report::decode(reader.bytes(report::BYTES_MAX)?).ok_or(Malformed::Meaningless)?,
+        ),
         kind => return Err(Malformed::NewerKind(kind)),
     };
     reader.end()?;
@@ -294,6 +302,7 @@ mod tests {
             ),
             "[0-9a-z.]{1,20}".prop_map(PeerMessage::Version),
             any::<u64>().prop_map(PeerMessage::ClientLimit),
+            Just(PeerMessage::Readiness(Report::default())),
             "[a-z]{0,20}".prop_map(PeerMessage::Zone),
             (view(), "[ -~]{0,99}", 0..3usize).prop_map(|(View { group, instance, .. }, evidence, count)| {
                 let better = vec![Address::new("replica", 1); count];

@@ -4,6 +4,7 @@
 pub mod codec;
 
 use super::membership::JoinRequest;
+use super::readiness::report::Report;
 use crate::base::model::Address;
 pub use crate::sentinel::monitor::peer_reports::View;
 use crate::sentinel::monitor::slow_master::SlowReport;
@@ -47,4 +48,6 @@ pub enum PeerMessage {
     ClientLimit(u64),
     /// The sender's zone, or empty for none. Sent to the leader until it is committed, from feature level 9.
     Zone(String),
+    /// What the sender could use in a failover. Sent to every peer each second, from feature level 10.
+    Readiness(Report),
 }

@@ -2,6 +2,7 @@
 //! stock servers uses the settings too.
 
 mod poll;
+pub(super) mod replication_login;
 pub(crate) mod settings;
 pub mod users;
 
@@ -204,6 +205,6 @@ pub(crate) fn printable(text: &str) -> String {
     if chars.next().is_some() { start + "..." } else { start }
 }
 
-fn digest(value: impl Hash) -> u64 {
+pub(super) fn digest(value: impl Hash) -> u64 {
     foldhash::quality::FixedState::default().hash_one(value)
 }

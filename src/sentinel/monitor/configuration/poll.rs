@@ -31,13 +31,17 @@ impl<T: PartialEq> Poll<T> {
         self.reading.as_ref().map(|reading| &reading.value)
     }
 
+    pub(crate) fn changed_at(&self) -> Option<Instant> {
+        self.reading.as_ref().map(|reading| reading.changed_at)
+    }
+
     pub(crate) fn is_refused(&self) -> bool {
         self.refusal.is_some()
     }
 
     /// Both values, if each was read again after the later change. Otherwise a change that reached both servers
     /// between two readings would look like a difference.
-    pub(crate) fn confirmed_with<'a>(&'a self, other: &'a Self) -> Option<(&'a T, &'a T)> {
+    pub(crate) fn confirmed_with<'a, U>(&'a self, other: &'a Poll<U>) -> Option<(&'a T, &'a U)> {
         let (ours, theirs) = (self.reading.as_ref()?, other.reading.as_ref()?);
         (ours.read_at.min(theirs.read_at) > ours.changed_at.max(theirs.changed_at))
             .then_some((&ours.value, &theirs.value))

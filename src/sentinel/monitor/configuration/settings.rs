@@ -1,5 +1,6 @@
 //! The data settings of one server, in the form in which the shared state holds them.
 
+use super::replication_login;
 use crate::base::config::server::{directives, group_settings};
 use crate::base::model::server_stats::ServerStats;
 use crate::base::model::shared_state::SharedState;
@@ -8,6 +9,7 @@ use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::admission;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::request::Request;
+use std::collections::BTreeSet;
 
 /// Settings that clients notice after a failover, and whose defaults are equal in all supported servers.
 const COMPARED: [&str; 13] = [
@@ -38,6 +40,12 @@ impl Settings {
     pub(super) fn parse(names: &[String], items: &[Reply]) -> Self {
         let values = names.iter().filter_map(|name| {
             let pair = items.chunks_exact(2).find(|pair| pair[0].as_str() == Some(name))?;
+            if name == replication_login::PASSWORD {
+                return Some((
+                    replication_login::PASSWORD,
+                    replication_login::password_rule(pair[1].as_bytes()?).into(),
+                ));
+            }
             let value = pair[1].as_str()?;
             let value =
                 group_settings::validate(name, value).map_or_else(|_| value.into(), |(_, it)| it.into());
@@ -78,12 +86,13 @@ impl Settings {
     }
 }
 
-/// Reads the compared settings, the shared ones, and those that the admission check of a stock server needs.
+/// Reads the compared settings, the shared ones, and those that the admission and readiness checks of a stock server need.
 pub(crate) fn read_request(info: &InstanceInfo, shared: Option<&SharedState>) -> Request {
     let shared = shared.into_iter().flat_map(SharedState::setting_values).map(|(name, _)| name);
-    let assumed = admission::SETTINGS.into_iter().filter(|_| !info.is_vedette);
+    let assumed =
+        admission::SETTINGS.into_iter().chain(replication_login::SETTINGS).filter(|_| !info.is_vedette);
     let names = shared.filter(|name| !COMPARED.contains(name)).chain(COMPARED).chain(assumed);
-    let names = names.map(str::to_owned).collect();
+    let names = BTreeSet::from_iter(names).into_iter().map(str::to_owned).collect();
     // Redis 7 added several arguments to INFO and to CONFIG GET alike.
     Request::ReadSettings { names, by_name: info.sections().is_some() }
 }

@@ -30,6 +30,7 @@ impl Monitor {
         instance.served = false;
         instance.login_refused = false;
         instance.rejection = None;
+        instance.checks.connection_fault = None;
         let group = instance.group.clone();
         self.wake_instance(address, now);
         self.wake_group(&group, now);

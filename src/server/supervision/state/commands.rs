@@ -92,6 +92,7 @@ pub(crate) fn parse_order(argv: &[&[u8]]) -> Result<Order, CommandError> {
 
 #[rustfmt::skip]
 const SUBCOMMANDS: &[Command] = &[
+    Command::new("vedette|check", AtLeast(3), ADMIN, "Tries what this server will need after a failover."),
     Command::new("vedette|checksettings", AtLeast(5), ADMIN, "Validates group settings without applying them."),
     Command::new("vedette|checkusers", AtLeast(4), ADMIN, "Checks that an ACL change lets this server replicate."),
     Command::new("vedette|drill", AtLeast(4), ADMIN, "Injects a fault for a drill."),

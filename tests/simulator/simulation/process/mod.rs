@@ -490,6 +490,11 @@ impl Process {
                 return Some(Input::Kept { ticket, result: disk });
             }
             Action::ForgetReleasedRole => {}
+            // The simulated network has no connections for these logins, so they stay unknown.
+            Action::CheckReadiness { tests_disk, .. } => {
+                let disk_fault = disk.err().filter(|_| tests_disk);
+                return Some(Input::ReadinessChecked { logins: Vec::new(), disk_fault });
+            }
             Action::SnapshotBegin | Action::BaseBegin => {
                 self.is_writing_base = matches!(action, Action::BaseBegin);
                 self.snapshot_in_progress = Some(Default::default());

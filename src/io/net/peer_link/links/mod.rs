@@ -7,6 +7,7 @@
 //! A second connection from a peer replaces the first, unless the first was active recently and has a
 //! different run ID. Then two processes share a node ID, and the new one is refused.
 
+mod dial_check;
 mod joining;
 mod live;
 

@@ -1,0 +1,41 @@
+//! Shows whether a directory's disk takes writes, for a process that may have written nothing for days.
+
+use rustix::io::Errno;
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::Path;
+use tokio::sync::oneshot;
+
+fn write_and_sync(dir: &Path) -> io::Result<()> {
+    // Servers may share a directory, and `O_TMPFILE` is missing on network file systems.
+    let path = dir.join(format!("temp-write-test-{:016x}", fastrand::u64(..)));
+    let mut file = File::create_new(&path)?;
+    std::fs::remove_file(path)?;
+    // Some file systems store no block for zeros.
+    file.write_all(&[0x55; 4096])?;
+    file.sync_data()
+}
+
+/// The error of a test write, if it fails. It never ends while the disk hangs.
+pub(crate) async fn fault(dir: &Path) -> Option<String> {
+    let (dir, (sender, result)) = (dir.to_owned(), oneshot::channel());
+    let test = move || _ = sender.send(write_and_sync(&dir));
+    // Tokio's blocking pool panics if the system refuses a thread. That refusal says nothing about the disk.
+    std::thread::Builder::new().name("write-test".into()).spawn(test).ok()?;
+    let error = result.await.ok()?.err()?;
+    // A process at its limit of descriptors has a problem of its own.
+    (!matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE))).then(|| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_test_leaves_no_file_and_reports_a_missing_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(fault(dir.path()).await, None);
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+        assert!(fault(&dir.path().join("gone")).await.unwrap().contains("No such file"));
+    }
+}

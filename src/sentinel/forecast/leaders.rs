@@ -1,0 +1,74 @@
+//! Applies the readiness table to a loss: which of the remaining voters could lead, and what each could do.
+
+use super::Forecaster;
+use super::outcome::{Obstacle, Prediction, Survivors, Votes, is_lost};
+use crate::base::model::tolerance::{Outcome, Place, SentinelPlace};
+use crate::base::model::{Address, NodeId};
+use crate::sentinel::failover::loss::OffsetHistory;
+use crate::sentinel::ledger::Group;
+
+impl Forecaster<'_> {
+    pub(super) fn voters_left<'a>(&'a self, lost: &'a [Place]) -> impl Iterator<Item = &'a SentinelPlace> {
+        self.sentinels
+            .iter()
+            .filter(|it| it.voter && it.reachable && !is_lost(lost, &it.address, it.zone.as_deref()))
+    }
+
+    pub(super) fn can_elect(&self, lost: &[Place]) -> bool {
+        self.electable(lost).next().is_some()
+    }
+
+    /// The remaining voters that would get a majority, each with its votes.
+    fn electable<'a>(&'a self, lost: &'a [Place]) -> impl Iterator<Item = (NodeId, Votes)> {
+        let (ids, all) = (|| self.voters_left(lost).map(|it| it.id), Votes::after(&self.sentinels, lost));
+        let with_votes = ids().map(move |id| (id, all.with_left(self.node.readiness.votes_for(id, ids()))));
+        with_votes.filter(|(_, votes)| votes.has_majority())
+    }
+
+    /// The worst outcome under the leaders that the fleet may settle on.
+    pub(super) fn predict(
+        &self,
+        group: &Group,
+        offsets: &OffsetHistory,
+        lost: &[Place],
+        is_held: bool,
+    ) -> Prediction {
+        let (table, votes) = (self.node.readiness, Votes::after(&self.sentinels, lost));
+        let survivors = Survivors::observed(group, self.registry, offsets, lost, |_| false, self.now);
+        let intact = survivors.predict(group, votes, is_held);
+        if intact.obstacle.is_some() || !table.affects_failovers() {
+            return intact;
+        }
+        // Leadership moves to a sentinel that can use the most servers.
+        let blocked = |id: NodeId| {
+            let gone =
+                group.instances().filter(|at| is_lost(lost, at, group.zone(at)) && table.is_blocked(id, at));
+            table.blocked_count(id).saturating_sub(gone.count())
+        };
+        let Some(fewest) = self.electable(lost).map(|(id, _)| blocked(id)).min() else {
+            let prediction = survivors.predict(group, votes.with_left(0), is_held);
+            return Prediction { obstacle: Some(Obstacle::Election), ..prediction };
+        };
+        let failure = |(id, votes): (NodeId, Votes)| {
+            let is_blocked = |at: &Address| table.is_blocked(id, at);
+            // Only a leader that can use the master shrinks its sync set and grants its lease.
+            if intact.outcome == Outcome::Pause && is_blocked(&group.master) {
+                return Some(Prediction {
+                    outcome: Outcome::Outage,
+                    obstacle: Some(Obstacle::Access),
+                    ..intact.clone()
+                });
+            }
+            let prediction = Survivors::observed(group, self.registry, offsets, lost, is_blocked, self.now)
+                .predict(group, votes, is_held);
+            let obstacle = match prediction.obstacle.as_ref()? {
+                Obstacle::Quorum => Obstacle::Election,
+                _ => Obstacle::Access,
+            };
+            // The servers that the leader cannot use still have their data.
+            Some(Prediction { obstacle: Some(obstacle), at_risk: intact.at_risk, ..prediction })
+        };
+        let worst = self.electable(lost).filter(|(id, _)| blocked(*id) == fewest).find_map(failure);
+        worst.unwrap_or(intact)
+    }
+}

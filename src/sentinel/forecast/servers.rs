@@ -1,0 +1,124 @@
+//! What the servers' own checks mean for a failover: the replicas that each candidate would have and need, and what is
+//! broken or unknown.
+
+use crate::base::model::Address;
+use crate::base::model::problems::{self, Problem, ProblemKind, Severity};
+use crate::base::model::remedy::{Action, Finding, Step};
+use crate::base::model::tolerance::enumerate;
+use crate::sentinel::ledger::Group;
+use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::monitor::readiness::Proof;
+use crate::sentinel::monitor::sdown;
+
+const LOGINS_DESCRIBED_MAX: usize = 4;
+
+#[derive(Clone, Copy)]
+pub(super) struct Servers<'a> {
+    pub group: &'a Group,
+    pub registry: &'a Registry,
+}
+
+impl<'a> Servers<'a> {
+    /// A server that needs replicas, but does not show how many, is assumed to be set up like the master.
+    pub fn min_replicas(self, server: &Address) -> usize {
+        let own = |at| self.registry.get(at).map_or(Err(0), |it| it.own_min_replicas(self.group, at));
+        match own(server) {
+            Ok(value) | Err(value @ 0) => value,
+            Err(least) => least.max(own(&self.group.master).unwrap_or(0)),
+        }
+    }
+
+    /// Why `source` could not replicate from `target`.
+    pub fn login_fault(self, source: &Address, target: &Address) -> Option<Finding> {
+        let Proof::Broken(reason) = self.registry.get(source)?.login_to(target, self.registry.get(target)?)
+        else {
+            return None;
+        };
+        let finding = Finding::new(format!("{source} could not log in to {target} as a replica: {reason}"));
+        Some(Finding { steps: ProblemKind::ReplicationLogin.steps(""), ..finding.about([source, target]) })
+    }
+
+    pub fn disk_fault(self, server: &Address) -> Option<Finding> {
+        let fault = self.registry.get(server)?.disk_fault()?;
+        let step = Step::new(Action::RepairDisk, format!("Free space on the disk of {server}, or repair it"));
+        Some(
+            Finding::new(format!("a test write of {server} fails: {fault}"))
+                .about([server])
+                .step(step.on([server])),
+        )
+    }
+
+    pub fn problems(self) -> Vec<Problem> {
+        let group = self.group;
+        let logins =
+            self.logins().filter_map(|(source, target)| Some((source, self.login_fault(source, target)?)));
+        let mut logins = Vec::from_iter(logins);
+        logins.sort_by_key(|(source, _)| **source == group.master);
+        // Only the old master would be missing after a failover, and an asynchronous group takes writes without it.
+        let is_harmless = group.required_durability().is_async()
+            && logins.iter().all(|(source, _)| **source == group.master);
+        let severity = if is_harmless { Severity::Notice } else { Severity::Warning };
+        let described = logins.into_iter().map(|(_, finding)| finding).take(LOGINS_DESCRIBED_MAX);
+        let login = described.reduce(|all, next| {
+            let others = Vec::from_iter(next.servers.iter().filter(|at| !all.servers.contains(at)));
+            Finding { evidence: format!("{}; {}", all.evidence, next.evidence), ..all }.about(others)
+        });
+        let login =
+            login.map(|it| problems::of_finding(ProblemKind::ReplicationLogin, &group.name, severity, &it));
+        let disks = self.in_service().filter_map(|(at, _)| {
+            let finding = self.disk_fault(at)?;
+            Some(
+                problems::of_finding(
+                    ProblemKind::PersistenceFailing,
+                    &group.name,
+                    Severity::Warning,
+                    &finding,
+                )
+                .for_server(at),
+            )
+        });
+        login.into_iter().chain(disks).collect()
+    }
+
+    /// What is unknown about a failover to one of `candidates`, with the servers that `is_left` selects.
+    pub fn unchecked(self, candidates: &[Address], is_left: impl Fn(&Address) -> bool) -> Vec<String> {
+        let candidates = || self.in_service().filter(|(at, _)| candidates.contains(at));
+        let has_unknown_login = |at: &Address, target: &Instance| {
+            let mut sources = self.in_service().filter(|(source, _)| *source != at && is_left(source));
+            sources.any(|(_, source)| source.login_to(at, target) == Proof::Unknown)
+        };
+        let list = |what: &str, is_unknown: &dyn Fn(&Address, &Instance) -> bool| {
+            let servers =
+                Vec::from_iter(candidates().filter(|(at, it)| is_unknown(at, it)).map(|(at, _)| at));
+            (!servers.is_empty()).then(|| format!("{what} {}", enumerate(servers, "and")))
+        };
+        let lists = [
+            list("the permission to promote", &|_, it| !it.is_promotion_tested()),
+            list("min-replicas-to-write on", &|at, it| it.own_min_replicas(self.group, at).is_err()),
+            list("the login of the other replicas to", &has_unknown_login),
+        ];
+        lists.into_iter().flatten().collect()
+    }
+
+    /// The servers that answer, except those in maintenance or replaced.
+    fn in_service(self) -> impl Iterator<Item = (&'a Address, &'a Instance)> {
+        let Servers { group, registry } = self;
+        let wanted =
+            group.instances().filter(|at| !group.policy.instances.contains_key(at) && !group.is_replaced(at));
+        wanted.filter_map(|at| Some((at, registry.get(at).filter(|it| it.current().is_some())?)))
+    }
+
+    /// Each server, with each other one that is the master or may become it without an operator.
+    fn logins(self) -> impl Iterator<Item = (&'a Address, &'a Address)> {
+        let targets = self.in_service().filter(move |(at, it)| {
+            **at == self.group.master
+                || (sdown::is_silence_reported(self.group, at)
+                    && it.current().is_some_and(|info| info.priority != 0))
+        });
+        targets.flat_map(move |(target, _)| {
+            self.in_service()
+                .filter(move |(source, _)| *source != target)
+                .map(move |(source, _)| (source, target))
+        })
+    }
+}

@@ -1,0 +1,288 @@
+//! Tries beforehand what a failover will need of each server: this sentinel's access to it, its own settings and disk,
+//! and its login to the other servers. `fleet::readiness` combines the results of all sentinels.
+
+use super::configuration::{digest, printable, replication_login};
+use super::instances::{Instance, PingError};
+use super::rejection::Rejection;
+use super::request::Request;
+use super::{Monitor, sdown};
+use crate::base::model::info::Info;
+use crate::base::model::readiness::{LOGINS_MAX, ServerReport};
+use crate::base::model::{Address, TlsFault};
+use crate::base::resp::{RedisError, Reply};
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::Action;
+use crate::sentinel::ledger::{Group, Ledger};
+use serde::{Deserialize, Serialize};
+
+/// Just below two periods of INFO, after whose replies the checks are sent.
+const INTERVAL: Duration = Duration::from_millis(3800);
+/// A larger fleet is checked less often, so that the cost stays constant.
+const SERVERS_PER_INTERVAL: usize = 50;
+/// A permitted test counts as an error in the server's statistics, so it is repeated only in every nth interval, and only
+/// if the sentinel cannot see whether the users have changed.
+const INTERVALS_PER_BLIND_TEST: u32 = 4;
+/// The logins of a bundled server end sooner, so only its disk can take this long.
+const CHECK_TIME_MAX_MS: u64 = 11_000;
+/// How long the sentinels may take to remove their own `min-replicas-to-write` from a demoted master.
+const RESTORE_TIME: Duration = Duration::from_secs(3);
+
+/// A server checks the ACL before the arguments, and these are invalid, so the commands change nothing.
+const TEST_SLAVEOF: &[&str] = &["SLAVEOF", "127.0.0.1", "acl-check"];
+const TEST_PROMOTE: &[&str] = &["VEDETTE", "PROMOTE", "acl-check", "acl-check"];
+
+/// The result of a check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Proof<Fault> {
+    Proven,
+    Broken(Fault),
+    Unknown,
+}
+
+/// Why a sentinel cannot use a server.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "cause")]
+pub(crate) enum Cause {
+    Silent,
+    Credentials,
+    Tls {
+        fault: TlsFault,
+    },
+    MaxClients,
+    ProtectedMode,
+    /// New connections are closed or get no answer.
+    Unanswered,
+    /// `rule` names the command as an ACL rule does.
+    Denied {
+        rule: String,
+    },
+    UnknownSlaveof,
+    NoInfo,
+    /// A cause of a later release.
+    #[serde(other)]
+    Other,
+}
+
+impl From<Rejection> for Cause {
+    fn from(rejection: Rejection) -> Self {
+        match rejection {
+            Rejection::MaxClients => Cause::MaxClients,
+            Rejection::ProtectedMode => Cause::ProtectedMode,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct AccessFault {
+    #[serde(flatten)]
+    pub cause: Cause,
+    /// Only new connections fail. The open one would still serve a failover.
+    pub is_link_usable: bool,
+}
+
+/// The results for one server.
+#[derive(Clone, Debug, Default)]
+pub struct ServerChecks {
+    /// Why the last new connection failed, unless the server refused the login.
+    pub(super) connection_fault: Option<Cause>,
+    /// The connection on which the last check was sent, and when.
+    sent: Option<(u64, Instant)>,
+    /// A digest of what decides on the permission, at the last test of it.
+    tested_rules: Option<u64>,
+    /// `None` until the permission to change the server's role has been tested.
+    permission: Option<Result<(), Cause>>,
+    /// The users for which `VEDETTE CHECK` was denied. Each attempt would add to the server's ACL LOG.
+    check_denied_for: Option<u64>,
+    /// The last reply to `VEDETTE CHECK`, and when that was sent.
+    report: Option<(Box<ServerReport>, Instant)>,
+    is_overdue: bool,
+    /// INFO shows that `min-replicas-to-write` is in effect, but not its value.
+    needs_replicas: bool,
+}
+
+impl ServerChecks {
+    pub(super) fn observe(&mut self, info: &Info<'_>) {
+        self.needs_replicas = info.get("min_slaves_good_slaves").is_some();
+    }
+}
+
+impl Instance {
+    /// Whether this sentinel could use the server in a failover.
+    pub(crate) fn access(&self, group: &Group, now: Instant) -> Proof<AccessFault> {
+        let blocked = |cause| Proof::Broken(AccessFault { cause, is_link_usable: false });
+        let is_alive = self.refused_since.is_none() && !sdown::down(self, group, now);
+        match self.complaint.filter(|_| is_alive) {
+            Some(PingError::AuthRefused) => return blocked(Cause::Credentials),
+            Some(PingError::Tls(fault)) => return blocked(Cause::Tls { fault }),
+            Some(PingError::Rejected(rejection)) => return blocked(rejection.into()),
+            _ if sdown::suspect(self, group, now) => return blocked(Cause::Silent),
+            _ if self.has_outdated_info(now) => return blocked(Cause::NoInfo),
+            _ if self.current().is_none() => return Proof::Unknown,
+            _ => {}
+        }
+        if let Some(Err(cause)) = &self.checks.permission {
+            return blocked(cause.clone());
+        }
+        let refusal = self.login_refused.then_some(Cause::Credentials).or(self.rejection.map(Cause::from));
+        match refusal.or_else(|| self.checks.connection_fault.clone()) {
+            Some(cause) => Proof::Broken(AccessFault { cause, is_link_usable: true }),
+            None => Proof::Proven,
+        }
+    }
+
+    pub(crate) fn is_promotion_tested(&self) -> bool {
+        self.checks.permission.is_some()
+    }
+
+    /// The operator's `min-replicas-to-write` on this server. The error is a lower bound, if the value is unknown.
+    pub(crate) fn own_min_replicas(&self, group: &Group, address: &Address) -> Result<usize, usize> {
+        let Some(info) = self.facts.as_ref() else { return Err(0) };
+        if let Some(managed) = group.managed.get(address) {
+            return Ok(managed.own.count);
+        }
+        if !self.checks.needs_replicas {
+            return Ok(0);
+        }
+        let may_be_ours = info.bundled.is_none()
+            && group.settings.manage_min_replicas
+            && *address != group.master
+            && info.asked_at < self.role_since.max(self.link_since) + RESTORE_TIME;
+        let value = match &self.checks.report {
+            Some((report, _)) => Some(report.min_replicas),
+            None => self
+                .configuration
+                .settings
+                .latest()
+                .and_then(|it| it.get("min-replicas-to-write")?.parse().ok()),
+        };
+        if may_be_ours { Err(0) } else { value.filter(|value| *value > 0).ok_or(1) }
+    }
+
+    /// Whether this server could log in to `target` as a replica.
+    pub(crate) fn login_to(&self, address: &Address, target: &Instance) -> Proof<String> {
+        let (Some(info), Some(_)) = (self.current(), target.current()) else { return Proof::Unknown };
+        if info.bundled.is_none() {
+            return replication_login::compare(&self.configuration, &target.configuration);
+        }
+        let Some((report, asked_at)) = &self.checks.report else { return Proof::Unknown };
+        let Some(login) = report.logins.iter().find(|login| login.address == *address) else {
+            return Proof::Unknown;
+        };
+        match &login.fault {
+            // The target may have been down, or another process, at the time.
+            _ if asked_at.earlier_by(Duration::from_millis(login.age_ms)) < target.link_since => {
+                Proof::Unknown
+            }
+            Some(fault) => Proof::Broken(printable(fault)),
+            None => Proof::Proven,
+        }
+    }
+
+    /// Why a test write of this server has failed.
+    pub(crate) fn disk_fault(&self) -> Option<String> {
+        let (report, _) = self.current().and(self.checks.report.as_ref())?;
+        match self.checks.is_overdue {
+            true => Some("it does not finish".to_owned()),
+            false => report.disk_fault.as_deref().map(printable),
+        }
+    }
+
+    /// Changes whenever the server's users do. `None` if the sentinel cannot tell.
+    fn users_version(&self) -> Option<u64> {
+        let known = &self.configuration;
+        known.users_digest.latest().copied().or_else(|| Some(known.users.changed_at()?.as_micros()))
+    }
+}
+
+impl Monitor {
+    /// Sends the check that is due. Call it after each reply to INFO, so that it needs no timer of its own.
+    pub(crate) fn check_readiness(
+        &mut self,
+        now: Instant,
+        ledger: &Ledger,
+        address: &Address,
+        actions: &mut Vec<Action>,
+    ) {
+        let interval = INTERVAL * self.registry.len().div_ceil(SERVERS_PER_INTERVAL) as u32;
+        let Some(instance) = self.registry.get_mut(address) else { return };
+        let since_sent = instance
+            .checks
+            .sent
+            .filter(|(link, _)| *link == instance.generation)
+            .map(|(_, at)| now.since(at));
+        if since_sent.is_some_and(|since| since < interval) || instance.retired || instance.read_only {
+            return;
+        }
+        let Some(group) = ledger.group(&instance.group) else { return };
+        let Some(info) = instance.current().filter(|info| !info.loading) else { return };
+        if group.replicas.is_empty() || group.failover.is_some() {
+            return;
+        }
+        let (users, can_check) = (instance.users_version(), info.bundled.as_ref().map(|it| it.can_check));
+        let rules = digest((instance.generation, users, group.settings.renames.of("SLAVEOF")));
+        let checks = &mut instance.checks;
+        let is_check_denied = checks.check_denied_for == Some(rules);
+        if can_check != Some(true) || is_check_denied {
+            (checks.report, checks.is_overdue) = (None, false);
+        }
+        let is_still_proven = checks.permission == Some(Ok(()))
+            && checks.tested_rules == Some(rules)
+            && (users.is_some()
+                || since_sent.is_some_and(|since| since < interval * INTERVALS_PER_BLIND_TEST));
+        let request = match can_check {
+            // An earlier release is being replaced, and has no check of its own.
+            Some(false) => return checks.permission = None,
+            Some(true) if !is_check_denied => None,
+            _ if is_still_proven => return,
+            Some(true) => Some(Request::TestPermission { words: TEST_PROMOTE }),
+            None => Some(Request::TestPermission { words: TEST_SLAVEOF }),
+        };
+        (checks.sent, checks.tested_rules) = (Some((instance.generation, now)), Some(rules));
+        let request = request.unwrap_or_else(|| {
+            // The server sends its password to these addresses.
+            let is_member = |at: &&Address| {
+                *at != address && self.registry.get(at).is_some_and(|it| it.current().is_some())
+            };
+            let peers = group.instances().filter(is_member).take(LOGINS_MAX).cloned().collect();
+            Request::CheckReadiness { group: group.name.clone(), peers }
+        });
+        self.send(now, group, address, request, actions);
+    }
+
+    /// Records the reply to a check. The group's regular check acts on it.
+    pub(crate) fn on_readiness_reply(
+        &mut self,
+        address: &Address,
+        request: &Request,
+        asked_at: Instant,
+        reply: &Reply,
+    ) {
+        let Some(Instance { checks, .. }) = self.registry.get_mut(address) else { return };
+        let denied = |rule: &str| Err(Cause::Denied { rule: printable(rule) });
+        let Request::TestPermission { words } = request else {
+            if reply.error_kind().is_some_and(RedisError::is_permanent) {
+                (checks.check_denied_for, checks.sent) = (checks.tested_rules.take(), None);
+            }
+            let report =
+                reply.as_bytes().and_then(|json| serde_json::from_slice::<Box<ServerReport>>(json).ok());
+            let Some(report) = report else { return };
+            checks.permission = Some(report.denied.as_deref().map_or(Ok(()), denied));
+            // One long check may only show that the process was paused.
+            let is_long = |report: &ServerReport| report.running_ms > CHECK_TIME_MAX_MS;
+            checks.is_overdue =
+                is_long(&report) && checks.report.as_ref().is_some_and(|(last, _)| is_long(last));
+            checks.report = Some((report, asked_at));
+            return;
+        };
+        checks.permission = Some(match reply.error_kind() {
+            Some(RedisError::Loading | RedisError::Busy | RedisError::NoAuth | RedisError::MasterDown) => {
+                return checks.tested_rules = None;
+            }
+            Some(kind) if kind.is_permanent() && *words == TEST_PROMOTE => denied("vedette"),
+            Some(RedisError::NoPerm) => denied("slaveof"),
+            Some(RedisError::UnknownCommand) => Err(Cause::UnknownSlaveof),
+            _ => Ok(()),
+        });
+    }
+}
