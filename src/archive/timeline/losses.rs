@@ -212,8 +212,26 @@ impl Timeline {
             let same = loss.members.iter().filter(|member| member.position.offset == id.offset);
             same.map(|member| member.time_ms.abs_diff(id.time_ms)).min().unwrap_or(u64::MAX)
         };
-        let all = self.flush_events(&segments, headers)?.into_iter().chain(self.rollbacks());
-        Ok(all.min_by_key(distance).filter(|loss| distance(loss) <= FLUSH_PAUSE_MS_MAX))
+        // Another flush may be encrypted to an earlier key, which matters only if it can be part of this event.
+        let mut unreadable = Vec::new();
+        for &(shard, segment) in &segments {
+            unreadable.extend(headers(&self.shards[shard].name_of(segment)).err().map(|it| (shard, segment, it)));
+        }
+        let flushes = self.flush_events(&segments, &mut |name| Ok(headers(name).unwrap_or_default()))?;
+        let all = flushes.into_iter().chain(self.rollbacks());
+        let loss = all.min_by_key(distance).filter(|loss| distance(loss) <= FLUSH_PAUSE_MS_MAX);
+        let is_needed = |shard: usize, segment: &SegmentEntry| {
+            loss.as_ref().is_none_or(|loss| {
+                let times = segment.from_ms.saturating_sub(FLUSH_PAUSE_MS_MAX)
+                    ..=segment.time_ms().saturating_add(FLUSH_PAUSE_MS_MAX);
+                loss.members.iter().all(|it| it.shard != shard)
+                    && loss.members.iter().any(|it| times.contains(&it.time_ms))
+            })
+        };
+        match unreadable.into_iter().rfind(|(shard, segment, _)| is_needed(*shard, segment)) {
+            Some((_, _, error)) => Err(error),
+            None => Ok(loss),
+        }
     }
 
     fn flush_segments(&self) -> Vec<(usize, &SegmentEntry)> {
