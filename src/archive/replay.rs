@@ -46,6 +46,7 @@ pub(crate) struct Replay {
     on_failure: OnFailure,
     skipped: SkippedCommands,
     is_valkey: bool,
+    is_before_redis_7: bool,
 }
 
 fn now(unix_ms: u64) -> Now {
@@ -69,7 +70,7 @@ impl Replay {
             _ => None,
         });
         let generation = generation.ok_or(LinkFault::Stale)?;
-        let mut magic = [0; 6];
+        let mut magic = [0; 9];
         snapshot.read_exact(&mut magic).map_err(|error| RdbError::Io(error.to_string()))?;
         let mut loaded = rdb::load(magic.chain(snapshot), server.link_seed(), None)?;
         // The libraries are loaded by commands, so that one which fails can be skipped too.
@@ -79,9 +80,16 @@ impl Replay {
         }
         let replid = ReplId::random(&mut Rng::with_seed(seed));
         server.link_install_snapshot(now(unix_ms), generation, loaded, replid, 0)?;
-        let (skipped, is_valkey) = (SkippedCommands::default(), &magic == b"VALKEY");
-        let mut replay = Replay { server, generation, pending: Vec::new(), on_failure, skipped, is_valkey };
+        let (skipped, is_valkey) = (SkippedCommands::default(), magic.starts_with(b"VALKEY"));
+        let is_before_redis_7 = magic.starts_with(b"REDIS000");
+        let mut replay =
+            Replay { server, generation, pending: Vec::new(), on_failure, skipped, is_valkey, is_before_redis_7 };
         replay.apply(&libraries, unix_ms).map(|()| replay)
+    }
+
+    /// Whether the snapshot has an RDB version below 10, so that its server cannot load what a restore writes.
+    pub(crate) fn is_before_redis_7(&self) -> bool {
+        self.is_before_redis_7
     }
 
     pub(crate) fn skipped(&self) -> &SkippedCommands {

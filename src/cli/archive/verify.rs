@@ -21,6 +21,7 @@ struct Report {
     #[serde(flatten)]
     summary: Summary,
     problems: Vec<String>,
+    warnings: Vec<String>,
 }
 
 pub(crate) fn run(options: &VerifyOptions) -> Result<(), Failure> {
@@ -30,10 +31,11 @@ pub(crate) fn run(options: &VerifyOptions) -> Result<(), Failure> {
             let summary = Summary::new(&archive, timeline)?;
             summary.warnings().iter().for_each(|warning| warn(warning));
             let progress = Progress::of_bytes(&format!("verifying {}", archive.name()), Some(summary.bytes));
-            reports.push(Report {
-                summary,
-                problems: archive.verify(timeline, |bytes| progress.advance(bytes))?,
-            });
+            let findings = archive.verify(timeline, |bytes| progress.advance(bytes))?;
+            drop(progress);
+            findings.warnings.iter().for_each(|warning| warn(warning));
+            let warnings = [summary.warnings(), findings.warnings].concat();
+            reports.push(Report { summary, problems: findings.problems, warnings });
         }
     }
     let problems = Vec::from_iter(reports.iter().flat_map(|report| &report.problems).map(String::as_str));

@@ -10,13 +10,18 @@ use crate::archive::timeline::Timeline;
 use std::collections::{BTreeSet, HashSet};
 use std::hash::{BuildHasher, RandomState};
 
+pub(crate) struct Findings {
+    pub(crate) problems: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+}
+
 impl Archive {
-    /// Returns the problems found. Fails only if the archive cannot be read at all. `advance` receives stored bytes.
+    /// Fails only if the archive cannot be read at all. `advance` receives stored bytes.
     pub(crate) fn verify(
         &self,
         timeline: &Timeline,
         advance: impl Fn(u64),
-    ) -> Result<Vec<String>, ReadError> {
+    ) -> Result<Findings, ReadError> {
         let mut problems = BTreeSet::from_iter(timeline.missing_objects());
         let mut has_deleted_objects = false;
         let mut note = |result: Result<(), ReadError>| match result {
@@ -37,9 +42,12 @@ impl Archive {
         // The names of a week's segments would take hundreds of megabytes.
         let (hasher, mut replayed) = (RandomState::new(), HashSet::new());
         let hash = |name: &ObjectName| hasher.hash_one(name.to_string());
+        // The creation time of the newest snapshot, and whether a restore refuses its server.
+        let mut newest = (0, false);
         for chain in timeline.longest_chains() {
             let names = chain.steps.iter().map(|step| &step.segment).chain([&chain.snapshot]);
             note(self.objects.replay(&chain, OnFailure::Stop, &mut progress).and_then(|replay| {
+                newest = newest.max((chain.snapshot.created_ms, replay.is_before_redis_7()));
                 replayed.extend(names.map(hash));
                 let last = chain.steps.last().map_or(&chain.snapshot, |step| &step.segment);
                 let exported = replay.finish(last.created_ms).check_export();
@@ -76,6 +84,13 @@ impl Archive {
         {
             problems.insert(format!("the latest state cannot be restored: {error}"));
         }
-        Ok(Vec::from_iter(problems))
+        let warnings = Vec::from_iter(newest.1.then(|| {
+            format!(
+                "{} was archived from Redis 6.2 or older, which can take neither a restore nor an export; upgrade the \
+                 servers to Redis 7.0 or later",
+                timeline.directory()
+            )
+        }));
+        Ok(Findings { problems: Vec::from_iter(problems), warnings })
     }
 }
