@@ -6,6 +6,8 @@ pub mod format;
 pub(crate) mod io;
 pub(crate) mod libraries;
 pub mod moment;
+#[doc(hidden)]
+pub mod policy;
 pub mod record;
 pub(crate) mod replay;
 pub mod retention;

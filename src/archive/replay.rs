@@ -82,8 +82,15 @@ impl Replay {
         server.link_install_snapshot(now(unix_ms), generation, loaded, replid, 0)?;
         let (skipped, is_valkey) = (SkippedCommands::default(), magic.starts_with(b"VALKEY"));
         let is_before_redis_7 = magic.starts_with(b"REDIS000");
-        let mut replay =
-            Replay { server, generation, pending: Vec::new(), on_failure, skipped, is_valkey, is_before_redis_7 };
+        let mut replay = Replay {
+            server,
+            generation,
+            pending: Vec::new(),
+            on_failure,
+            skipped,
+            is_valkey,
+            is_before_redis_7,
+        };
         replay.apply(&libraries, unix_ms).map(|()| replay)
     }
 

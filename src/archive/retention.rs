@@ -48,6 +48,8 @@ pub(crate) struct Retention {
     /// Has no kept segments, so that memory does not grow with the retention time.
     builder: ShardBuilder,
     kept: LowestOffsets,
+    /// For a shard that the fleet no longer has: no kept moment precedes this time. Otherwise 0.
+    others_from_ms: u64,
 }
 
 pub(crate) struct Expired {
@@ -62,7 +64,18 @@ impl Retention {
     pub(crate) fn new(path: &ShardPath, retain_ms: u64, now_ms: u64) -> Self {
         let cutoff_ms = Self::cutoff_ms(retain_ms, now_ms);
         let builder = ShardBuilder::new(path, now_ms);
-        Retention { ages: Ages { cutoff_ms, now_ms }, builder, kept: LowestOffsets::default() }
+        Retention {
+            ages: Ages { cutoff_ms, now_ms },
+            builder,
+            kept: LowestOffsets::default(),
+            others_from_ms: 0,
+        }
+    }
+
+    /// The fleet no longer has this shard, and the others keep nothing from before `others_from_ms`. Its segments
+    /// cannot show the removal if no archiver ran when it gave up its last slot.
+    pub(crate) fn set_removed(&mut self, others_from_ms: u64) {
+        self.others_from_ms = others_from_ms;
     }
 
     pub(crate) fn cutoff_ms(retain_ms: u64, now_ms: u64) -> u64 {
@@ -82,13 +95,16 @@ impl Retention {
     }
 
     pub(crate) fn finish(self) -> Expired {
-        let Retention { ages, builder, mut kept } = self;
+        let Retention { ages, builder, mut kept, others_from_ms } = self;
         let shard = builder.finish();
         // A segment without marks does not show the slots.
         let last = shard.segments().filter(|it| it.has_marks()).max_by_key(|segment| segment.time_ms());
+        let has_no_slots = last.is_some_and(|last| !last.has_slots && ages.is_old(last));
+        let precedes_others = shard.snapshots().all(|it| it.name.created_ms < others_from_ms)
+            && shard.segments().all(|it| it.created_ms < others_from_ms);
         let was_removed = shard.path.is_cluster
             && kept.0.is_empty()
-            && last.is_some_and(|last| !last.has_slots && ages.is_old(last));
+            && (has_no_slots || (others_from_ms > 0 && precedes_others));
         if !was_removed {
             // The latest state stays however old it is, and so does the last one that has a snapshot.
             let dated = shard.snapshots().filter(|it| !is_future(it.name.created_ms, ages.now_ms));
@@ -162,4 +178,25 @@ pub fn expired(objects: &[ObjectName], retain_ms: u64, now_ms: u64) -> Vec<Objec
     objects.iter().for_each(|name| retention.add(name.clone(), 0));
     let expired = retention.finish();
     expired.snapshots().chain(expired.segments_and_branches()).map(|(name, _)| name).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_shard_that_still_had_slots_expires_once_the_others_have_a_later_base() {
+        let names = [
+            "c/cluster-1/s/snapshots/0000000001000-aa-0-00000000.v1.rdb.zst",
+            "c/cluster-1/s/segments/0000000/0000000002000-aa-0-50-50-1000-2000-ls-00000000.v1.seg.zst",
+        ]
+        .map(|name| ObjectName::parse(name).unwrap());
+        for (others_from_ms, expected) in [(0, 0), (1500, 0), (3000, 2)] {
+            let mut retention = Retention::new(&names[0].shard, 10_000, 100_000);
+            names.iter().for_each(|name| retention.add(name.clone(), 0));
+            retention.set_removed(others_from_ms);
+            let expired = retention.finish();
+            assert_eq!(expired.snapshots().chain(expired.segments_and_branches()).count(), expected);
+        }
+    }
 }

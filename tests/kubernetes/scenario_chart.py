@@ -150,6 +150,7 @@ def main():
     (archiver,) = of_kind(resources, "Deployment")[0]["spec"]["template"]["spec"]["containers"]
     assert archiver["args"][2:6] == ["archive", "run", "mycluster", "--to=s3://bucket/db"]
     assert archiver["envFrom"] == [{"secretRef": {"name": "store"}}]
+    assert "VEDETTE_DEPLOYMENT" in [variable["name"] for variable in archiver["env"]]
 
     check_archive_options()
 

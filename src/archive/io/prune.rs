@@ -5,7 +5,6 @@ use super::shared_records;
 use super::store::Store;
 use crate::archive::format::{ObjectName, ShardPath, raw_marker};
 use crate::archive::retention::Retention;
-use crate::archive::timeline::installation_directory;
 use std::time::Duration;
 
 /// The most that S3 deletes in one request.
@@ -15,12 +14,6 @@ const BATCH: usize = 1000;
 pub(crate) struct Pruned {
     pub(crate) objects: u64,
     pub(crate) bytes: u64,
-}
-
-/// The directories of all shards of the installation of `own`, also removed ones. Other installations may keep their
-/// objects for longer.
-pub(crate) fn shards(store: &Store, own: &ShardPath) -> Result<Vec<String>, ReadError> {
-    listing::shards(store, &installation_directory(own))
 }
 
 /// Tells without listing any segments whether `prune` is likely to delete something.
@@ -36,13 +29,14 @@ pub(crate) fn has_expired_snapshot(
 }
 
 /// Lists all of each shard's segments, because after a wrong clock any of them can need an old snapshot.
+/// `current` are the shards that the fleet has now.
 pub(crate) fn prune(
     store: &Store,
     shards: &[String],
-    retain: Duration,
+    current: &[String],
+    retain_ms: u64,
     now_ms: u64,
 ) -> Result<Pruned, ReadError> {
-    let retain_ms = u64::try_from(retain.as_millis()).unwrap_or(u64::MAX);
     let mut pruned = Pruned::default();
     for shard in shards {
         let snapshots = listing::snapshots(store, shard)?;
@@ -55,7 +49,11 @@ pub(crate) fn prune(
             add(snapshot.name.clone(), snapshot.size);
         }
         listing::segments_and_branches(store, shard, None, add)?;
-        let Some(expired) = retention.map(Retention::finish) else { continue };
+        let Some(mut retention) = retention else { continue };
+        if !current.contains(shard) {
+            retention.set_removed(oldest_base_ms(store, current, Retention::cutoff_ms(retain_ms, now_ms))?);
+        }
+        let expired = retention.finish();
         delete(store, expired.snapshots(), &mut pruned)?;
         let is_raw = |name: &ObjectName| snapshots.iter().any(|it| it.is_raw && it.name == *name);
         let raw = expired.snapshots().filter(|(name, _)| is_raw(name));
@@ -63,6 +61,16 @@ pub(crate) fn prune(
         delete(store, expired.segments_and_branches(), &mut pruned)?;
     }
     Ok(pruned)
+}
+
+/// The creation time of the oldest snapshot from which one of these shards replays the cutoff, or 0.
+fn oldest_base_ms(store: &Store, shards: &[String], cutoff_ms: u64) -> Result<u64, ReadError> {
+    let mut bases = Vec::new();
+    for shard in shards {
+        let times = listing::snapshots(store, shard)?.into_iter().map(|it| it.name.created_ms);
+        bases.extend(times.filter(|&ms| ms < cutoff_ms).max());
+    }
+    Ok(bases.into_iter().min().unwrap_or(0))
 }
 
 /// Keeps the record of shared users and settings that was in effect at the cutoff, and all later ones.

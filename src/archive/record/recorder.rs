@@ -21,6 +21,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 const BACKPRESSURE_MAX: Duration = Duration::from_secs(10);
 /// Keeps a replica that lags now and then from causing many reconnects.
 const MASTER_LINK_AGE_MIN: Duration = Duration::from_secs(5);
+/// Each snapshot ends the error of a write that cannot be replayed. It is reported for this long anyway, so that
+/// repeated writes give one lasting error.
+const UNSUPPORTED_WRITE_REPORTED_FOR: Duration = Duration::from_secs(5);
 const SNAPSHOT_DELAY_MIN: Duration = Duration::from_millis(250);
 const SNAPSHOT_DELAY_MAX: Duration = Duration::from_secs(300);
 
@@ -39,10 +42,12 @@ pub struct Recorder {
     /// The earliest start of the next snapshot. `None` while one is running.
     next_snapshot: Option<Instant>,
     snapshot_delay: Duration,
-    /// The end of the last restorable period, unless a restore or an unsupported write has ended it.
+    /// The end of the last restorable period, unless a restore has ended it.
     covered_ms: Option<u64>,
     /// Why new writes cannot be restored until the next snapshot.
     error: Option<String>,
+    /// The `error` that a snapshot has just ended.
+    ended_error: Option<String>,
     unsupported_write_at: Option<Instant>,
     /// The offset after the last command that a replay would reject. A running snapshot may precede it.
     rejected_until: Option<Offset>,
@@ -95,6 +100,7 @@ impl Recorder {
             snapshot_delay: SNAPSHOT_DELAY_MIN,
             covered_ms,
             error: None,
+            ended_error: None,
             unsupported_write_at: None,
             rejected_until: None,
             has_failing_library: false,
@@ -153,12 +159,16 @@ impl Recorder {
     }
 
     pub(crate) fn error(&self) -> Option<&str> {
-        self.error.as_deref()
+        self.error.as_deref().or(self.ended_error.as_deref())
     }
 
     /// Call it before `snapshot_ended`, for a snapshot that was stored.
     pub(crate) fn set_has_failing_library(&mut self, has_failing_library: bool) {
         self.has_failing_library = has_failing_library;
+    }
+
+    pub(crate) fn require_snapshot(&mut self) {
+        self.inventory.require_snapshot();
     }
 
     /// Whether a replay of the latest state is known to fail.
@@ -291,6 +301,9 @@ impl Recorder {
         }
         let is_restorable = self.update_coverage();
         self.cut_if_due(now, is_restorable);
+        if self.unsupported_write_at.is_none_or(|at| now.mono.since(at) > UNSUPPORTED_WRITE_REPORTED_FOR) {
+            self.ended_error = None;
+        }
     }
 
     fn segmenter(&mut self) -> Option<&mut Segmenter> {
@@ -334,7 +347,7 @@ impl Recorder {
             self.covered_ms = None;
         }
         if let Some(command) = unsupported_command {
-            (self.covered_ms, self.unsupported_write_at) = (None, Some(now.mono));
+            self.unsupported_write_at = Some(now.mono);
             self.error.get_or_insert_with(|| {
                 format!("'{command}' cannot be replayed; stop using it and delete the keys that it wrote")
             });
@@ -426,7 +439,7 @@ impl Recorder {
         else {
             return false;
         };
-        self.error = None;
+        self.ended_error = self.error.take().or(self.ended_error.take());
         let from_ms = from_ms.max(*created_ms);
         if let Some(covered_ms) = self.covered_ms.filter(|&covered_ms| covered_ms < from_ms) {
             self.health.gap = Some((covered_ms, from_ms));
@@ -503,6 +516,49 @@ mod tests {
             Settings { is_cluster: false, snapshot_every: Duration::from_secs(60), segment_bytes: 1000 };
         let recorder = Recorder::new(Now { mono: Instant::ZERO, wall: Wall(1100) }, settings, inventory);
         assert_eq!(recorder.covered_ms, None);
+    }
+
+    #[test]
+    fn an_unsupported_write_is_a_gap_and_its_error_outlasts_the_snapshot() {
+        let at = |ms| Now { mono: Instant::from_millis(ms), wall: Wall(ms) };
+        let (address, replid) = (Address::new("master", 1), ReplId::parse("id").unwrap());
+        let settings =
+            Settings { is_cluster: false, snapshot_every: Duration::from_secs(60), segment_bytes: 1000 };
+        let mut recorder = Recorder::new(at(1000), settings, Inventory::default());
+        recorder.set_members(at(1000), std::slice::from_ref(&address), Some("run".to_owned()));
+        let poll = |recorder: &mut Recorder, times: std::ops::Range<u64>, offset| {
+            for now in times.step_by(100).map(at) {
+                let state = ServerState {
+                    run_id: "run".to_owned(),
+                    is_master: true,
+                    replid: replid.clone(),
+                    parent: None,
+                    offset,
+                    backlog_start: Some(0),
+                    backlog_size: 1 << 20,
+                    can_serve: true,
+                    has_timestamps: false,
+                };
+                recorder.observe(now, &address, Some(state));
+                recorder.tick(now, false);
+            }
+        };
+        let snapshot = |ms, offset| Some((ms, SnapshotName { replid: replid.clone(), offset }));
+        poll(&mut recorder, 1000..1100, 0);
+        recorder.connected(at(1100), 0);
+        recorder.snapshot_ended(at(1100), snapshot(1100, 0));
+        poll(&mut recorder, 1100..2000, 0);
+        let write = b"*1\r\n$7\r\nUNKNOWN\r\n";
+        let end = write.len() as u64;
+        recorder.received(at(2000), write).unwrap();
+        poll(&mut recorder, 2000..2500, end);
+        assert!(recorder.is_failing());
+        recorder.snapshot_ended(at(2500), snapshot(2500, end));
+        poll(&mut recorder, 2500..4000, end);
+        assert!(!recorder.is_failing() && recorder.error().is_some());
+        assert_eq!(recorder.health().gap, Some((1900, 2500)));
+        poll(&mut recorder, 4000..8000, end);
+        assert_eq!(recorder.error(), None);
     }
 
     #[test]

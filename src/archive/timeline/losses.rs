@@ -215,7 +215,8 @@ impl Timeline {
         // Another flush may be encrypted to an earlier key, which matters only if it can be part of this event.
         let mut unreadable = Vec::new();
         for &(shard, segment) in &segments {
-            unreadable.extend(headers(&self.shards[shard].name_of(segment)).err().map(|it| (shard, segment, it)));
+            unreadable
+                .extend(headers(&self.shards[shard].name_of(segment)).err().map(|it| (shard, segment, it)));
         }
         let flushes = self.flush_events(&segments, &mut |name| Ok(headers(name).unwrap_or_default()))?;
         let all = flushes.into_iter().chain(self.rollbacks());

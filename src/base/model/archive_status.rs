@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The feature level from which archivers store their policies, and report `NOTICE` and `UNRESTORABLE`.
+pub(crate) const POLICIES_LEVEL: u16 = 10;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -58,4 +61,10 @@ pub struct ArchiveStatus {
     pub error: Option<String>,
     /// The newest one.
     pub gap: Option<ArchiveGap>,
+    /// What the running archivers report about their options, such as a difference between them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
+    /// Describes an archived server that a restore would refuse.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unrestorable: Option<String>,
 }

@@ -32,9 +32,12 @@ pub(crate) struct RunOptions {
     /// Time between snapshots; a restore replays the writes since the last one
     #[arg(long, value_name = "DURATION", default_value = "6h", value_parser = period)]
     snapshot_every: Duration,
-    /// Keep every moment of this period restorable, and delete what is older
-    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = period)]
-    retain: Duration,
+    /// Keep every moment of this period restorable, and delete what is older; the longest of all archivers applies
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = retention)]
+    retain: Retention,
+    /// A name for archivers that share their options but change host names, as containers do [default: the host name]
+    #[arg(long, value_name = "NAME", env = "VEDETTE_DEPLOYMENT", value_parser = deployment)]
+    deployment: Option<String>,
     /// Store new writes this often, up to 20s: fewer requests, but more is lost with all machines [default: 800ms]
     #[arg(long, value_name = "DURATION", value_parser = upload_period)]
     upload_every: Option<Duration>,
@@ -58,6 +61,30 @@ pub(crate) struct ForgetOptions {
     json: bool,
     #[command(flatten, next_help_heading = "Access to the sentinels")]
     sentinel: SentinelOptions,
+}
+
+#[derive(Clone)]
+struct Retention {
+    period: Duration,
+    warning: Option<String>,
+}
+
+/// In other backup tools, `m` means months.
+fn retention(text: &str) -> Result<Retention, &'static str> {
+    let period = period(text)?;
+    let warning = text.strip_suffix('m').map(|count| {
+        let seconds = period.as_secs();
+        format!(
+            "--retain {text} means {count} minutes, not months; give months in days, such as 180d, or confirm with \
+             {seconds}s"
+        )
+    });
+    Ok(Retention { period, warning })
+}
+
+/// The limit keeps the name of the policy object within that of a file name.
+fn deployment(text: &str) -> Result<String, &'static str> {
+    if (1..=63).contains(&text.len()) { Ok(text.to_owned()) } else { Err("expected a name of 1 to 63 bytes") }
 }
 
 /// The unit is required, because `--retain 7` would otherwise delete all but the last 7 seconds.
@@ -85,7 +112,9 @@ pub(crate) fn run(process: &ProcessOptions, options: &RunOptions) -> Result<(), 
         access: options.access.load(&options.sentinel)?,
         reload_access: Box::new(move || access.load(&sentinel).ok()),
         snapshot_every: options.snapshot_every,
-        retain: options.retain,
+        retain: options.retain.period,
+        deployment: options.deployment.clone(),
+        warning: options.retain.warning.clone(),
         upload_every: options.upload_every,
     };
     let target = options.sentinel.resolve()?;
@@ -162,5 +191,40 @@ impl Sentinels for FleetClient {
             Reply::Error(error) => Err(error),
             reply => Ok(reply),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Args;
+
+    /// Whichever archiver is active stores and deletes for all, so each option needs a decision about a difference.
+    #[test]
+    fn every_option_is_local_or_belongs_to_the_archive() {
+        // `Policy` carries these, and the tests of `real_processes::archive::policy` give archivers different ones.
+        let of_the_archive = ["retain", "encrypt_to", "recipients_file"];
+        // No value of these makes a moment unrestorable, or exposes data.
+        let local = ["name", "to", "deployment", "snapshot_every", "upload_every"];
+        let ids = |command: clap::Command| {
+            Vec::from_iter(command.get_arguments().map(|it| it.get_id().to_string()))
+        };
+        let logins = [
+            ids(SentinelOptions::augment_args(clap::Command::new("sentinels"))),
+            ids(ServerAccessOptions::augment_args(clap::Command::new("servers"))),
+        ];
+        let mut options = ids(RunOptions::augment_args(clap::Command::new("run")));
+        options.retain(|id| !logins.iter().any(|ids| ids.contains(id)));
+        let mut decided = [&of_the_archive[..], &local].concat();
+        options.sort();
+        decided.sort_unstable();
+        assert_eq!(options, decided);
+    }
+
+    #[test]
+    fn only_a_retention_in_minutes_is_a_warning() {
+        let warning = |text| retention(text).unwrap().warning;
+        assert!(warning("6m").unwrap().starts_with("--retain 6m means 6 minutes, not months"));
+        assert_eq!(["360s", "6000ms", "180d"].map(warning), [None, None, None]);
     }
 }

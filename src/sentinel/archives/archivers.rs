@@ -3,7 +3,7 @@
 use crate::base::model::archive_status::{ArchiveGap, ArchiveState};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::fleet::command::archive::{ArchiveReport, ArchiverRole};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An archiver reports every second. A standby takes over after this long a silence.
 const TAKEOVER_AFTER: Duration = Duration::from_millis(2500);
@@ -56,6 +56,8 @@ pub(super) struct Archivers {
     /// The arrival and the lag of the report with the newest restorable moment.
     newest: Option<(Instant, u64)>,
     gap: Option<ArchiveGap>,
+    /// When the archive was last known to fail.
+    failed_at: Option<Instant>,
 }
 
 impl Archivers {
@@ -84,8 +86,15 @@ impl Archivers {
             let oldest = self.by_id.values().map(|archiver| archiver.heard_at).min();
             self.by_id.retain(|_, archiver| Some(archiver.heard_at) != oldest);
         }
-        let error_since = report.error.is_some().then_some(earlier_error.unwrap_or(now));
+        let is_active = report.role == ArchiverRole::Active;
+        // A takeover does not help against a cause in the data, so it must not restart the wait.
+        let continues = is_active && self.failed_at.is_some_and(|at| now.since(at) < FAILING_AFTER);
+        let began = if continues { now.earlier_by(FAILING_AFTER) } else { now };
+        let error_since = report.error.is_some().then_some(earlier_error.unwrap_or(began));
         self.by_id.insert(report.archiver.clone(), Archiver { report, heard_at: now, error_since });
+        if is_active && error_since.is_some() && self.error().is_some() {
+            self.failed_at = Some(now);
+        }
     }
 
     pub(super) fn expire(&mut self, now: Instant) {
@@ -132,6 +141,19 @@ impl Archivers {
     pub(super) fn ids(&self, now: Instant, role: ArchiverRole) -> Vec<String> {
         let running = self.with_role(role).filter(|archiver| now.since(archiver.heard_at) < TAKEOVER_AFTER);
         running.map(|archiver| archiver.report.archiver.clone()).collect()
+    }
+
+    pub(super) fn notices(&self) -> Vec<String> {
+        let distinct = BTreeSet::from_iter(self.unstopped().flat_map(|report| &report.notices));
+        distinct.into_iter().cloned().collect()
+    }
+
+    pub(super) fn unrestorable(&self) -> Option<String> {
+        self.unstopped().find_map(|report| report.unrestorable.clone())
+    }
+
+    fn unstopped(&self) -> impl Iterator<Item = &ArchiveReport> {
+        self.by_id.values().map(|it| &it.report).filter(|report| report.role != ArchiverRole::Stopped)
     }
 
     fn with_role(&self, role: ArchiverRole) -> impl Iterator<Item = &Archiver> {

@@ -155,6 +155,8 @@ impl Archives {
                 standbys: archivers.ids(now.mono, ArchiverRole::Standby),
                 error: archivers.error().or_else(|| record.error.clone()),
                 gap: record.gap,
+                notices: archivers.notices(),
+                unrestorable: archivers.unrestorable(),
             }
         });
         let is_missing = |name: &&String| {

@@ -3,6 +3,7 @@
 use super::{Target, Verdict};
 use std::io::Write;
 use vedette::archive::format::{ObjectKind, ObjectName, Segment, compress};
+use vedette::archive::policy::{Policies, Policy};
 use vedette::archive::record::{Action, Inventory, Recorder, ServerState, Settings};
 use vedette::base::model::{Address, ReplId};
 use vedette::base::stdx::Rng;
@@ -102,4 +103,22 @@ fn archive_segments() {
 #[test]
 fn archive_streams() {
     Target { name: "archive_streams", mutations: 500, memory_max: 8 << 20, judge: stream }.run();
+}
+
+/// No name in the store makes an archiver keep less than its own retention time.
+fn policies(input: &[u8], rng: &mut Rng) -> Verdict {
+    let stored = Vec::from_iter(String::from_utf8_lossy(input).lines().filter_map(Policy::parse));
+    let mut own = Policy::default();
+    (own.retain_ms, own.stored_ms) = (1000, rng.u64(..));
+    let policies = Policies::new(own, stored.clone(), Vec::new(), rng.u64(..));
+    let is_sound = policies.retain_ms() >= 1000
+        && policies.to_store().is_some()
+        && policies.obsolete().into_iter().all(|it| stored.contains(it) && policies.keys_from() != Some(it))
+        && policies.differences().len() <= 3;
+    is_sound.then_some(()).ok_or_else(|| format!("{stored:?}"))
+}
+
+#[test]
+fn archive_policies() {
+    Target { name: "archive_policies", mutations: 500, memory_max: 4 << 20, judge: policies }.run();
 }

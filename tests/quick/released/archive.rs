@@ -5,6 +5,7 @@ use crate::support::{Ended, spawn_vedette};
 use std::fs;
 use std::path::{Path, PathBuf};
 use vedette::archive::format::{NameError, ObjectKind, ObjectName, Segment};
+use vedette::archive::policy::Policy;
 use vedette::data::rdb::Item;
 
 fn root() -> PathBuf {
@@ -51,4 +52,21 @@ fn archive_segments_keep_their_bytes_and_newer_names_are_recognized() {
         assert_same_bytes(&text, &actual, &expected);
         assert_eq!(ObjectName::parse(&text.replace(".v1.", ".v2.")), Err(NameError::Newer(2)));
     }
+}
+
+#[test]
+fn archive_policies_of_version_1_are_read() {
+    let names = fs::read_to_string(root().with_file_name("level-10/archive-policies.txt")).unwrap();
+    let policies = Vec::from_iter(names.lines().map(|name| Policy::parse(name).unwrap()));
+    let options =
+        policies.iter().map(|it| (&*it.host, it.retain_ms / 86_400_000, it.is_encrypted, it.is_deployment));
+    assert_eq!(
+        Vec::from_iter(options),
+        [("db-1.example", 30, true, false), ("cache-archive", 7, false, true)]
+    );
+    let first = &policies[0];
+    assert_eq!(
+        (first.stored_ms, first.started_ms, first.writer),
+        (1_800_000_000_000, 1_799_999_000_000, 0x1a2b_00ff)
+    );
 }

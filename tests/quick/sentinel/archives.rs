@@ -180,6 +180,32 @@ fn a_standby_takes_over_from_a_silent_stopped_or_failing_archiver() {
 }
 
 #[test]
+fn a_failure_that_follows_a_takeover_counts_at_once() {
+    let world = &mut fleet();
+    repeat(world, 12, "a ACTIVE LAG 9000 ERROR unreplayable");
+    assert_listed(world, &["archive-failing"]);
+    report(world, "a STOPPED");
+    repeat(world, 2, "b ACTIVE LAG 800 ERROR unreplayable");
+    assert_listed(world, &["archive-failing"]);
+}
+
+#[test]
+fn differing_options_are_a_notice_and_old_servers_a_warning() {
+    let world = &mut fleet();
+    report(world, &format!("{HEALTHY} NOTICE differs"));
+    report(world, "b STANDBY NOTICE minutes NOTICE differs");
+    world.run(1000);
+    assert_listed(world, &[]);
+    let notice = world.status(3).problems.into_iter().find(|it| it.kind == "archive-options").unwrap();
+    assert_well_formed(&notice);
+    assert!(notice.evidence.ends_with(": differs; minutes."), "{notice:?}");
+    repeat(world, 1, &format!("{HEALTHY} UNRESTORABLE db1"));
+    assert_listed(world, &["archive-unrestorable"]).iter().for_each(assert_well_formed);
+    repeat(world, 1, HEALTHY);
+    assert_listed(world, &[]);
+}
+
+#[test]
 fn an_archive_ends_with_forget_or_with_its_group() {
     let world = &mut fleet();
     assert!(ask(world, "REPORT other s3://b/p a ACTIVE").starts_with("-ERR No such"));

@@ -7,6 +7,7 @@ mod drill;
 mod fault_proxy;
 mod minio;
 mod past;
+mod policy;
 mod priority;
 mod proof;
 mod reading;

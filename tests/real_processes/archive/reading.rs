@@ -161,7 +161,10 @@ fn a_flush_is_listed_without_the_key_of_an_earlier_one() {
     let ended = destination.ok("archive list URL --identity-file new.key");
     assert!(ended.stdout.contains("FLUSHALL") && ended.stderr.contains("another key"), "{ended:?}");
     let position = &ended.stdout[ended.stdout.rfind("--at before-flush").unwrap()..];
-    destination.ok(&format!("archive export URL -o before.rdb --identity-file new.key {}", position.lines().next().unwrap()));
+    destination.ok(&format!(
+        "archive export URL -o before.rdb --identity-file new.key {}",
+        position.lines().next().unwrap()
+    ));
 }
 
 #[test]

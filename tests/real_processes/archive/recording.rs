@@ -21,7 +21,7 @@ pub(super) fn snapshots(archive: &Destination) -> usize {
 }
 
 #[track_caller]
-fn await_log(archiver: &Archiver, text: &str) {
+pub(super) fn await_log(archiver: &Archiver, text: &str) {
     eventually_with_logs(text, || archiver.log(), || archiver.log().contains(text));
 }
 
@@ -181,7 +181,7 @@ fn two_archivers_follow_added_and_removed_shards() {
 }
 
 #[track_caller]
-fn await_problem(fleet: &Fleet, archiver: &Archiver, kind: &str, is_listed: bool) {
+pub(super) fn await_problem(fleet: &Fleet, archiver: &Archiver, kind: &str, is_listed: bool) {
     eventually_with_logs(
         kind,
         || archiver.log(),
@@ -240,6 +240,7 @@ fn unsupported_data_is_a_problem_until_it_is_deleted() {
     run(&mut Wire::connect(master), &["DEL array"]);
     archive.await_archived(&archiver);
     await_problem(&fleet, &archiver, "archive-failing", false);
+    await_problem(&fleet, &archiver, "archive-gap", true);
     assert_eq!(exported(&archive, ""), contents(&[master], &[0]));
     archive.fails(&refused, 1, "These periods can be restored");
 }

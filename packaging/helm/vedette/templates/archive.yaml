@@ -59,6 +59,8 @@ spec:
           {{- end }}
           env:
             {{- include "vedette.files" (list . (dict "POD_CLI_YAML" $config)) | nindent 12 }}
+            # A new pod has another host name, and must replace the retention time and the keys of the old one.
+            - { name: VEDETTE_DEPLOYMENT, value: {{ trunc 63 $name | quote }} }
             {{- include "vedette.operatorEnv" $archive | nindent 12 }}
           readinessProbe:
             exec: { command: [vedette, kubernetes, archiver-ready, {{ quote $archive.url }}] }

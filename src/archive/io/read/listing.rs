@@ -6,6 +6,7 @@ use crate::archive::format::{
 };
 use crate::archive::io::shared_records;
 use crate::archive::io::store::{Object, Store, StoreError, StoreErrorKind};
+use crate::archive::policy;
 use crate::archive::timeline::shard::{Shard, ShardBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -62,7 +63,8 @@ pub(super) fn installations(
 }
 
 pub(crate) fn shards(store: &Store, installation: &str) -> Result<Vec<String>, ReadError> {
-    let shards = store.directories(installation)?.into_iter().filter(|it| it != shared_records::DIRECTORY);
+    let is_shard = |it: &String| it != shared_records::DIRECTORY && it != policy::DIRECTORY;
+    let shards = store.directories(installation)?.into_iter().filter(is_shard);
     Ok(shards.map(|shard| format!("{installation}/{shard}")).collect())
 }
 

@@ -17,11 +17,7 @@ pub(crate) struct Findings {
 
 impl Archive {
     /// Fails only if the archive cannot be read at all. `advance` receives stored bytes.
-    pub(crate) fn verify(
-        &self,
-        timeline: &Timeline,
-        advance: impl Fn(u64),
-    ) -> Result<Findings, ReadError> {
+    pub(crate) fn verify(&self, timeline: &Timeline, advance: impl Fn(u64)) -> Result<Findings, ReadError> {
         let mut problems = BTreeSet::from_iter(timeline.missing_objects());
         let mut has_deleted_objects = false;
         let mut note = |result: Result<(), ReadError>| match result {

@@ -2,9 +2,11 @@
 
 use super::shared::{ErrorSlot, Shared, Stop};
 use super::shared_records::RecordUploader;
-use crate::archive::format::ShardPath;
+use crate::archive::format::{ShardPath, escape};
 use crate::archive::io::store::{Location, StorageId};
+use crate::archive::timeline::installation_directory;
 use crate::base::model::Address;
+use crate::base::model::archive_status::POLICIES_LEVEL;
 use crate::base::model::status::{GroupStatus, InstanceStatus, Status};
 use crate::base::resp::Reply;
 use crate::base::stdx::text::one_line;
@@ -36,6 +38,21 @@ pub(super) struct Members {
     /// The master comes first.
     pub(super) addresses: Vec<Address>,
     pub(super) master_run_id: Option<String>,
+}
+
+/// What the archive's policy depends on.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct FleetView {
+    /// The directory for the id of the group or cluster.
+    pub(super) installation: String,
+    /// The directory that a group has with stock servers. For a cluster it equals `installation`.
+    pub(super) stock_installation: String,
+    /// The shards' directories within it.
+    pub(super) shards: Vec<String>,
+    /// The `writer` of each archiver that reports to the sentinels, in ascending order.
+    pub(super) running: Vec<u32>,
+    /// The feature level allows policies to be stored, and notices to be reported.
+    pub(super) has_policies: bool,
 }
 
 pub(super) fn run(shared: &Arc<Shared>, mut sentinels: impl Sentinels, stop: &Stop) {
@@ -106,12 +123,8 @@ fn discover(
     let (status, groups) = sentinels.find(name)?;
     shared.note_fleet_time(status.time_ms);
     let cluster = status.clusters.iter().find(|cluster| cluster.name == *name);
-    let mut topology = Topology::new();
+    let (mut topology, mut directories) = (Topology::new(), None);
     for group in &groups {
-        // Only polls can date the writes that stock servers take during a takeover.
-        if shared.is_standby() && group.master.bundled {
-            continue;
-        }
         let id = match (cluster, &*known) {
             (Some(cluster), _) => cluster.id.clone(),
             (None, Some((fleet, id))) if *fleet == status.cluster_id => id.clone(),
@@ -125,9 +138,35 @@ fn discover(
         };
         let shard = group.name.clone();
         let path = ShardPath { name: name.clone(), is_cluster: cluster.is_some(), id, shard };
-        topology.insert(path, members);
+        let stock_id = cluster.map_or(&status.cluster_id, |cluster| &cluster.id).clone();
+        let stock_path = ShardPath { id: stock_id, ..path.clone() };
+        let (installation, stock) = (installation_directory(&path), installation_directory(&stock_path));
+        let path =
+            if shared.applied.lock().installation.as_ref() == Some(&stock) { stock_path } else { path };
+        directories = Some((installation, stock));
+        // Only polls can date the writes that stock servers take during a takeover.
+        if !(shared.is_standby() && group.master.bundled) {
+            topology.insert(path, members);
+        }
     }
+    *shared.view.lock() = directories.map(|(installation, stock_installation)| FleetView {
+        installation,
+        stock_installation,
+        shards: groups.iter().map(|group| escape(&group.name)).collect(),
+        running: running_writers(&status, name),
+        has_policies: status.feature_level >= POLICIES_LEVEL,
+    });
     Ok((topology, groups))
+}
+
+/// Those of every destination, because two URLs can name the same storage.
+fn running_writers(status: &Status, name: &str) -> Vec<u32> {
+    let archives = status.archives.iter().filter(|archive| archive.name == name);
+    let ids = archives.flat_map(|archive| archive.archivers.iter().chain(&archive.standbys));
+    let mut writers =
+        Vec::from_iter(ids.filter_map(|id| u32::from_str_radix(id.rsplit(':').next()?, 16).ok()));
+    writers.sort_unstable();
+    writers
 }
 
 /// The id of bundled servers outlasts their sentinels and differs in a copy of the installation. Stock servers have
@@ -166,7 +205,7 @@ fn report(
     let destination = destination(shared.settings.store.location());
     let host = host_name();
     // Containers can share both the host name and the pid.
-    let id = format!("{host}:{}:{:08x}", std::process::id(), shared.writer);
+    let id = format!("{host}:{}:{:08x}", std::process::id(), shared.own_policy.writer);
     let health = shared.health.lock().clone();
     let mut details = Vec::new();
     if let Some(until) = health.iter().map(|shard| shard.stored_until).min().flatten() {
@@ -177,6 +216,16 @@ fn report(
     }
     if let Some((from, to)) = health.iter().filter_map(|shard| shard.gap).max_by_key(|(_, to)| *to) {
         details.extend(["GAP".to_owned(), from.to_string(), to.to_string()]);
+    }
+    // Earlier sentinels refuse a report with these options.
+    if shared.view.lock().as_ref().is_some_and(|view| view.has_policies) {
+        let mut notices = shared.applied.lock().differences.clone();
+        notices.extend(shared.settings.warning.iter().map(|warning| format!("on {host}, {warning}")));
+        details.extend(notices.iter().flat_map(|notice| ["NOTICE".to_owned(), one_line(notice).to_string()]));
+        if let Some((address, version)) = shared.unrestorable.lock().first_key_value() {
+            details
+                .extend(["UNRESTORABLE".to_owned(), format!("{address} runs Redis {}", one_line(version))]);
+        }
     }
     if destination.starts_with("file:") {
         // Archivers stand by only for one that sends the same value.

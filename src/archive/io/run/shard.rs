@@ -9,6 +9,7 @@ use super::upload::{self, Uploader};
 use super::{TICK, poll, snapshot};
 use crate::archive::format::{ObjectKind, Segment, ShardPath};
 use crate::archive::io::prune;
+use crate::archive::io::store::Recipients;
 use crate::archive::record::{Action, Health, Inventory, LinkRequest, Recorder, ServerState, Settings};
 use crate::base::model::Address;
 use crate::base::stdx::calendar::rfc3339;
@@ -37,7 +38,8 @@ pub(super) enum Event {
     Polled(Now, Address, Result<ServerState, String>),
     /// The signal tells whether the link has been given up since.
     Link(Stop, LinkEvent),
-    Listed(Box<Inventory>),
+    /// With the fingerprint of the keys at the start of the listing.
+    Listed(Box<Inventory>, u16),
     Stored,
     SnapshotEnded(Result<Taken, String>),
 }
@@ -87,12 +89,13 @@ impl ShardHandle {
 fn list_when_active(shared: &Arc<Shared>, path: &ShardPath, events: &SyncSender<Event>, stop: &Stop) {
     let errors = ErrorSlot::new(shared);
     while !stop.is_set() {
-        if shared.is_standby() {
+        let fingerprint = shared.recipients().fingerprint();
+        if !shared.may_store(path) {
             std::thread::sleep(TICK);
         } else if let Some(inventory) = errors.check(upload::list(shared, path, None)) {
-            let _ = events.send(Event::Listed(Box::new(inventory)));
+            let _ = events.send(Event::Listed(Box::new(inventory), fingerprint));
             // A lowered --retain must not wait for the next snapshot, for which a full disk has no room.
-            let (store, retain) = (&shared.settings.store, shared.settings.retain);
+            let (store, retain) = (&shared.settings.store, shared.applied.lock().retain);
             if prune::has_expired_snapshot(store, path, retain, shared.retention_time_ms()).unwrap_or(true) {
                 shared.prune_due.lock().insert(path.clone());
             }
@@ -116,6 +119,8 @@ struct Shard {
     snapshot: Option<(JoinHandle<()>, StopOnDrop)>,
     /// When the last snapshot with unsupported values was stored, and its creation time.
     raw_snapshot: Option<(Instant, u64)>,
+    /// Identifies the keys for which the last snapshot was requested.
+    fingerprint: u16,
     link_errors: ErrorSlot,
     snapshot_errors: ErrorSlot,
     recorder_errors: ErrorSlot,
@@ -137,6 +142,7 @@ impl Shard {
             had_link_at: clock::mono(),
             snapshot: None,
             raw_snapshot: None,
+            fingerprint: 0,
             link_errors: ErrorSlot::new(shared),
             snapshot_errors: ErrorSlot::new(shared),
             recorder_errors: ErrorSlot::new(shared),
@@ -153,7 +159,8 @@ impl Shard {
             self.update_members(clock::now());
             match events.recv_timeout(TICK) {
                 Ok(Event::Polled(at, address, state)) => self.recorder.observe(at, &address, state.ok()),
-                Ok(Event::Listed(inventory)) => {
+                Ok(Event::Listed(inventory, fingerprint)) => {
+                    self.fingerprint = fingerprint;
                     self.recorder.resume(clock::now(), *inventory);
                     if let Some(backoff) = self.shared.snapshot_backoffs.lock().remove(&self.path) {
                         self.recorder.resume_backoff(clock::now(), backoff);
@@ -207,6 +214,10 @@ impl Shard {
             }
             None => self.recorder_errors.clear(),
         }
+        // The current keys alone must be enough to restore the latest state.
+        if self.fingerprint != self.shared.recipients().fingerprint() {
+            self.recorder.require_snapshot();
+        }
         self.recorder.tick(now, is_queue_full);
         if self.link.is_some() || is_queue_full {
             self.had_link_at = now.mono;
@@ -246,7 +257,7 @@ impl Shard {
             }
             Event::Link(stop, _) if stop.is_set() => {}
             Event::Link(_, event) => self.handle_link(now, event),
-            Event::Listed(_) => {}
+            Event::Listed(..) => {}
             Event::Stored => self.recorder.stored(),
             Event::SnapshotEnded(result) => self.handle_snapshot(now, result),
         }
@@ -328,29 +339,34 @@ impl Shard {
                 }
                 Action::Disconnect => self.link = None,
                 Action::StoreSegment(segment) => self.store_segment(segment),
-                Action::StoreBranch(branch) => self.store(ObjectKind::Branch(branch), &[]),
+                Action::StoreBranch(branch) => {
+                    self.store(ObjectKind::Branch(branch), &[], &self.shared.recipients())
+                }
                 Action::Snapshot(address) => self.start_snapshot(address),
             }
         }
     }
 
     fn store_segment(&self, segment: Segment) {
+        let recipients = self.shared.recipients();
         let encode = || -> io::Result<Vec<u8>> {
             let buffer = Vec::with_capacity(segment.stream.len() + segment.stream.len() / 64);
-            segment.encode(self.shared.settings.recipients.encrypt(buffer)?)?.finish()
+            segment.encode(recipients.encrypt(buffer)?)?.finish()
         };
         // Only a lack of memory can fail here, and skipping the segment would leave a hole.
         let errors = ErrorSlot::new(&self.shared);
         loop {
             match errors.check(encode().map_err(|error| format!("cannot encode a segment: {error}"))) {
-                Some(content) => return self.store(ObjectKind::Segment(segment.name.clone()), &content),
+                Some(content) => {
+                    return self.store(ObjectKind::Segment(segment.name.clone()), &content, &recipients);
+                }
                 None => std::thread::sleep(upload::RETRY_DELAY),
             }
         }
     }
 
-    fn store(&self, kind: ObjectKind, content: &[u8]) {
-        let mut name = self.shared.object_name(&self.path, clock::now().wall.as_millis(), kind);
+    fn store(&self, kind: ObjectKind, content: &[u8], recipients: &Recipients) {
+        let mut name = self.shared.object_name(&self.path, clock::now().wall.as_millis(), kind, recipients);
         // The next archiver reads only names. Another key fingerprint makes it take and check a snapshot.
         if self.recorder.is_failing() {
             name.writer ^= u32::MAX << 16;
@@ -363,6 +379,7 @@ impl Shard {
         // The attempts in between only find out whether the unsupported keys are gone.
         let every = self.shared.settings.snapshot_every;
         let stores_raw = self.raw_snapshot.is_none_or(|(at, _)| clock::mono().since(at) >= every);
+        self.fingerprint = self.shared.recipients().fingerprint();
         let thread = self.shared.spawn(move |shared| {
             let result = snapshot::take(shared, &path, &address, stores_raw, &stop)
                 .map_err(|error| format!("the snapshot of {} from {address} failed: {error}", path.shard));

@@ -1,17 +1,24 @@
 //! What the archiver's threads share: settings, the memory budget, current errors and stop signals.
 
 use super::Settings;
-use super::fleet::Topology;
+use super::fleet::{FleetView, Topology};
+use super::policy::Applied;
 use crate::archive::format::{CLOCK_SKEW_MS, ObjectKind, ObjectName, ShardPath};
+use crate::archive::io::store::Recipients;
+use crate::archive::policy::Policy;
 use crate::archive::record::{Health, SnapshotBackoff};
+use crate::archive::timeline::installation_directory;
+use crate::base::model::Address;
 use crate::client::data::connection::Access;
 use crate::io::net::clock;
+use crate::io::process::machine::host_name;
 use parking_lot::Mutex;
 use slog::{Logger, warn};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
+use std::time::Instant;
 
 /// Compressed segments of all shards that may wait for the store.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
@@ -19,7 +26,12 @@ const QUEUED_BYTES_MAX: usize = 16 << 20;
 pub(super) struct Shared {
     pub(super) settings: Settings,
     pub(super) logger: Logger,
-    pub(super) writer: u32,
+    pub(super) own_policy: Policy,
+    pub(super) started_at: Instant,
+    pub(super) applied: Mutex<Applied>,
+    pub(super) view: Mutex<Option<FleetView>>,
+    /// The servers that `vedette restore` refuses, with their versions.
+    pub(super) unrestorable: Mutex<BTreeMap<Address, String>>,
     /// The shards to record, or as a standby to poll.
     pub(super) topology: Mutex<Topology>,
     pub(super) is_standby: AtomicBool,
@@ -40,10 +52,24 @@ pub(super) struct Shared {
 
 impl Shared {
     pub(super) fn new(settings: Settings, writer: u32, logger: Logger) -> Self {
+        let own_policy = Policy {
+            stored_ms: 0,
+            started_ms: clock::now().wall.as_millis(),
+            retain_ms: u64::try_from(settings.retain.as_millis()).unwrap_or(u64::MAX),
+            writer,
+            is_encrypted: !settings.recipients.is_empty(),
+            is_deployment: settings.deployment.is_some(),
+            host: settings.deployment.clone().unwrap_or_else(host_name),
+        };
+        let (retain, recipients) = (settings.retain, settings.recipients.clone());
         Shared {
             settings,
             logger,
-            writer,
+            own_policy,
+            started_at: Instant::now(),
+            applied: Mutex::new(Applied { installation: None, retain, recipients, differences: Vec::new() }),
+            view: Mutex::default(),
+            unrestorable: Mutex::default(),
             topology: Mutex::default(),
             is_standby: AtomicBool::new(false),
             health: Mutex::default(),
@@ -101,9 +127,29 @@ impl Shared {
         self.queued_bytes.load(Ordering::Relaxed) >= QUEUED_BYTES_MAX
     }
 
-    pub(super) fn object_name(&self, shard: &ShardPath, created_ms: u64, kind: ObjectKind) -> ObjectName {
-        let is_encrypted = !self.settings.recipients.is_empty() && !matches!(kind, ObjectKind::Branch(_));
-        ObjectName { shard: shard.clone(), created_ms, writer: self.writer, is_encrypted, kind }
+    /// Whether this archiver is active, and knows how the archive is encrypted.
+    pub(super) fn may_store(&self, shard: &ShardPath) -> bool {
+        !self.is_standby() && self.applied.lock().installation == Some(installation_directory(shard))
+    }
+
+    /// They can change at any time, so use one result for both the name and the content of an object.
+    pub(super) fn recipients(&self) -> Recipients {
+        self.applied.lock().recipients.clone()
+    }
+
+    pub(super) fn writer(&self, recipients: &Recipients) -> u32 {
+        (u32::from(recipients.fingerprint()) << 16) | (self.own_policy.writer & 0xffff)
+    }
+
+    pub(super) fn object_name(
+        &self,
+        shard: &ShardPath,
+        created_ms: u64,
+        kind: ObjectKind,
+        recipients: &Recipients,
+    ) -> ObjectName {
+        let is_encrypted = !recipients.is_empty() && !matches!(kind, ObjectKind::Branch(_));
+        ObjectName { shard: shard.clone(), created_ms, writer: self.writer(recipients), is_encrypted, kind }
     }
 
     pub(super) fn error(&self) -> Option<String> {

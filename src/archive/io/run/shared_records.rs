@@ -6,6 +6,7 @@ use super::fleet::Sentinels;
 use super::shared::{ErrorSlot, Shared};
 use crate::archive::format::{ShardPath, compress};
 use crate::archive::io::shared_records::RecordName;
+use crate::archive::io::store::Recipients;
 use crate::archive::timeline::installation_directory;
 use crate::base::model::status::GroupStatus;
 use crate::base::resp::{RedisError, Reply};
@@ -71,7 +72,7 @@ impl RecordUploader {
             self.finish(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         }
         let revision = shared_state::revision(&Vec::from_iter(&groups));
-        let Some(path) = path.filter(|_| revision > 0 && !self.shared.is_standby()) else {
+        let Some(path) = path.filter(|path| revision > 0 && self.shared.may_store(path)) else {
             (self.stored, self.failures) = (None, 0);
             self.errors.clear();
             return;
@@ -135,23 +136,24 @@ fn update(
         }
     }
     if last.is_none_or(|last| *last.record != record) {
+        let recipients = shared.recipients();
         let name = RecordName {
             installation: installation.clone(),
             revision: record.revision,
             created_ms: clock::now().wall.as_millis(),
             counts,
-            writer: shared.writer,
-            is_encrypted: !shared.settings.recipients.is_empty(),
+            writer: shared.writer(&recipients),
+            is_encrypted: !recipients.is_empty(),
         };
-        let content = pack(shared, &json).map_err(|error| error.to_string())?;
+        let content = pack(&recipients, &json).map_err(|error| error.to_string())?;
         shared.settings.store.put(&name.to_string(), content.into()).map_err(|error| error.to_string())?;
     }
     let record = Arc::new(record);
     Ok(Stored { installation, snapshots, record, bytes: json.len(), read_at: Instant::now() })
 }
 
-fn pack(shared: &Shared, json: &[u8]) -> io::Result<Vec<u8>> {
-    let mut output = compress(shared.settings.recipients.encrypt(Vec::new())?)?;
+fn pack(recipients: &Recipients, json: &[u8]) -> io::Result<Vec<u8>> {
+    let mut output = compress(recipients.encrypt(Vec::new())?)?;
     output.write_all(json)?;
     output.finish()?.finish()
 }

@@ -47,8 +47,9 @@ pub(super) fn take(
     let replid = ReplId::parse(&transfer.replid).ok_or_else(|| io::Error::other("invalid replication ID"))?;
     let snapshot = SnapshotName { replid, offset: transfer.offset };
     let created_ms = clock::now().wall.as_millis();
-    let name = shared.object_name(path, created_ms, ObjectKind::Snapshot(snapshot.clone())).to_string();
-    let mut output = compress(shared.settings.recipients.encrypt(shared.settings.store.upload(&name)?)?)?;
+    let (kind, recipients) = (ObjectKind::Snapshot(snapshot.clone()), shared.recipients());
+    let name = shared.object_name(path, created_ms, kind, &recipients).to_string();
+    let mut output = compress(recipients.encrypt(shared.settings.store.upload(&name)?)?)?;
     let (mut bytes, mut logged_at) = (0, Instant::now());
     let mut copy = |buffer: &mut [u8]| -> io::Result<usize> {
         let count = loop {

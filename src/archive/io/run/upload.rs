@@ -54,10 +54,11 @@ impl Uploader {
 pub(super) fn list(shared: &Shared, path: &ShardPath, since_ms: Option<u64>) -> Result<Inventory, String> {
     let (store, directory, now_ms) =
         (&shared.settings.store, path.to_string(), clock::now().wall.as_millis());
+    let fingerprint = u32::from(shared.recipients().fingerprint());
     let add = |inventory: &mut Inventory, name: ObjectName| {
         inventory.add(name.created_ms, name.kind);
         // The current keys alone must be enough to restore the latest state.
-        let has_other_keys = name.writer >> 16 != shared.writer >> 16;
+        let has_other_keys = name.writer >> 16 != fingerprint;
         if has_other_keys && Some(name.created_ms) >= inventory.newest_snapshot_ms() {
             inventory.require_snapshot();
         }

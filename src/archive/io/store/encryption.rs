@@ -12,6 +12,8 @@ const MAGIC: &[u8] = b"age-encryption.org/";
 #[derive(Clone, Default)]
 pub(crate) struct Recipients {
     keys: Vec<Arc<dyn age::Recipient + Send + Sync>>,
+    /// The same keys as text, one per line.
+    lines: String,
     fingerprint: u16,
 }
 
@@ -31,6 +33,7 @@ impl Recipients {
             self.keys.pop();
             return Err("age cannot encrypt to this key; post-quantum and classic keys cannot be mixed");
         }
+        self.lines.extend([key, "\n"]);
         let hash = twox_hash::XxHash3_64::oneshot(key.as_bytes());
         self.fingerprint = self.fingerprint.wrapping_add(hash as u16);
         Ok(())
@@ -39,6 +42,10 @@ impl Recipients {
     /// Identifies the keys, in any order. 0 without encryption.
     pub(crate) fn fingerprint(&self) -> u16 {
         self.fingerprint
+    }
+
+    pub(crate) fn to_lines(&self) -> String {
+        self.lines.clone()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

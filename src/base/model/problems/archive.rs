@@ -26,7 +26,15 @@ pub(super) fn of_archive(archive: &ArchiveStatus, now_ms: u64) -> impl Iterator<
         let is_recent = now_ms.saturating_sub(gap.to_ms) < GAP_WARNS_FOR_MS;
         if is_recent { found } else { Problem { severity: Severity::Notice, ..found } }
     });
-    of_state(archive, now_ms).into_iter().chain(gap)
+    let unrestorable = archive.unrestorable.as_ref().map(|server| {
+        let predicate = format!("cannot be restored into its own servers: {server}, and a restore needs 7.0");
+        problem(ProblemKind::ArchiveUnrestorable, archive, &predicate)
+    });
+    let options = (!archive.notices.is_empty()).then(|| {
+        let predicate = format!("has options to check: {}", archive.notices.join("; "));
+        problem(ProblemKind::ArchiveOptions, archive, &predicate)
+    });
+    of_state(archive, now_ms).into_iter().chain(gap).chain(unrestorable).chain(options)
 }
 
 fn of_state(archive: &ArchiveStatus, now_ms: u64) -> Option<Problem> {

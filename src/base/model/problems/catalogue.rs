@@ -62,7 +62,14 @@ impl ProblemKind {
         use ProblemKind::*;
         matches!(
             self,
-            ArchiveMissing | ArchiveStarting | ArchiveLate | ArchiveFailing | ArchiveStopped | ArchiveGap
+            ArchiveMissing
+                | ArchiveStarting
+                | ArchiveLate
+                | ArchiveFailing
+                | ArchiveStopped
+                | ArchiveGap
+                | ArchiveUnrestorable
+                | ArchiveOptions
         )
     }
 }
@@ -253,6 +260,11 @@ kinds! {
         [Inspect "If a stock master did not answer for a second or more, look for the command in its SLOWLOG; later moments include the writes of such a gap"]
         [Inspect "Otherwise find the outage in the archiver's log; a second archiver and a larger repl-backlog-size cover longer ones"]
         [Wait "This is a warning for 5 minutes after the gap, and a notice for a day"];
+    ArchiveUnrestorable "archive-unrestorable" Warning
+        [Other "Upgrade the servers to Redis 7.0 or later; what is archived so far can then be restored"];
+    ArchiveOptions "archive-options" Notice
+        [Configure "Correct that option on each host, and restart its archiver"]
+        [Other "If a stopped host is retired, delete its objects from the archive's directory archivers.state"];
 
     // Proxies
     ProxyHangs "proxy-hangs" Warning [Other "Restart that proxy, or check its machine"];

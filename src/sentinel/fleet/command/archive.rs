@@ -7,10 +7,13 @@ use crate::sentinel::ledger::archives::{ArchiveDecision, ArchiveId};
 use crate::sentinel::ledger::decision::Decision;
 
 const USAGE: &str = "ERR expected REPORT <name> <destination> <archiver> ACTIVE|STANDBY|STOPPED [LAG <ms>] \
-                     [ERROR <text>] [GAP <from-ms> <to-ms>] [HOST <host>], or FORGET <name> [<destination>]";
+                     [ERROR <text>] [GAP <from-ms> <to-ms>] [HOST <host>] [NOTICE <text> ...] \
+                     [UNRESTORABLE <text>], or FORGET <name> [<destination>]";
 const DESTINATION_BYTES_MAX: usize = 512;
 const ID_BYTES_MAX: usize = 128;
 const ERROR_BYTES_MAX: usize = 300;
+/// Further notices of a report are dropped.
+const NOTICES_MAX: usize = 4;
 /// In the year 9892, so that every time can be printed as a date.
 const MILLISECONDS_MAX: u64 = 250_000_000_000_000;
 
@@ -53,6 +56,8 @@ pub struct ArchiveReport {
     pub(crate) gap: Option<ArchiveGap>,
     /// Identifies the storage of a directory, because the same path on another host may be another disk.
     pub(crate) host: Option<String>,
+    pub(crate) notices: Vec<String>,
+    pub(crate) unrestorable: Option<String>,
 }
 
 impl ArchiveCommand {
@@ -76,6 +81,8 @@ impl ArchiveCommand {
                     error: None,
                     gap: None,
                     host: None,
+                    notices: Vec::new(),
+                    unrestorable: None,
                 };
                 report.parse_options(options)?;
                 Ok(Self::Report(Box::new(report)))
@@ -119,10 +126,13 @@ impl ArchiveReport {
                     self.gap =
                         Some(ArchiveGap { from_ms: milliseconds(value()?)?, to_ms: milliseconds(value()?)? })
                 }
-                "ERROR" => self.error = Some(shorten(value()?).replace(char::is_control, " ")),
+                "ERROR" => self.error = Some(text(value()?)),
+                "NOTICE" => self.notices.push(text(value()?)),
+                "UNRESTORABLE" => self.unrestorable = Some(text(value()?)),
                 _ => return Err(USAGE.to_owned()),
             }
         }
+        self.notices.truncate(NOTICES_MAX);
         Ok(())
     }
 
@@ -131,14 +141,25 @@ impl ArchiveReport {
         let fixed: [&str; 5] = ["REPORT", name, destination, &self.archiver, self.role.word()];
         let mut words = Vec::from(fixed.map(str::to_owned));
         let lag = self.lag_ms.map(|ms| ms.to_string());
-        for (option, value) in [("LAG", &lag), ("ERROR", &self.error), ("HOST", &self.host)] {
+        let options = [
+            ("LAG", &lag),
+            ("ERROR", &self.error),
+            ("HOST", &self.host),
+            ("UNRESTORABLE", &self.unrestorable),
+        ];
+        for (option, value) in options {
             words.extend(value.iter().flat_map(|value| [option.to_owned(), value.clone()]));
         }
+        words.extend(self.notices.iter().flat_map(|notice| ["NOTICE".to_owned(), notice.clone()]));
         if let Some(gap) = self.gap {
             words.extend(["GAP".to_owned(), gap.from_ms.to_string(), gap.to_ms.to_string()]);
         }
         words
     }
+}
+
+fn text(argument: &str) -> String {
+    shorten(argument).replace(char::is_control, " ")
 }
 
 /// Drops the middle of a long error, because the cause comes last.

@@ -1,6 +1,7 @@
 //! The recorder and the timeline together, against modelled servers and a modelled store.
 
 mod archiver;
+mod hosts;
 mod past;
 mod shard;
 mod world;

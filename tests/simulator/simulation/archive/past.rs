@@ -1,6 +1,7 @@
 //! A moment that could once be restored gives the same data until retention ends it.
 
 use super::archiver::Content;
+use super::hosts::{Hosts, Options};
 use super::shard::Values;
 use super::world::{START_MS, World};
 use super::{Faults, check_latest, restore, seeds, shape_of, timelines};
@@ -31,9 +32,9 @@ fn objects_by_shard(world: &World) -> BTreeMap<ShardPath, Vec<ObjectName>> {
     shards
 }
 
-fn prune(world: &mut World) -> usize {
+fn prune(world: &mut World, retain_ms: u64) -> usize {
     let shards = objects_by_shard(world);
-    let names = shards.values().flat_map(|objects| expired(objects, RETAIN_MS, world.now_ms));
+    let names = shards.values().flat_map(|objects| expired(objects, retain_ms, world.now_ms));
     Vec::from_iter(names).iter().filter_map(|name| world.store.objects.remove(&name.to_string())).count()
 }
 
@@ -91,12 +92,15 @@ struct Counts {
     reinstallations: usize,
 }
 
-fn check(world: &mut World, counts: &mut Counts) -> Result<(), String> {
+fn check(world: &mut World, seed: u64, counts: &mut Counts) -> Result<(), String> {
     let mut answers = Answers::new();
+    // Only one host has the retention time that the comparison expects, and any of them may be the active one.
+    let mut hosts =
+        Hosts::new(seed, &[RETAIN_MS, 4000, 1000].map(|retain_ms| Options { retain_ms, has_keys: false }));
     world.run(5000, None);
     for second in 0..80 {
         world.run(1000, (second < 55).then_some(Faults::Disasters));
-        counts.pruned += prune(world);
+        counts.pruned += hosts.retain_ms_after_a_restart().map_or(0, |retain_ms| prune(world, retain_ms));
         counts.compared += compare(world, &mut answers, second % 8 == 7)?;
     }
     counts.abandoned_writes += world.abandoned_writes;
@@ -110,7 +114,7 @@ fn a_restorable_moment_never_changes() {
     let (mut counts, mut failures) = (Counts::default(), Vec::new());
     for seed in seeds() {
         let mut world = World::new(seed, shape_of(seed), Faults::Disasters);
-        if let Err(failure) = check(&mut world, &mut counts) {
+        if let Err(failure) = check(&mut world, seed, &mut counts) {
             failures.push(format!("seed {seed}, {:?}: {failure}", shape_of(seed)));
             if seeds().count() == 1 {
                 world.store.objects.keys().for_each(|name| println!("{name}"));
