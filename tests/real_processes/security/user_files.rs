@@ -146,6 +146,15 @@ fn the_password_of_the_sentinels_can_change_on_either_side_first() {
     fleet.data.iter_mut().chain(&mut fleet.sentinels).for_each(Daemon::start);
     await_change(&fleet, "third", "fourth");
     fleet.await_ready(1);
+
+    let master = fleet.master().unwrap();
+    assert_eq!(commit(&fleet, master, "ACL SETUSER next on >fourth ~* &* +@all"), "OK");
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "SET", GROUP, "auth-user", "next"]);
+    fleet.wait("the link changes to the new user", DEADLINE, || {
+        query(master, &["CLIENT LIST"])
+            .lines()
+            .any(|line| line.contains("-cmd ") && line.contains(" user=next "))
+    });
 }
 
 #[test]

@@ -120,6 +120,8 @@ struct Link<K> {
     key: K,
     address: Address,
     auth: Option<Auth>,
+    /// The user of the last connection attempt.
+    dialled_as: String,
     route: Route,
     attempts: u64,
     state: State,
@@ -176,6 +178,7 @@ impl<K: Ord + Clone> Links<K> {
             key: whom,
             address,
             auth,
+            dialled_as: String::new(),
             route,
             attempts: 0,
             state: State::Down,
@@ -194,7 +197,7 @@ impl<K: Ord + Clone> Links<K> {
     }
 
     /// Sets the credentials for the next login. An established link stays connected, and [`LinkEvent::Tried`]
-    /// reports whether the server accepts them.
+    /// reports whether the server accepts them. If it does and they name another user, the link is then closed.
     pub fn log_in_with(&mut self, whom: &K, auth: Option<Auth>) {
         let Some((number, link)) = self.find(whom).filter(|(_, link)| link.auth != auth) else { return };
         (link.auth, link.login_result) = (auth, None);
@@ -215,6 +218,7 @@ impl<K: Ord + Clone> Links<K> {
             return;
         }
         link.attempts += 1;
+        link.dialled_as = user_of(link.auth.as_ref()).to_owned();
         let attempt = link.attempts;
         let (address, auth, route) = (link.address.clone(), link.auth.clone(), link.route.clone());
         let task = tokio::spawn(async move {
@@ -270,13 +274,22 @@ impl<K: Ord + Clone> Links<K> {
 
     /// Returns an already queued event, without polling any socket.
     pub fn told(&mut self) -> Option<LinkEvent<K>> {
-        self.events.pop_front()
+        let event = self.events.pop_front()?;
+        // A link keeps the permissions of its user. One that is opened right after a start may also have missed the
+        // last change of `auth-user`, which the sentinel applies only when it has heard from the leader.
+        if let LinkEvent::Tried { whom, accepted: true } = &event
+            && self.login_result(whom).is_some_and(LoginResult::is_accepted)
+            && self.find(whom).is_some_and(|(_, link)| link.dialled_as != user_of(link.auth.as_ref()))
+        {
+            self.hangup(whom);
+        }
+        Some(event)
     }
 
     /// The poll form of [`next`](Self::next).
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<LinkEvent<K>> {
         loop {
-            if let Some(event) = self.events.pop_front() {
+            if let Some(event) = self.told() {
                 return Poll::Ready(event);
             }
             while let Poll::Ready(Some(dialled)) = self.dialled.poll_recv(context) {
@@ -338,6 +351,10 @@ impl<K: Ord + Clone> Links<K> {
         link.login_result = None;
         self.events.push_back(LinkEvent::Down { whom: link.key.clone(), why: error });
     }
+}
+
+fn user_of(auth: Option<&Auth>) -> &str {
+    auth.and_then(|auth| auth.user.as_deref()).unwrap_or("default")
 }
 
 fn to_link_error(error: &io::Error) -> LinkError {
