@@ -42,6 +42,8 @@ pub struct Recorder {
     /// The earliest start of the next snapshot. `None` while one is running.
     next_snapshot: Option<Instant>,
     snapshot_delay: Duration,
+    /// The server of the last snapshot that was started.
+    snapshot_source: Option<Address>,
     /// The end of the last restorable period, unless a restore has ended it.
     covered_ms: Option<u64>,
     /// Why new writes cannot be restored until the next snapshot.
@@ -98,6 +100,7 @@ impl Recorder {
             queue_had_room_at: now.mono,
             next_snapshot: Some(now.mono),
             snapshot_delay: SNAPSHOT_DELAY_MIN,
+            snapshot_source: None,
             covered_ms,
             error: None,
             ended_error: None,
@@ -200,6 +203,11 @@ impl Recorder {
     /// The sentinels' view of the shard.
     pub fn set_members(&mut self, now: Now, members: &[Address], master_run_id: Option<String>) {
         self.servers.set_members(now.mono, members, master_run_id);
+    }
+
+    /// The servers whose data a snapshot should not copy.
+    pub(crate) fn set_untrusted(&mut self, addresses: Vec<Address>) {
+        self.servers.set_untrusted(addresses);
     }
 
     /// The result of a poll that was answered at `at`.
@@ -451,6 +459,11 @@ impl Recorder {
     /// The link's server is never behind the recorded bytes, so its snapshot connects to them.
     fn start_snapshot_if_due(&mut self, now: Now) {
         let Some(Link { segmenter: Some(segmenter), request, .. }) = &self.link else { return };
+        let trusted = self.servers.snapshot_source(now.mono, &request.address);
+        // Every later moment would be replayed from the wrong data.
+        if trusted.is_some() && self.snapshot_source.as_ref().is_some_and(|it| self.servers.is_untrusted(it)) {
+            self.inventory.require_snapshot();
+        }
         let snapshots = self.inventory.usable_snapshots(segmenter.replid(), segmenter.start());
         // After a rollback to before the newest snapshot, retention may already have deleted the older one.
         let newest_ms =
@@ -467,7 +480,10 @@ impl Recorder {
             && self.next_snapshot.take_if(|at| now.mono >= *at).is_some()
         {
             self.has_library_change = false;
-            self.actions.push(Action::Snapshot(request.address.clone()));
+            // Doubtful data is better than none.
+            let source = trusted.unwrap_or_else(|| request.address.clone());
+            self.snapshot_source = Some(source.clone());
+            self.actions.push(Action::Snapshot(source));
         }
     }
 
@@ -518,20 +534,29 @@ mod tests {
         assert_eq!(recorder.covered_ms, None);
     }
 
-    #[test]
-    fn an_unsupported_write_is_a_gap_and_its_error_outlasts_the_snapshot() {
-        let at = |ms| Now { mono: Instant::from_millis(ms), wall: Wall(ms) };
-        let (address, replid) = (Address::new("master", 1), ReplId::parse("id").unwrap());
+    fn at(ms: u64) -> Now {
+        Now { mono: Instant::from_millis(ms), wall: Wall(ms) }
+    }
+
+    fn addresses() -> [Address; 2] {
+        ["master", "replica"].map(|host| Address::new(host, 1))
+    }
+
+    fn stock_recorder() -> Recorder {
         let settings =
             Settings { is_cluster: false, snapshot_every: Duration::from_secs(60), segment_bytes: 1000 };
         let mut recorder = Recorder::new(at(1000), settings, Inventory::default());
-        recorder.set_members(at(1000), std::slice::from_ref(&address), Some("run".to_owned()));
-        let poll = |recorder: &mut Recorder, times: std::ops::Range<u64>, offset| {
-            for now in times.step_by(100).map(at) {
+        recorder.set_members(at(1000), &addresses(), Some("master".to_owned()));
+        recorder
+    }
+
+    fn poll(recorder: &mut Recorder, times: std::ops::Range<u64>, offset: Offset) {
+        for now in times.step_by(100).map(at) {
+            for (address, run_id) in addresses().iter().zip(["master", "replica"]) {
                 let state = ServerState {
-                    run_id: "run".to_owned(),
-                    is_master: true,
-                    replid: replid.clone(),
+                    run_id: run_id.to_owned(),
+                    is_master: run_id == "master",
+                    replid: ReplId::parse("id").unwrap(),
                     parent: None,
                     offset,
                     backlog_start: Some(0),
@@ -539,21 +564,52 @@ mod tests {
                     can_serve: true,
                     has_timestamps: false,
                 };
-                recorder.observe(now, &address, Some(state));
-                recorder.tick(now, false);
+                recorder.observe(now, address, Some(state));
             }
+            recorder.tick(now, false);
+        }
+    }
+
+    fn end_snapshot(recorder: &mut Recorder, ms: u64, offset: Offset) {
+        recorder.snapshot_ended(at(ms), Some((ms, SnapshotName { replid: ReplId::parse("id").unwrap(), offset })));
+    }
+
+    #[test]
+    fn a_snapshot_of_a_replica_that_loses_trust_is_taken_again_from_the_master() {
+        let (mut recorder, [master, replica]) = (stock_recorder(), addresses());
+        let mut sources_after = |untrusted: &[Address], from_ms| {
+            recorder.set_untrusted(untrusted.to_vec());
+            poll(&mut recorder, from_ms..from_ms + 100, 0);
+            if recorder.segmenter().is_none() {
+                recorder.connected(at(from_ms), 0);
+            }
+            poll(&mut recorder, from_ms + 100..from_ms + 1000, 0);
+            let mut actions = recorder.take_actions();
+            actions.retain(|action| matches!(action, Action::Snapshot(_)));
+            if !actions.is_empty() {
+                end_snapshot(&mut recorder, from_ms + 1000, 0);
+            }
+            actions
         };
-        let snapshot = |ms, offset| Some((ms, SnapshotName { replid: replid.clone(), offset }));
+        assert_eq!(sources_after(&[], 1000), [Action::Snapshot(replica.clone())]);
+        assert_eq!(sources_after(&addresses(), 2000), [], "no server is better");
+        assert_eq!(sources_after(std::slice::from_ref(&replica), 3000), [Action::Snapshot(master)]);
+        assert_eq!(sources_after(&[replica], 4000), []);
+    }
+
+    #[test]
+    fn an_unsupported_write_is_a_gap_and_its_error_outlasts_the_snapshot() {
+        let mut recorder = stock_recorder();
         poll(&mut recorder, 1000..1100, 0);
         recorder.connected(at(1100), 0);
-        recorder.snapshot_ended(at(1100), snapshot(1100, 0));
+        end_snapshot(&mut recorder, 1100, 0);
         poll(&mut recorder, 1100..2000, 0);
         let write = b"*1\r\n$7\r\nUNKNOWN\r\n";
         let end = write.len() as u64;
         recorder.received(at(2000), write).unwrap();
         poll(&mut recorder, 2000..2500, end);
         assert!(recorder.is_failing());
-        recorder.snapshot_ended(at(2500), snapshot(2500, end));
+        end_snapshot(&mut recorder, 2500, end);
         poll(&mut recorder, 2500..4000, end);
         assert!(!recorder.is_failing() && recorder.error().is_some());
         assert_eq!(recorder.health().gap, Some((1900, 2500)));

@@ -77,6 +77,8 @@ pub(super) struct Servers {
     /// The process that the sentinels name as master. An address could lead to another group's server.
     master_run_id: Option<String>,
     master: Option<(Instant, ServerState)>,
+    /// The servers whose data the sentinels do not trust. Their stream is still the master's.
+    untrusted: Vec<Address>,
     master_bytes_per_poll: u64,
     histories: VecDeque<History>,
 }
@@ -190,6 +192,29 @@ impl Servers {
             _ if at.since(server.caught_up.at) <= REPLICA_LAG_MAX => Preference::Replica,
             _ => Preference::LaggingReplica,
         }
+    }
+
+    pub(super) fn set_untrusted(&mut self, addresses: Vec<Address>) {
+        self.untrusted = addresses;
+    }
+
+    pub(super) fn is_untrusted(&self, address: &Address) -> bool {
+        self.untrusted.contains(address)
+    }
+
+    /// The link's server if its data is trusted, or else the best trusted one that does not lag.
+    pub(super) fn snapshot_source(&self, now: Instant, linked: &Address) -> Option<Address> {
+        if !self.is_untrusted(linked) {
+            return Some(linked.clone());
+        }
+        let (_, master) = self.master.as_ref()?;
+        let can_serve = |server: &Server| {
+            let state = server.state.as_ref().filter(|(at, _)| now.since(at.mono) <= STATE_AGE_MAX);
+            !server.is_down && state.is_some_and(|(_, state)| state.can_serve && state.replid == master.replid)
+        };
+        let usable = self.servers.iter().filter(|(address, server)| can_serve(server) && !self.is_untrusted(address));
+        let (preference, address) = usable.map(|(address, _)| (self.preference(address), address)).min()?;
+        (preference < Preference::LaggingReplica).then(|| address.clone())
     }
 
     /// The best server for resuming at `offset`, and that offset if any server still has it.

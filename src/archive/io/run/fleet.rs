@@ -38,6 +38,8 @@ pub(super) struct Members {
     /// The master comes first.
     pub(super) addresses: Vec<Address>,
     pub(super) master_run_id: Option<String>,
+    /// The servers whose data should not be copied, each with the reason.
+    pub(super) obstacles: BTreeMap<Address, String>,
 }
 
 /// What the archive's policy depends on.
@@ -135,6 +137,9 @@ fn discover(
         let members = Members {
             addresses: group.servers().map(|server| server.address.clone()).collect(),
             master_run_id: group.master.run_id.clone().filter(|_| group.why_not_served().is_none()),
+            obstacles: (group.servers())
+                .filter_map(|it| Some((it.address.clone(), group.copy_obstacle(&it.address)?.to_owned())))
+                .collect(),
         };
         let shard = group.name.clone();
         let path = ShardPath { name: name.clone(), is_cluster: cluster.is_some(), id, shard };

@@ -234,6 +234,7 @@ impl Shard {
         let changed = self.shared.topology.lock().get(&self.path).filter(|it| **it != self.members).cloned();
         let Some(members) = changed else { return };
         self.recorder.set_members(now, &members.addresses, members.master_run_id.clone());
+        self.recorder.set_untrusted(members.obstacles.keys().cloned().collect());
         self.pollers.retain(|address, _| members.addresses.contains(address));
         for address in &members.addresses {
             self.pollers.entry(address.clone()).or_insert_with(|| {
@@ -375,6 +376,9 @@ impl Shard {
     }
 
     fn start_snapshot(&mut self, address: Address) {
+        if let Some(obstacle) = self.members.obstacles.get(&address) {
+            warn!(self.shared.logger, "{address} {obstacle}, but no other server can give a snapshot");
+        }
         let ((running, stop), path, events) = (StopOnDrop::new(), self.path.clone(), self.events.clone());
         // The attempts in between only find out whether the unsupported keys are gone.
         let every = self.shared.settings.snapshot_every;
