@@ -461,7 +461,8 @@ impl Recorder {
         let Some(Link { segmenter: Some(segmenter), request, .. }) = &self.link else { return };
         let trusted = self.servers.snapshot_source(now.mono, &request.address);
         // Every later moment would be replayed from the wrong data.
-        if trusted.is_some() && self.snapshot_source.as_ref().is_some_and(|it| self.servers.is_untrusted(it)) {
+        if trusted.is_some() && self.snapshot_source.as_ref().is_some_and(|it| self.servers.is_untrusted(it))
+        {
             self.inventory.require_snapshot();
         }
         let snapshots = self.inventory.usable_snapshots(segmenter.replid(), segmenter.start());
@@ -571,7 +572,10 @@ mod tests {
     }
 
     fn end_snapshot(recorder: &mut Recorder, ms: u64, offset: Offset) {
-        recorder.snapshot_ended(at(ms), Some((ms, SnapshotName { replid: ReplId::parse("id").unwrap(), offset })));
+        recorder.snapshot_ended(
+            at(ms),
+            Some((ms, SnapshotName { replid: ReplId::parse("id").unwrap(), offset })),
+        );
     }
 
     #[test]

@@ -210,9 +210,11 @@ impl Servers {
         let (_, master) = self.master.as_ref()?;
         let can_serve = |server: &Server| {
             let state = server.state.as_ref().filter(|(at, _)| now.since(at.mono) <= STATE_AGE_MAX);
-            !server.is_down && state.is_some_and(|(_, state)| state.can_serve && state.replid == master.replid)
+            !server.is_down
+                && state.is_some_and(|(_, state)| state.can_serve && state.replid == master.replid)
         };
-        let usable = self.servers.iter().filter(|(address, server)| can_serve(server) && !self.is_untrusted(address));
+        let usable =
+            self.servers.iter().filter(|(address, server)| can_serve(server) && !self.is_untrusted(address));
         let (preference, address) = usable.map(|(address, _)| (self.preference(address), address)).min()?;
         (preference < Preference::LaggingReplica).then(|| address.clone())
     }

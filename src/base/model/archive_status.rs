@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The feature level from which archivers store their policies, and report `NOTICE` and `UNRESTORABLE`.
+/// The feature level from which archivers store their policies, and report `NOTICE`.
 pub(crate) const POLICIES_LEVEL: u16 = 10;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +64,4 @@ pub struct ArchiveStatus {
     /// What the running archivers report about their options, such as a difference between them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,
-    /// Describes an archived server that a restore would refuse.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub unrestorable: Option<String>,
 }

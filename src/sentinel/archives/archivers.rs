@@ -144,16 +144,11 @@ impl Archivers {
     }
 
     pub(super) fn notices(&self) -> Vec<String> {
-        let distinct = BTreeSet::from_iter(self.unstopped().flat_map(|report| &report.notices));
-        distinct.into_iter().cloned().collect()
-    }
-
-    pub(super) fn unrestorable(&self) -> Option<String> {
-        self.unstopped().find_map(|report| report.unrestorable.clone())
-    }
-
-    fn unstopped(&self) -> impl Iterator<Item = &ArchiveReport> {
-        self.by_id.values().map(|it| &it.report).filter(|report| report.role != ArchiverRole::Stopped)
+        let running = self.by_id.values().filter(|archiver| archiver.report.role != ArchiverRole::Stopped);
+        BTreeSet::from_iter(running.flat_map(|archiver| &archiver.report.notices))
+            .into_iter()
+            .cloned()
+            .collect()
     }
 
     fn with_role(&self, role: ArchiverRole) -> impl Iterator<Item = &Archiver> {

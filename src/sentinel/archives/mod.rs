@@ -156,7 +156,6 @@ impl Archives {
                 error: archivers.error().or_else(|| record.error.clone()),
                 gap: record.gap,
                 notices: archivers.notices(),
-                unrestorable: archivers.unrestorable(),
             }
         });
         let is_missing = |name: &&String| {

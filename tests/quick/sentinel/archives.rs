@@ -190,7 +190,7 @@ fn a_failure_that_follows_a_takeover_counts_at_once() {
 }
 
 #[test]
-fn differing_options_are_a_notice_and_old_servers_a_warning() {
+fn differing_options_are_a_notice() {
     let world = &mut fleet();
     report(world, &format!("{HEALTHY} NOTICE differs"));
     report(world, "b STANDBY NOTICE minutes NOTICE differs");
@@ -199,10 +199,6 @@ fn differing_options_are_a_notice_and_old_servers_a_warning() {
     let notice = world.status(3).problems.into_iter().find(|it| it.kind == "archive-options").unwrap();
     assert_well_formed(&notice);
     assert!(notice.evidence.ends_with(": differs; minutes."), "{notice:?}");
-    repeat(world, 1, &format!("{HEALTHY} UNRESTORABLE db1"));
-    assert_listed(world, &["archive-unrestorable"]).iter().for_each(assert_well_formed);
-    repeat(world, 1, HEALTHY);
-    assert_listed(world, &[]);
 }
 
 #[test]

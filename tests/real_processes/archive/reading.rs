@@ -166,15 +166,3 @@ fn a_flush_is_listed_without_the_key_of_an_earlier_one() {
         position.lines().next().unwrap()
     ));
 }
-
-#[test]
-fn verify_warns_about_a_snapshot_of_redis_6() {
-    let (destination, (_fleet, _, sentinel)) = (Destination::directory(), super::s3::start_group());
-    destination.await_archived(&destination.archiver(GROUP, sentinel, &[]));
-    assert!(!destination.ok("archive verify URL").stderr.contains("Redis 6.2"));
-    let snapshot = destination.files().into_iter().find(|it| it.to_string_lossy().ends_with(".rdb.zst"));
-    // An empty file of RDB version 9, without a checksum.
-    let rdb = b"REDIS0009\xff\0\0\0\0\0\0\0\0";
-    fs::write(snapshot.unwrap(), zstd::encode_all(&rdb[..], 1).unwrap()).unwrap();
-    assert!(destination.ok("archive verify URL").stderr.contains("archived from Redis 6.2"));
-}

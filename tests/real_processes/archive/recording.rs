@@ -339,6 +339,18 @@ fn a_standby_dates_stock_writes_during_the_takeover() {
 }
 
 #[test]
+fn an_archive_of_redis_6_is_a_problem_and_a_warning() {
+    crate::support::require(&["redis6"]);
+    for (data, is_too_old) in [(Data::Redis6, true), (Data::Stock, false)] {
+        let (fleet, archive) = (start(data, 1).unwrap(), Destination::directory());
+        let archiver = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
+        archive.await_archived(&archiver);
+        await_problem(&fleet, &archiver, "archive-unrestorable", is_too_old);
+        assert_eq!(archive.ok("archive verify URL").stderr.contains("archived from Redis 6.2"), is_too_old);
+    }
+}
+
+#[test]
 fn new_keys_start_a_snapshot() {
     let (fleet, archive) = (start(Data::Bundled, 1).unwrap(), Destination::directory());
     let (master, sentinel) = (fleet.data[0].port, fleet.sentinels[0].port);

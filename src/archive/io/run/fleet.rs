@@ -222,15 +222,11 @@ fn report(
     if let Some((from, to)) = health.iter().filter_map(|shard| shard.gap).max_by_key(|(_, to)| *to) {
         details.extend(["GAP".to_owned(), from.to_string(), to.to_string()]);
     }
-    // Earlier sentinels refuse a report with these options.
+    // Earlier sentinels refuse a report with this option.
     if shared.view.lock().as_ref().is_some_and(|view| view.has_policies) {
         let mut notices = shared.applied.lock().differences.clone();
         notices.extend(shared.settings.warning.iter().map(|warning| format!("on {host}, {warning}")));
         details.extend(notices.iter().flat_map(|notice| ["NOTICE".to_owned(), one_line(notice).to_string()]));
-        if let Some((address, version)) = shared.unrestorable.lock().first_key_value() {
-            details
-                .extend(["UNRESTORABLE".to_owned(), format!("{address} runs Redis {}", one_line(version))]);
-        }
     }
     if destination.starts_with("file:") {
         // Archivers stand by only for one that sends the same value.

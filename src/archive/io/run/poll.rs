@@ -27,10 +27,6 @@ pub(super) fn run(shared: &Arc<Shared>, address: &Address, events: &SyncSender<E
         let began = Instant::now();
         let result = probe.take().map_or_else(|| Probe::open(shared, address), Ok).and_then(|mut open| {
             let state = open.state()?;
-            match &open.unrestorable_version {
-                Some(version) => shared.unrestorable.lock().insert(address.clone(), version.clone()),
-                None => shared.unrestorable.lock().remove(address),
-            };
             if !state.is_master || !state.has_timestamps {
                 clock_errors.clear();
             } else if began >= next_clock_check {
@@ -49,7 +45,6 @@ pub(super) fn run(shared: &Arc<Shared>, address: &Address, events: &SyncSender<E
         }
         std::thread::sleep(pause);
     }
-    shared.unrestorable.lock().remove(address);
 }
 
 /// The times in the archive are those of the master.
@@ -63,20 +58,12 @@ fn check_clock(address: &Address, master_ms: u64, own_ms: u64) -> Result<(), Str
     ))
 }
 
-/// A restore writes values in RDB version 10, which Redis 7.0 introduced. It asks a server for its commands, but the
-/// archiver's user may not run COMMAND.
-fn is_too_old_to_restore(redis_version: &str) -> bool {
-    redis_version.split('.').next().and_then(|major| major.parse::<u32>().ok()).is_some_and(|major| major < 7)
-}
-
 /// A connection to one process. It must be dropped after an error, because a reconnect may reach another.
 pub(super) struct Probe {
     pub(super) connection: Connection,
     run_id: String,
     /// A bundled server that writes timestamps and tells an archiver from a replica.
     supports_archivers: bool,
-    /// Its version, if `vedette restore` refuses it.
-    unrestorable_version: Option<String>,
 }
 
 impl Probe {
@@ -98,14 +85,7 @@ impl Probe {
             }
             supports_archivers = false;
         }
-        let version = info.text("redis_version");
-        let unrestorable_version = is_too_old_to_restore(version).then(|| version.to_owned());
-        Ok(Probe {
-            connection,
-            run_id: info.text("run_id").to_owned(),
-            supports_archivers,
-            unrestorable_version,
-        })
+        Ok(Probe { connection, run_id: info.text("run_id").to_owned(), supports_archivers })
     }
 
     pub(super) fn state(&mut self) -> Result<ServerState, RequestError> {
@@ -139,14 +119,6 @@ impl Probe {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_restore_needs_redis_7() {
-        assert_eq!(
-            ["6.2.14", "7.0.15", "10.0.0", ""].map(is_too_old_to_restore),
-            [true, false, false, false]
-        );
-    }
 
     #[test]
     fn a_master_whose_clock_is_ahead_or_behind_is_an_error() {

@@ -8,7 +8,6 @@ use crate::archive::io::store::Recipients;
 use crate::archive::policy::Policy;
 use crate::archive::record::{Health, SnapshotBackoff};
 use crate::archive::timeline::installation_directory;
-use crate::base::model::Address;
 use crate::client::data::connection::Access;
 use crate::io::net::clock;
 use crate::io::process::machine::host_name;
@@ -30,8 +29,6 @@ pub(super) struct Shared {
     pub(super) started_at: Instant,
     pub(super) applied: Mutex<Applied>,
     pub(super) view: Mutex<Option<FleetView>>,
-    /// The servers that `vedette restore` refuses, with their versions.
-    pub(super) unrestorable: Mutex<BTreeMap<Address, String>>,
     /// The shards to record, or as a standby to poll.
     pub(super) topology: Mutex<Topology>,
     pub(super) is_standby: AtomicBool,
@@ -69,7 +66,6 @@ impl Shared {
             started_at: Instant::now(),
             applied: Mutex::new(Applied { installation: None, retain, recipients, differences: Vec::new() }),
             view: Mutex::default(),
-            unrestorable: Mutex::default(),
             topology: Mutex::default(),
             is_standby: AtomicBool::new(false),
             health: Mutex::default(),

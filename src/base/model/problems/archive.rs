@@ -3,6 +3,7 @@
 use super::{Problem, ProblemKind, Severity};
 use crate::base::model::archive_status::{ArchiveState, ArchiveStatus};
 use crate::base::model::remedy::{Action, Step};
+use crate::base::model::status::Status;
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
 
@@ -15,7 +16,8 @@ const STARTING_ALERTS_AFTER_MS: u64 = 15 * 60_000;
 const GAP_WARNS_FOR_MS: u64 = 5 * 60_000;
 const GAP_LISTED_FOR_MS: u64 = 24 * 60 * 60_000;
 
-pub(super) fn of_archive(archive: &ArchiveStatus, now_ms: u64) -> impl Iterator<Item = Problem> {
+pub(super) fn of_archive(archive: &ArchiveStatus, status: &Status) -> impl Iterator<Item = Problem> {
+    let now_ms = status.time_ms;
     let gap = archive.gap.filter(|gap| now_ms.saturating_sub(gap.to_ms) < GAP_LISTED_FOR_MS).map(|gap| {
         let (from, to) = (time(gap.from_ms), time(gap.to_ms));
         let found = problem(
@@ -26,9 +28,11 @@ pub(super) fn of_archive(archive: &ArchiveStatus, now_ms: u64) -> impl Iterator<
         let is_recent = now_ms.saturating_sub(gap.to_ms) < GAP_WARNS_FOR_MS;
         if is_recent { found } else { Problem { severity: Severity::Notice, ..found } }
     });
-    let unrestorable = archive.unrestorable.as_ref().map(|server| {
-        let predicate = format!("cannot be restored into its own servers: {server}, and a restore needs 7.0");
-        problem(ProblemKind::ArchiveUnrestorable, archive, &predicate)
+    // Only bundled servers form a cluster.
+    let group = status.groups.iter().find(|group| group.name == archive.name);
+    let unrestorable = group.filter(|group| group.is_too_old_for_restore()).map(|_| {
+        let predicate = "cannot be restored into its own servers, because a restore needs Redis 7.0";
+        problem(ProblemKind::ArchiveUnrestorable, archive, predicate)
     });
     let options = (!archive.notices.is_empty()).then(|| {
         let predicate = format!("has options to check: {}", archive.notices.join("; "));

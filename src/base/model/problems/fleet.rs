@@ -45,7 +45,7 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
         ));
     }
     found.extend(status.webhooks.iter().filter_map(webhook));
-    found.extend(status.archives.iter().flat_map(|archive| of_archive(archive, status.time_ms)));
+    found.extend(status.archives.iter().flat_map(|archive| of_archive(archive, status)));
     found.extend(status.proxies.iter().filter_map(of_proxy).take(PROXY_PROBLEMS_MAX));
     for file in status.certificates.iter().filter(|file| file.validity.is_renewal_due(status.time_ms)) {
         let kind = if file.kind == CertificateFile::CA { "CA" } else { "certificate" };

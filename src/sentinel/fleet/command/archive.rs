@@ -7,8 +7,8 @@ use crate::sentinel::ledger::archives::{ArchiveDecision, ArchiveId};
 use crate::sentinel::ledger::decision::Decision;
 
 const USAGE: &str = "ERR expected REPORT <name> <destination> <archiver> ACTIVE|STANDBY|STOPPED [LAG <ms>] \
-                     [ERROR <text>] [GAP <from-ms> <to-ms>] [HOST <host>] [NOTICE <text> ...] \
-                     [UNRESTORABLE <text>], or FORGET <name> [<destination>]";
+                     [ERROR <text>] [GAP <from-ms> <to-ms>] [HOST <host>] [NOTICE <text> ...], \
+                     or FORGET <name> [<destination>]";
 const DESTINATION_BYTES_MAX: usize = 512;
 const ID_BYTES_MAX: usize = 128;
 const ERROR_BYTES_MAX: usize = 300;
@@ -57,7 +57,6 @@ pub struct ArchiveReport {
     /// Identifies the storage of a directory, because the same path on another host may be another disk.
     pub(crate) host: Option<String>,
     pub(crate) notices: Vec<String>,
-    pub(crate) unrestorable: Option<String>,
 }
 
 impl ArchiveCommand {
@@ -82,7 +81,6 @@ impl ArchiveCommand {
                     gap: None,
                     host: None,
                     notices: Vec::new(),
-                    unrestorable: None,
                 };
                 report.parse_options(options)?;
                 Ok(Self::Report(Box::new(report)))
@@ -128,7 +126,6 @@ impl ArchiveReport {
                 }
                 "ERROR" => self.error = Some(text(value()?)),
                 "NOTICE" => self.notices.push(text(value()?)),
-                "UNRESTORABLE" => self.unrestorable = Some(text(value()?)),
                 _ => return Err(USAGE.to_owned()),
             }
         }
@@ -141,13 +138,7 @@ impl ArchiveReport {
         let fixed: [&str; 5] = ["REPORT", name, destination, &self.archiver, self.role.word()];
         let mut words = Vec::from(fixed.map(str::to_owned));
         let lag = self.lag_ms.map(|ms| ms.to_string());
-        let options = [
-            ("LAG", &lag),
-            ("ERROR", &self.error),
-            ("HOST", &self.host),
-            ("UNRESTORABLE", &self.unrestorable),
-        ];
-        for (option, value) in options {
+        for (option, value) in [("LAG", &lag), ("ERROR", &self.error), ("HOST", &self.host)] {
             words.extend(value.iter().flat_map(|value| [option.to_owned(), value.clone()]));
         }
         words.extend(self.notices.iter().flat_map(|notice| ["NOTICE".to_owned(), notice.clone()]));
