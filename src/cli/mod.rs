@@ -181,7 +181,7 @@ enum Command {
     Pause(admin::policy::PauseOptions),
     /// End maintenance
     Resume(admin::policy::ResumeOptions),
-    /// Acknowledge a flapping group's failovers, or release a fleet-wide failover hold
+    /// Acknowledge a group's failovers or its smaller size, or release a fleet-wide failover hold
     Acknowledge(admin::policy::AcknowledgeOptions),
     /// List, test and re-enable webhooks, and replay failed deliveries
     Webhooks {

@@ -150,7 +150,11 @@ impl Status {
 
     /// One sentence on which sentinels are missing and the effect on failovers. `None` if none is missing.
     pub fn lost_sentinels(&self) -> Option<String> {
-        let lost: Vec<&PeerStatus> = self.peers.iter().filter(|peer| self.is_missing(peer)).collect();
+        self.describe_missing(&Vec::from_iter(self.peers.iter().filter(|peer| self.is_missing(peer))))
+    }
+
+    /// Names these missing sentinels, and counts all.
+    pub(crate) fn describe_missing(&self, lost: &[&PeerStatus]) -> Option<String> {
         let (last, others) = lost.split_last()?;
         let name = |peer: &PeerStatus| format!("{} ({})", peer.id, peer.address);
         let (who, verb) = match others {
@@ -166,7 +170,7 @@ impl Status {
             (voters().count() + own, voters().filter(|peer| !self.is_missing(peer)).count() + own);
         let needed = tally::majority(all);
         let (state, left_are) = if self.fresh { ("down", "left") } else { ("unreachable", "reachable") };
-        let noun = if lost.iter().any(|peer| peer.learner) { " voters" } else { "" };
+        let noun = if self.peers.iter().any(|peer| peer.learner && self.is_missing(peer)) { " voters" } else { "" };
         let strictest =
             self.groups.iter().filter(|group| group.quorum > needed).max_by_key(|group| group.quorum);
         let of_group = strictest
@@ -174,6 +178,17 @@ impl Status {
         Some(format!(
             "{who} {verb} {state}: {left} of {all}{noun} are {left_are}, and a failover needs {needed}{of_group}."
         ))
+    }
+
+    /// Whether a majority of the voters has answered recently, with or without a leader.
+    pub(crate) fn hears_majority(&self) -> bool {
+        const SILENCE_MS_MAX: u64 = 3000;
+        let voters = || self.peers.iter().filter(|peer| peer.id != self.node && !peer.learner);
+        let is_heard = |peer: &&PeerStatus| peer.connected && peer.last_heard_ms.is_some_and(|ms| ms < SILENCE_MS_MAX);
+        let own = usize::from(!self.peers.iter().any(|peer| peer.id == self.node && peer.learner));
+        let heard = voters().filter(is_heard).count();
+        // A sentinel that has not joined yet does not know the voters.
+        !self.cluster_id.is_empty() && heard > 0 && heard + own >= tally::majority(voters().count() + own)
     }
 
     /// Whether `peer` is committed as down. Without a majority nothing can be committed, so this sentinel's

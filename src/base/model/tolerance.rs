@@ -172,6 +172,8 @@ pub struct GroupTolerance {
     pub(crate) critical: Vec<Place>,
     /// A loss that its layout should survive, but that it would not survive now.
     pub(crate) lost: Option<Finding>,
+    /// The loss of a host that it survived before servers or sentinels were removed.
+    pub(crate) reduced: Option<Finding>,
     /// What its servers have tried in advance without success.
     pub(crate) failed_checks: Vec<Problem>,
 }

@@ -53,12 +53,14 @@ pub(in crate::cli) struct ResumeOptions {
 
 #[derive(clap::Args, Clone, Debug)]
 pub(in crate::cli) struct AcknowledgeOptions {
-    /// The group or cluster whose recent failovers no longer count towards the flapping limit [default: the only one]
+    /// The group or cluster whose recent failovers no longer count towards the flapping limit, and whose smaller size is
+    /// intended [default: the only one]
     #[arg(conflicts_with = "fleet")]
     name: Option<String>,
     #[command(flatten)]
     to: SentinelOptions,
-    /// Release the fleet-wide hold that starts when too many groups lose their master at once
+    /// Release the fleet-wide hold that starts when too many groups lose their master at once. Without a hold,
+    /// accept the smaller size of every group
     #[arg(long)]
     fleet: bool,
     /// Print the result as JSON

@@ -493,10 +493,9 @@ pub(crate) mod tests {
         let expected = "Sentinel 3 (127.0.0.1:26579) is down: 2 of 3 are left, and a failover needs 2.\n";
         assert!(text.starts_with("Unhealthy: ") && text.contains(expected), "{text}");
         degraded.peers[1].down = true;
-        assert!(
-            status(&degraded)
-                .contains("Sentinels 2 (127.0.0.1:26479) and 3 (127.0.0.1:26579) are down: 1 of 3 are left")
-        );
+        for name in ["2 (127.0.0.1:26479)", "3 (127.0.0.1:26579)"] {
+            assert_eq!(status(&degraded).matches(&format!("Sentinel {name} is down: 1 of 3 are left")).count(), 1);
+        }
 
         let mut empty = healthy();
         empty.groups.clear();
@@ -508,6 +507,10 @@ pub(crate) mod tests {
         stale.fresh = false;
         assert!(!is_healthy(&stale));
         assert!(status(&stale).starts_with("Unknown: sentinel 1 has no contact"));
+        stale.cluster_id = "fleet".to_owned();
+        stale.peers.iter_mut().for_each(|peer| peer.last_heard_ms = Some(100));
+        let text = status(&stale);
+        assert!(text.contains("Wait for the election") && !text.contains("vedette recover"), "{text}");
         // Without a majority, peers cannot be committed as down.
         stale.peers[0].connected = false;
         stale.peers[1].connected = false;

@@ -24,11 +24,18 @@ pub(super) fn of_group(group: &Group, registry: &Registry, situation: &Situation
         let info = server.filter(|server| !sdown::down(server, group, now)).and_then(Instance::latest_info);
         info.is_some_and(|info| info.keys > 0 || info.loading) && !group.foreign.contains(address)
     };
+    let is_away = |address: &Address| {
+        let server = registry.get(address).filter(|server| !sdown::down(server, group, now));
+        !server.and_then(Instance::current).is_some_and(|info| info.link_up)
+    };
     let followers = unreachable_followers(group, registry);
     Diagnosis {
         situation: match situation {
             Situation::FailingOver(_) if group.slow_switchover().is_some() => {
                 Finding::new("A switchover is replacing the slow master")
+            }
+            Situation::Ok if group.policy.instances.keys().any(is_away) => {
+                Finding::new("The master is up, and only replicas in maintenance are out of sync")
             }
             _ => situation.finding(&group.name, &group.master),
         },

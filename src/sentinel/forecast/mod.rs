@@ -5,6 +5,7 @@ mod leaders;
 mod outcome;
 mod remedy;
 mod servers;
+mod shrinkage;
 mod summary;
 
 pub(crate) use layout::PlannedGroup;
@@ -172,6 +173,7 @@ impl<'a> Forecaster<'a> {
         let mut tolerance = GroupTolerance {
             is_down: obstacle(&[]).is_some(),
             failed_checks: Servers { group, registry: self.registry }.problems(),
+            reduced: self.shrinkage(group),
             ..GroupTolerance::default()
         };
         tolerance.lost = self.node.ledger.missing_standby_zone(group).map(|zone| {

@@ -38,6 +38,7 @@ pub mod settings;
 pub mod shared_state;
 mod slow_master;
 mod switch;
+mod tolerant_size;
 mod verification;
 pub mod webhooks;
 mod zones;
@@ -76,6 +77,7 @@ pub use retired::{RetiredChange, RetiredProcess, RetiredServers};
 pub(crate) use retired::{RetiredServer, RetiredState};
 pub use servers::{Absence, ServerRecord};
 pub use slow_master::{SlowMaster, SlowMasterChange};
+pub use tolerant_size::FleetSize;
 pub use verification::Verification;
 pub(crate) use zones::Site;
 

@@ -230,16 +230,18 @@ impl PolicyCommand {
             }
             PolicyCommand::Acknowledge { name } if name == "*" => {
                 if !ledger.holds_all() {
-                    return Ok(Vec::new());
+                    return Ok(ledger.groups.values().filter_map(|group| ledger.accept_size(group)).collect());
                 }
                 PolicyDecision::ReleaseAll { acknowledged: true }
             }
             PolicyCommand::Acknowledge { name } => {
-                let policy = &named(name)?.policy;
-                if !policy.has_counted() && policy.unidentified_master.is_none() {
-                    return Ok(Vec::new());
-                }
-                PolicyDecision::Acknowledge { group: name.clone() }
+                let group = named(name)?;
+                let policy = &group.policy;
+                let reset = (policy.has_counted() || policy.unidentified_master.is_some())
+                    .then(|| Decision::Policy(PolicyDecision::Acknowledge { group: name.clone() }));
+                // While the group is flapping, the status shows that instead of its size.
+                let accepted = ledger.accept_size(group).filter(|_| !policy.flapping);
+                return Ok(reset.into_iter().chain(accepted).collect());
             }
         };
         Ok(vec![Decision::Policy(decision)])

@@ -219,6 +219,8 @@ impl Group {
         for set in &mut self.sets {
             set.version = set.version.saturating_add(JUMP);
         }
+        // The recovery has its own record of the sentinels that are missing.
+        self.policy.tolerant_size = None;
         let lowered = self.recovered.take().and_then(|earlier| earlier.quorum);
         let quorum = Some(lowered.unwrap_or(self.settings.quorum));
         let (history, sync_set_version) = (self.history.clone(), self.sync_set().version);

@@ -205,6 +205,13 @@ impl Sentinel {
             now_ms: now.wall.as_millis(),
         };
         self.problems.update_group(name, problems::of_group(&status, context), context.now_ms);
+        let may_record = self.is_active_leader() && !self.proposals.is_batched(name);
+        if may_record
+            && let Some(decision) = self.state_view().forecaster(now.mono).size_decision(group, &status.tolerance)
+        {
+            // If the proposal is lost, the next check repeats it.
+            self.proposals.add_to_batch(name, vec![decision]);
+        }
         if let Some(runtime) = self.groups.get_mut(name) {
             runtime.problems_checked_at = Some(now.mono);
         }
@@ -235,6 +242,10 @@ impl Sentinel {
             .retain(|_, (_, at)| now.mono.since(*at) < CLIENT_LIMIT_AGE_MAX);
         let process = &self.problem_inputs.process;
         let mut status = status::sentinels_status(&self.state_view(), now);
+        if !status.fresh {
+            // The remedy depends on which sentinels are in the standby site.
+            status.tolerance = self.state_view().forecaster(now.mono).tolerance(&[]);
+        }
         status.certificates.clone_from(&process.certificate_files);
         status.reached_client_limit = self.problem_inputs.reached_client_limit;
         status.config_path.clone_from(&process.config_path);

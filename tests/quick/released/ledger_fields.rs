@@ -1,4 +1,4 @@
-//! Optional ledger fields that feature levels 8 and 9 added to existing records.
+//! Optional ledger fields that feature levels 8 to 10 added to existing records.
 
 use vedette::sentinel::ledger::Ledger;
 use vedette::sentinel::ledger::decision::Entry;
@@ -64,6 +64,12 @@ fn zones_and_standby_sentinels_keep_their_bytes_and_their_effect() {
         assert_eq!(stored_values(entries, field), ["", "", "", value, value, value]);
     }
     assert_eq!(stored_values(entries, "standby"), ["", "", "", "", "[2]", ""]);
+}
+
+#[test]
+fn tolerant_sizes_keep_their_bytes_and_their_effect() {
+    let entries = include_str!("../../released/level-10/tolerant-size.bin");
+    assert_eq!(stored_values(entries, "tolerant_size"), ["", "", r#"{"servers":2"#, ""]);
 }
 
 #[test]

@@ -171,3 +171,29 @@ fn first_password_can_be_set_on_one_server_at_a_time() {
         });
     });
 }
+
+#[test]
+fn a_login_or_permission_that_only_a_failover_needs_is_reported() {
+    with_bundled_and_stock(|data| {
+        let pair = Pair::start(protected_servers(data), "");
+        let mut admin = log_in(pair.replica);
+        set(&mut admin, "masterauth", "canary-outdated");
+        let problem = pair.await_problem("replication-login", Severity::Warning, &[pair.replica, pair.master]);
+        assert!(problem.evidence.contains("masterauth") && !problem.evidence.contains("canary"), "{problem:?}");
+        set(&mut admin, "masterauth", PASSWORD);
+        pair.await_healthy();
+
+        // A bundled server refuses such a change.
+        if data == Data::Stock {
+            assert!(admin.ask(&["ACL", "SETUSER", "default", "-slaveof"]).is_ok());
+            let problem = pair.await_problem("sentinel-access", Severity::Warning, &[pair.replica]);
+            assert_eq!(problem.remedy, "Give the sentinels' ACL user +slaveof there.");
+            assert!(admin.ask(&["ACL", "SETUSER", "default", "+slaveof"]).is_ok());
+            pair.await_healthy();
+        } else {
+            let refusal = admin.ask(&["VEDETTE", "CHECK", "mymaster", "no address"]);
+            assert!(refusal.error().is_some_and(|error| error.contains("host:port")), "{refusal:?}");
+        }
+        pair.assert_no_failover_and_no_leak();
+    });
+}

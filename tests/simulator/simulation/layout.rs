@@ -54,6 +54,8 @@ pub struct Layout {
     pub quorum: usize,
     pub sync_quorum: Option<usize>,
     pub priority_zero: BTreeSet<usize>,
+    /// A server with a `min-replicas-to-write` of its own, and that value.
+    pub own_min_replicas: Option<(usize, usize)>,
     pub prefer_zone: Option<&'static str>,
     pub return_to_zone_after_ms: u64,
     pub standby_round_trip_ms: u64,
@@ -161,7 +163,7 @@ impl Layout {
         }
     }
 
-    fn group_size(&self) -> usize {
+    pub fn group_size(&self) -> usize {
         self.server_hosts.len() / self.groups
     }
 
@@ -180,6 +182,14 @@ impl Layout {
 
     pub fn sentinel_zone(&self, index: usize) -> &'static str {
         self.zones[self.sentinel_hosts[index]]
+    }
+
+    pub fn is_standby_sentinel(&self, index: usize) -> bool {
+        self.sentinel_zone(index) == STANDBY_ZONE
+    }
+
+    fn min_replicas(&self, node: usize) -> usize {
+        self.own_min_replicas.filter(|(server, _)| *server == node).map_or(0, |(_, count)| count)
     }
 
     pub fn server_address(&self, node: usize) -> Address {
@@ -221,7 +231,7 @@ impl Layout {
         model.address = self.server_address(node);
         model.zone = self.reported_zone(node);
         model.round_trip_us = self.standby_round_trip_ms * MS;
-        model.min_replicas = (!model.bundled).then_some(MinReplicas { count: 0, lag_s: 10 });
+        model.min_replicas = (!model.bundled).then_some(MinReplicas { count: self.min_replicas(node), lag_s: 10 });
         if self.priority_zero.contains(&node) {
             model.priority = 0;
         }
@@ -233,6 +243,7 @@ impl Layout {
             is_clustered: self.is_cluster,
             persistence: if has_log { Persistence::AppendOnly } else { Persistence::None },
             zone: self.reported_zone(node),
+            min_replicas: self.min_replicas(node),
             has_priority_zero: self.priority_zero.contains(&node),
             ..Options::default()
         }

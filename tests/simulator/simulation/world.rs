@@ -61,6 +61,10 @@ pub struct SentinelHost {
     links: BTreeMap<Address, (u64, u64)>,
     watched: BTreeSet<Address>,
     connected_peers: BTreeSet<usize>,
+    /// The servers that reject its password.
+    refused_by: BTreeSet<Address>,
+    /// The modelled servers that do not permit it SLAVEOF.
+    denied_slaveof_by: BTreeSet<Address>,
 }
 
 pub struct NodeHost {
@@ -161,6 +165,8 @@ impl World {
         let sentinels = (0..plan.sentinels + plan.spares)
             .map(|index| SentinelHost {
                 core: None,
+                refused_by: BTreeSet::new(),
+                denied_slaveof_by: BTreeSet::new(),
                 enrolled: index < plan.sentinels,
                 lost: false,
                 disk: Disk::default(),

@@ -222,6 +222,8 @@ kinds! {
     // Hosts and zones
     ToleranceLost "tolerance-lost" Warning
         [Inspect "To see what would block a failover, run" ("explain" "{}")];
+    ToleranceReduced "tolerance-reduced" Warning
+        [Replace "Add servers or sentinels again"] [Configure "If the smaller size is intended, run" ("acknowledge" "{}")];
     StandbyBehind "standby-behind" Warning
         [RepairNetwork "Check the bandwidth to the standby site, and the load of that server"];
     ZoneEmpty "zone-empty" Warning

@@ -108,6 +108,21 @@ fn sentinels(status: &Status) -> Vec<Problem> {
         ];
     }
     let lost = status.lost_sentinels().unwrap_or_default();
+    if !status.fresh && status.hears_majority() {
+        let evidence = format!(
+            "Sentinel {} is connected to a majority, but no leader is confirmed in time, so it cannot fail over and its \
+             details may be stale. {lost}",
+            status.node
+        );
+        let steps = [
+            Step::new(Action::Wait, "Wait for the election"),
+            Step::new(Action::Inspect, "If this lasts, check the load, the disks and the network of the sentinels' hosts"),
+        ];
+        let start = (!lost.is_empty()).then(|| ProblemKind::NoMajority.steps("")).into_iter().flatten();
+        return vec![
+            Problem::new(ProblemKind::NoMajority, "", evidence.trim_end()).with_steps(steps.into_iter().chain(start)),
+        ];
+    }
     if !status.fresh {
         let evidence = format!(
             "Sentinel {} has no contact with a majority, so it cannot fail over and its details may be stale. {lost}",
@@ -117,12 +132,12 @@ fn sentinels(status: &Status) -> Vec<Problem> {
         return vec![problem.append(rebuild(status))];
     }
     let down = status.peers.iter().filter(|peer| peer.down).map(|peer| {
-        let id = peer.id.to_string();
+        let (id, evidence) = (peer.id.to_string(), status.describe_missing(&[peer]).unwrap_or_default());
         let remove =
             Step::new(Action::Configure, "If its host is gone, run").command(&["peer", "remove", &id]).then(
                 " and add another; `vedette host replace` does both in a fleet that `vedette init` installed",
             );
-        Problem { servers: vec![peer.address.clone()], ..Problem::new(ProblemKind::SentinelDown, &id, &lost) }
+        Problem { servers: vec![peer.address.clone()], ..Problem::new(ProblemKind::SentinelDown, &id, evidence) }
             .append(remove)
     });
     down.chain(unreplaced(status)).collect()
@@ -153,7 +168,8 @@ fn rebuild(status: &Status) -> Step {
         let text = "If all of them are lost for good, start new ones with empty directories";
         return Step::new(Action::Reinstall, text);
     }
-    if status.is_standby_sentinel(status.node) {
+    let reaches_standby = status.peers.iter().any(|peer| peer.connected && status.is_standby_sentinel(peer.id));
+    if status.is_standby_sentinel(status.node) || reaches_standby {
         return Step::new(Action::Recover, "If the main site is down, run")
             .command(&["takeover", "--main-site-is-down"])
             .losing("the writes that have not reached the standby site");

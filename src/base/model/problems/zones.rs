@@ -1,6 +1,6 @@
 //! The rules for the hosts and zones of a group whose master serves.
 
-use super::{Problem, ProblemKind, sentence};
+use super::{Problem, ProblemKind, Severity, of_finding, sentence};
 use crate::base::model::status::GroupStatus;
 use crate::base::model::tolerance::enumerate;
 use std::collections::BTreeSet;
@@ -39,6 +39,10 @@ pub(super) fn problems(group: &GroupStatus, found: &[Problem]) -> Vec<Problem> {
         let problem = Problem::new(ProblemKind::ToleranceLost, name, sentence(&lost.evidence));
         problems.push(lost.steps.iter().cloned().fold(problem, Problem::prepend));
     }
+    // A silenced problem, such as `no-replicas`, raises no alert.
+    if let Some(reduced) = group.tolerance.reduced.as_ref().filter(|_| !found.iter().any(Problem::is_unhealthy)) {
+        problems.push(of_finding(ProblemKind::ToleranceReduced, name, Severity::Warning, reduced));
+    }
     problems
 }
 
@@ -53,7 +57,7 @@ fn empty_zone(group: &GroupStatus) -> Option<Problem> {
     let problem = Problem::new(ProblemKind::ZoneEmpty, &group.name, evidence);
     // A preference without effect puts no write at risk.
     Some(if key == "prefer-zone" {
-        Problem { severity: super::Severity::Notice, ..problem }
+        Problem { severity: Severity::Notice, ..problem }
     } else {
         problem
     })

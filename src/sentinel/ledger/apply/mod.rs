@@ -144,6 +144,7 @@ impl Ledger {
             | Decision::Gone { group, .. }
             | Decision::Forget { group, .. }
             | Decision::Verified { group, .. }
+            | Decision::TolerantSize { group, .. }
             | Decision::SlowMaster { group, .. }
             | Decision::MasterModified { group, .. }
             | Decision::UnidentifiedMaster { group, .. }

@@ -6,7 +6,7 @@ use crate::base::model::event::EventKind;
 use crate::base::model::{Address, Offset, RunId};
 use crate::sentinel::ledger::events::{EventWriter, detail};
 use crate::sentinel::ledger::policy::{Guard, PolicyDecision};
-use crate::sentinel::ledger::{Group, IDENTITY_LEVEL, Ledger, SlowMaster};
+use crate::sentinel::ledger::{FleetSize, Group, IDENTITY_LEVEL, Ledger, SlowMaster};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -38,6 +38,9 @@ pub struct Policy {
     /// The last stock master that restarted with data of unknown origin, and when.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unidentified_master: Option<(RunId, u64)>,
+    /// The last size at which the group has survived the loss of any host. From feature level 10.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tolerant_size: Option<FleetSize>,
 }
 
 /// The conditions for removing a failover from the count: the old master's process is gone, and the sync set

@@ -413,6 +413,11 @@ pub enum Decision {
         scope: super::shared_state::Scope,
         change: super::shared_state::SharedChange,
     },
+    /// The group survives the loss of any host at this size. `None`: an operator has accepted a smaller one.
+    TolerantSize {
+        group: String,
+        size: Option<super::FleetSize>,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

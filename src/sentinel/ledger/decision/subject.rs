@@ -38,6 +38,7 @@ impl Decision {
                 LARGE_STATE_LEVEL
             }
             Decision::SyncSetOnDisk { .. } => LARGE_STATE_LEVEL,
+            Decision::TolerantSize { .. } => crate::sentinel::ledger::READINESS_LEVEL,
             Decision::Shard(_)
             | Decision::Archive(_)
             | Decision::Retired { .. }
@@ -142,6 +143,7 @@ impl Decision {
             | Decision::Retired { group, .. }
             | Decision::Restore { group, .. }
             | Decision::Verified { group, .. }
+            | Decision::TolerantSize { group, .. }
             | Decision::SlowMaster { group, .. }
             | Decision::MasterModified { group, .. }
             | Decision::UnidentifiedMaster { group, .. }

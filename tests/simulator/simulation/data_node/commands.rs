@@ -323,6 +323,9 @@ impl DataNode {
                 .field("replica_announced", 1);
         }
         info.field("connected_slaves", self.attached.len());
+        if self.min_replicas.is_some_and(|min| min.count > 0) {
+            info.field("min_slaves_good_slaves", self.attached.len());
+        }
         for (index, replica) in self.attached.values().enumerate() {
             info.field(
                 &format!("slave{index}"),

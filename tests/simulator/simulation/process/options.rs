@@ -55,6 +55,7 @@ pub struct Options {
     pub installation: Option<&'static str>,
     pub zone: Option<&'static str>,
     pub has_priority_zero: bool,
+    pub min_replicas: usize,
     pub bugs: InjectedBugs,
     pub completion_bugs: CompletionBugs,
 }
@@ -63,7 +64,8 @@ impl Options {
     pub(super) fn config(&self, port: u16, master: Option<&Address>) -> ServerConfig {
         let mut text = format!(
             "port {port}\nprotected-mode no\nsave \"\"\nenable-debug-command yes\n\
-             repl-diskless-sync-delay 0\nrepl-backlog-size 64kb\n"
+             repl-diskless-sync-delay 0\nrepl-backlog-size 64kb\nmin-replicas-to-write {}\n",
+            self.min_replicas
         );
         let optional_lines = [
             (self.is_clustered, "cluster-enabled yes\n"),

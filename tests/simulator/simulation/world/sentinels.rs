@@ -270,6 +270,8 @@ impl World {
             let event = Event::LinkDown { sentinel: index, life, channel: None, instance, why };
             self.schedule(self.now_us + timeout_ms * MS, event);
             return;
+        } else if self.nodes[node].node.alive && self.sentinels[index].refused_by.contains(&instance) {
+            Event::LinkDown { sentinel: index, life, channel: None, instance, why: LinkError::AuthRefused }
         } else if self.nodes[node].node.alive {
             self.next_channel += 1;
             self.watch_name(self.next_channel + FIRST_LINK, from, &instance, node);
@@ -301,7 +303,9 @@ impl World {
         let Some(node) = self.server_reached_by(channel).or_else(|| self.server_at(instance)) else { return };
         self.check_command_target(index, instance, &argv);
         let begins = |words: &[&str]| argv.iter().zip(words).all(|(had, word)| had == word.as_bytes());
-        let usual: [&[&str]; 7] = [
+        let usual: [&[&str]; 9] = [
+            &["VEDETTE", "CHECK"],
+            &["SLAVEOF", "127.0.0.1", "acl-check"],
             &["PING"],
             &["INFO"],
             &["PUBLISH"],
@@ -340,6 +344,9 @@ impl World {
         let role = self.nodes[node].node.role.clone();
         let reply = match argv {
             [client, list, ..] if client == b"CLIENT" && list == b"LIST" => self.client_list(node),
+            [name, ..] if name == b"SLAVEOF" && self.sentinels[sentinel].denied_slaveof_by.contains(&self.nodes[node].node.address) => {
+                Reply::Error("NOPERM User sentinel has no permissions to run the 'slaveof' command".into())
+            }
             _ if self.refuses_map(node, argv) => Reply::Error("ERR injected fault".into()),
             _ => self.nodes[node].node.command(now, argv, &mut out),
         };

@@ -6,7 +6,10 @@
 //! An outage is observed for at least 4 simulated seconds, and in one seed of 20 for 15. Hosts with a majority of the
 //! voters are never cut off, because they would continue as the fleet. The named successor, the remedies, and the
 //! limits on failovers and on loss are not checked.
+//!
+//! With a hidden flaw, the forecast names the worst case, so only a promise of survival must come true.
 
+use super::flaws::{self, FLAWS, Flaw};
 use super::{Checked, DEADLINE_US, FOREVER_US, Failure, Run, STEP_US, require, sweep};
 use crate::simulation::SECOND;
 use crate::simulation::cluster::group_name;
@@ -17,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::model::tolerance::{AtRisk, Forecast, GroupForecast, Outcome};
 
 const SEEDS: u64 = 70;
+const SEEDS_WITH_FLAWS: u64 = 24;
 /// A longer time between two writes is a pause.
 const GAP_MAX_US: u64 = 150 * MS;
 const OUTCOMES: [Outcome; 5] =
@@ -32,11 +36,25 @@ struct Comparison {
     is_affected: bool,
 }
 
+struct Loss {
+    forecast: Forecast,
+    /// Those from before the loss.
+    voters: BTreeSet<Host>,
+    comparisons: Vec<Comparison>,
+}
+
 fn survives(outcome: Outcome) -> bool {
     matches!(outcome, Outcome::NoEffect | Outcome::Pause | Outcome::Failover)
 }
 
 impl Comparison {
+    fn check_promise(&self) -> Checked {
+        let Comparison { expected, outcome, lost, .. } = self;
+        require(!survives(expected.outcome) || (survives(*outcome) && *lost <= expected.at_risk), || {
+            format!("P21: forecast {expected:?}, result {outcome:?}, lost {lost:?}")
+        })
+    }
+
     fn check(&self) -> Checked {
         let Comparison { expected, outcome, lost, is_affected } = self;
         // Whether writes wait depends on how the host fails, and on which sentinel leads at that moment.
@@ -184,6 +202,25 @@ impl Run {
         if self.rng.u32(..6) == 0 {
             self.start_maintenance()?;
         }
+        let Loss { forecast, voters, comparisons } = self.cause_loss()?;
+        comparisons.iter().try_for_each(Comparison::check)?;
+        let has_survived = comparisons.iter().all(|group| survives(group.outcome));
+        let totals = (has_survived, voters.len(), (&voters - &self.lost).len());
+        require((forecast.survives, forecast.voters, forecast.voters_left) == totals, || {
+            format!("P21: survival, voters and voters left are {totals:?}")
+        })?;
+        Ok(comparisons)
+    }
+
+    fn compare_with_flaw(&mut self) -> Checked<(Flaw, Vec<Comparison>)> {
+        let flaw = self.add_flaw()?;
+        let Loss { comparisons, .. } = self.cause_loss()?;
+        comparisons.iter().try_for_each(Comparison::check_promise)?;
+        Ok((flaw, comparisons))
+    }
+
+    /// Reads the forecast for a random loss, and causes that loss.
+    fn cause_loss(&mut self) -> Checked<Loss> {
         self.wait_until(|run| require(!run.answering().is_empty(), || "no sentinel answers".into()))?;
         let sentinel = self.rng.choice(self.answering()).unwrap();
         let count = if self.rng.u32(..5) == 0 { 2 } else { 1 };
@@ -216,12 +253,7 @@ impl Run {
                 || servers.any(|node| processes.contains(&self.world.node_host(node)));
             comparisons.push(Comparison { expected, outcome, lost: self.lost_writes(group), is_affected });
         }
-        comparisons.iter().try_for_each(Comparison::check)?;
-        let totals = (outcomes.into_iter().all(survives), voters.len(), (&voters - &self.lost).len());
-        require((forecast.survives, forecast.voters, forecast.voters_left) == totals, || {
-            format!("P21: survival, voters and voters left are {totals:?}")
-        })?;
-        Ok(comparisons)
+        Ok(Loss { forecast, voters, comparisons })
     }
 }
 
@@ -247,6 +279,22 @@ fn forecast_matches_the_real_loss() {
     }
 }
 
+#[test]
+fn no_hidden_flaw_breaks_a_promise_of_the_forecast() {
+    let seeds = sweep(SEEDS_WITH_FLAWS, flaws::draw_layout, Run::compare_with_flaw);
+    let mut totals = BTreeMap::<(Flaw, bool, bool), usize>::new();
+    for (flaw, groups) in &seeds {
+        for group in groups {
+            *totals.entry((*flaw, survives(group.expected.outcome), survives(group.outcome))).or_default() += 1;
+        }
+    }
+    println!("{} seeds, by flaw, forecast survival and real survival: {totals:?}", seeds.len());
+    if seeds.len() as u64 >= SEEDS_WITH_FLAWS {
+        assert!(FLAWS.iter().all(|flaw| seeds.iter().any(|(drawn, _)| drawn == flaw)), "a flaw is never drawn");
+        assert!(totals.keys().any(|(_, is_promised, _)| *is_promised), "no seed promises survival");
+    }
+}
+
 /// The leader sees one of five replicas fail a moment before the master on the same host.
 #[test]
 fn a_replica_that_fails_with_its_master_does_not_block_the_failover() {
@@ -261,4 +309,28 @@ fn a_standby_that_served_a_catch_up_is_not_mistaken_for_a_takeover() {
     let mut run = Run::new(4994, Layout::random);
     run.settle().unwrap();
     assert_eq!(run.compare_forecast().unwrap()[0].outcome, Outcome::Failover);
+}
+
+/// Two sentinels survive no loss, like a fleet that was set up with two.
+#[test]
+fn a_shrunken_fleet_is_unhealthy_until_that_is_acknowledged() {
+    let mut run = Run::new(1, flaws::three_stock_servers);
+    let problems = |run: &Run| {
+        let core = run.world.sentinels[0].core.as_ref().unwrap();
+        Vec::from_iter(core.open_problems().filter(|it| it.fails_status()).map(|it| it.evidence.clone()))
+    };
+    run.settle().and_then(|()| run.run_for(4 * SECOND)).unwrap();
+    assert_eq!(problems(&run), [""; 0]);
+
+    run.fail(&BTreeSet::from([2]), Failure::Crash);
+    run.run_for(2 * SECOND).unwrap();
+    run.command("SENTINEL PEER REMOVE 3");
+    run.run_for(6 * SECOND).unwrap();
+    let expected = "The group has 3 server(s) and 2 sentinel(s) instead of 3 and 3, and no longer survives the loss of host \
+                    10.0.2.1: 1 of 2 voting sentinels would be left, and a majority is 2.";
+    assert_eq!(problems(&run), [expected]);
+
+    run.command(&format!("SENTINEL ACKNOWLEDGE {}", group_name(0)));
+    run.run_for(5 * SECOND).unwrap();
+    assert_eq!(problems(&run), [""; 0]);
 }

@@ -1,6 +1,7 @@
 //! Zone worlds: processes share hosts and zones, which fail as a whole. The network still has one `Host` number for
 //! each process.
 
+mod flaws;
 mod forecast;
 mod partial_partition;
 mod standby;
