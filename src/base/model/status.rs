@@ -170,7 +170,8 @@ impl Status {
             (voters().count() + own, voters().filter(|peer| !self.is_missing(peer)).count() + own);
         let needed = tally::majority(all);
         let (state, left_are) = if self.fresh { ("down", "left") } else { ("unreachable", "reachable") };
-        let noun = if self.peers.iter().any(|peer| peer.learner && self.is_missing(peer)) { " voters" } else { "" };
+        let noun =
+            if self.peers.iter().any(|peer| peer.learner && self.is_missing(peer)) { " voters" } else { "" };
         let strictest =
             self.groups.iter().filter(|group| group.quorum > needed).max_by_key(|group| group.quorum);
         let of_group = strictest
@@ -184,7 +185,8 @@ impl Status {
     pub(crate) fn hears_majority(&self) -> bool {
         const SILENCE_MS_MAX: u64 = 3000;
         let voters = || self.peers.iter().filter(|peer| peer.id != self.node && !peer.learner);
-        let is_heard = |peer: &&PeerStatus| peer.connected && peer.last_heard_ms.is_some_and(|ms| ms < SILENCE_MS_MAX);
+        let is_heard =
+            |peer: &&PeerStatus| peer.connected && peer.last_heard_ms.is_some_and(|ms| ms < SILENCE_MS_MAX);
         let own = usize::from(!self.peers.iter().any(|peer| peer.id == self.node && peer.learner));
         let heard = voters().filter(is_heard).count();
         // A sentinel that has not joined yet does not know the voters.

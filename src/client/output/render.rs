@@ -494,7 +494,10 @@ pub(crate) mod tests {
         assert!(text.starts_with("Unhealthy: ") && text.contains(expected), "{text}");
         degraded.peers[1].down = true;
         for name in ["2 (127.0.0.1:26479)", "3 (127.0.0.1:26579)"] {
-            assert_eq!(status(&degraded).matches(&format!("Sentinel {name} is down: 1 of 3 are left")).count(), 1);
+            assert_eq!(
+                status(&degraded).matches(&format!("Sentinel {name} is down: 1 of 3 are left")).count(),
+                1
+            );
         }
 
         let mut empty = healthy();

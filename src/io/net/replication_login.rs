@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{sleep, timeout};
 
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A fault must outlast a stall of either server.
 const ATTEMPTS: usize = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(500);

@@ -188,7 +188,10 @@ impl Survivors {
                             .on([candidate]),
                     ),
             };
-            servers.disk_fault(candidate).or_else(|| servers.memory_fault(candidate)).or_else(|| lacking.map(cause))
+            servers
+                .disk_fault(candidate)
+                .or_else(|| servers.memory_fault(candidate))
+                .or_else(|| lacking.map(cause))
         };
         survivors.failed_check = survivors.candidates.iter().find_map(check);
         survivors

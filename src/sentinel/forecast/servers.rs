@@ -52,10 +52,13 @@ impl<'a> Servers<'a> {
     pub fn memory_fault(self, replica: &Address) -> Option<Finding> {
         let memory = |at| Some(&self.registry.get(at)?.stats.as_ref()?.memory);
         let (own, of_master) = (memory(replica)?, memory(&self.group.master)?);
-        let limit = own.limit_bytes.filter(|limit| of_master.limit_bytes.is_none_or(|higher| higher > *limit))?;
+        let limit =
+            own.limit_bytes.filter(|limit| of_master.limit_bytes.is_none_or(|higher| higher > *limit))?;
         (own.used_bytes? > limit && own.policy.as_deref() == Some("noeviction")).then(|| {
             let step = Step::new(Action::RaiseMemory, format!("Raise maxmemory on {replica}")).on([replica]);
-            Finding::new(format!("{replica} may be promoted, and is above its maxmemory")).about([replica]).step(step)
+            Finding::new(format!("{replica} may be promoted, and is above its maxmemory"))
+                .about([replica])
+                .step(step)
         })
     }
 

@@ -230,7 +230,11 @@ impl PolicyCommand {
             }
             PolicyCommand::Acknowledge { name } if name == "*" => {
                 if !ledger.holds_all() {
-                    return Ok(ledger.groups.values().filter_map(|group| ledger.accept_size(group)).collect());
+                    return Ok(ledger
+                        .groups
+                        .values()
+                        .filter_map(|group| ledger.accept_size(group))
+                        .collect());
                 }
                 PolicyDecision::ReleaseAll { acknowledged: true }
             }

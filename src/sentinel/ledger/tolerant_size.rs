@@ -21,11 +21,15 @@ impl Ledger {
     /// The group's recorded size, if it has fewer servers or sentinels now.
     pub(crate) fn size_before_shrinking(&self, group: &Group) -> Option<FleetSize> {
         let now = self.size_for(group);
-        group.policy.tolerant_size.filter(|before| now.servers < before.servers || now.sentinels < before.sentinels)
+        group
+            .policy
+            .tolerant_size
+            .filter(|before| now.servers < before.servers || now.sentinels < before.sentinels)
     }
 
     /// Records that the group's smaller size is intended, if it has shrunk.
     pub(super) fn accept_size(&self, group: &Group) -> Option<Decision> {
-        self.size_before_shrinking(group).map(|_| Decision::TolerantSize { group: group.name.clone(), size: None })
+        self.size_before_shrinking(group)
+            .map(|_| Decision::TolerantSize { group: group.name.clone(), size: None })
     }
 }

@@ -18,12 +18,14 @@ use serde::{Deserialize, Serialize};
 /// Just below two periods of INFO, after whose replies the checks are sent.
 const INTERVAL: Duration = Duration::from_millis(3800);
 /// A larger fleet is checked less often, so that the cost stays constant.
-const SERVERS_PER_INTERVAL: usize = 50;
+const SERVERS_PER_INTERVAL: usize = 100;
+/// In such a fleet, a check waits up to this many intervals for other requests, to share their write and wakeup.
+const INTERVALS_MAX: u32 = 3;
 /// A permitted test counts as an error in the server's statistics, so it is repeated only in every nth interval, and only
 /// if the sentinel cannot see whether the users have changed.
 const INTERVALS_PER_BLIND_TEST: u32 = 4;
 /// The logins of a bundled server end sooner, so only its disk can take this long.
-const CHECK_TIME_MAX_MS: u64 = 11_000;
+const CHECK_TIME_MAX_MS: u64 = 8000;
 /// How long the sentinels may take to remove their own `min-replicas-to-write` from a demoted master.
 const RESTORE_TIME: Duration = Duration::from_secs(3);
 
@@ -211,7 +213,9 @@ impl Monitor {
             .sent
             .filter(|(link, _)| *link == instance.generation)
             .map(|(_, at)| now.since(at));
-        if since_sent.is_some_and(|since| since < interval) || instance.retired || instance.read_only {
+        let waits_for_others = interval > INTERVAL && instance.asked.is_empty();
+        let pause = if waits_for_others { interval * INTERVALS_MAX } else { interval };
+        if since_sent.is_some_and(|since| since < pause) || instance.retired || instance.read_only {
             return;
         }
         let Some(group) = ledger.group(&instance.group) else { return };

@@ -207,7 +207,8 @@ impl Sentinel {
         self.problems.update_group(name, problems::of_group(&status, context), context.now_ms);
         let may_record = self.is_active_leader() && !self.proposals.is_batched(name);
         if may_record
-            && let Some(decision) = self.state_view().forecaster(now.mono).size_decision(group, &status.tolerance)
+            && let Some(decision) =
+                self.state_view().forecaster(now.mono).size_decision(group, &status.tolerance)
         {
             // If the proposal is lost, the next check repeats it.
             self.proposals.add_to_batch(name, vec![decision]);

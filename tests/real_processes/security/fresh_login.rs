@@ -178,8 +178,12 @@ fn a_login_or_permission_that_only_a_failover_needs_is_reported() {
         let pair = Pair::start(protected_servers(data), "");
         let mut admin = log_in(pair.replica);
         set(&mut admin, "masterauth", "canary-outdated");
-        let problem = pair.await_problem("replication-login", Severity::Warning, &[pair.replica, pair.master]);
-        assert!(problem.evidence.contains("masterauth") && !problem.evidence.contains("canary"), "{problem:?}");
+        let problem =
+            pair.await_problem("replication-login", Severity::Warning, &[pair.replica, pair.master]);
+        assert!(
+            problem.evidence.contains("masterauth") && !problem.evidence.contains("canary"),
+            "{problem:?}"
+        );
         set(&mut admin, "masterauth", PASSWORD);
         pair.await_healthy();
 

@@ -231,7 +231,8 @@ impl Layout {
         model.address = self.server_address(node);
         model.zone = self.reported_zone(node);
         model.round_trip_us = self.standby_round_trip_ms * MS;
-        model.min_replicas = (!model.bundled).then_some(MinReplicas { count: self.min_replicas(node), lag_s: 10 });
+        model.min_replicas =
+            (!model.bundled).then_some(MinReplicas { count: self.min_replicas(node), lag_s: 10 });
         if self.priority_zero.contains(&node) {
             model.priority = 0;
         }

@@ -116,11 +116,15 @@ fn sentinels(status: &Status) -> Vec<Problem> {
         );
         let steps = [
             Step::new(Action::Wait, "Wait for the election"),
-            Step::new(Action::Inspect, "If this lasts, check the load, the disks and the network of the sentinels' hosts"),
+            Step::new(
+                Action::Inspect,
+                "If this lasts, check the load, the disks and the network of the sentinels' hosts",
+            ),
         ];
         let start = (!lost.is_empty()).then(|| ProblemKind::NoMajority.steps("")).into_iter().flatten();
         return vec![
-            Problem::new(ProblemKind::NoMajority, "", evidence.trim_end()).with_steps(steps.into_iter().chain(start)),
+            Problem::new(ProblemKind::NoMajority, "", evidence.trim_end())
+                .with_steps(steps.into_iter().chain(start)),
         ];
     }
     if !status.fresh {
@@ -137,8 +141,11 @@ fn sentinels(status: &Status) -> Vec<Problem> {
             Step::new(Action::Configure, "If its host is gone, run").command(&["peer", "remove", &id]).then(
                 " and add another; `vedette host replace` does both in a fleet that `vedette init` installed",
             );
-        Problem { servers: vec![peer.address.clone()], ..Problem::new(ProblemKind::SentinelDown, &id, evidence) }
-            .append(remove)
+        Problem {
+            servers: vec![peer.address.clone()],
+            ..Problem::new(ProblemKind::SentinelDown, &id, evidence)
+        }
+        .append(remove)
     });
     down.chain(unreplaced(status)).collect()
 }
@@ -168,7 +175,8 @@ fn rebuild(status: &Status) -> Step {
         let text = "If all of them are lost for good, start new ones with empty directories";
         return Step::new(Action::Reinstall, text);
     }
-    let reaches_standby = status.peers.iter().any(|peer| peer.connected && status.is_standby_sentinel(peer.id));
+    let reaches_standby =
+        status.peers.iter().any(|peer| peer.connected && status.is_standby_sentinel(peer.id));
     if status.is_standby_sentinel(status.node) || reaches_standby {
         return Step::new(Action::Recover, "If the main site is down, run")
             .command(&["takeover", "--main-site-is-down"])

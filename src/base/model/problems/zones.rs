@@ -40,7 +40,9 @@ pub(super) fn problems(group: &GroupStatus, found: &[Problem]) -> Vec<Problem> {
         problems.push(lost.steps.iter().cloned().fold(problem, Problem::prepend));
     }
     // A silenced problem, such as `no-replicas`, raises no alert.
-    if let Some(reduced) = group.tolerance.reduced.as_ref().filter(|_| !found.iter().any(Problem::is_unhealthy)) {
+    if let Some(reduced) =
+        group.tolerance.reduced.as_ref().filter(|_| !found.iter().any(Problem::is_unhealthy))
+    {
         problems.push(of_finding(ProblemKind::ToleranceReduced, name, Severity::Warning, reduced));
     }
     problems
@@ -56,9 +58,5 @@ fn empty_zone(group: &GroupStatus) -> Option<Problem> {
     let evidence = format!("The {key} is {zone}, but no server is in that zone (zones: {known}).");
     let problem = Problem::new(ProblemKind::ZoneEmpty, &group.name, evidence);
     // A preference without effect puts no write at risk.
-    Some(if key == "prefer-zone" {
-        Problem { severity: Severity::Notice, ..problem }
-    } else {
-        problem
-    })
+    Some(if key == "prefer-zone" { Problem { severity: Severity::Notice, ..problem } } else { problem })
 }

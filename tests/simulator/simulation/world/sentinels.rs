@@ -344,7 +344,12 @@ impl World {
         let role = self.nodes[node].node.role.clone();
         let reply = match argv {
             [client, list, ..] if client == b"CLIENT" && list == b"LIST" => self.client_list(node),
-            [name, ..] if name == b"SLAVEOF" && self.sentinels[sentinel].denied_slaveof_by.contains(&self.nodes[node].node.address) => {
+            [name, ..]
+                if name == b"SLAVEOF"
+                    && self.sentinels[sentinel]
+                        .denied_slaveof_by
+                        .contains(&self.nodes[node].node.address) =>
+            {
                 Reply::Error("NOPERM User sentinel has no permissions to run the 'slaveof' command".into())
             }
             _ if self.refuses_map(node, argv) => Reply::Error("ERR injected fault".into()),

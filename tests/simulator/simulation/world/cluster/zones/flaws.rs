@@ -68,7 +68,8 @@ impl Run {
         }
         let mut voters = Vec::from_iter(self.voters());
         self.rng.shuffle(&mut voters);
-        let active = (0..self.world.plan.nodes).filter(|node| self.is_active(0, self.layout.server_zone(*node)));
+        let active =
+            (0..self.world.plan.nodes).filter(|node| self.is_active(0, self.layout.server_zone(*node)));
         let nodes = Vec::from_iter(active);
         let (sentinel, node) = (voters[0], *self.rng.choice(&nodes).unwrap());
         let address = self.layout.server_address(node);

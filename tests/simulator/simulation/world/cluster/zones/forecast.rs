@@ -285,12 +285,16 @@ fn no_hidden_flaw_breaks_a_promise_of_the_forecast() {
     let mut totals = BTreeMap::<(Flaw, bool, bool), usize>::new();
     for (flaw, groups) in &seeds {
         for group in groups {
-            *totals.entry((*flaw, survives(group.expected.outcome), survives(group.outcome))).or_default() += 1;
+            *totals.entry((*flaw, survives(group.expected.outcome), survives(group.outcome))).or_default() +=
+                1;
         }
     }
     println!("{} seeds, by flaw, forecast survival and real survival: {totals:?}", seeds.len());
     if seeds.len() as u64 >= SEEDS_WITH_FLAWS {
-        assert!(FLAWS.iter().all(|flaw| seeds.iter().any(|(drawn, _)| drawn == flaw)), "a flaw is never drawn");
+        assert!(
+            FLAWS.iter().all(|flaw| seeds.iter().any(|(drawn, _)| drawn == flaw)),
+            "a flaw is never drawn"
+        );
         assert!(totals.keys().any(|(_, is_promised, _)| *is_promised), "no seed promises survival");
     }
 }
