@@ -7,10 +7,10 @@ use crate::support::eventually_with_logs;
 use crate::support::fleet::{Fleet, GROUP};
 use std::fs;
 use std::time::Duration;
-use vedette::base::model::problems::is_healthy;
 
 fn await_notice(fleet: &Fleet, archiver: &Archiver, text: &str) {
-    let is_listed = || fleet.status().problems.iter().any(|it| it.evidence.contains(text));
+    let is_listed =
+        || fleet.status().problems.iter().any(|it| it.evidence.contains(text) && !it.fails_status());
     eventually_with_logs(text, || archiver.log(), is_listed);
 }
 
@@ -25,7 +25,6 @@ fn a_shorter_retention_applies_only_once_every_archiver_has_it() {
     let standby = archive.archiver(GROUP, sentinel, &short);
     await_log(&long, "so the longer one applies");
     await_notice(&fleet, &standby, "--retain is 1s on");
-    eventually_with_logs("a notice is healthy", || long.log(), || is_healthy(&fleet.status()));
     assert_eq!(long.terminate(), Some(0));
     let write = || {
         fleet.write(master, &["INCR", "counter"]);
