@@ -618,8 +618,12 @@ fn no_migration_or_rollback_changes_a_login_silently() {
                 .iter()
                 .for_each(|it| change_users(&other, it));
             if !has_switched {
-                let (has_switched, output) = operate(&fleet, &command);
-                assert!(has_switched && !output.contains("user-"), "{context}\n{output}");
+                // A busy machine can make a switchover give up.
+                fleet.wait("the switchover succeeds", DEADLINE, || {
+                    let (has_switched, output) = operate(&fleet, &command);
+                    assert!(!output.contains("user-"), "{context}\n{output}");
+                    has_switched
+                });
             }
             std::mem::swap(&mut serving, &mut other);
             eventually("the other kind serves", || {
