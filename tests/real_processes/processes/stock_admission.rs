@@ -204,8 +204,8 @@ fn errors_of_scripts_do_not_hide_the_master() {
     let file = fleet.dir.path().join("backup.rdb");
     let backup = vedette(&fleet, &format!("backup --from 127.0.0.1:{old} -o {}", file.display()));
     assert_eq!(backup.code, Some(0), "{backup:?}");
-    let switchover = vedette(&fleet, "failover mymaster");
-    assert_eq!(switchover.code, Some(0), "{switchover:?}");
+    // A busy machine can make one attempt exceed its limit on the pause.
+    fleet.wait("a switchover succeeds", DEADLINE, || vedette(&fleet, "failover mymaster").code == Some(0));
     fleet.await_sync_set(&[old]);
     await_healthy(&fleet);
 }

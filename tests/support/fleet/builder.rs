@@ -176,7 +176,10 @@ impl Builder {
         let (program, args) = match self.data {
             Data::Bundled => (vedette(), [vec!["server".to_owned()], args].concat()),
             Data::Stock => ("redis-server".into(), args),
-            Data::Redis6 => (redis6_program(), args),
+            // Redis 6 takes an address and its port only as two arguments.
+            Data::Redis6 => {
+                (redis6_program(), args.iter().flat_map(|arg| arg.split(' ')).map(str::to_owned).collect())
+            }
             Data::Peer(peer) => (peer.server_program().expect("the test has checked for it"), args),
             Data::StockWithFile => {
                 let file = home.with_extension("conf");

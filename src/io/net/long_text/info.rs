@@ -18,8 +18,10 @@ pub(super) struct InfoLines {
 }
 
 impl InfoLines {
-    pub(super) fn read(&mut self, text: &[u8]) {
-        for part in text.split_inclusive(|&byte| byte == b'\n') {
+    pub(super) fn read(&mut self, mut text: &[u8]) {
+        while !text.is_empty() {
+            let (part, rest) = text.split_at(memchr::memchr(b'\n', text).map_or(text.len(), |at| at + 1));
+            text = rest;
             self.is_line_too_long |= self.line.len() + part.len() > SECTION_BYTES_MAX;
             if !self.is_line_too_long {
                 self.line.extend_from_slice(part);
