@@ -1,5 +1,5 @@
-//! The admission check of a stock server: whether its version and its settings are what the guarantees assume. The
-//! bundled server has no such settings. `servers` establishes the identity of both.
+//! The admission check of a stock server: whether its version and its settings are what the guarantees assume. Of these
+//! settings, the bundled server honours only `replica-ignore-maxmemory`. `servers` establishes the identity of both.
 //!
 //! A server that fails the check stays in its group, because an unfit replica is better than none.
 //! `tests/real_processes/modern/files/stock-settings.txt` says of every setting why it is checked here or not.
@@ -13,7 +13,7 @@ const IGNORE_MAXMEMORY: &str = "replica-ignore-maxmemory";
 /// Read with CONFIG GET, in addition to the settings that are compared between the servers.
 pub(super) const SETTINGS: [&str; 2] = [READ_ONLY, IGNORE_MAXMEMORY];
 
-/// An assumption that a stock server does not meet.
+/// An assumption that a server does not meet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Violation {
     /// Before Redis 6.2, CLIENT PAUSE cannot hold only the writes.
@@ -33,15 +33,16 @@ impl Violation {
     /// those that INFO shows are found.
     pub(crate) fn applies(self, group: &Group, registry: &Registry, address: &Address) -> bool {
         let Some(server) = registry.get(address) else { return false };
-        let Some(info) = server.current().filter(|info| !info.is_vedette) else { return false };
+        let Some(info) = server.current() else { return false };
         match self {
-            Violation::OldVersion => info.is_too_old,
-            Violation::ClusterMode => info.is_in_cluster_mode,
-            Violation::WritableReplica => is_writable_as_replica(server) == Some(true),
             Violation::ReplicaEvicts => {
                 setting(server, IGNORE_MAXMEMORY) == Some("no")
                     && setting(server, "maxmemory").is_some_and(|limit| limit != "0")
             }
+            _ if info.is_vedette => false,
+            Violation::OldVersion => info.is_too_old,
+            Violation::ClusterMode => info.is_in_cluster_mode,
+            Violation::WritableReplica => is_writable_as_replica(server) == Some(true),
             Violation::TooFewDatabases => {
                 let master = registry.get(&group.master).and_then(Instance::current);
                 let count = setting(server, "databases").and_then(|count| count.parse::<u64>().ok());

@@ -24,10 +24,7 @@ const TRIALS: &[(&str, Trial)] = &[
             is_reported(fleet, server, &[("replica-read-only", "no")], Some("read-only-replicas"));
         }
     }),
-    ("replica-ignore-maxmemory", |fleet| {
-        let settings = [("maxmemory", "1gb"), ("replica-ignore-maxmemory", "no")];
-        is_reported(fleet, 1, &settings, Some("replicas-keep-keys"));
-    }),
+    ("replica-ignore-maxmemory", |fleet| an_evicting_replica_is_reported(fleet)),
     ("replica-priority", |fleet| is_reported(fleet, 1, &[("replica-priority", "0")], Some("no-candidate"))),
     ("masterauth", |fleet| is_reported(fleet, 1, &[("masterauth", "wrong")], None)),
     ("requirepass", |fleet| is_reported(fleet, 1, &[("requirepass", "other")], None)),
@@ -117,6 +114,11 @@ fn is_reported(fleet: &Fleet, server: usize, settings: &[(&str, &str)], kind: Op
     await_healthy(fleet);
 }
 
+fn an_evicting_replica_is_reported(fleet: &Fleet) {
+    let settings = [("maxmemory", "1gb"), ("replica-ignore-maxmemory", "no")];
+    is_reported(fleet, 1, &settings, Some("replicas-keep-keys"));
+}
+
 fn a_replica_with_two_addresses_counts_once(fleet: &mut Fleet) {
     let mut replica = Wire::connect(fleet.data[1].port);
     for host in ["127.0.0.2", "127.0.0.1"] {
@@ -186,6 +188,11 @@ fn every_setting_is_listed_and_each_assumed_one_is_reported_or_corrected() {
             });
         }
     });
+}
+
+#[test]
+fn a_bundled_replica_must_keep_its_keys_too() {
+    an_evicting_replica_is_reported(&pair(Data::Bundled).start());
 }
 
 /// Redis 7.0 has a line in INFO for each first word of an error.

@@ -91,7 +91,7 @@ pub(crate) fn read_request(info: &InstanceInfo, shared: Option<&SharedState>) ->
     let shared = shared.into_iter().flat_map(SharedState::setting_values).map(|(name, _)| name);
     let assumed =
         admission::SETTINGS.into_iter().chain(replication_login::SETTINGS).filter(|_| !info.is_vedette);
-    let names = shared.filter(|name| !COMPARED.contains(name)).chain(COMPARED).chain(assumed);
+    let names = shared.filter(|name| !COMPARED.contains(name)).chain(COMPARED).chain(admission::SETTINGS);
     let names = BTreeSet::from_iter(names).into_iter().map(str::to_owned).collect();
     // Redis 7 added several arguments to INFO and to CONFIG GET alike.
     Request::ReadSettings { names, by_name: info.sections().is_some() }
