@@ -86,12 +86,12 @@ impl Settings {
     }
 }
 
-/// Reads the compared settings, the shared ones, and those that the admission and readiness checks of a stock server need.
+/// Reads the compared settings, the shared ones, and those that the admission and readiness checks need.
 pub(crate) fn read_request(info: &InstanceInfo, shared: Option<&SharedState>) -> Request {
     let shared = shared.into_iter().flat_map(SharedState::setting_values).map(|(name, _)| name);
-    let assumed =
-        admission::SETTINGS.into_iter().chain(replication_login::SETTINGS).filter(|_| !info.is_vedette);
-    let names = shared.filter(|name| !COMPARED.contains(name)).chain(COMPARED).chain(admission::SETTINGS);
+    let login = replication_login::SETTINGS.into_iter().filter(|_| !info.is_vedette);
+    let assumed = admission::SETTINGS.into_iter().chain(login);
+    let names = shared.filter(|name| !COMPARED.contains(name)).chain(COMPARED).chain(assumed);
     let names = BTreeSet::from_iter(names).into_iter().map(str::to_owned).collect();
     // Redis 7 added several arguments to INFO and to CONFIG GET alike.
     Request::ReadSettings { names, by_name: info.sections().is_some() }
