@@ -49,7 +49,7 @@ class Flaw:
     # A problem must name one of these machines. Empty if the fleet may ignore the flaw, as long as it then survives.
     suspects: tuple[str, ...]
     loss: Loss
-    # The two sides of a path whose open connections end with the loss, as they would at any restart.
+    # The two sides of a path whose open connections hide the flaw. If a sentinel is healthy, they end with the loss.
     reconnects: tuple[str, ...]
 
 
@@ -324,6 +324,7 @@ add("disk-replica-fails", "sync-disk", disk("d3", "fails"), "d3")
 add("setting-candidate-min-replicas", "async sync stock", setting("d2", "min-replicas-to-write", "2"), "d2")
 add("setting-preferred-min-replicas", "async stock", setting("d2", "min-replicas-to-write", "2"), "d2", second_candidate=True)
 add("setting-candidate-maxmemory", "async stock", setting("d2", "maxmemory", "1"), "d2")
+add("setting-candidate-evicts", "stock", both(setting("d2", "maxmemory", "1gb"), setting("d2", "replica-ignore-maxmemory", "no")), "d2")
 add("setting-candidate-maxclients", "async stock", setting("d2", "maxclients", "1"), "d2")
 add("setting-candidate-priority", "async stock", setting("d2", "replica-priority", "0"), "d2 d1")
 add("setting-candidate-bind", "stock", setting("d2", "bind", "127.0.0.1"), "d2")

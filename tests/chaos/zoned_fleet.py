@@ -30,7 +30,7 @@ ZONES = "abc"
 RULES = {task: rules for (task, place), rules in rules_in_table(Path(ROOT)).items() if place == SERVERS}
 OPTIONAL_RULES = ["+client|pause", "+client|unpause", "+config|get", "+config|set", "+acl|list", "+client|list", "+pubsub|numsub"]
 # The upper ends of the election timeouts of s1, s2 and s3.
-ELECTION_MAX_MS = (700, 1500, 6000)
+ELECTION_MAX_MS = (1100, 2000, 8000)
 TIMEOUT_S = 3
 START_WITHIN_S = 60
 
@@ -92,14 +92,10 @@ class ZonedFleet(DefaultFleet):
     def install(self, machine: Machine) -> None:
         folder = self.folder(machine)
         shutil.copytree(self.secrets, folder / "secrets")
-        client = {"sentinels": ["{}:{}".format(*self.address(sentinel)) for sentinel in self.sentinels],
-                  "server-password-file": str(folder / "secrets/data.pass")}
         if self.authority:
-            client |= {"tls": "yes", "cacert": str(folder / "tls/ca.crt")}
             (folder / "tls").mkdir()
             shutil.copy(self.authority.certificate, folder / "tls")
             replace_file(folder / "tls/host.crt", self.authority.issue(folder / "tls/host.key", machine.ip))
-        (folder / "cli.yaml").write_text(json.dumps(client))
         if self.setup.small_disks:
             machine.small_disk(DISK_MB)
 
@@ -140,7 +136,7 @@ class ZonedFleet(DefaultFleet):
             text = re.sub(r"(?m)^    quorum: .*", rf"\g<0>\n    zones: {json.dumps(zones)}", text)
         if self.setup.users:
             text += "auth-user: sentinel\n"
-        return text + f"raft: {{ election-milliseconds-min: 600, election-milliseconds-max: {ELECTION_MAX_MS[number - 1]} }}\n"
+        return text + f"raft: {{ election-milliseconds-min: 1000, election-milliseconds-max: {ELECTION_MAX_MS[number - 1]} }}\n"
 
     def start_data(self, machine: Machine) -> None:
         machine.spawn(machine.name, [*(["redis-server"] if self.setup.stock else [self.program, "server"]), self.conf(machine)])
