@@ -139,6 +139,7 @@ fn check_makes_a_handshake_with_itself() {
     for (certificate, key, ca, warning) in [
         ("own", "own", "own", None),
         ("of-p521", "leaf", "p521", Some("signed with an unsupported algorithm; issue it with")),
+        ("p521", "p521", "p521", Some("ECDSA with P-256 or P-384")),
         ("foreign", "leaf", "ca", Some("not signed by a trusted CA")),
     ] {
         let [certificate, key, ca] =

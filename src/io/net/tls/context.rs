@@ -96,6 +96,10 @@ fn unusable(error: impl std::fmt::Display) -> TlsContextError {
 fn mismatch_or(error: rustls::Error) -> TlsContextError {
     match error {
         rustls::Error::InconsistentKeys(_) => TlsContextError::Mismatch,
+        // The text of rustls lists ECDSA, although it is also the error for an unsupported curve.
+        rustls::Error::General(_) => {
+            unusable("the key must be RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519")
+        }
         error => unusable(error),
     }
 }
@@ -130,7 +134,7 @@ fn identity(
     let certified = match chain.first().and_then(|first| Version1::parse(first)) {
         None => CertifiedKey::from_der(chain, private, &provider).map_err(mismatch_or)?,
         Some(old) => {
-            let signer = provider.key_provider.load_private_key(private).map_err(unusable)?;
+            let signer = provider.key_provider.load_private_key(private).map_err(mismatch_or)?;
             if signer.public_key().is_some_and(|public| public.as_ref() != old.key_info()) {
                 return Err(TlsContextError::Mismatch);
             }
