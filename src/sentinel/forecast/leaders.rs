@@ -2,6 +2,7 @@
 
 use super::Forecaster;
 use super::outcome::{Obstacle, Prediction, Survivors, Votes, is_lost};
+use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::tolerance::{Outcome, Place, SentinelPlace};
 use crate::base::model::{Address, NodeId};
 use crate::sentinel::failover::loss::OffsetHistory;
@@ -34,7 +35,13 @@ impl Forecaster<'_> {
         is_held: bool,
     ) -> Prediction {
         let (table, votes) = (self.node.readiness, Votes::after(&self.sentinels, lost));
-        let survivors = Survivors::observed(group, self.registry, offsets, lost, |_| false, self.now);
+        let mut survivors = Survivors::observed(group, self.registry, offsets, lost, |_| false, self.now);
+        // It could be promoted over an open link, but the clients would have to connect to it.
+        if let Some(closed) = survivors.candidates.iter().find(|at| table.refuses_new_connections(at)) {
+            let step = Step::new(Action::Configure, format!("Correct the password, certificate, bind or maxclients of {closed}"));
+            let finding = Finding::new(format!("{closed} may be promoted, and no sentinel can open a new connection to it"));
+            survivors.failed_check = Some(finding.about([closed]).step(step.on([closed])));
+        }
         let intact = survivors.predict(group, votes, is_held);
         if intact.obstacle.is_some() || !table.affects_failovers() {
             return intact;

@@ -227,6 +227,13 @@ impl Readiness {
         blocked.map(|((_, server), _)| server)
     }
 
+    /// Whether the server takes a new connection from no sentinel, although one still has an open link to it.
+    pub(crate) fn refuses_new_connections(&self, server: &Address) -> bool {
+        let accesses = || self.reports.values().map(|(report, _)| report.access(server));
+        accesses().all(|access| matches!(access, Proof::Broken(_)))
+            && accesses().any(|access| matches!(access, Proof::Broken(fault) if fault.is_link_usable))
+    }
+
     /// Whether the sentinel has reported that it can use the server.
     pub(crate) fn can_use(&self, id: NodeId, server: &Address) -> bool {
         self.reports.get(&id).is_some_and(|(report, _)| match report.access(server) {

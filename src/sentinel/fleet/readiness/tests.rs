@@ -80,6 +80,17 @@ fn only_a_fault_of_the_open_link_blocks_a_sentinel() {
 }
 
 #[test]
+fn a_server_refuses_new_connections_only_if_no_sentinel_gets_one() {
+    for (refused, expected) in [(&[1, 2][..], false), (&IDS, true)] {
+        let table = table_after(0, |_, id, report| {
+            report.servers.extend(refused.contains(&id).then(|| (server(), broken(Cause::Credentials, true))));
+            true
+        });
+        assert_eq!(table.refuses_new_connections(&server()), expected);
+    }
+}
+
+#[test]
 fn a_command_that_all_sentinels_lack_is_one_finding() {
     let table = table_after(5, |_, _, report| {
         report.servers.insert(server(), broken(Cause::Denied { rule: "slaveof".into() }, false));
