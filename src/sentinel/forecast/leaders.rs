@@ -38,8 +38,13 @@ impl Forecaster<'_> {
         let mut survivors = Survivors::observed(group, self.registry, offsets, lost, |_| false, self.now);
         // It could be promoted over an open link, but the clients would have to connect to it.
         if let Some(closed) = survivors.candidates.iter().find(|at| table.refuses_new_connections(at)) {
-            let step = Step::new(Action::Configure, format!("Correct the password, certificate, bind or maxclients of {closed}"));
-            let finding = Finding::new(format!("{closed} may be promoted, and no sentinel can open a new connection to it"));
+            let step = Step::new(
+                Action::Configure,
+                format!("Correct the password, certificate, bind or maxclients of {closed}"),
+            );
+            let finding = Finding::new(format!(
+                "{closed} may be promoted, and no sentinel can open a new connection to it"
+            ));
             survivors.failed_check = Some(finding.about([closed]).step(step.on([closed])));
         }
         let intact = survivors.predict(group, votes, is_held);

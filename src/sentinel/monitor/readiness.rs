@@ -220,10 +220,16 @@ impl Monitor {
         }
         let Some(group) = ledger.group(&instance.group) else { return };
         let Some(info) = instance.current().filter(|info| !info.loading) else { return };
-        if group.replicas.is_empty() || group.failover.is_some() {
+        let (users, can_check) = (instance.users_version(), info.bundled.as_ref().map(|it| it.can_check));
+        // A single server has no failover, and an earlier release has no check. Older results must not stay.
+        if group.replicas.is_empty() || can_check == Some(false) {
+            let checks = &mut instance.checks;
+            (checks.permission, checks.report, checks.is_overdue) = (None, None, false);
             return;
         }
-        let (users, can_check) = (instance.users_version(), info.bundled.as_ref().map(|it| it.can_check));
+        if group.failover.is_some() {
+            return;
+        }
         let rules = digest((instance.generation, users, group.settings.renames.of("SLAVEOF")));
         let checks = &mut instance.checks;
         let is_check_denied = checks.check_denied_for == Some(rules);
@@ -235,11 +241,9 @@ impl Monitor {
             && (users.is_some()
                 || since_sent.is_some_and(|since| since < interval * INTERVALS_PER_BLIND_TEST));
         let request = match can_check {
-            // An earlier release is being replaced, and has no check of its own.
-            Some(false) => return checks.permission = None,
             Some(true) if !is_check_denied => None,
             _ if is_still_proven => return,
-            Some(true) => Some(Request::TestPermission { words: TEST_PROMOTE }),
+            Some(_) => Some(Request::TestPermission { words: TEST_PROMOTE }),
             None => Some(Request::TestPermission { words: TEST_SLAVEOF }),
         };
         (checks.sent, checks.tested_rules) = (Some((instance.generation, now)), Some(rules));
@@ -281,7 +285,8 @@ impl Monitor {
         };
         checks.permission = Some(match reply.error_kind() {
             Some(RedisError::Loading | RedisError::Busy | RedisError::NoAuth | RedisError::MasterDown) => {
-                return checks.tested_rules = None;
+                checks.tested_rules = None;
+                return;
             }
             Some(kind) if kind.is_permanent() && *words == TEST_PROMOTE => denied("vedette"),
             Some(RedisError::NoPerm) => denied("slaveof"),

@@ -1,3 +1,5 @@
+//! The table of three sentinels, fed with their reports, and the format of a report.
+
 use super::*;
 use crate::base::model::TlsFault;
 use crate::base::stdx::Rng;
@@ -83,7 +85,9 @@ fn only_a_fault_of_the_open_link_blocks_a_sentinel() {
 fn a_server_refuses_new_connections_only_if_no_sentinel_gets_one() {
     for (refused, expected) in [(&[1, 2][..], false), (&IDS, true)] {
         let table = table_after(0, |_, id, report| {
-            report.servers.extend(refused.contains(&id).then(|| (server(), broken(Cause::Credentials, true))));
+            report
+                .servers
+                .extend(refused.contains(&id).then(|| (server(), broken(Cause::Credentials, true))));
             true
         });
         assert_eq!(table.refuses_new_connections(&server()), expected);
