@@ -69,7 +69,8 @@ impl Server {
                 let config = self.group_state.config_to_rewrite(running, is_supervised);
                 rewrite::rewrite_config(&mut self.cx, &config, applier)?;
                 self.group_state.on_config_rewritten(&mut self.cx, config, is_supervised);
-                self.group_state.check_rewritten(&self.cx, applier).map_err(CommandError::Text)?;
+                let read = |path: &std::path::Path| applier.read_password_file(path);
+                self.group_state.check_rewritten(&self.cx, &read).map_err(CommandError::Text)?;
                 out.ok();
             }
             b"help" => help::write(out, "config", config::SUBCOMMANDS),

@@ -198,7 +198,8 @@ impl Server {
             }),
             (Order::Save { text }, Ok(_)) => {
                 self.group_state.on_users_saved(&mut self.cx, Lines::of(definitions_in(text)), is_supervised);
-                self.group_state.check_saved_users(&self.cx, self.config_applier.as_deref())
+                let read = |path: &std::path::Path| self.config_applier.as_ref()?.read_password_file(path);
+                self.group_state.check_saved_users(&self.cx, &read)
             }
         };
         let reply = match result {

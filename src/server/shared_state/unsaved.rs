@@ -7,8 +7,11 @@ use crate::base::config::Secret;
 use crate::base::config::server::share_users::ShareUsers;
 use crate::base::config::server::{Directive, ServerConfig, directives};
 use crate::base::session::acl::User;
-use crate::server::admin::config::ConfigApplier;
 use crate::server::context::Context;
+use std::path::Path;
+
+/// Returns the password that a start would now read from a file, if that is known.
+type ReadPassword<'a> = &'a dyn Fn(&Path) -> Option<String>;
 
 impl GroupState {
     /// Call it with the arguments of a CONFIG SET that has succeeded.
@@ -19,21 +22,17 @@ impl GroupState {
     }
 
     /// The error is the reply to CONFIG REWRITE. As in Redis, the users of an `aclfile` are left to ACL SAVE.
-    pub(crate) fn check_rewritten(&self, cx: &Context, applier: &dyn ConfigApplier) -> Result<(), String> {
+    pub(crate) fn check_rewritten(&self, cx: &Context, read: ReadPassword<'_>) -> Result<(), String> {
         let mut rows = self.set_at_runtime.iter().filter_map(|name| directives::find(name));
-        match rows.find_map(|row| self.unsaved_directive(&cx.config, row, applier)) {
+        match rows.find_map(|row| self.unsaved_directive(&cx.config, row, read)) {
             Some(loss) => Err(refusal(&loss)),
-            None if cx.config.aclfile.is_none() => self.check_saved_users(cx, Some(applier)),
+            None if cx.config.aclfile.is_none() => self.check_saved_users(cx, read),
             None => Ok(()),
         }
     }
 
     /// The error is the reply to ACL SAVE.
-    pub(crate) fn check_saved_users(
-        &self,
-        cx: &Context,
-        applier: Option<&dyn ConfigApplier>,
-    ) -> Result<(), String> {
+    pub(crate) fn check_saved_users(&self, cx: &Context, read: ReadPassword<'_>) -> Result<(), String> {
         let will_share = self.settings.files().stock.share_users != ShareUsers::No;
         if let Some(name) = self.users.first_unshared_change(&self.state).filter(|_| will_share) {
             return Err(refusal(&format!(
@@ -44,7 +43,7 @@ impl GroupState {
         let mut next = cx.config.clone();
         let Some(path) = &cx.config.requirepass_file else { return Ok(()) };
         if self.set_at_runtime.contains("requirepass") {
-            next.requirepass = applier.and_then(|applier| applier.read_password_file(path)).map(Secret::new);
+            next.requirepass = read(path).map(Secret::new);
         }
         let (Some(password), Some(default)) = (&next.requirepass, cx.hub.auth.acl.user("default")) else {
             return Ok(());
@@ -71,7 +70,7 @@ impl GroupState {
         &self,
         config: &ServerConfig,
         row: &Directive,
-        applier: &dyn ConfigApplier,
+        read: ReadPassword<'_>,
     ) -> Option<String> {
         let (name, value) = (row.name, (row.get)(config));
         let password_file = match name {
@@ -80,7 +79,7 @@ impl GroupState {
             _ => None,
         };
         if let Some(path) = password_file {
-            return (applier.read_password_file(path)? != value).then(|| {
+            return (read(path)? != value).then(|| {
                 format!("take {name} from {name}-file; write the new password into {}", path.display())
             });
         }
