@@ -1,11 +1,11 @@
 //! Hosts whose archivers have different options, and that stop, restart, are edited and are retired.
 
 use super::seeds;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use vedette::archive::policy::{Policies, Policy};
 use vedette::base::stdx::Rng;
 
-const STEP_MS: u64 = 600_000;
+const STEP_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 86_400_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -24,20 +24,19 @@ pub(super) struct Hosts {
     now_ms: u64,
     rng: Rng,
     hosts: Vec<Host>,
-    /// The names of the stored policies.
-    store: BTreeSet<String>,
+    /// The stored policies by name.
+    store: BTreeMap<String, Policy>,
     refuses_deletion: bool,
 }
 
 impl Hosts {
     pub(super) fn new(seed: u64, options: &[Options]) -> Self {
-        let mut rng = Rng::with_seed(seed);
         let mut all = Hosts {
             now_ms: DAY_MS,
-            refuses_deletion: rng.u8(..4) == 0,
-            rng,
+            refuses_deletion: seed % 8 == 7,
+            rng: Rng::with_seed(seed),
             hosts: options.iter().map(|_| Host { last: None, is_running: false }).collect(),
-            store: BTreeSet::new(),
+            store: BTreeMap::new(),
         };
         options.iter().enumerate().for_each(|(index, options)| all.start(index, *options));
         all
@@ -65,7 +64,7 @@ impl Hosts {
     fn view(&self, index: usize) -> Policies {
         let mut own = self.hosts[index].last.clone().unwrap();
         own.stored_ms = self.now_ms;
-        let stored = self.store.iter().map(|name| Policy::parse(name).unwrap()).collect();
+        let stored = self.store.values().cloned().collect();
         let running = self.running().into_iter().map(|it| self.hosts[it].last.as_ref().unwrap().writer);
         let uptime_ms = self.now_ms - own.started_ms;
         Policies::new(own, stored, running.collect(), uptime_ms)
@@ -76,7 +75,9 @@ impl Hosts {
         for policy in view.obsolete().into_iter().filter(|_| !self.refuses_deletion) {
             self.store.remove(&policy.to_string());
         }
-        self.store.extend(view.to_store().map(Policy::to_string));
+        if let Some(name) = view.to_store().map(Policy::to_string) {
+            self.store.insert(name.clone(), Policy::parse(&name).unwrap());
+        }
         self.hosts[index].last.as_mut().unwrap().stored_ms = self.now_ms;
     }
 
@@ -89,7 +90,6 @@ impl Hosts {
 
     /// Stops or starts one archiver with its last options. Returns the retention time that any running one applies.
     pub(super) fn retain_ms_after_a_restart(&mut self) -> Option<u64> {
-        self.pass(STEP_MS);
         let index = self.rng.usize(..self.hosts.len());
         match self.hosts[index].is_running {
             true => self.hosts[index].is_running = false,
@@ -143,7 +143,7 @@ fn run(seed: u64) -> Result<(), String> {
                 hosts.start(index, options);
             }
             _ => {
-                let steps = hosts.rng.choice([1, 10, 160]).unwrap();
+                let steps = hosts.rng.choice([1, 3, 27]).unwrap();
                 hosts.pass(steps * STEP_MS);
             }
         }
@@ -156,7 +156,6 @@ fn run(seed: u64) -> Result<(), String> {
     hosts.hosts.iter_mut().for_each(|host| host.is_running = false);
     hosts.pass(3 * DAY_MS);
     hosts.start(2, short);
-    hosts.pass(STEP_MS);
     let state = |hosts: &Hosts| (hosts.view(2).retain_ms(), hosts.view(2).keys_from().is_some());
     let expect = |what: &str, found, expected| {
         if found == expected { Ok(()) } else { Err(format!("{what}: {found:?}, not {expected:?}")) }
@@ -169,7 +168,7 @@ fn run(seed: u64) -> Result<(), String> {
     hosts.pass(DAY_MS);
     match hosts.view(2).differences().is_empty() && (hosts.refuses_deletion || hosts.store.len() <= 6) {
         true => Ok(()),
-        false => Err(format!("these policies are left: {:?}", hosts.store)),
+        false => Err(format!("these policies are left: {:?}", hosts.store.keys())),
     }
 }
 
