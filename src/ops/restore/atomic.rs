@@ -73,7 +73,7 @@ impl Restore<'_> {
         }
         self.job.show_plan(&report);
         self.check_running()?;
-        shared::before_commit(self.job)?;
+        shared::before_commit(self.job, &Vec::from_iter(uploads.iter().map(Upload::memory_bytes)))?;
         Ok(report)
     }
 

@@ -82,7 +82,7 @@ impl Restore<'_> {
         let result = load.restore(self.origin, verified, &mut report);
         self.has_changed_data = load.close();
         result?;
-        shared::before_commit(self.job).map(|()| report)
+        shared::before_commit(self.job, &[]).map(|()| report)
     }
 
     /// Rolls back, or records that the data is incomplete and fails.

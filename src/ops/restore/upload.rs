@@ -22,6 +22,7 @@ const BEGIN_POLL: Duration = Duration::from_millis(20);
 pub(super) struct Upload {
     id: RestoreId,
     servers: Vec<Receiver>,
+    memory_bytes: u64,
 }
 
 struct Receiver {
@@ -43,7 +44,7 @@ pub(super) fn data_command(id: RestoreId, chunk: &[u8]) -> Vec<u8> {
 
 impl Upload {
     pub(super) fn begin(shard: &Shard, id: RestoreId, access: &Arc<Access>) -> Result<Self, String> {
-        let mut upload = Upload { id, servers: Vec::new() };
+        let mut upload = Upload { id, servers: Vec::new(), memory_bytes: 0 };
         for server in shard.reachable_servers() {
             upload.servers.push(Receiver { link: Link::open(&server.address, access)?, unanswered: 0 });
         }
@@ -77,7 +78,7 @@ impl Upload {
 
     /// Returns whether all servers have staged the part.
     pub(super) fn poll(&mut self) -> Result<bool, String> {
-        let (id, mut is_staged) = (self.id, true);
+        let (id, mut is_staged, mut memory_bytes) = (self.id, true, self.memory_bytes);
         self.for_each(|server| {
             let reply = server.exchange(&["VEDETTE", "RESTORE", "STATUS"])?;
             server.check(&reply)?;
@@ -89,11 +90,18 @@ impl Upload {
                 }
                 Some(report) => {
                     is_staged &= report.phase != ServerPhase::Receiving;
+                    memory_bytes = memory_bytes.max(report.memory_bytes);
                     Ok(())
                 }
             }
         })?;
+        self.memory_bytes = memory_bytes;
         Ok(is_staged)
+    }
+
+    /// The most memory that a server has measured for the staged part.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.memory_bytes
     }
 
     fn for_each(&mut self, mut step: impl FnMut(&mut Receiver) -> Result<(), Fault>) -> Result<(), String> {

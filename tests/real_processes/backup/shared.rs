@@ -153,6 +153,26 @@ fn settings_are_in_force_for_the_data_and_a_failed_restore_takes_them_back() {
 }
 
 #[test]
+fn data_that_exceeds_the_limit_of_its_backup_is_restored() {
+    for data in [Data::Bundled, Data::Stock] {
+        let builder = Fleet::builder().data(data).nodes(2).sentinels(1);
+        let fleet = builder.directive("repl-diskless-sync-delay", "0").start();
+        let (operator, master) = (Operator::of(&fleet), fleet.data[0].port);
+        fleet.write(master, &["SETRANGE", "large", "8000000", "x"]);
+        operator.ok("config set mymaster maxmemory 4mb");
+        let file = operator.stdout("backup -o -");
+        operator.ok("config set mymaster maxmemory 100mb");
+        eventually("the limit is raised", || setting(master, "maxmemory") == "104857600");
+        fleet.write(master, &["DEL", "large"]);
+
+        let output = restore(&fleet, "--yes --restore-settings", &file);
+        assert!(output.contains("the setting maxmemory is not restored"), "{output}");
+        assert_eq!(Wire::connect(master).line("STRLEN large").as_integer(), Some(8_000_001));
+        assert_eq!(setting(master, "maxmemory"), "104857600");
+    }
+}
+
+#[test]
 fn user_that_would_lock_out_replication_is_skipped_with_a_warning() {
     let old = group();
     run(&mut Wire::connect(old.data[0].port), &["ACL SETUSER copy on >old +ping +psync +replconf"]);

@@ -2,6 +2,7 @@
 //!
 //! The settings precede the data, so that it is checked, encoded and saved under them. The users follow it, so that no
 //! application logs in while its keys are missing, and this command keeps its own login for as long as it needs it.
+//! A stricter `maxmemory` follows the data too.
 
 use super::{MEMORY_LIMIT, Settings};
 use crate::base::resp::{RedisError, redis_error};
@@ -11,6 +12,7 @@ use crate::client::data::connection::Connection;
 use crate::client::fleet::{Sent, list};
 use crate::client::progress::Progress;
 use crate::ops::restore::{Job, unchanged};
+use indicatif::BinaryBytes;
 use std::time::{Duration, Instant};
 
 /// A server waits 5 s for a leader before each TRYAGAIN.
@@ -20,6 +22,8 @@ const RESET_PERMISSIONS: [&str; 5] = ["resetkeys", "resetchannels", "clearselect
 /// Far above the time in which a committed setting reaches the servers.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(5);
 const SETTINGS_POLL: Duration = Duration::from_millis(20);
+/// Loaded keys do not take exactly the memory that they took before, and a full cache must get its limit back.
+const MEMORY_TOLERANCE_PERCENT: u64 = 5;
 
 pub(in crate::ops::restore) fn before_data(job: &mut Job) -> Result<(), String> {
     let mut settings = job.shared.changes.settings.clone();
@@ -29,11 +33,47 @@ pub(in crate::ops::restore) fn before_data(job: &mut Job) -> Result<(), String> 
     wait_for_settings(job, &applied, true)
 }
 
-pub(in crate::ops::restore) fn before_commit(job: &mut Job) -> Result<(), String> {
+/// `staged_bytes` is the memory of each shard's staged data. It is empty if the keys are already written.
+pub(in crate::ops::restore) fn before_commit(job: &mut Job, staged_bytes: &[u64]) -> Result<(), String> {
+    // The users may take away this command's permission to measure.
+    let limit = choose_deferred_limit(job, staged_bytes)?;
     set_users(job).map_err(|reason| format!("the users cannot be restored: {reason}"))?;
-    let mut settings = job.shared.changes.settings.clone();
-    settings.retain(|name, _| name == MEMORY_LIMIT && job.shared.defers_memory_limit);
-    set_settings(job, &settings)
+    set_settings(job, &Settings::from_iter(limit.map(|limit| (MEMORY_LIMIT.to_owned(), limit.to_string()))))
+}
+
+/// Leaves out a limit that would cost much of the restored data, and warns of one that may cost a little.
+fn choose_deferred_limit(job: &mut Job, staged_bytes: &[u64]) -> Result<Option<u64>, String> {
+    let Some(limit) = job.shared.memory_limit().filter(|_| job.shared.defers_memory_limit) else {
+        return Ok(None);
+    };
+    let mut needed = 0;
+    for (index, shard) in job.dataset()?.shards.iter().enumerate() {
+        let memory = Connection::new(&shard.group.master.address, &job.access).info_section("memory")?;
+        needed = needed.max(match staged_bytes.get(index) {
+            Some(staged) => staged.saturating_add(memory.number("used_memory_startup")),
+            None => memory.number("used_memory").saturating_sub(memory.number("mem_not_counted_for_evict")),
+        });
+    }
+    let tolerance = limit / 100 * MEMORY_TOLERANCE_PERCENT;
+    let sizes = format!(
+        "the restored data needs {} on a server, and the backup's {MEMORY_LIMIT} is {}",
+        BinaryBytes(needed),
+        BinaryBytes(limit)
+    );
+    let set = job.options.sentinel.command(&["config", "set", &job.options.name, MEMORY_LIMIT, "SIZE"]);
+    if needed > limit.saturating_add(tolerance) {
+        job.shared.result_warnings.push(format!(
+            "the setting {MEMORY_LIMIT} is not restored, because it would evict keys or stop writes: {sizes}; choose \
+             one with `{set}`"
+        ));
+        return Ok(None);
+    }
+    if needed > limit - tolerance {
+        job.shared
+            .result_warnings
+            .push(format!("{sizes}, so it may evict restored keys or refuse writes; `{set}` raises the limit"));
+    }
+    Ok(Some(limit))
 }
 
 /// Ends a restore that has not changed the data.
@@ -85,7 +125,7 @@ fn set_settings(job: &mut Job, settings: &Settings) -> Result<(), String> {
             job.shared.applied.settings.remove(name);
             job.shared.changes.settings.remove(name);
             job.shared
-                .refusals
+                .result_warnings
                 .push(one_line(&format!("the setting {name} is not restored: {reason}")).into_owned());
         }
     }
@@ -141,7 +181,7 @@ fn set_users(job: &mut Job) -> Result<(), String> {
     for name in names {
         let Some(rules) = plan.users.get(name) else { continue };
         if let Some(reason) = set_user(&mut servers, name, rules)? {
-            plan.refusals.push(one_line(&format!("the user {name} is not restored: {reason}")).into_owned());
+            plan.result_warnings.push(one_line(&format!("the user {name} is not restored: {reason}")).into_owned());
         } else if plan.changes.added_users.contains(name) {
             plan.applied.added_users.insert(name.clone());
         } else {

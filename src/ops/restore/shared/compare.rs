@@ -109,13 +109,13 @@ impl Comparison<'_> {
     }
 
     fn check_memory_limit(&mut self) -> Result<(), String> {
-        let Some(limit) = self.plan.pending_memory_limit().filter(|limit| *limit > 0) else { return Ok(()) };
+        let Some(limit) = self.plan.memory_limit().filter(|limit| *limit > 0) else { return Ok(()) };
         for shard in &self.dataset.shards {
             let address = &shard.group.master.address;
             let info = Connection::new(address, &self.job.access).info()?;
             let used = info.number("used_memory").saturating_sub(info.number("mem_not_counted_for_evict"));
+            self.plan.defers_memory_limit |= !(1..=limit).contains(&info.number(MEMORY_LIMIT));
             if used > limit && info.keys() > 0 {
-                self.plan.defers_memory_limit = true;
                 self.plan.warnings.push(format!(
                     "{address} uses {}, and the backup's {MEMORY_LIMIT} is {}; it will evict keys or refuse writes \
                      unless it needs less after the restore",

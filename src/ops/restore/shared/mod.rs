@@ -58,10 +58,10 @@ pub(super) struct SharedPlan {
     receivers: Vec<Address>,
     /// The group's shared settings before the restore. `None` if the login may not read them.
     previous: Option<Settings>,
-    /// The current data exceeds the backup's limit, and must stay whole until the commit.
+    /// The backup's limit is the stricter one. It follows the data, because it must not make the restore fail.
     defers_memory_limit: bool,
     warnings: Vec<String>,
-    refusals: Vec<String>,
+    result_warnings: Vec<String>,
 }
 
 impl SharedPlan {
@@ -77,16 +77,21 @@ impl SharedPlan {
         self.is_recovery
     }
 
-    /// The backup's `maxmemory`, if the restore is yet to set it.
+    /// The backup's `maxmemory`, if the restore sets it.
+    fn memory_limit(&self) -> Option<u64> {
+        self.changes.settings.get(MEMORY_LIMIT)?.parse().ok()
+    }
+
+    /// The `maxmemory` under which the data will load, if the restore is yet to set it.
     pub(super) fn pending_memory_limit(&self) -> Option<u64> {
-        let is_pending = !self.applied.settings.contains_key(MEMORY_LIMIT);
-        self.changes.settings.get(MEMORY_LIMIT).filter(|_| is_pending)?.parse().ok()
+        let is_pending = !self.defers_memory_limit && !self.applied.settings.contains_key(MEMORY_LIMIT);
+        self.memory_limit().filter(|_| is_pending)
     }
 
     /// Replaces the plan in `report` with what was set.
     pub(super) fn report_result(&self, report: &mut RestoreReport) {
         report.shared = self.applied.clone();
-        report.warnings.extend_from_slice(&self.refusals);
+        report.warnings.extend_from_slice(&self.result_warnings);
     }
 }
 
