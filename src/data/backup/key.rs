@@ -109,7 +109,7 @@ impl Key {
     }
 
     /// A lower bound on the memory that a server needs for it.
-    pub(super) fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         size_of::<crate::data::store::Entry>() + footprint::of_value(&self.value, usize::MAX)
     }
 

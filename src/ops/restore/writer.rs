@@ -2,6 +2,7 @@
 
 use super::link::Link;
 use crate::base::resp::{RedisError, Reply, encode};
+use crate::client::data::connection::NodeInfo;
 use crate::data::backup::{Key, display_key};
 use std::time::Duration;
 
@@ -50,7 +51,7 @@ impl Writer {
     }
 
     /// A large value gets its name only when it is complete. Otherwise a client's write to that key would mix with its
-    /// parts, or make the rest fail, as a newer stream entry does.
+    /// parts, or make the rest fail, as a newer stream entry does. Until then, clients read the current value.
     pub(super) fn write(&mut self, mut key: Key) -> Result<(), String> {
         self.select(key.db)?;
         self.keys += 1;
@@ -59,9 +60,11 @@ impl Writer {
             return key.encode(|name, commands, count| self.queue(name, commands, count));
         };
         let name = key.name.clone();
+        let keeps_current = self.has_room_for(&key)?;
         if self.may_rename(&temporary)? {
-            // The server may lack the memory for both values.
-            self.unlink(&name)?;
+            if !keeps_current {
+                self.unlink(&name)?;
+            }
             key.name = temporary;
         }
         key.encode(|_, commands, count| self.queue(&name, commands, count))?;
@@ -71,12 +74,22 @@ impl Writer {
         if key.name == name {
             return Ok(());
         }
-        match self.rename(&key.name, &name)? {
+        let refusal =
+            if keeps_current { self.replace(&key.name, &name) } else { self.rename(&key.name, &name) };
+        match refusal? {
             Some(error) => {
                 Err(self.link.describe_refusal(&format!("the key '{}'", display_key(&name)), &error))
             }
             None => Ok(()),
         }
+    }
+
+    /// Whether the value fits beside the current one. Its size is a lower bound, so it counts twice.
+    fn has_room_for(&mut self, key: &Key) -> Result<bool, String> {
+        let memory = NodeInfo::read(&self.link()?.call(&["INFO", "memory"])?);
+        let used = memory.number("used_memory").saturating_sub(memory.number("mem_not_counted_for_evict"));
+        let limit = memory.number("maxmemory");
+        Ok(limit == 0 || used.saturating_add(2 * key.memory_bytes() as u64) <= limit)
     }
 
     /// RENAME may be disabled, or the user's key patterns may exclude the name.
@@ -87,7 +100,20 @@ impl Writer {
     /// Returns the refusal, if any. A missing key is not one, because it may have expired.
     fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<Option<String>, String> {
         let reply = self.link()?.exchange(&[&b"RENAME"[..], from, to])?;
-        Ok(reply.error().filter(|error| RedisError::of(error) != RedisError::NoSuchKey).map(str::to_owned))
+        Ok(refusal_of_rename(&reply))
+    }
+
+    /// Like `rename`, which alone would block the master while it frees a large value. Without the permission for a
+    /// transaction, `to` is absent for a round trip.
+    fn replace(&mut self, from: &[u8], to: &[u8]) -> Result<Option<String>, String> {
+        let link = self.link()?;
+        let is_transaction = link.exchange(&["MULTI"])?.is_ok();
+        link.call(&[&b"UNLINK"[..], to])?;
+        let reply = link.exchange(&[&b"RENAME"[..], from, to])?;
+        if !is_transaction || reply.error().is_some() {
+            return Ok(refusal_of_rename(&reply));
+        }
+        Ok(link.call(&["EXEC"])?.as_array().and_then(<[Reply]>::last).and_then(refusal_of_rename))
     }
 
     fn unlink(&mut self, name: &[u8]) -> Result<(), String> {
@@ -169,4 +195,8 @@ impl Writer {
         }
         refusal.map_or(Ok(()), Err)
     }
+}
+
+fn refusal_of_rename(reply: &Reply) -> Option<String> {
+    reply.error().filter(|error| RedisError::of(error) != RedisError::NoSuchKey).map(str::to_owned)
 }

@@ -74,3 +74,24 @@ fn failed_restore_is_reported_and_can_be_repeated() {
         assert_eq!(wire.line("DBSIZE").as_integer(), Some(20_001));
     }
 }
+
+#[test]
+fn large_key_keeps_its_value_until_the_restored_one_is_complete() {
+    for data in [Data::Bundled, Data::Stock] {
+        let fleet = start(data, 1);
+        let (operator, master) = (Operator::of(&fleet), fleet.data[0].port);
+        fleet.write(master, &["SETRANGE", "large", "2000000", "x"]);
+        operator.ok("backup -o all.rdb");
+        let (restore, mut wire) = ("restore mymaster all.rdb --yes --match large", Wire::connect(master));
+
+        // The restore stops while it builds the value.
+        run(&mut wire, &["SET large current", "ACL SETUSER default -setrange"]);
+        operator.fails(restore, 1, "refused the key 'large'");
+        assert_eq!(wire.line("GET large").as_str(), Some("current"));
+
+        run(&mut wire, &["ACL SETUSER default +setrange"]);
+        operator.ok(restore);
+        assert_eq!(wire.line("STRLEN large").as_integer(), Some(2_000_001));
+        assert_eq!(wire.line("DBSIZE").as_integer(), Some(1));
+    }
+}

@@ -69,9 +69,9 @@ fn choose_deferred_limit(job: &mut Job, staged_bytes: &[u64]) -> Result<Option<u
         return Ok(None);
     }
     if needed > limit - tolerance {
-        job.shared
-            .result_warnings
-            .push(format!("{sizes}, so it may evict restored keys or refuse writes; `{set}` raises the limit"));
+        job.shared.result_warnings.push(format!(
+            "{sizes}, so it may evict restored keys or refuse writes; `{set}` raises the limit"
+        ));
     }
     Ok(Some(limit))
 }
@@ -181,7 +181,8 @@ fn set_users(job: &mut Job) -> Result<(), String> {
     for name in names {
         let Some(rules) = plan.users.get(name) else { continue };
         if let Some(reason) = set_user(&mut servers, name, rules)? {
-            plan.result_warnings.push(one_line(&format!("the user {name} is not restored: {reason}")).into_owned());
+            plan.result_warnings
+                .push(one_line(&format!("the user {name} is not restored: {reason}")).into_owned());
         } else if plan.changes.added_users.contains(name) {
             plan.applied.added_users.insert(name.clone());
         } else {
