@@ -23,13 +23,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Reports are sent every second.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
-/// For a refusal, and for a fault that its sentinel has already seen several times.
+/// For a refusal, and for a fault that has already outlasted a timeout or several attempts.
 const GRACE: Duration = Duration::from_secs(5);
-/// For a silence, which an overloaded host causes too.
+/// For a server's silence, which an overloaded host causes too.
 const SILENCE_GRACE: Duration = Duration::from_secs(8);
 /// Longer than the interval of the login checks, within which all sentinels notice a refusal that affects them all.
 const NEW_LOGIN_GRACE: Duration = Duration::from_secs(12);
 const MISSING_REPORT_GRACE: Duration = Duration::from_secs(15);
+/// A shorter pause of this process skips no update of the table.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// The results of the checks that only the daemon can run.
 #[derive(Clone, Debug, Default)]
@@ -76,6 +78,10 @@ impl Readiness {
 
     pub(crate) fn on_process_pause(&mut self, pause: Duration) {
         self.reports.values_mut().for_each(|(_, at)| *at = *at + pause);
+        // A busy host causes many short pauses, which must not delay every problem.
+        if pause < PAUSE_MIN {
+            return;
+        }
         self.links.on_process_pause(pause);
         self.dials.on_process_pause(pause);
         self.servers.on_process_pause(pause);
@@ -146,7 +152,7 @@ impl Readiness {
         let links = reports().filter(|(id, _)| roster.voters.contains(id)).flat_map(|(id, report)| {
             let others = roster.voters.intersection(&roster.running).filter(move |other| **other != id);
             let unlinked = others.filter(move |other| !report.linked.contains(other) && is_alive(other));
-            unlinked.map(move |&other| ((id.min(other), id.max(other)), (), SILENCE_GRACE))
+            unlinked.map(move |&other| ((id.min(other), id.max(other)), (), GRACE))
         });
         self.links.update(now, links);
 

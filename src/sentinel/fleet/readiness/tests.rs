@@ -46,8 +46,8 @@ fn a_cut_between_followers_leaves_them_without_a_majority() {
         report.linked.retain(|peer| id + peer != 5);
         true
     };
-    assert!(kinds(&table_after(7, cut)).is_empty());
-    let table = table_after(8, cut);
+    assert!(kinds(&table_after(4, cut)).is_empty());
+    let table = table_after(5, cut);
     assert_eq!(kinds(&table), ["sentinel-link warning"]);
     assert_eq!(IDS.map(|id| table.votes_for(id, IDS.into_iter())), [3, 2, 2]);
     assert_eq!(table.votes_for(2, [2, 3].into_iter()), 1);
