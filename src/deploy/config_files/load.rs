@@ -61,9 +61,7 @@ pub(crate) fn sentinel_with_flags(
     let mut loaded = Loaded::new((config, origins));
     loaded.left_out = remarks.left_out;
     loaded.notes.extend(remarks.notes);
-    loaded
-        .notes
-        .extend(PasswordConflict::find(&loaded.config).and_then(PasswordConflict::note).map(str::to_owned));
+    loaded.notes.extend(PasswordConflict::find(&loaded.config).map(PasswordConflict::note));
     Ok(loaded)
 }
 

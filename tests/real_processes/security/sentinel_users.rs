@@ -61,10 +61,10 @@ fn flushconfig_saves_the_users_to_an_aclfile() {
 }
 
 #[test]
-fn requirepass_of_a_sentinel_conf_adds_to_the_line_of_the_default_user() {
-    for (rules, admitted) in [("on >new", "old new"), ("on nopass", "old"), ("off >new", "")] {
+fn requirepass_of_a_sentinel_conf_replaces_the_passwords_of_the_default_user() {
+    for (rules, admitted) in [("on >old", "new"), ("on >old >new", "new"), ("on nopass", "new"), ("off >old", "")] {
         let dir = tempfile::tempdir().unwrap();
-        let sentinel = sentinel(dir.path(), &format!("requirepass old\nuser default {rules} &* +@all"));
+        let sentinel = sentinel(dir.path(), &format!("requirepass new\nuser default {rules} &* +@all"));
         let logins = ["old", "new", "other"].into_iter().filter(|password| accepts(sentinel.port, password));
         assert_eq!(Vec::from_iter(logins).join(" "), admitted, "{rules}");
     }

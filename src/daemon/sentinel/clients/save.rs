@@ -27,7 +27,7 @@ impl Shell {
             Order::Save { text } => text.clone(),
             Order::Load => result.clone().unwrap_or_default(),
         };
-        self.clients.acl_file_done(order, result, config, self.secrets.requirepass.as_ref())?;
+        self.clients.acl_file_done(order, result, self.secrets.requirepass.as_ref())?;
         // Otherwise the file watcher would reload this content, and drop the users that were set meanwhile.
         self.secrets.users = Some(Secret::new(text));
         if *order != Order::Load

@@ -15,23 +15,16 @@ fn load(acl: &mut Acl, config: &SentinelConfig, secrets: &Secrets) -> Result<(),
         }
         None => acl.define(config.users.iter().map(|line| line.0.as_str()))?,
     }
-    apply_requirepass(acl, config, secrets.requirepass.as_ref())
+    apply_requirepass(acl, secrets.requirepass.as_ref());
+    Ok(())
 }
 
-/// The line of the default user may be missing, say `nopass`, or hold a password from before a rotation, so
-/// `requirepass-file` replaces its passwords. The `requirepass` of a sentinel.conf only adds to them, because Redis
-/// Sentinel leaves that directive in the file after `ACL SETUSER default`, and then follows the line.
-fn apply_requirepass(
-    acl: &mut Acl,
-    config: &SentinelConfig,
-    password: Option<&Secret>,
-) -> Result<(), String> {
-    let Some(password) = password.map(Secret::expose_bytes) else { return Ok(()) };
-    if config.requirepass_file.is_some() {
-        acl.set_default_password(Some(&password));
-        return Ok(());
+/// `requirepass` wins after every load. The line of the default user may be missing, say `nopass`, or hold a
+/// password that the operator has replaced since Redis Sentinel or ACL SAVE wrote it.
+fn apply_requirepass(acl: &mut Acl, password: Option<&Secret>) {
+    if let Some(password) = password {
+        acl.set_default_password(Some(&password.expose_bytes()));
     }
-    acl.set_user("default", &[[b">".as_slice(), &password].concat()])
 }
 
 impl Clients {
@@ -50,14 +43,13 @@ impl Clients {
         &mut self,
         order: &Order,
         result: Result<String, String>,
-        config: &SentinelConfig,
         password: Option<&Secret>,
     ) -> Result<(), String> {
         self.hub.acl_file_done(order, result)?;
-        if *order != Order::Load {
-            return Ok(());
+        if *order == Order::Load {
+            apply_requirepass(&mut self.hub.auth.acl, password);
         }
-        apply_requirepass(&mut self.hub.auth.acl, config, password).map_err(|why| format!("ERR {why}"))
+        Ok(())
     }
 
     pub(super) fn users_text(&self) -> String {

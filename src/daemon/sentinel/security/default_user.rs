@@ -39,24 +39,23 @@ impl PasswordConflict {
 
     /// For a sentinel that keeps `requirepass`. One that runs from the file must keep it: Vedette never rewrites
     /// the `user` line, so an edited `requirepass` may be the newer password.
-    pub(crate) fn note(self) -> Option<&'static str> {
-        match self {
-            PasswordConflict::NoPassword => Some(
-                "requirepass: the default user needs this password, whereas Redis Sentinel follows the `user default` \
-                 line or the aclfile, and requires no password; remove `requirepass` unless your clients send it",
-            ),
-            PasswordConflict::OtherPasswords => Some(
-                "requirepass: the default user accepts this password and also those of the `user default` line or \
-                 the aclfile, which Redis Sentinel follows; remove the one that is outdated",
-            ),
-            PasswordConflict::FurtherPasswords => None,
-        }
+    pub(crate) fn note(self) -> String {
+        let in_redis = match self {
+            PasswordConflict::NoPassword => "requires no password",
+            PasswordConflict::OtherPasswords | PasswordConflict::FurtherPasswords => {
+                "accepts the passwords there"
+            }
+        };
+        format!(
+            "requirepass: the default user needs this password, whereas Redis Sentinel follows the `user default` \
+             line or the aclfile, and {in_redis}; remove `requirepass` unless your clients send it"
+        )
     }
 
     /// Imports the passwords that Redis Sentinel accepts, unless that would turn authentication off.
     pub(crate) fn resolve(self, import: &mut Import) {
         if matches!(self, PasswordConflict::NoPassword) {
-            import.notes.extend(self.note().map(str::to_owned));
+            import.notes.push(self.note());
             return;
         }
         let password = import.secrets.requirepass.take();
