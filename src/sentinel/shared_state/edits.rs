@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Keeps the cost constant if files go on differing in many users.
 const PAUSE_PER_LINE: Duration = Duration::from_micros(100);
+/// A server that has been silent for this many times down-after is not just restarting, and may never return.
+const ABSENT_AFTER_FACTOR: u32 = 10;
 
 /// One comparison of the files of a group or cluster.
 #[derive(Default)]
@@ -40,6 +42,7 @@ impl std::fmt::Debug for Comparison {
 
 impl Comparison {
     /// Asks every server for its changed lines, unless the last comparison is too recent or a server cannot answer.
+    /// An absent server is left out if two others remain, or a lost host would keep a revoked login valid.
     pub(super) fn begin(&mut self, context: &mut Context<'_>, scope: &Scope) {
         if context.now < self.not_before {
             return;
@@ -57,8 +60,13 @@ impl Comparison {
                 && report(*member).is_some_and(|report| report.has_edits.is_some())
                 && !context.awaits(*member, |sent| *sent == SharedRequest::GetChangedLines)
         };
-        let servers = Vec::from_iter(members(context.ledger, scope).filter(takes_part));
-        if !servers.iter().all(can_answer) {
+        let is_absent = |member: &Member<'_>| {
+            let limit = member.group.settings.down_after() * ABSENT_AFTER_FACTOR;
+            context.instance(*member).is_some_and(|server| server.silence(context.now) > limit)
+        };
+        let (absent, servers): (Vec<_>, Vec<_>) =
+            members(context.ledger, scope).filter(takes_part).partition(is_absent);
+        if !servers.iter().all(can_answer) || (!absent.is_empty() && servers.len() < 2) {
             return;
         }
         for member in servers {

@@ -62,7 +62,9 @@ fn flushconfig_saves_the_users_to_an_aclfile() {
 
 #[test]
 fn requirepass_of_a_sentinel_conf_replaces_the_passwords_of_the_default_user() {
-    for (rules, admitted) in [("on >old", "new"), ("on >old >new", "new"), ("on nopass", "new"), ("off >old", "")] {
+    for (rules, admitted) in
+        [("on >old", "new"), ("on >old >new", "new"), ("on nopass", "new"), ("off >old", "")]
+    {
         let dir = tempfile::tempdir().unwrap();
         let sentinel = sentinel(dir.path(), &format!("requirepass new\nuser default {rules} &* +@all"));
         let logins = ["old", "new", "other"].into_iter().filter(|password| accepts(sentinel.port, password));

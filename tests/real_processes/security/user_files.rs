@@ -106,6 +106,26 @@ fn an_edit_applies_once_every_file_has_it() {
 }
 
 #[test]
+fn a_server_that_stays_down_does_not_keep_a_removed_user() {
+    let mut fleet =
+        start(&Fleet::builder().nodes(3).sentinels(1).down_after_ms(1000), "user guest on >secret\n");
+    let [master, replica, lost] = ports(&fleet);
+    ok(master, "ACL SETUSER guest +ping");
+    fleet.wait("the replicas have the change", DEADLINE, || {
+        [replica, lost].iter().all(|&port| query(port, &["ACL LIST"]).contains("+ping"))
+    });
+    fleet.data[2].kill();
+    (0..2).for_each(|index| write_users(&fleet, index, "user other off\n"));
+    (0..2).for_each(|index| reload(&fleet, index));
+    fleet.wait("the removal applies", DEADLINE, || {
+        [master, replica].iter().all(|&port| !accepts(port, "guest secret"))
+    });
+    fleet.data[2].start();
+    fleet.wait("the returning server follows the group", DEADLINE, || !accepts(lost, "guest secret"));
+    assert!(!accepts(master, "guest secret"));
+}
+
+#[test]
 fn the_password_of_the_sentinels_can_change_on_either_side_first() {
     let secret = tempfile::NamedTempFile::new().unwrap();
     let line = |password: &str| format!("user watch on >{password} ~* &* +@all\n");
