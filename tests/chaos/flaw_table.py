@@ -5,6 +5,7 @@ A function that breaks something returns the function that repairs it. zoned_fle
 
 import contextlib
 import itertools
+import signal
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -196,6 +197,9 @@ def disk(name: str, fault: str) -> Break:
 
         def repair() -> None:
             filler.unlink() if fault == "full" else machine.disk()
+            # A stock replica panics when it cannot write, and its crash report takes a while.
+            if fleet.setup.stock and machine in fleet.data:
+                machine.signal(signal.SIGKILL)
             # A process may exit when it cannot write, and its service manager then starts it again.
             if machine.processes[name].poll() is not None:
                 fleet.restart(machine)
