@@ -26,6 +26,7 @@ const LOGS: &[&str] = &[
     "level-9/shared-state.bin",
     "level-9/on-disk.bin",
     "level-9/zones.bin",
+    "level-10/tolerant-size.bin",
 ];
 
 /// Returns the digest after each entry, and all events.
