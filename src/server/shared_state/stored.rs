@@ -148,3 +148,16 @@ fn encode<'a>(
     line.push(b'\n');
     line
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_known_line_keeps_its_bytes() {
+        let fixture = include_str!("../../../tests/released/level-10/known-line.json").trim_end();
+        let known: KnownLine = serde_json::from_str(fixture).unwrap();
+        assert!(known.digest.is_some() && known.predates_sharing && known.is_sentinel_user);
+        assert_eq!(serde_json::to_string(&known).unwrap(), fixture);
+    }
+}
