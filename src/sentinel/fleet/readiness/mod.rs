@@ -170,7 +170,9 @@ impl Readiness {
                 // A server that is silent for everyone, or refuses everyone, has a problem of its own.
                 let (counts, grace) = match fault.cause {
                     Cause::Silent => (roster.voters.contains(&id) && is_used_by_other(), SILENCE_GRACE),
-                    Cause::Denied { .. } | Cause::UnknownSlaveof | Cause::Unanswered => (true, GRACE),
+                    Cause::Denied { .. } | Cause::UnknownSlaveof | Cause::NoInfo | Cause::Unanswered => {
+                        (true, GRACE)
+                    }
                     Cause::Tls { .. } if fault.is_link_usable => (true, NEW_LOGIN_GRACE),
                     _ => (is_used_by_other(), if fault.is_link_usable { NEW_LOGIN_GRACE } else { GRACE }),
                 };

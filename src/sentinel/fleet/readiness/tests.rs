@@ -108,6 +108,15 @@ fn a_command_that_all_sentinels_lack_is_one_finding() {
 }
 
 #[test]
+fn a_server_whose_info_no_sentinel_can_read_is_blocked_for_all() {
+    let table = table_after(5, |_, _, report| {
+        report.servers.insert(server(), broken(Cause::NoInfo, false));
+        true
+    });
+    assert!(table.affects_failovers() && IDS.iter().all(|id| table.is_blocked(*id, &server())));
+}
+
+#[test]
 fn a_link_that_one_side_can_restore_is_only_a_notice() {
     for (failing, expected) in [(&[2][..], "sentinel-link notice"), (&[2, 3], "sentinel-link warning")] {
         let table = table_after(5, |_, id, report| {
