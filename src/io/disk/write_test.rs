@@ -4,7 +4,11 @@ use rustix::io::Errno;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
+
+/// A slower write is a fault even if it succeeds. Otherwise a hanging disk would look repaired after each write.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
 
 fn write_and_sync(dir: &Path) -> io::Result<()> {
     // Servers may share a directory, and `O_TMPFILE` is missing on network file systems.
@@ -16,10 +20,19 @@ fn write_and_sync(dir: &Path) -> io::Result<()> {
     file.sync_data()
 }
 
+fn write_within(dir: &Path, limit: Duration) -> io::Result<()> {
+    let began = Instant::now();
+    write_and_sync(dir)?;
+    match began.elapsed() < limit {
+        true => Ok(()),
+        false => Err(io::Error::other(format!("it takes more than {} s", limit.as_secs()))),
+    }
+}
+
 /// The error of a test write, if it fails. It never ends while the disk hangs.
 pub(crate) async fn fault(dir: &Path) -> Option<String> {
     let (dir, (sender, result)) = (dir.to_owned(), oneshot::channel());
-    let test = move || _ = sender.send(write_and_sync(&dir));
+    let test = move || _ = sender.send(write_within(&dir, WRITE_TIME_MAX));
     // Tokio's blocking pool panics if the system refuses a thread. That refusal says nothing about the disk.
     std::thread::Builder::new().name("write-test".into()).spawn(test).ok()?;
     let error = result.await.ok()?.err()?;
@@ -37,5 +50,12 @@ mod tests {
         assert_eq!(fault(dir.path()).await, None);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
         assert!(fault(&dir.path().join("gone")).await.unwrap().contains("No such file"));
+    }
+
+    #[test]
+    fn a_write_that_succeeds_too_late_is_a_fault() {
+        let dir = tempfile::tempdir().unwrap();
+        let error = write_within(dir.path(), Duration::ZERO).unwrap_err();
+        assert_eq!(error.to_string(), "it takes more than 0 s");
     }
 }

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 /// Times are counted in calls of `tick`, so that a pause of this process does not count.
 const INTERVAL_TICKS: u32 = 10;
 const RETRY_TICKS: u32 = 2;
-const WRITE_TICKS_MAX: u32 = 10;
+const WRITE_TICKS_MAX: u32 = 8;
 
 #[derive(Default)]
 pub(crate) struct ReadinessChecks {
