@@ -4,6 +4,7 @@
 use crate::base::model::Address;
 use crate::base::model::remedy::Finding;
 use crate::base::model::server_fault::ServerFault;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::Rejection;
 use crate::sentinel::failover::loss::OffsetHistory;
 use crate::sentinel::failover::{refusal, unknown_master};
@@ -23,6 +24,7 @@ pub(crate) fn diagnose(
     offsets: &OffsetHistory,
     verdict: Verdict,
     restarted: bool,
+    master_since: Instant,
 ) -> Situation {
     if let Some(failover) = view.group.failover.as_ref().filter(|f| f.phase != Phase::Switched) {
         return Situation::FailingOver(failover.cause);
@@ -85,7 +87,8 @@ pub(crate) fn diagnose(
         let empty = info.is_some_and(|info| !info.loading && info.is_empty());
         return if empty { Situation::MasterRestartedEmpty } else { Situation::MasterRestarted };
     }
-    if let Some(info) = info.filter(|info| info.role == Role::Replica) {
+    // A follower can learn of a switch before it has read the INFO of the promoted server.
+    if let Some(info) = info.filter(|info| info.role == Role::Replica && info.asked_at >= master_since) {
         let owner = info.master.as_ref().map_or_else(|| "nobody".to_owned(), |other| other.to_string());
         let master = &view.group.master;
         let evidence = format!("{master} should be the master and is a replica of {owner}");

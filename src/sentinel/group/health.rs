@@ -27,6 +27,8 @@ pub(super) struct GroupHealth {
     degraded: bool,
     situation: Situation,
     suspected_since: Option<Instant>,
+    /// The committed master, and when this sentinel learned of it.
+    master: Option<(Address, Instant)>,
 }
 
 impl GroupHealth {
@@ -95,7 +97,9 @@ impl GroupHealth {
         if self.urgent && !was_urgent {
             out.poll_info_now();
         }
-        self.situation = diagnose(view, refusals, offsets, verdict, restarted);
+        self.master.take_if(|(address, _)| *address != view.group.master);
+        let (_, master_since) = self.master.get_or_insert_with(|| (view.group.master.clone(), view.now));
+        self.situation = diagnose(view, refusals, offsets, verdict, restarted, *master_since);
         verdict
     }
 

@@ -282,3 +282,18 @@ fn a_group_whose_replicas_are_all_in_maintenance_has_a_notice() {
     let problem = alerting(&world, 1).remove(0);
     assert_eq!(problem.commands, ["vedette resume m --server 127.0.0.1:6381"], "{problem:?}");
 }
+
+#[test]
+fn a_switchover_never_shows_the_new_master_as_a_replica() {
+    // Each delay puts the switch at another point between two probes.
+    for delay in (0..100).step_by(20) {
+        let mut world = started(2);
+        world.run(delay);
+        send(&mut world, &["FAILOVER", "m"]);
+        for _ in 0..500 {
+            world.run(1);
+            assert!((1..=3).all(|id| world.status(id).groups[0].situation != "master-wrong-role"));
+        }
+        assert_ne!(world.group_status().master.address, at(6379));
+    }
+}
