@@ -559,6 +559,11 @@ impl DataNode {
         }
     }
 
+    /// What is left of a CLIENT PAUSE.
+    pub fn pause_left_us(&self, now_us: u64) -> u64 {
+        self.paused_until_us.saturating_sub(now_us)
+    }
+
     pub fn has_lease(&self, now_us: u64) -> bool {
         now_us < self.lease_valid_until()
     }

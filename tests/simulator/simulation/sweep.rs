@@ -102,6 +102,7 @@ pub fn fail_with_schedule(plan: &Plan, outcome: &Outcome) -> ! {
         _ if plan.combined.as_ref().is_some_and(|combined| combined.operator.is_some()) => {
             "VEDETTE_SHAPE=lasting "
         }
+        _ if plan.combined.as_ref().is_some_and(|combined| combined.has_agents) => "VEDETTE_SHAPE=agents ",
         _ if plan.proxy.is_some() => "VEDETTE_SHAPE=proxy ",
         _ if plan.combined.is_some() => "VEDETTE_SHAPE=combined ",
         (Some(cluster), _) if is_on_disk.is_some() && cluster.shards > 0 => "VEDETTE_SHAPE=sync-cluster ",
@@ -131,11 +132,12 @@ pub fn number(name: &str) -> Option<u64> {
 }
 
 /// `VEDETTE_SHAPE`: ordinary, dense, mixed, operations, cluster, real-cluster, sync, sync-disk, sync-cluster, combined,
-/// lasting or proxy.
+/// lasting, agents or proxy.
 pub fn shape_from_env(usual: fn(u64) -> Plan) -> fn(u64) -> Plan {
     match std::env::var("VEDETTE_SHAPE").as_deref() {
         Ok("combined") => Plan::combined,
         Ok("lasting") => Plan::lasting,
+        Ok("agents") => Plan::with_agents,
         Ok("proxy") => Plan::proxy,
         Ok("cluster") => Plan::cluster,
         Ok("real-cluster") => Plan::real_cluster,

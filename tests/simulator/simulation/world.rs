@@ -37,11 +37,12 @@ const NODE_TICK_US: u64 = 20 * MS;
 const PROBE_US: u64 = 50 * MS;
 const FIRST_PORT: u16 = 7001;
 
-/// Fixed channel IDs for peer, replication and client traffic. Each command connection gets its own ID, above
+/// Fixed channel IDs for peer, replication, client and agent traffic. Each command connection gets its own ID, above
 /// `FIRST_LINK`.
 const PEERS: u64 = 1;
 const REPLICATION: u64 = 2;
 const CLIENT: u64 = 3;
+const AGENTS: u64 = 4;
 const FIRST_LINK: u64 = 10;
 
 pub struct SentinelHost {

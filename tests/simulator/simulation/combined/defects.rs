@@ -23,6 +23,9 @@ pub enum Defect {
     HarmfulCommand,
     /// For I50: the fleet stays at a feature level that cannot record fsyncs, so it waits for every disk.
     FsyncsNotRecorded,
+    /// For I66 to I68: the server ignores this command of its agent.
+    AgentNeverPauses,
+    AgentNeverUnpauses,
 }
 
 impl Defect {
@@ -62,7 +65,11 @@ const PLAN: &str = "plan seed=1 nodes=3 down-after=500 lease=500 chaos=0 group-s
                     file-mode=sync operator=commands";
 
 fn assert_are_caught(faults: &str, defects: &[(Defect, &str)]) {
-    let (plan, faults) = read(&format!("{PLAN}\n{faults}")).expect("the schedule is valid");
+    assert_are_caught_in(PLAN, faults, defects);
+}
+
+pub(super) fn assert_are_caught_in(plan: &str, faults: &str, defects: &[(Defect, &str)]) {
+    let (plan, faults) = read(&format!("{plan}\n{faults}")).expect("the schedule is valid");
     let outcome = run(plan.clone(), faults.clone());
     assert!(outcome.failure.is_none(), "it fails without a defect\n{}", report(&plan, &outcome));
     for &(defect, invariant) in defects {

@@ -62,6 +62,14 @@ impl Plan {
         Plan::combined_with(seed, Timeouts::MostlyDefault)
     }
 
+    /// The plan of a stock world, with an agent beside each server.
+    pub fn with_agents(seed: u64) -> Self {
+        let mut plans = (0..).map(|attempt: u64| Plan::combined(seed.wrapping_add(attempt << 40)));
+        let mut plan = plans.find(|plan| !plan.bundled).expect("a fifth of the worlds are stock");
+        plan.combined.as_mut().expect("this is a combined world").has_agents = true;
+        plan
+    }
+
     pub(super) fn combined_with(seed: u64, timeouts: Timeouts) -> Self {
         let rng = &mut Rng::with_seed(seed ^ 0x510e_527f_ade6_82d1);
         let (bundled, groups, shards, group_size) = match rng.u32(0..10) {

@@ -62,7 +62,11 @@
 //! | I42 | After the remedies, every slot accepts writes, and no impairment, warning or alert is left. |
 //! | I43 | A slot that was served when a remedy was applied is never unserved for down-after plus 5 s. |
 //! | I50 | A group gets a master without an operator if the reachable servers provably hold every confirmed write and can form its quorum. |
+//! | I66 | A stock master with an agent takes no writes once it has reached no sentinel for half of down-after. |
+//! | I67 | Nor does it once it has been replaced for that long, plus the time for which an answer may be stale. |
+//! | I68 | An agent does not keep a master fenced that every sentinel names. |
 
+mod agents;
 pub mod checker;
 mod corruption;
 mod defects;
@@ -98,6 +102,8 @@ pub struct CombinedPlan {
     pub is_level_held: bool,
     /// Stock servers are configured by arguments, so they restart in their original roles.
     pub has_fixed_config: bool,
+    /// Each stock server has an agent.
+    pub has_agents: bool,
     /// The schedule begins with the first start, before any group has formed.
     pub has_early_faults: bool,
     /// The `failovers-max` of every group. 0 is no limit.
@@ -141,6 +147,7 @@ impl CombinedPlan {
         "named",
         "level-held",
         "fixed-config",
+        "agents",
         "early-faults",
         "failovers-max",
     ];
@@ -166,6 +173,7 @@ impl CombinedPlan {
             "level-held" => self.is_level_held = truth()?,
             "named" => self.is_named = truth()?,
             "fixed-config" => self.has_fixed_config = truth()?,
+            "agents" => self.has_agents = truth()?,
             "early-faults" => self.has_early_faults = truth()?,
             "failovers-max" => self.failovers_max = value.parse().map_err(|_| invalid("a number"))?,
             _ => return Err(format!("a plan has no `{name}`")),
@@ -186,6 +194,9 @@ impl fmt::Display for CombinedPlan {
         }
         if self.has_large_syncs {
             f.write_str("large-syncs=true ")?;
+        }
+        if self.has_agents {
+            f.write_str("agents=true ")?;
         }
         if self.is_level_held {
             f.write_str("level-held=true ")?;
@@ -258,6 +269,10 @@ pub enum Count {
     ComparedPositions,
     /// Requests that were answered during or after a planned change, before any fault.
     PlannedRequests,
+    /// Checks of a master that its agent had to have fenced.
+    FencedProbes,
+    /// Checks of a master that its agent had to leave unfenced.
+    UnfencedProbes,
     Clones,
     RetiredServers,
     /// Retired servers that returned without a replication ID of the group, and so look like foreign servers.

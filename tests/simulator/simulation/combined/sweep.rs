@@ -31,7 +31,7 @@ fn list_failures(failures: &[(Plan, Outcome)]) {
 }
 
 /// With `VEDETTE_KEEP_GOING=1`, the sweep lists all failing seeds instead of minimizing the first.
-fn run_sweep(plan: fn(u64) -> Plan, usual_seeds: u64) -> Totals {
+pub(super) fn run_sweep(plan: fn(u64) -> Plan, usual_seeds: u64) -> Totals {
     let seeds = seeds(1..1 + usual_seeds);
     let shape = |seed| super::safeguards::apply_environment(plan(seed));
     let (failures, totals) = match number("VEDETTE_KEEP_GOING") {
@@ -51,7 +51,7 @@ fn run_sweep(plan: fn(u64) -> Plan, usual_seeds: u64) -> Totals {
     totals
 }
 
-fn assert_minimums(counts: &Counts, minimums: &[(Count, u64)]) {
+pub(super) fn assert_minimums(counts: &Counts, minimums: &[(Count, u64)]) {
     for &(count, minimum) in minimums {
         assert!(counts.get(count) >= minimum, "too little was checked: {count:?} is below {minimum}");
     }

@@ -341,6 +341,9 @@ impl World {
         if argv.first().is_some_and(|word| word == b"VEDETTE") {
             self.nodes[node].supervisors.insert(sentinel, channel);
         }
+        if argv.get(1).is_some_and(|word| word == b"UNPAUSE") {
+            self.note_unpause_by_sentinel(node);
+        }
         let role = self.nodes[node].node.role.clone();
         let reply = match argv {
             [client, list, ..] if client == b"CLIENT" && list == b"LIST" => self.client_list(node),

@@ -73,6 +73,7 @@ pub enum ClusterEvent {
         client: usize,
     },
     FeatureTurn,
+    Agent(combined::AgentEvent),
     ClientSegment(transport::ClientSegment),
 }
 
@@ -271,6 +272,7 @@ impl World {
             ClusterEvent::Wake { node, at_us } => self.wake_process(node, at_us),
             ClusterEvent::WorkloadTurn { client } if self.is_combined() => self.writer_turn(client),
             ClusterEvent::WorkloadTurn { client } => self.workload_turn(client),
+            ClusterEvent::Agent(event) => self.on_agent_event(event),
             ClusterEvent::FeatureTurn => self.feature_turn(),
             ClusterEvent::ClientSegment(segment) => self.on_client_segment(segment),
             ClusterEvent::MoveServer { .. } if self.chained_faults.over => {}

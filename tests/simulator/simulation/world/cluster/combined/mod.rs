@@ -1,6 +1,7 @@
 //! Runs a combined world. `observe`, `health`, `waits`, `pager` and `clients` decide what the checkers learn; the other
 //! files act on the world.
 
+mod agents;
 mod clients;
 mod clone;
 mod command_line;
@@ -27,6 +28,7 @@ use crate::simulation::process::{Directory, Options};
 use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::values::Values;
 use crate::simulation::world::{MS, World};
+pub use agents::AgentEvent;
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::model::info::Info;
 
@@ -48,6 +50,8 @@ pub(super) struct Combined {
     /// Servers that the current fleet has known at some time.
     discovered: BTreeSet<usize>,
     clients: Vec<clients::Client>,
+    /// By server. Empty unless the plan has agents.
+    agents: Vec<agents::AgentHost>,
     operator: operator::Operator,
     /// By server.
     stock: BTreeMap<usize, stock::Report>,
@@ -84,6 +88,7 @@ impl Combined {
             lasting_links: BTreeMap::new(),
             discovered: BTreeSet::new(),
             clients: Vec::new(),
+            agents: Vec::new(),
             operator: operator::Operator::new(plan.mode),
             stock: BTreeMap::new(),
             stock_snapshots: BTreeMap::new(),
@@ -140,6 +145,9 @@ impl World {
     pub(in crate::simulation) fn play_combined(&mut self) {
         self.start_writers();
         self.start_features();
+        if self.combined().plan.has_agents {
+            self.start_agents();
+        }
         if !self.combined().plan.has_early_faults {
             self.await_start();
             self.run_until(self.now_us + STEP_US);

@@ -162,6 +162,7 @@ impl World {
         self.track_discovery();
         self.probe_waits();
         self.check_clone();
+        self.check_agents();
         self.apply_stock_save_rules();
         self.continue_retirement();
         let is_late = self.has_lasting_faults() && self.chained_faults.over;
