@@ -49,9 +49,8 @@
 //! - Safety after `disk-lies` on a sentinel. That fault breaks Raft's assumptions, and affects at most one sentinel per
 //!   seed. Afterwards the only requirements are that no sentinel panics, and that all sentinels that keep their ID
 //!   agree in the end.
-//! - Cluster data after an exception of P2. I22 ignores a shard's writes up to the end of a failover that was forced,
-//!   reported `+data-loss-risk` or followed the removal of a replica. The sweeps fail if that exempts half of the
-//!   confirmed writes.
+//! - Cluster data after an exception of P2. I22 ignores a shard's writes up to the end of a failover for which
+//!   `cluster::checker::Exemption` has a reason. The sweeps limit the writes that each reason exempts.
 //! - Reads on a replaced master. Reads need no lease, so I21 and I22 ignore them. I21 also ignores its writes after a
 //!   forced failover.
 //! - Exact failover causes. I10 allows 3 s after any fault of the master or its links, for reconnection. It skips

@@ -11,14 +11,33 @@
 //!
 //! I21 is stricter than "no two shards at a time": the source stops before the commit and the target starts
 //! after it, so a command on either side of the commit identifies the one shard that may execute it.
+//!
+//! Only an injected fault or an operator's command opens an [`Exemption`] from I22. `+data-loss-risk` can narrow one, but
+//! excuses no loss by itself.
 
 use super::{ClusterPlan, Counts, Key, Keys, group_name, group_named};
+use crate::simulation::schedule::Plan;
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::model::Address;
 use vedette::base::model::cluster::{ClusterMap, Shard};
 use vedette::base::model::event::{Event, EventKind};
 
 type Verdict = Result<(), String>;
+
+/// The exceptions of P2.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exemption {
+    ForcedFailover,
+    /// The failover followed the removal of a replica, whose copy no longer counts.
+    RemovedReplica,
+    /// `available` mode continued after a fault.
+    Available,
+    /// Faults destroyed the data of more servers of the group than the sync quorum.
+    TooManyLosses,
+}
+
+pub const EXEMPTIONS: [Exemption; 4] =
+    [Exemption::ForcedFailover, Exemption::RemovedReplica, Exemption::Available, Exemption::TooManyLosses];
 
 #[derive(Default)]
 struct KeyState {
@@ -43,7 +62,9 @@ pub struct ClusterChecker {
     keys: Vec<KeyState>,
     /// Groups that have accepted data loss and may still have a second master, with the keys they have owned
     /// since.
-    at_risk: BTreeMap<usize, BTreeSet<Key>>,
+    at_risk: BTreeMap<usize, (Exemption, BTreeSet<Key>)>,
+    /// The servers whose data a fault has destroyed or damaged.
+    lost_copies: BTreeSet<usize>,
     faulty_groups: BTreeSet<usize>,
     has_any_fault: bool,
     /// Shards that an operator has given up. Their slots change owner without a move.
@@ -59,6 +80,7 @@ impl ClusterChecker {
             applied: 0,
             keys: (0..plan.keys).map(|_| KeyState::default()).collect(),
             at_risk: BTreeMap::new(),
+            lost_copies: BTreeSet::new(),
             faulty_groups: BTreeSet::new(),
             has_any_fault: false,
             abandoned: BTreeSet::new(),
@@ -122,11 +144,26 @@ impl ClusterChecker {
         Ok(())
     }
 
+    pub fn record_lost_copy(&mut self, node: usize) {
+        self.lost_copies.insert(node);
+    }
+
+    /// Why the faults so far may cost this group a confirmed write, if they may.
+    pub fn exemption_by_faults(&self, plan: &Plan, group: usize) -> Option<Exemption> {
+        let lost_copies = self.lost_copies.range(self.plan.nodes_of(group)).count();
+        if lost_copies > plan.sync_quorum() {
+            Some(Exemption::TooManyLosses)
+        } else {
+            (!plan.safe && self.has_any_fault).then_some(Exemption::Available)
+        }
+    }
+
     /// An exception of P2 applies to this group until `end_risk`. `newest_value` is the last one issued.
-    pub fn extend_risk(&mut self, group: usize, newest_value: u64) {
-        let affected = self.at_risk.entry(group).or_default();
+    pub fn extend_risk(&mut self, group: usize, reason: Exemption, newest_value: u64) {
+        let (reason, affected) = self.at_risk.entry(group).or_insert((reason, BTreeSet::new()));
         affected.extend((0..self.keys.len()).filter(|key| self.keys[*key].owner == group));
         for key in affected.iter() {
+            self.counts.exempt_writes[*reason as usize] += self.keys[*key].protected().count() as u64;
             self.keys[*key].unprotected_up_to = newest_value;
         }
     }
@@ -135,8 +172,8 @@ impl ClusterChecker {
         self.at_risk.remove(&group);
     }
 
-    pub fn groups_at_risk(&self) -> Vec<usize> {
-        self.at_risk.keys().copied().collect()
+    pub fn groups_at_risk(&self) -> Vec<(usize, Exemption)> {
+        self.at_risk.iter().map(|(group, (reason, _))| (*group, *reason)).collect()
     }
 
     pub fn confirmed(&mut self, key: Key, value: u64) {

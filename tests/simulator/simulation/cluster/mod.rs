@@ -223,6 +223,8 @@ pub struct Counts {
     pub confirmed_writes: u64,
     /// Confirmed writes that were found on their owner at the end and that no exception of P2 covered.
     pub verified_writes: u64,
+    /// The confirmed writes that each `checker::Exemption` covered.
+    pub exempt_writes: [u64; checker::EXEMPTIONS.len()],
     pub redirects: u64,
     pub client_errors: u64,
     pub step_faults_injected: u64,
@@ -235,6 +237,9 @@ impl Counts {
         self.shards_added += other.shards_added;
         self.confirmed_writes += other.confirmed_writes;
         self.verified_writes += other.verified_writes;
+        for (total, count) in self.exempt_writes.iter_mut().zip(other.exempt_writes) {
+            *total += count;
+        }
         self.redirects += other.redirects;
         self.client_errors += other.client_errors;
         self.step_faults_injected += other.step_faults_injected;

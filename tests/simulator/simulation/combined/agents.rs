@@ -9,7 +9,8 @@ use crate::simulation::sweep::Totals;
 
 const USUAL_SEEDS: u64 = 30;
 
-const PLAN: &str = "plan seed=1 nodes=3 bundled=false down-after=1000 chaos=9000 group-size=3 shards=0 keys=6 agents=true";
+const PLAN: &str =
+    "plan seed=1 nodes=3 bundled=false down-after=1000 chaos=9000 group-size=3 shards=0 keys=6 agents=true";
 
 #[test]
 fn agents_fence_old_masters_and_cost_no_write() {

@@ -216,6 +216,9 @@ impl World {
         };
         let (keep_data, keep_dir) = (size == 0 || size >= 3, size != 2);
         self.kill_node(node, keep_data);
+        if size >= 3 {
+            self.record_lost_copy(node);
+        }
         if size >= 3 && self.has_real_servers() {
             self.tear_directory(node, size == 4);
         } else if size >= 3 && self.plan.bundled {

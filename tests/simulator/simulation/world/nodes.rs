@@ -129,6 +129,10 @@ impl World {
     }
 
     pub fn kill_node(&mut self, index: usize, keep_data: bool) {
+        // Also if the server is down already, because it then restarts without its data.
+        if !keep_data {
+            self.record_lost_copy(index);
+        }
         if !self.nodes[index].node.alive {
             return;
         }

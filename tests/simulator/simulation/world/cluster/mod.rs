@@ -16,7 +16,7 @@ mod transport;
 mod zones;
 
 use super::{Event, MS, NODE_TICK_US, PROBE_US, World};
-use crate::simulation::cluster::checker::ClusterChecker;
+use crate::simulation::cluster::checker::{ClusterChecker, Exemption};
 use crate::simulation::cluster::{
     Answer, CLUSTER, ClusterPlan, Key, Keys, Observation, Request, Step, group_name, group_named,
 };
@@ -380,27 +380,37 @@ impl World {
             self.on_durability_event(event);
         }
         let Some(group) = group_named(&event.group) else { return };
-        // The exceptions of P2: a reported risk, a forced failover, and a replica that an operator removed.
         let is_forgotten = |node: usize| self.checkers.forgotten.contains(&self.nodes[node].node.address);
-        let may_lose_writes = match event.kind {
-            EventKind::DataLossRisk => true,
-            EventKind::TryFailover if event.detail("cause") == Some("forced") => true,
-            EventKind::SwitchMaster | EventKind::Reconfirmed => {
-                self.cluster().plan.nodes_of(group).any(is_forgotten)
+        let removal =
+            self.cluster().plan.nodes_of(group).any(is_forgotten).then_some(Exemption::RemovedReplica);
+        let exemption = match event.kind {
+            EventKind::DataLossRisk => {
+                self.cluster().checker.exemption_by_faults(&self.plan, group).or(removal)
             }
-            _ => false,
+            EventKind::TryFailover if event.detail("cause") == Some("forced") => {
+                Some(Exemption::ForcedFailover)
+            }
+            EventKind::SwitchMaster | EventKind::Reconfirmed => removal,
+            _ => None,
         };
-        if may_lose_writes && !self.is_combined() {
-            self.extend_risk(group);
+        if let Some(reason) = exemption.filter(|_| !self.is_combined()) {
+            self.extend_risk(group, reason);
         }
         if event.kind == EventKind::MoveCommitted {
             self.reach_step(Step::Committed, group);
         }
     }
 
-    fn extend_risk(&mut self, group: usize) {
+    fn extend_risk(&mut self, group: usize, reason: Exemption) {
         let cluster = self.cluster_mut();
-        cluster.checker.extend_risk(group, cluster.clients.newest_id());
+        cluster.checker.extend_risk(group, reason, cluster.clients.newest_id());
+    }
+
+    /// Records that a fault has destroyed or damaged this server's data.
+    pub(super) fn record_lost_copy(&mut self, node: usize) {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.checker.record_lost_copy(node);
+        }
     }
 
     pub(super) fn probe_cluster(&mut self) {
@@ -411,8 +421,8 @@ impl World {
             self.end_finished_exemptions();
             self.force_refused_failovers();
         }
-        for group in self.cluster().checker.groups_at_risk() {
-            self.extend_risk(group);
+        for (group, reason) in self.cluster().checker.groups_at_risk() {
+            self.extend_risk(group, reason);
             if self.has_single_master(group) {
                 self.cluster_mut().checker.end_risk(group);
             }
