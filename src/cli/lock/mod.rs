@@ -55,6 +55,7 @@ pub(super) struct LockOptions {
         env = "VEDETTE_SENTINEL",
         value_name = "HOST:PORT,...",
         value_delimiter = ',',
+        value_parser = crate::client::sentinel::options::sentinel_address,
         default_value = "127.0.0.1:26379"
     )]
     sentinel: Vec<Address>,

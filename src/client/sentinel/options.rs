@@ -5,7 +5,7 @@ use super::defaults::{self, Defaults, readable};
 use super::peers::peers;
 use super::transport::TlsOptions;
 use crate::base::config::cli::CliConfig;
-use crate::base::model::Address;
+use crate::base::model::address::{Address, BadAddress};
 use crate::base::model::status::Status;
 use crate::base::stdx::text::shell_line;
 use crate::client::Failure;
@@ -13,18 +13,31 @@ use std::path::PathBuf;
 
 const DEFAULT_PORT: u16 = 26379;
 
+/// Parses `HOST` or `HOST:PORT`.
+pub(crate) fn sentinel_address(text: &str) -> Result<Address, BadAddress> {
+    if text.parse::<std::net::Ipv6Addr>().is_ok() {
+        return Ok(Address::new(text, DEFAULT_PORT));
+    }
+    // A number alone is a port without its host.
+    if text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(BadAddress);
+    }
+    text.parse().or_else(|_| format!("{text}:{DEFAULT_PORT}").parse())
+}
+
 /// Connection options of operator commands. They are global so that they are also accepted after a
 /// subcommand.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub(crate) struct SentinelOptions {
-    /// Sentinels of the fleet, tried in order [default: those in /etc/vedette/cli.yaml, or 127.0.0.1:26379]
+    /// Sentinels of the fleet, tried in order; the default port is 26379 [default: those in /etc/vedette/cli.yaml, or 127.0.0.1:26379]
     #[arg(
         long,
         short,
         global = true,
         value_delimiter = ',',
         env = "VEDETTE_SENTINEL",
-        value_name = "HOST:PORT,..."
+        value_name = "HOST:PORT,...",
+        value_parser = sentinel_address
     )]
     sentinel: Vec<Address>,
     /// File with the sentinel's password (requirepass-file)
@@ -179,6 +192,29 @@ impl Target {
             if peer.id != status.node && !self.sentinels.contains(&peer.address) {
                 self.sentinels.push(peer.address.clone());
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod address_tests {
+    use super::sentinel_address;
+
+    #[test]
+    fn a_sentinel_without_a_port_gets_the_default() {
+        for (text, expected) in [
+            ("host", Some("host:26379")),
+            ("10.0.0.1", Some("10.0.0.1:26379")),
+            ("10.0.0.1:5", Some("10.0.0.1:5")),
+            ("fd00::1", Some("[fd00::1]:26379")),
+            ("[fd00::1]", Some("[fd00::1]:26379")),
+            ("[fd00::1]:5", Some("[fd00::1]:5")),
+            ("", None),
+            ("26379", None),
+            ("host:", None),
+            ("host:70000", None),
+        ] {
+            assert_eq!(sentinel_address(text).ok().map(|at| at.to_string()).as_deref(), expected, "{text}");
         }
     }
 }
