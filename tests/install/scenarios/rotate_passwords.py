@@ -42,6 +42,7 @@ with Fleet() as fleet:
         heading = "Changing the cluster secret"
         first.recipe(PAGE, heading, 0)
         application.on_each_host(heading, 1)
+        application.on_each_host(heading, 2)
         fleet.wait_until_healthy()
         wait_until("the stored password is reported", lambda: "cannot be decrypted" in first.journal(lines=200))
         first.run(store)
