@@ -75,6 +75,8 @@ impl Shard {
 
 /// The groups on which a command acts one by one.
 pub(crate) struct Selection {
+    /// The address that the operator gave is a sentinel's.
+    pub(crate) is_about_sentinel: bool,
     /// The group or cluster.
     pub(crate) name: String,
     /// Never empty.
@@ -90,7 +92,14 @@ impl Selection {
         name: Option<&str>,
         server: Option<&Address>,
     ) -> Result<Self, Failure> {
-        let one = |name: &str| Selection { name: name.into(), groups: vec![name.into()], is_cluster: false };
+        let mut sentinels = status.iter().flat_map(|it| &it.tolerance).flat_map(|it| &it.sentinels);
+        let is_about_sentinel = sentinels.any(|it| Some(&it.address) == server);
+        let one = |name: &str| Selection {
+            name: name.into(),
+            groups: vec![name.into()],
+            is_cluster: false,
+            is_about_sentinel,
+        };
         let Some(status) = status else {
             return name
                 .map(one)
@@ -102,12 +111,14 @@ impl Selection {
             ([group], _) if group.name == name => Ok(one(name)),
             (shards, Some(server)) => {
                 let shard = shards.iter().find(|shard| shard.servers().any(|it| it.address == *server));
+                // Any shard can record the maintenance of a sentinel.
+                let shard = shard.or(shards.first().filter(|_| is_about_sentinel));
                 let unknown = || Failure::usage(format!("{server} is not a server of {name}"));
                 shard.map(|shard| one(&shard.name)).ok_or_else(unknown)
             }
             (shards, None) => {
                 let groups = shards.iter().map(|shard| shard.name.clone()).collect();
-                Ok(Selection { name: name.to_owned(), groups, is_cluster: true })
+                Ok(Selection { name: name.to_owned(), groups, is_cluster: true, is_about_sentinel })
             }
         }
     }

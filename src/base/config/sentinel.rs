@@ -346,6 +346,16 @@ pub fn parse(text: &str) -> Result<SentinelConfig, Vec<ConfigError>> {
 }
 
 impl SentinelConfig {
+    /// The webhooks, each with the name of the installation.
+    #[doc(hidden)]
+    pub fn named_webhooks(&self) -> Vec<WebhookConfig> {
+        let named = |webhook: &WebhookConfig| WebhookConfig {
+            installation: self.installation.clone(),
+            ..webhook.clone()
+        };
+        self.webhooks.iter().map(named).collect()
+    }
+
     /// Parses `text`, applies command-line overrides with `adjust`, and validates the result.
     pub fn read(text: &str, adjust: impl FnOnce(&mut Self)) -> Result<Self, Vec<ConfigError>> {
         let mut config: SentinelConfig = super::yaml::read(text, "sentinel.yaml")?;

@@ -9,9 +9,11 @@ use crate::base::model::alert::NO_MAJORITY;
 use crate::base::model::event::{CATALOGUE, Event, EventKind, Severity};
 use crate::base::model::event_pairs::ProblemTransition;
 use crate::base::model::event_pairs::id::ProblemId;
+use crate::base::model::installation::InstallationName;
+use crate::base::model::problems;
 use crate::base::stdx::glob;
 use crate::base::stdx::time::Duration;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -40,7 +42,7 @@ const HEADER_BYTES_MAX: usize = 4096;
 pub const TEMPLATE_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(remote = "Self", rename_all = "kebab-case", deny_unknown_fields)]
 pub struct WebhookConfig {
     pub name: String,
     /// Either this or `url-file`.
@@ -57,8 +59,12 @@ pub struct WebhookConfig {
     pub events: Vec<String>,
     /// Minimum severity to send. The default is any severity if `events` is set. Otherwise it depends on the
     /// format: alerts for pagers, alerts and notable events for chats, and warnings for other receivers.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip)]
     pub severity: Option<Severity>,
+    /// The key `severity`. Reading moves a severity of events into the field above, whose released type has no value
+    /// for `critical`.
+    #[serde(rename = "severity", default, skip_serializing_if = "Option::is_none")]
+    pub severity_key: Option<MinimumSeverity>,
     /// Group names, with `*` and `?` wildcards. If empty, all groups and fleet-wide events.
     #[serde(default)]
     pub groups: Vec<String>,
@@ -98,6 +104,41 @@ pub struct WebhookConfig {
     /// Send `+heartbeat` at this interval instead of events, to a monitor that alerts when it stops.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heartbeat_seconds: Option<u64>,
+    /// The sentinel's `installation`, which messages name. See `SentinelConfig::named_webhooks`.
+    #[serde(skip)]
+    pub installation: Option<InstallationName>,
+}
+
+/// The values of the key `severity`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum MinimumSeverity {
+    Verbose,
+    Notice,
+    Warning,
+    /// Only critical problems and alarms.
+    Critical,
+}
+
+impl Serialize for WebhookConfig {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let written = WebhookConfig { severity_key: self.minimum_severity(), ..self.clone() };
+        WebhookConfig::serialize(&written, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for WebhookConfig {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let webhook = WebhookConfig::deserialize(deserializer)?;
+        let severity = match webhook.severity_key {
+            Some(MinimumSeverity::Verbose) => Severity::Verbose,
+            Some(MinimumSeverity::Notice) => Severity::Notice,
+            Some(MinimumSeverity::Warning) => Severity::Warning,
+            Some(MinimumSeverity::Critical) | None => return Ok(webhook),
+        };
+        Ok(WebhookConfig { severity: Some(severity), severity_key: None, ..webhook })
+    }
 }
 
 impl WebhookConfig {
@@ -110,6 +151,7 @@ impl WebhookConfig {
             format: defaults::webhook_format(),
             events: Vec::new(),
             severity: None,
+            severity_key: None,
             groups: Vec::new(),
             secret_file: None,
             key_file: None,
@@ -123,7 +165,17 @@ impl WebhookConfig {
             proxy: None,
             proxy_file: None,
             heartbeat_seconds: None,
+            installation: None,
         }
+    }
+
+    pub(crate) fn minimum_severity(&self) -> Option<MinimumSeverity> {
+        let of_events = self.severity.map(|severity| match severity {
+            Severity::Verbose => MinimumSeverity::Verbose,
+            Severity::Notice => MinimumSeverity::Notice,
+            Severity::Warning => MinimumSeverity::Warning,
+        });
+        of_events.or(self.severity_key)
     }
 
     pub fn filter(&self) -> Filter {
@@ -131,6 +183,8 @@ impl WebhookConfig {
             webhook: self.name.clone(),
             events: self.events.clone(),
             severity: self.severity,
+            is_critical_only: self.minimum_severity() == Some(MinimumSeverity::Critical),
+            installation: self.installation.clone(),
             groups: self.groups.clone(),
             needs_resolve: PAIRING_FORMATS.contains(&self.format.as_str()),
             heartbeat: self.heartbeat_seconds.map(Duration::from_secs),
@@ -145,6 +199,9 @@ pub struct Filter {
     webhook: String,
     events: Vec<String>,
     severity: Option<Severity>,
+    is_critical_only: bool,
+    /// Kept here, because the released `Target` and `AlertContext` cannot gain a field.
+    installation: Option<InstallationName>,
     groups: Vec<String>,
     /// The receiver keeps alerts open, so it must get the resolving event of every alert sent to it.
     needs_resolve: bool,
@@ -166,11 +223,18 @@ impl Filter {
         if is_no_majority && event.id != 0 && !self.needs_resolve {
             return false;
         }
+        // A pager may have the alert of a warning from before it was limited, so it gets every end.
+        let is_warning =
+            event.kind.is_listed() && event.detail("severity") != Some(problems::Severity::Critical.name());
+        if self.is_critical_only && is_warning && !(self.needs_resolve && event.kind == EventKind::ProblemEnd)
+        {
+            return false;
+        }
         // A lost majority affects every group.
         let its_group = self.includes_group(&event.group) || is_no_majority;
         // A webhook for all groups has just received the same event for another group.
         let duplicate = self.groups.is_empty() && event.detail("same_as").is_some();
-        let asked_for = if self.is_chat && self.is_default() {
+        let asked_for = if self.is_chat && self.is_default() && !self.is_critical_only {
             event.is_news() || event.kind.is_listed()
         } else {
             self.selects(event.kind)
@@ -181,10 +245,20 @@ impl Filter {
     /// Whether the receiver gets an alert for this problem.
     pub(crate) fn covers(&self, problem: &ProblemId) -> bool {
         let kind = if problem.listed.is_some() { EventKind::Problem } else { problem.kind };
-        self.heartbeat.is_none() && self.includes_group(&problem.group) && self.selects(kind)
+        let is_severe =
+            !self.is_critical_only || problem.listed_severity() == Some(problems::Severity::Critical);
+        self.heartbeat.is_none() && self.includes_group(&problem.group) && self.selects(kind) && is_severe
     }
 
-    /// Whether the format selects the events, not the operator.
+    pub(crate) fn is_critical_only(&self) -> bool {
+        self.is_critical_only
+    }
+
+    pub(crate) fn installation(&self) -> Option<&InstallationName> {
+        self.installation.as_ref()
+    }
+
+    /// Whether the format selects the events, not the operator. `severity: critical` only narrows that selection.
     pub(crate) fn is_default(&self) -> bool {
         self.events.is_empty() && self.severity.is_none()
     }
@@ -200,6 +274,9 @@ impl Filter {
 
     /// Whether the filter selects this kind directly.
     fn selects(&self, kind: EventKind) -> bool {
+        if self.is_critical_only {
+            return kind.is_listed() || kind.is_critical_alarm();
+        }
         let severe = |least: Severity| kind.row().severity >= self.severity.unwrap_or(least);
         if !self.events.is_empty() {
             let named = |glob: &String| glob::matches(glob.as_bytes(), kind.name().as_bytes());
@@ -270,6 +347,12 @@ pub(super) fn check(key: &str, webhook: &WebhookConfig, errors: &mut Vec<ConfigE
             );
         }
     }
+    if webhook.filter().is_critical_only() && !webhook.events.is_empty() {
+        refuse(
+            "severity",
+            "critical selects problems, not events; remove events, or add a second webhook".to_owned(),
+        );
+    }
     if let Some(why) = heartbeat_error(webhook) {
         refuse("heartbeat-seconds", why.to_owned());
     }
@@ -315,7 +398,8 @@ fn heartbeat_error(webhook: &WebhookConfig) -> Option<&'static str> {
         Some(
             "this receiver cannot notice a missing heartbeat; use format generic, cloudevents, alertmanager or template",
         )
-    } else if !webhook.filter().is_default() || !webhook.groups.is_empty() {
+    } else if !webhook.events.is_empty() || webhook.minimum_severity().is_some() || !webhook.groups.is_empty()
+    {
         Some(
             "a heartbeat webhook gets no events; remove events, severity and groups, or add a second webhook",
         )

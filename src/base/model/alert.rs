@@ -3,7 +3,7 @@
 use super::Address;
 use super::event::{Event, EventKind};
 use super::event_pairs::id::OpenProblems;
-use super::problems::{Problem, ProblemKind, Severity};
+use super::problems::{Problem, ProblemKind, Severity, without_write_availability};
 use crate::base::stdx::time::{Instant, Now};
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +12,8 @@ pub(crate) const NO_MAJORITY: &str = "no-majority";
 /// Details of the event that ends a failover: its summary, and `drill` or `planned` if it was intended.
 pub(crate) const OUTCOME: &str = "outcome";
 pub(crate) const OCCASION: &str = "occasion";
+/// A detail of `-problem` for webhooks: the state after the problem.
+pub(crate) const RESOLUTION: &str = "resolution";
 // Alerts are part of the Raft snapshot, which has a size limit.
 const EVIDENCE_BYTES: usize = 400;
 const REMEDY_BYTES: usize = 800;
@@ -69,7 +71,7 @@ impl Alert {
             key: self.key.clone(),
             kind: self.kind.clone(),
             severity: self.severity,
-            evidence: self.evidence.clone(),
+            evidence: without_write_availability(&self.evidence).to_owned(),
             ..Problem::default()
         };
         problem.with_steps(steps.unwrap_or_default())
@@ -130,6 +132,23 @@ impl Alert {
                 .to_owned(),
             details: details.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         }
+    }
+}
+
+impl Event {
+    /// The sentence for a `-problem` of which nothing more is known.
+    pub(crate) fn problem_has_ended(&self) -> String {
+        let key = self.detail("problem").unwrap_or_default();
+        if key == NO_MAJORITY {
+            return "The sentinels have a majority again.".to_owned();
+        }
+        let (kind, subject) = key.split_once('/').unwrap_or((key, ""));
+        let subject = match &self.instance {
+            Some(server) => format!(" of {server}"),
+            None if subject.is_empty() || subject == self.group => String::new(),
+            None => format!(" ({subject})"),
+        };
+        format!("The problem {kind}{subject} has ended.")
     }
 }
 

@@ -20,7 +20,8 @@ pub(in crate::cli) struct PauseOptions {
     name: Option<String>,
     #[command(flatten)]
     to: SentinelOptions,
-    /// Pause only this replica: it is never promoted, and raises no alert when it is down
+    /// Pause only this replica: it is never promoted, and neither it nor the sentinel on its host raises an alert when
+    /// it is down. For a host without a server, name its sentinel and add --for
     #[arg(long, visible_alias = "server", value_name = "HOST:PORT")]
     instance: Option<Address>,
     /// End maintenance after this long, for example 90, 90s, 30m, 2h or 1d; by default it lasts until resumed
@@ -43,7 +44,7 @@ pub(in crate::cli) struct ResumeOptions {
     name: Option<String>,
     #[command(flatten)]
     to: SentinelOptions,
-    /// Resume only this replica
+    /// Resume only this replica or sentinel
     #[arg(long, visible_alias = "server", value_name = "HOST:PORT")]
     instance: Option<Address>,
     /// Print the result as JSON
@@ -97,8 +98,8 @@ pub(in crate::cli) fn resume(options: &ResumeOptions) -> Result<(), Failure> {
     if let Some(instance) = &options.instance {
         commit(&mut session, &selection, "RESUME", &["INSTANCE", &instance.to_string()])?;
         let result = json!({ "group": selection.name, "instance": instance, "paused": false });
-        let text =
-            format!("{instance} of {}: maintenance is over, it can be promoted again\n", selection.name);
+        let effect = if selection.is_about_sentinel { "" } else { ", it can be promoted again" };
+        let text = format!("{instance} of {}: maintenance is over{effect}\n", selection.name);
         return print_result(options.json, &result, text);
     }
     commit(&mut session, &selection, "RESUME", &[])?;

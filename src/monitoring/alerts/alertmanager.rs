@@ -127,10 +127,10 @@ impl<'a> Body<'a> {
         };
         let current = current.unwrap_or_else(|| render::severity(id, event));
         severities.remove(&current);
-        self.alerts.push(alert(id, current, state, event, self.cluster, self.now));
+        self.alerts.push(alert(id, current, state, event, self));
         for earlier in severities {
             let ended = State::Ended { since_ms: None, at_ms: self.now.as_millis() };
-            self.alerts.push(alert(id, earlier, ended, event, self.cluster, self.now));
+            self.alerts.push(alert(id, earlier, ended, event, self));
         }
     }
 
@@ -139,14 +139,22 @@ impl<'a> Body<'a> {
     }
 }
 
-fn alert(id: &ProblemId, severity: Severity, state: State, event: &Event, cluster: &str, now: Wall) -> Value {
+fn alert(id: &ProblemId, severity: Severity, state: State, event: &Event, body: &Body<'_>) -> Value {
+    let Body { filter, cluster, now, .. } = *body;
     let mut annotations: Map<String, Value> = facts(event, cluster)
         .into_iter()
         // An event that was rebuilt from the ledger has no id.
         .filter(|(name, _)| name != "id" || event.id != 0)
         .map(|(name, value)| (annotation_name(&name), Value::String(fit(&value, ANNOTATION, plain))))
         .collect();
-    annotations.insert("summary".to_owned(), fit(&render::headline(event), ANNOTATION, plain).into());
+    annotations.insert("summary".to_owned(), fit(&render::title(event, filter), ANNOTATION, plain).into());
+    // Common notification templates show `summary` and `description`.
+    annotations.extend(
+        render::advice(event).map(|text| ("description".to_owned(), fit(&text, ANNOTATION, plain).into())),
+    );
+    // As a label, it would change the identity of the alerts that an earlier release has opened.
+    annotations
+        .extend(filter.installation().map(|name| ("installation".to_owned(), name.to_string().into())));
     annotations.insert("payload".to_owned(), fit(&event.payload, ANNOTATION, plain).into());
     // Alertmanager rejects an alert that starts after its end.
     let (starts, ends) = match state {

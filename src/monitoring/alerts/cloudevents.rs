@@ -18,7 +18,7 @@ pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
         "datacontenttype": "application/json",
         // An extension attribute; only lower-case letters and digits are allowed in their names.
         "severity": event.kind.row().severity,
-        "data": render::object(event, context.cluster),
+        "data": render::object(context),
     });
     // The subject must not be empty, so fleet-wide events omit it.
     if !event.group.is_empty() {

@@ -3,7 +3,6 @@
 //! are put in code spans because Discord turns bare URLs into links. Mentions are disabled.
 
 use super::AlertContext;
-use super::render::facts;
 use super::render::{self, Tone, fit, plain};
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
@@ -11,6 +10,8 @@ use serde_json::{Value, json};
 
 const TITLE: usize = 256;
 const DESCRIPTION: usize = 1500;
+/// A problem has few fields, and its description ends with the remedy.
+const PROBLEM_DESCRIPTION: usize = 2000;
 const FIELD_NAME: usize = 64;
 /// With at most 18 fields, this keeps the embed below 6000 characters.
 const FIELD_VALUE: usize = 150;
@@ -22,31 +23,35 @@ pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
         Tone::Good => 0x0007_9455,
         Tone::Plain => 0x0015_70ef,
     };
-    let fields: Vec<Value> = facts(event, context.cluster)
+    let fields: Vec<Value> = render::chat_facts(context)
         .iter()
         .map(|(name, value)| {
             json!({ "name": fit(name, FIELD_NAME, escape_markdown), "value": code(value, FIELD_VALUE), "inline": true })
         })
         .collect();
-    let payload = format!("{} {}", event.kind.name(), event.payload);
-    let headline = render::headline(event);
+    // Escapes lengthen the title.
+    let text = render::chat_text(context, TITLE - 16);
+    let limit = if event.kind.is_listed() { PROBLEM_DESCRIPTION } else { DESCRIPTION };
+    let headline = render::title(event, &context.target.filter);
     let title = if headline.contains("://") {
         code(&headline, TITLE)
     } else {
         fit(&headline, TITLE, escape_markdown)
     };
-    let body = json!({
+    let mut body = json!({
         "username": "Vedette",
         "allowed_mentions": { "parse": [] },
         "embeds": [{
             "title": title,
-            "description": code(&payload, DESCRIPTION),
             "color": color,
             "timestamp": rfc3339(Wall(event.at_ms)),
             "fields": fields,
             "footer": { "text": fit(&context.id(), 100, plain) },
         }],
     });
+    if let Some(text) = text {
+        body["embeds"][0]["description"] = code(&text, limit).into();
+    }
     Ok(body.to_string().into_bytes())
 }
 

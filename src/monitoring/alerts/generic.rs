@@ -3,5 +3,5 @@
 use super::{AlertContext, render};
 
 pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
-    Ok(render::object(context.event, context.cluster).to_string().into_bytes())
+    Ok(render::object(context).to_string().into_bytes())
 }

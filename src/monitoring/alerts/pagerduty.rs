@@ -3,7 +3,7 @@
 //! characters per summary, 512 KB per event.
 
 use super::AlertContext;
-use super::render::{self, facts, fit, plain};
+use super::render::{self, facts, fit, fit_sentences, plain};
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::event_pairs::ProblemTransition;
 use crate::base::model::event_pairs::id::{ProblemId, Scope};
@@ -40,9 +40,12 @@ pub(super) fn event_body(context: &AlertContext<'_>, legacy_keys: bool) -> Resul
             .map(|(name, value)| (name, Value::String(fit(&value, DETAIL, plain))))
             .collect();
         let source = event.instance.as_ref().map_or_else(|| context.cluster.to_owned(), ToString::to_string);
+        // A call or a text message has only the summary.
+        let summary = [Some(render::title(event, &context.target.filter)), render::advice(event)];
+        let summary = Vec::from_iter(summary.into_iter().flatten()).join(" ");
         body["client"] = "Vedette".into();
         body["payload"] = json!({
-            "summary": fit(&render::headline(event), SUMMARY, plain),
+            "summary": fit_sentences(&summary, SUMMARY),
             "source": fit(&source, KEY, plain),
             "severity": render::vendor_severity(event),
             "timestamp": rfc3339(Wall(event.at_ms)),
@@ -51,6 +54,9 @@ pub(super) fn event_body(context: &AlertContext<'_>, legacy_keys: bool) -> Resul
             "class": event.detail("kind").filter(|_| event.kind.is_listed()).unwrap_or(event.kind.name()),
             "custom_details": details,
         });
+        if let Some(name) = context.target.filter.installation() {
+            body["payload"]["custom_details"]["installation"] = name.to_string().into();
+        }
     }
     Ok(body.to_string().into_bytes())
 }

@@ -1,7 +1,9 @@
 //! Renders events as text and truncates text to vendor limits. Lengths are counted in UTF-16 units, which is
 //! the strictest measure that any vendor uses.
 
-use crate::base::model::alert::{OCCASION, OUTCOME};
+use super::AlertContext;
+use crate::base::config::webhook::Filter;
+use crate::base::model::alert::{OCCASION, OUTCOME, RESOLUTION};
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::event_pairs::ProblemTransition;
 use crate::base::model::event_pairs::id::{ProblemId, Scope};
@@ -14,6 +16,8 @@ use serde_json::{Map, Value, json};
 const DETAILS_SHOWN: usize = 12;
 /// A long list of slot ranges must not push the reason out of a headline.
 const HEADLINE_SLOTS_MAX: usize = 24;
+/// Nor must a long name of the installation.
+const INSTALLATION_MAX: usize = 64;
 
 /// Selects a message's colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,16 +43,51 @@ fn is_bad(kind: EventKind) -> bool {
         || (kind.turn() == ProblemTransition::Moment && kind.also_ends().is_empty() && kind.alarms())
 }
 
+/// The headline, after the name of the installation.
+pub(super) fn title(event: &Event, filter: &Filter) -> String {
+    let installation = filter.installation().map(|name| fit(&name.to_string(), INSTALLATION_MAX, plain));
+    installation.map_or_else(|| headline(event), |name| format!("[{name}] {}", headline(event)))
+}
+
+/// What to do about the problem that the event opens.
+pub(super) fn advice(event: &Event) -> Option<String> {
+    event.detail("remedy").filter(|_| event.kind.is_listed()).map(|remedy| format!("What to do: {remedy}"))
+}
+
+/// The text of a chat message, below a title that is cut to `title_max`. An event other than a problem has its payload.
+pub(super) fn chat_text(context: &AlertContext<'_>, title_max: usize) -> Option<String> {
+    let event = context.event;
+    if !event.kind.is_listed() {
+        return Some(format!("{} {}", event.kind.name(), event.payload));
+    }
+    let is_cut = title(event, &context.target.filter).encode_utf16().count() > title_max;
+    let parts = Vec::from_iter(is_cut.then(|| headline(event)).into_iter().chain(advice(event)));
+    (!parts.is_empty()).then(|| parts.join(" "))
+}
+
+/// The fields of a chat message. Those of a problem leave out what its title and text say, and what only programs use.
+pub(super) fn chat_facts(context: &AlertContext<'_>) -> Vec<(String, String)> {
+    let mut facts = facts(context.event, context.cluster);
+    if context.event.kind.is_listed() {
+        facts.retain(|(name, _)| matches!(name.as_str(), "at" | "id" | "problem" | "severity"));
+    }
+    facts
+}
+
 /// One line with the group, the event summary and the instance.
 pub(super) fn headline(event: &Event) -> String {
-    if let Some(key) = event.detail("problem").filter(|_| event.kind.is_listed()) {
+    if event.kind.is_listed() && event.detail("problem").is_some() {
         let subject =
             Some(event.group.as_str()).filter(|group| !group.is_empty()).or(event.detail("cluster_name"));
-        return match (event.detail("evidence"), subject) {
-            (Some(evidence), Some(subject)) => format!("{subject}: {evidence}"),
-            (Some(evidence), None) => evidence.to_owned(),
-            (None, _) => format!("resolved: {key}"),
+        let subject = subject.map_or_else(String::new, |name| format!("{name}: "));
+        return match (event.kind, event.detail(RESOLUTION)) {
+            (EventKind::Problem, _) => format!("{subject}{}", event.detail("evidence").unwrap_or_default()),
+            (_, Some(state)) => format!("resolved: {subject}{state}"),
+            (_, None) => format!("resolved: {subject}{}", event.problem_has_ended()),
         };
+    }
+    if matches!(event.kind, EventKind::Pause | EventKind::PauseEnd) {
+        return maintenance(event);
     }
     if let Some(outcome) = event.detail(OUTCOME) {
         let occasion = event.detail(OCCASION).map_or_else(String::new, |occasion| format!(" ({occasion})"));
@@ -98,6 +137,25 @@ pub(super) fn headline(event: &Event) -> String {
     text
 }
 
+fn maintenance(event: &Event) -> String {
+    // The event of a group's maintenance has the master as its instance.
+    let instance = event.instance.as_ref().filter(|_| !event.is_about_master());
+    let subject = instance.map_or_else(|| event.group.clone(), |at| format!("{}: {at}", event.group));
+    if event.kind == EventKind::PauseEnd {
+        return format!("{subject} is no longer in maintenance");
+    }
+    let until_ms = event.detail("until_ms").and_then(|ms| ms.parse::<u64>().ok());
+    let length = match until_ms.map(|until_ms| until_ms.saturating_sub(event.at_ms) / 1000) {
+        None => "until it is resumed".to_owned(),
+        Some(seconds) if seconds % 60 == 0 => format!("for {} min", seconds / 60),
+        Some(seconds) => format!("for {seconds} s"),
+    };
+    let effect = if instance.is_none() { ", without automatic failovers" } else { "" };
+    let reason = event.detail("reason").map_or_else(String::new, |reason| format!(": {reason}"));
+    let owner = event.detail("owner").map_or_else(String::new, |owner| format!(" ({owner})"));
+    format!("{subject} is in maintenance {length}{effect}{reason}{owner}")
+}
+
 /// The move or the shard that a cluster event concerns.
 fn cluster_subject(event: &Event) -> Option<String> {
     event.detail("cluster")?;
@@ -126,11 +184,18 @@ pub(super) fn facts(event: &Event, cluster: &str) -> Vec<(String, String)> {
 }
 
 /// The event as JSON, for the generic body, CloudEvents data and templates.
-pub(super) fn object(event: &Event, cluster: &str) -> Value {
+pub(super) fn object(context: &AlertContext<'_>) -> Value {
+    let AlertContext { event, cluster, target } = *context;
     let row = event.kind.row();
     let details: Map<String, Value> =
         event.details.iter().map(|(key, value)| (key.clone(), Value::String(value.clone()))).collect();
-    json!({
+    let summary = match (event.kind, event.detail("problem")) {
+        // Programs may match this released text.
+        (EventKind::ProblemEnd, Some(key)) => format!("resolved: {key}"),
+        (EventKind::Problem, _) => headline(event),
+        _ => row.summary.to_owned(),
+    };
+    let mut object = json!({
         "id": event.id,
         "type": row.name,
         "at": rfc3339(Wall(event.at_ms)),
@@ -140,9 +205,13 @@ pub(super) fn object(event: &Event, cluster: &str) -> Value {
         "instance": event.instance,
         "payload": event.payload,
         "severity": row.severity,
-        "summary": if event.kind.is_listed() { headline(event) } else { row.summary.to_owned() },
+        "summary": summary,
         "details": details,
-    })
+    });
+    if let Some(name) = target.filter.installation() {
+        object["installation"] = name.to_string().into();
+    }
+    object
 }
 
 /// The severity of an alert at every receiver. A listed problem has its own. `event` opened the alert.
@@ -152,11 +221,8 @@ pub(super) fn severity(id: &ProblemId, event: &Event) -> Severity {
         // The first release's alert for all webhooks can be resolved only with its original labels.
         EventKind::WebhookDisabled if id.scope == Scope::Whole => Severity::Critical,
         // Clients are still served.
-        EventKind::SDown
-        | EventKind::WebhookDropped
-        | EventKind::WebhookDisabled
-        | EventKind::MoveFailed
-        | EventKind::DurabilityRefused => Severity::Warning,
+        EventKind::SDown | EventKind::WebhookDisabled | EventKind::DurabilityRefused => Severity::Warning,
+        kind if kind.is_one_off_alarm() && !kind.is_critical_alarm() => Severity::Warning,
         EventKind::Degraded if event.detail("writes") == Some("unprotected") => Severity::Warning,
         _ if id.is_optional_command() => Severity::Warning,
         _ => Severity::Critical,
@@ -196,6 +262,13 @@ pub(super) fn fit(text: &str, most: usize, escape: impl Fn(char, &mut String)) -
         }
     }
     out
+}
+
+/// Like [`fit`], but cuts after a sentence, so that no command lacks its last arguments.
+pub(super) fn fit_sentences(text: &str, most: usize) -> String {
+    let fitted = fit(text, most, plain);
+    let end = fitted.strip_suffix('…').and_then(|cut| cut.rfind(". "));
+    end.map_or_else(|| fitted.clone(), |dot| format!("{}. …", &fitted[..dot]))
 }
 
 pub(super) fn plain(c: char, out: &mut String) {

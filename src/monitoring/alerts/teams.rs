@@ -2,16 +2,16 @@
 //! because a text block would interpret Markdown in untrusted names.
 
 use super::AlertContext;
-use super::render::facts;
 use super::render::{self, Tone, fit, plain};
 use serde_json::{Value, json};
 
 const HEADLINE: usize = 300;
+const TEXT: usize = 2000;
 const VALUE: usize = 1000;
 
 pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
     let event = context.event;
-    let headline = fit(&render::headline(event), HEADLINE, plain);
+    let headline = fit(&render::title(event, &context.target.filter), HEADLINE, plain);
     let (style, color) = match render::tone(event) {
         Tone::Bad => ("attention", "Attention"),
         Tone::Good => ("good", "Good"),
@@ -23,7 +23,11 @@ pub(super) fn body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
             "inlines": [{ "type": "TextRun", "text": headline, "weight": "Bolder", "size": "Medium", "color": color }],
         }],
     })];
-    items.extend(facts(event, context.cluster).iter().map(|(name, value)| {
+    if let Some(text) = render::chat_text(context, HEADLINE).filter(|_| event.kind.is_listed()) {
+        let run = json!({ "type": "TextRun", "text": fit(&text, TEXT, plain) });
+        items.push(json!({ "type": "RichTextBlock", "inlines": [run] }));
+    }
+    items.extend(render::chat_facts(context).iter().map(|(name, value)| {
         json!({ "type": "RichTextBlock", "spacing": "Small", "inlines": [
             { "type": "TextRun", "text": format!("{}: ", fit(name, 64, plain)), "isSubtle": true },
             { "type": "TextRun", "text": fit(value, VALUE, plain), "fontType": "Monospace" },

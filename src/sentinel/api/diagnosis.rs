@@ -34,7 +34,7 @@ pub(super) fn of_group(group: &Group, registry: &Registry, situation: &Situation
             Situation::FailingOver(_) if group.slow_switchover().is_some() => {
                 Finding::new("A switchover is replacing the slow master")
             }
-            Situation::Ok if group.policy.instances.keys().any(is_away) => {
+            Situation::Ok if group.policy.instances.keys().filter(|at| group.knows(at)).any(is_away) => {
                 Finding::new("The master is up, and only replicas in maintenance are out of sync")
             }
             _ => situation.finding(&group.name, &group.master),

@@ -66,6 +66,12 @@ pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
         removed: node.local.is_removed(),
         observing: node.config.observe,
         unreplaced_sentinels: node.ledger.unreplaced_sentinels(),
+        sentinels_in_maintenance: (node.peers.iter())
+            .filter(|(_, peer)| {
+                peer.address.as_ref().is_some_and(|at| node.ledger.is_host_in_maintenance(at))
+            })
+            .map(|(id, _)| *id)
+            .collect(),
         peers: node
             .peers
             .iter()

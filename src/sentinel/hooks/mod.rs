@@ -1,7 +1,7 @@
 //! Scripts, hooks and webhooks: which of them an event triggers, and how far they have run. The leader's daemon
 //! runs them, and `Hooks` commits their progress so that the next leader does not repeat them.
 
-mod alerts;
+pub(crate) mod alerts;
 pub mod job;
 pub mod queue;
 pub(crate) mod webhooks;

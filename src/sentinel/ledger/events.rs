@@ -92,6 +92,20 @@ impl EventWriter<'_> {
             self.replica(kind, group, instance, extra)
         }
     }
+
+    /// Emits an event about the sentinel with this run ID or, without one, about a server.
+    pub(super) fn process(
+        &mut self,
+        kind: EventKind,
+        group: &Group,
+        address: &Address,
+        sentinel: Option<&str>,
+        extra: &str,
+    ) -> &mut Event {
+        let Some(run_id) = sentinel else { return self.instance(kind, group, address, extra) };
+        let subject = Subject::Sentinel { run_id, address, group: &group.name, master: &group.master };
+        self.emit(kind, group, Some(address), append_extra(subject.to_string(), extra))
+    }
 }
 
 fn append_extra(mut subject: String, extra: &str) -> String {

@@ -25,6 +25,8 @@ pub(crate) const IGNORED_REPLICAS_LEVEL: u16 = 9;
 pub(crate) const ZONES_LEVEL: u16 = 9;
 /// Adds the reports of which peers and servers each sentinel can use.
 pub(crate) const READINESS_LEVEL: u16 = 10;
+/// Lets the `pause` entry name a sentinel.
+pub(super) const SENTINEL_MAINTENANCE_LEVEL: u16 = 10;
 
 // The command line cannot import the ledger, so it has its own constant.
 const _: () = assert!(super::decision::LOG_VERSION == NEWEST_LEVEL);

@@ -21,6 +21,7 @@ mod group;
 mod hook_progress;
 mod incidents;
 mod limits;
+mod maintenance;
 mod membership;
 mod observed;
 mod plans;

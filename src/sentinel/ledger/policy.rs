@@ -205,7 +205,14 @@ impl PolicyCommand {
                     if *instance == group.master {
                         return Err(Message::CannotPauseMaster { address, group: name }.to_string());
                     }
-                    if !group.replicas.contains(instance) {
+                    let is_sentinel = ledger.pausable_sentinel(instance, ledger.feature_level()).is_some();
+                    // The status does not show it while the sentinel is up, so it would be forgotten.
+                    if is_sentinel && for_s.is_none() {
+                        return Err(format!(
+                            "ERR {address} is a sentinel, whose maintenance needs a duration; add FOR, or --for"
+                        ));
+                    }
+                    if !group.replicas.contains(instance) && !is_sentinel {
                         return Err(Message::NoSuchReplica { address, group: name }.to_string());
                     }
                 }

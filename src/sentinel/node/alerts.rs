@@ -2,7 +2,7 @@
 
 use super::Sentinel;
 use crate::base::config::sentinel::Mode;
-use crate::base::model::alert::{AlertUpdate, OCCASION, OUTCOME};
+use crate::base::model::alert::{AlertUpdate, OCCASION, OUTCOME, RESOLUTION};
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::incident::Outcome;
 use crate::base::model::incident_summary::{
@@ -10,6 +10,7 @@ use crate::base::model::incident_summary::{
 };
 use crate::base::stdx::time::Now;
 use crate::sentinel::Action;
+use crate::sentinel::hooks::alerts::resolution;
 
 impl Sentinel {
     /// The input for `Delivery::update`, if anything has changed. Call it after executing the actions of an input.
@@ -18,8 +19,8 @@ impl Sentinel {
         self.hooks.alerts.take_update(&view!(self), now)
     }
 
-    /// Adds the summary of a failover to the event that ends it. The summary is not committed, so its wording is
-    /// free to change.
+    /// Adds the summary of a failover to the event that ends it, and the present state to the end of a problem. These
+    /// are not committed, so their wording is free to change.
     #[doc(hidden)]
     pub fn event_for_webhooks(&self, mut event: Event) -> Event {
         if matches!(event.kind, EventKind::SwitchMaster | EventKind::Reconfirmed) {
@@ -27,6 +28,11 @@ impl Sentinel {
             let mut details = self.failover_details(&event).unwrap_or_default();
             details.append(&mut event.details);
             event.details = details;
+        }
+        // A sentinel that replays its log at startup does not know the present state yet.
+        if event.kind == EventKind::ProblemEnd && self.hooks.alerts.has_majority() {
+            let state = resolution(&self.ledger, &event, self.problems.open());
+            event.details.extend(state.map(|text| (RESOLUTION.to_owned(), text)));
         }
         event
     }

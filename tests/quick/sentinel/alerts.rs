@@ -87,6 +87,137 @@ fn assert_resolved(world: &World, part: &str) {
     assert!(committed.all(|(key, kind)| *kind == "-problem" || !key.contains(part)), "{last:?}");
 }
 
+fn server_of_host(number: u16) -> Address {
+    Address::new(format!("10.0.0.{number}"), 6378 + number)
+}
+
+/// Each host has a sentinel and, unless it is a witness, a server.
+fn three_hosts(replicas: u16) -> World {
+    let mut world = World::new(3, replicas, true, "safe", 1, 0);
+    world.spread_over_hosts();
+    world.add_webhook(&WebhookConfig {
+        name: "of-m".to_owned(),
+        groups: vec!["m".to_owned()],
+        ..webhook("slack")
+    });
+    add_receivers(&mut world);
+    world
+}
+
+fn set_power(world: &mut World, host: u16, is_on: bool) {
+    world.nodes.get_mut(&server_of_host(host)).into_iter().for_each(|node| node.paused = !is_on);
+    if is_on {
+        world.start_sentinel(host.into());
+    } else {
+        world.sentinels.remove(&host.into());
+    }
+}
+
+#[test]
+fn a_lost_host_is_one_alert_that_names_the_installation_the_effect_and_the_remedy() {
+    let mut world = three_hosts(2);
+    set_power(&mut world, 3, false);
+    world.run(2 * DUE_MS);
+    for format in FORMATS {
+        for text in ["staging", "Clients can write. Host 10.0.0.3 is down", "First start host 10.0.0.3"] {
+            assert!(has_text(&world, format, text), "{format} lacks {text}");
+        }
+    }
+    // The sentinel is back long before its server.
+    world.start_sentinel(3);
+    world.run(DUE_MS);
+    assert_eq!(incidents(&world).1.len(), 1);
+    world.nodes.get_mut(&server_of_host(3)).unwrap().paused = false;
+    world.run(DUE_MS);
+    assert_resolved(&world, "");
+    assert_eq!(incidents(&world).0, ["sentinel/3/sdown"]);
+    let messages = chat(&world);
+    let [lost, back] = messages[..] else { panic!("{messages:#?}") };
+    assert!(lost.starts_with("[staging] "), "{lost}");
+    assert_eq!(
+        back,
+        "[staging] resolved: m: Clients can write. Host 10.0.0.3 is up, with sentinel 3 and its servers."
+    );
+    assert_eq!(world.webhooks.received["of-m"].len(), 2);
+}
+
+#[test]
+fn a_server_that_fails_long_after_its_sentinel_pages_again() {
+    let mut world = three_hosts(2);
+    world.sentinels.remove(&3);
+    world.run(4 * DUE_MS);
+    set_power(&mut world, 3, false);
+    world.run(DUE_MS);
+    assert_eq!(incidents(&world).0, ["sentinel/3/sdown", "m/10.0.0.3:6381/sdown"]);
+}
+
+#[test]
+fn maintenance_covers_the_sentinel_of_its_host_until_it_ends() {
+    for (replicas, subject, message) in [
+        (2, "m", "m is in maintenance for 1 min, without automatic failovers"),
+        (2, "m INSTANCE 10.0.0.3:6381", "m: 10.0.0.3:6381 is in maintenance for 1 min"),
+        (1, "m INSTANCE 10.0.0.3:26381", "m: 10.0.0.3:26381 is in maintenance for 1 min"),
+    ] {
+        let mut world = three_hosts(replicas);
+        command(&mut world, &format!("PAUSE {subject} FOR 60 REASON new kernel"));
+        world.run(1000);
+        set_power(&mut world, 3, false);
+        world.run(2 * DUE_MS);
+        assert_eq!(incidents(&world).0, [""; 0], "{subject}");
+        assert_eq!(chat(&world), [format!("[staging] {message}: new kernel")]);
+        assert!(!problems::is_healthy(&world.status(1)), "scripts wait for the sentinel");
+        command(&mut world, &format!("RESUME {subject}"));
+        world.run(DUE_MS);
+        assert_eq!(incidents(&world).0, ["sentinel/3/sdown"], "{subject}");
+    }
+}
+
+#[test]
+fn maintenance_covers_neither_another_host_nor_the_loss_of_the_majority() {
+    let mut world = three_hosts(2);
+    command(&mut world, "PAUSE m INSTANCE 10.0.0.3:6381");
+    world.run(1000);
+    world.sentinels.remove(&2);
+    world.run(DUE_MS);
+    assert_eq!(incidents(&world).0, ["sentinel/2/sdown"]);
+    set_power(&mut world, 3, false);
+    world.run(DUE_MS);
+    let summary = |world: &World| incidents(world).1[NO_MAJORITY]["summary"].as_str().unwrap().to_owned();
+    assert!(summary(&world).starts_with("[staging] Connected clients can write, but"), "{}", summary(&world));
+    world.kill(&server_of_host(1));
+    world.run(DUE_MS);
+    assert!(
+        summary(&world).starts_with("[staging] Clients cannot write to m, unless"),
+        "{}",
+        summary(&world)
+    );
+}
+
+#[test]
+fn receivers_that_are_limited_to_critical_problems_get_no_warning() {
+    let mut world = World::new(3, 2, true, "safe", 1, 0);
+    for format in FORMATS {
+        let mut text = serde_json::to_value(webhook(format)).unwrap();
+        text["severity"] = "critical".into();
+        let limited: WebhookConfig = serde_json::from_value(text.clone()).unwrap();
+        assert_eq!(serde_json::to_value(&limited).unwrap(), text);
+        world.add_webhook(&limited);
+    }
+    world.restart_fleet(&[1, 2, 3]);
+    world.run(DUE_MS);
+    world.kill(&server(6381));
+    world.run(2 * DUE_MS);
+    assert!(FORMATS.iter().all(|format| !has_text(&world, format, "6381")));
+    [6379, 6380].into_iter().for_each(|port| world.kill(&server(port)));
+    world.run(DUE_MS);
+    assert!(FORMATS.iter().all(|format| has_text(&world, format, "m: Clients cannot write.")));
+    assert_eq!(incidents(&world).0, ["m/odown"]);
+    command(&mut world, "REMOVE m");
+    world.run(3000);
+    assert_resolved(&world, "");
+    assert!(matches!(chat(&world)[..], [_, end] if end.starts_with("resolved: ")), "{:#?}", chat(&world));
+}
+
 #[test]
 fn a_start_a_stall_a_switchover_and_a_rolling_restart_page_nobody() {
     let mut world = fleet();

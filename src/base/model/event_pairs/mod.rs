@@ -119,6 +119,11 @@ impl EventKind {
         ALARMS.contains(&self)
     }
 
+    /// Whether it is a one-off alarm that is critical at receivers. Clients are served regardless of the others.
+    pub(crate) fn is_critical_alarm(self) -> bool {
+        self.is_one_off_alarm() && !matches!(self, EventKind::MoveFailed | EventKind::WebhookDropped)
+    }
+
     /// The problem concerns one instance, not the group's mastership.
     pub fn per_instance(self) -> bool {
         matches!(

@@ -80,7 +80,7 @@ kinds! {
         [Start "Start the missing sentinels"] [RepairNetwork "If they run, repair the network"];
     SentinelRemoved "sentinel-removed" Warning [Stop "Stop it and query another one"];
     SentinelDown "sentinel-down" Warning
-        [Start "Start it"]
+        [Start "Start the sentinel"]
         [Replace "If its directory is lost, start it with an empty one"]
         [RepairNetwork "If it runs, repair the network"];
     SentinelLink "sentinel-link" Warning

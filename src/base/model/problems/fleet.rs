@@ -141,11 +141,16 @@ fn sentinels(status: &Status) -> Vec<Problem> {
             Step::new(Action::Configure, "If its host is gone, run").command(&["peer", "remove", &id]).then(
                 " and add another; `vedette host replace` does both in a fleet that `vedette init` installed",
             );
-        Problem {
+        let problem = Problem {
             servers: vec![peer.address.clone()],
             ..Problem::new(ProblemKind::SentinelDown, &id, evidence)
+        };
+        // Without a majority the problem is `no-majority`, which maintenance never silences.
+        if status.sentinels_in_maintenance.contains(&peer.id) {
+            let evidence = format!("{} Its host is in maintenance.", problem.evidence);
+            return Problem { evidence, ..problem }.append(remove).silence();
         }
-        .append(remove)
+        problem.append(remove)
     });
     down.chain(unreplaced(status)).collect()
 }

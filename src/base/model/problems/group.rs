@@ -6,6 +6,7 @@ use super::ProblemKind::{
     ReplicaAway, SyncQuorumShort,
 };
 use super::{Problem, ProblemKind, Severity, differences, fleet, login, lost_servers, replicas, sentence};
+use crate::base::model::Address;
 use crate::base::model::condition::{IDENTICAL_DATA, MissingCondition, SUPERVISED_CLUSTER};
 use crate::base::model::remedy::{Action, Step};
 use crate::base::model::server_fault::ServerFault;
@@ -70,7 +71,12 @@ pub(crate) fn of_group(group: &GroupStatus, context: GroupContext<'_>) -> Vec<Pr
     }
     let complete = |problem: Problem| {
         // An operator expects reduced protection during maintenance, but may not know of an outage.
-        let is_expected = group.policy.paused.is_some() && problem.severity == Severity::Warning;
+        let is_paused = |at: &Address| {
+            group.replicas.iter().any(|replica| replica.address == *at && replica.paused.is_some())
+        };
+        let is_about_paused = !problem.servers.is_empty() && problem.servers.iter().all(is_paused);
+        let is_expected =
+            (group.policy.paused.is_some() || is_about_paused) && problem.severity == Severity::Warning;
         let problem = if is_expected { problem.silence() } else { problem };
         Problem { group: Some(group.name.clone()), cluster: context.cluster.map(str::to_owned), ..problem }
     };

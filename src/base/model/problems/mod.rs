@@ -13,6 +13,7 @@ mod replicas;
 mod restore;
 mod rotation;
 mod tracker;
+mod writes;
 mod zones;
 
 pub(crate) use catalogue::ProblemKind;
@@ -21,6 +22,7 @@ pub(crate) use fleet::{client_limit, is_seen_only_by_leader, missing_webhooks, o
 pub(crate) use group::{GroupContext, of_group};
 pub(crate) use rotation::of_rotation;
 pub(crate) use tracker::Tracker;
+pub(crate) use writes::{without_write_availability, write_availability};
 
 use super::Address;
 use super::remedy::{Action, Finding, Step, command_line};

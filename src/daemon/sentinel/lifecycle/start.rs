@@ -69,7 +69,7 @@ pub(crate) async fn start(
         getrandom::u64().map_err(|error| Fatal::Failed(format!("the system has no entropy: {error}")))?;
     let mut rng = Rng::with_seed(seed);
     let (alerts, alert_progress) =
-        AlertSender::start(&config.webhooks, String::new(), logger.clone(), clock::now, rng.fork())
+        AlertSender::start(&config.named_webhooks(), String::new(), logger.clone(), clock::now, rng.fork())
             .map_err(Fatal::from_error)?;
     // Not the id, which bootstrap has yet to assign.
     let own_name =

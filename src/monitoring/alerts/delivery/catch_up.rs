@@ -121,6 +121,11 @@ impl Webhook {
         }
         let listed = || ProblemId::new(EventKind::Problem, event);
         match event.kind {
+            // The warning that continues the alert is not sent to this receiver.
+            EventKind::ProblemEnd if held.continues_alert && self.target.filter.is_critical_only() => {
+                !problems.keeps_open(&listed(), &self.target.filter)
+                    && self.catch_up.may_be_open(&listed(), event)
+            }
             // A pager updates its alert, but a chat would show another message.
             EventKind::Problem | EventKind::ProblemEnd if held.continues_alert && !is_pager => false,
             EventKind::Problem => !is_pager || problems.is_open(&listed()),

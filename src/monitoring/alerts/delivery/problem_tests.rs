@@ -463,7 +463,7 @@ fn only_a_pager_gets_the_end_of_no_majority_without_its_start() {
     for kind in [EventKind::Problem, EventKind::ProblemEnd, EventKind::ProblemEnd] {
         chat.no_majority(kind);
     }
-    assert_eq!(chat.messages(), ["no majority", "resolved: no-majority"]);
+    assert_eq!(chat.messages(), ["no majority", "resolved: The sentinels have a majority again."]);
     chat.status = 503;
     chat.no_majority(EventKind::Problem);
     chat.status = 200;
@@ -485,5 +485,8 @@ fn a_chat_gets_the_start_and_the_end_of_an_outage_and_the_summary_of_a_failover(
     chat.event(EventKind::SDownEnd, 1);
     chat.problem(EventKind::ProblemEnd, "refused", Severity::Critical);
     chat.wait(MINUTE);
-    assert_eq!(chat.messages(), ["g: down", "g (drill): h:1 died; h:2 took over", "resolved: refused"]);
+    assert_eq!(
+        chat.messages(),
+        ["g: down", "g (drill): h:1 died; h:2 took over", "resolved: g: The problem refused has ended."]
+    );
 }

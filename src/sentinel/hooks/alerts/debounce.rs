@@ -1,9 +1,9 @@
 //! Decides when a problem has lasted long enough for an alert, and when it has been absent long enough to end.
 
-use super::{Check, STARTUP_GRACE, shared_key};
+use super::{Check, STARTUP_GRACE, wording};
 use crate::base::model::Address;
 use crate::base::model::alert::Alert;
-use crate::base::model::problems::{Problem, ProblemKind, Severity};
+use crate::base::model::problems::{Problem, ProblemKind, Severity, write_availability};
 use crate::base::model::status::REPLICA_AWAY;
 use crate::base::stdx::time::{Duration, Instant};
 use std::cmp::Reverse;
@@ -61,8 +61,14 @@ pub(super) struct Debounce {
 impl Debounce {
     pub(super) fn observe(&mut self, check: &Check<'_>, problems: &[&Problem]) {
         let alerts = &check.node.ledger.alerts;
+        // An alert about the whole fleet can outlast the outage of a group, or precede it.
+        let of_fleet = write_availability(None, None, problems.iter().copied());
+        let misstates_writes = |alert: &Alert| {
+            alert.group.is_empty() && alert.cluster.is_empty() && !alert.evidence.starts_with(&of_fleet)
+        };
         let needs_alert = |problem: &&&Problem| {
-            alerts.get(&problem.key).is_none_or(|open| open.alert.is_outdated_by(problem))
+            let open = alerts.get(&problem.key).map(|open| &open.alert);
+            open.is_none_or(|alert| alert.is_outdated_by(problem) || misstates_writes(alert))
         };
         let waiting: BTreeMap<&str, &Problem> =
             problems.iter().filter(needs_alert).map(|problem| (problem.key.as_str(), *problem)).collect();
@@ -158,6 +164,7 @@ impl Debounce {
             Severity::Warning | Severity::Notice => (WARNING_AFTER, WARNINGS_MAX),
         };
         problems.sort_by_key(|problem| Reverse(problem.severity));
+        let all = problems.clone();
         let overdue = self.unalerted_groups.iter().filter(|(_, lasted)| **lasted >= GROUP_AFTER);
         let mut overdue: BTreeSet<&String> = overdue.map(|(group, _)| group).collect();
         problems.retain(|problem| {
@@ -169,14 +176,15 @@ impl Debounce {
             if !alerts.contains_key(&problem.key) && alerts.len() + opened.len() >= limits(problem).1 {
                 left_out += 1;
             } else if opened.len() < CHANGES_PER_ENTRY && self.pending.remove(&problem.key).is_some() {
-                opened.push(Alert::new(problem, shared_key::of(check, problem)));
+                opened.push(wording::alert(check, problem, &all));
             }
         }
         if left_out > 0 {
             self.absent.remove(OVERFLOW);
             opened.extend((!alerts.contains_key(OVERFLOW)).then(|| Alert {
                 evidence: format!(
-                    "Too many alerts are open, so at least {left_out} further problems have none."
+                    "{} Too many alerts are open, so at least {left_out} further problems have none.",
+                    write_availability(None, None, all.iter().copied())
                 ),
                 remedy: ProblemKind::TooManyProblems.listed().remedy.to_owned(),
                 ..Alert::critical(OVERFLOW)

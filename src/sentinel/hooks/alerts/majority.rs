@@ -5,12 +5,17 @@
 //! one, and by a leader that sees a lost sentinel return or leave. Only pagers get these precautionary ends.
 
 use super::{Check, STARTUP_GRACE};
+use crate::base::config::sentinel::Mode;
 use crate::base::model::alert::{Alert, LocalAlert, NO_MAJORITY};
+use crate::base::model::commit_stats::CommitState;
 use crate::base::model::event::EventKind;
 use crate::base::model::problems::Problem;
+use crate::base::model::server_fault::ServerFault;
+use crate::base::model::tolerance::enumerate;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::{Group, Ledger};
+use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
 
 /// Longer than an election. Shorter than `ALERT_AFTER`, so that the next leader knows of every alerted loss.
@@ -38,7 +43,7 @@ pub(super) struct MajorityAlert {
     may_be_open: bool,
     /// Another sentinel may have resolved the alert since this one sent it.
     may_be_resolved: bool,
-    /// When the alert was last sent, and the most masters that it has reported as down.
+    /// When the alert was last sent, and the most faults of masters that it has reported.
     sent: Option<(Instant, usize)>,
     commit_end: bool,
     local: Option<LocalAlert>,
@@ -89,7 +94,10 @@ impl MajorityAlert {
 
     /// Whether the leader commits the end of this alert along with the ends of `ended`.
     pub(super) fn take_end(&mut self, ledger: &Ledger, ended: &[String]) -> bool {
-        let mut shared = ended.iter().filter_map(|key| ledger.alerts.get(key)?.alert.shares.as_ref());
+        let alerts = ended.iter().filter_map(|key| Some(&ledger.alerts.get(key)?.alert));
+        // The servers of a lost host share the key of its sentinel.
+        let mut shared =
+            alerts.filter(|alert| alert.group.is_empty()).filter_map(|alert| alert.shares.as_ref());
         let of_sentinel = shared.any(|key| key.event == EventKind::SDown && key.subject.is_some());
         std::mem::take(&mut self.commit_end) || of_sentinel
     }
@@ -104,27 +112,41 @@ impl MajorityAlert {
 
     fn trigger(&mut self, check: &Check<'_>, problem: &Problem) {
         let (node, now) = (check.node, check.now);
-        let is_down = |group: &&Group| {
-            check.registry.get(&group.master).is_some_and(|master| sdown::down(master, group, now.mono))
-        };
+        let master = |group: &Group| check.registry.get(&group.master);
+        let is_down = |group: &&Group| master(group).is_some_and(|it| sdown::down(it, group, now.mono));
+        let is_stopped = |group: &&Group| is_down(group) || master(group).is_some_and(refuses_writes);
         let down: Vec<&Group> = node.ledger.groups.values().filter(is_down).collect();
+        let stopped: Vec<&Group> = node.ledger.groups.values().filter(is_stopped).collect();
+        let faults = down.len() + stopped.len();
         let is_news =
-            std::mem::take(&mut self.may_be_resolved) || self.sent.is_none_or(|(_, most)| down.len() > most);
+            std::mem::take(&mut self.may_be_resolved) || self.sent.is_none_or(|(_, most)| faults > most);
         if !is_news && self.sent.is_some_and(|(at, _)| now.mono.since(at) < REPEAT_INTERVAL) {
             return;
         }
-        self.sent = Some((now.mono, self.sent.map_or(0, |(_, most)| most).max(down.len())));
+        self.sent = Some((now.mono, self.sent.map_or(0, |(_, most)| most).max(faults)));
+        // The other sentinels may have a majority and a new master, which this one cannot know.
+        let writes = if !stopped.is_empty() {
+            let names = enumerate(stopped.iter().map(|group| &group.name), "and");
+            format!(
+                "Clients cannot write to {names}, unless the other hosts run and only this one is cut off."
+            )
+        } else if node.ledger.groups.values().any(|group| group.settings.mode == Mode::Safe) {
+            "Connected clients can write, but new ones get no master's address from this sentinel.".to_owned()
+        } else {
+            "Clients can write.".to_owned()
+        };
         let named = down.iter().take(MASTERS_NAMED).map(|group| format!("{} ({})", group.name, group.master));
         let masters = match down.len() {
-            0 => "no master down".to_owned(),
+            0 => String::new(),
             count => {
                 let (all, more) =
                     (node.ledger.groups.len(), if count > MASTERS_NAMED { " and others" } else { "" });
-                format!("{count} of {all} masters down: {}{more}", named.collect::<Vec<_>>().join(", "))
+                let named = named.collect::<Vec<_>>().join(", ");
+                format!(" Sentinel {} sees {count} of {all} masters down: {named}{more}.", node.config.id)
             }
         };
         let alert = Alert {
-            evidence: format!("{} Sentinel {} sees {masters}.", problem.evidence, node.config.id),
+            evidence: format!("{writes} {}{masters}", problem.evidence),
             remedy: problem.remedy.clone(),
             ..Alert::critical(NO_MAJORITY)
         };
@@ -139,4 +161,14 @@ impl MajorityAlert {
     fn send(&mut self, node: &NodeView<'_>, now: Now, kind: EventKind, alert: &Alert, pagers_only: bool) {
         self.local = Some(alert.local(kind, now, &node.config.id.to_string(), pagers_only));
     }
+}
+
+/// A master that answers, but has lost its write lease or its replicas along with the other sentinels.
+fn refuses_writes(master: &Instance) -> bool {
+    let bundled = master.current().and_then(|info| info.bundled.as_ref());
+    let commits = master.stats.as_ref().and_then(|stats| stats.commits.as_ref());
+    bundled.is_some_and(|bundled| !bundled.group.is_empty() && !bundled.vouched)
+        || commits
+            .is_some_and(|commits| matches!(commits.state, CommitState::Waiting | CommitState::Refusing))
+        || master.fault().is_some_and(|fault| fault != ServerFault::ClosesConnections)
 }

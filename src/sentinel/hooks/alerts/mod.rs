@@ -2,8 +2,12 @@
 //! without a majority cannot commit, so it alerts by itself.
 
 mod debounce;
+mod lost_host;
 mod majority;
 mod shared_key;
+mod wording;
+
+pub(crate) use wording::resolution;
 
 use crate::base::model::alert::{AlertUpdate, NO_MAJORITY};
 use crate::base::model::problems::Problem;
@@ -95,6 +99,10 @@ impl Alerts {
             ended.push(NO_MAJORITY.to_owned());
         }
         (!opened.is_empty() || !ended.is_empty()).then_some(Decision::Alerts { opened, ended })
+    }
+
+    pub(crate) fn has_majority(&self) -> bool {
+        self.had_majority
     }
 
     pub(crate) fn proposed(&mut self, term: u64, index: u64) {

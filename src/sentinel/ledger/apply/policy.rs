@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[serde(default)]
 pub struct Policy {
     pub pause: Option<Pause>,
-    /// Replicas in maintenance.
+    /// Replicas and sentinels in maintenance.
     pub instances: BTreeMap<Address, Pause>,
     pub held: Option<Held>,
     /// Unelected masters that are not demoted because they have more data than the elected one.
@@ -187,8 +187,15 @@ impl Ledger {
                 }
             }
             _ => {
+                let sentinel = match decision {
+                    PolicyDecision::Pause { instance: Some(at), .. }
+                    | PolicyDecision::Resume { instance: Some(at), .. } => {
+                        self.pausable_sentinel(at, writer.level).map(str::to_owned)
+                    }
+                    _ => None,
+                };
                 if let Some(group) = decision.group().and_then(|name| self.groups.get_mut(name)) {
-                    group.apply_policy(decision, writer);
+                    group.apply_policy(decision, sentinel.as_deref(), writer);
                 }
             }
         }
@@ -196,7 +203,13 @@ impl Ledger {
 }
 
 impl Group {
-    fn apply_policy(&mut self, decision: &PolicyDecision, writer: &mut EventWriter<'_>) {
+    /// `sentinel` is the run ID of the sentinel that the decision pauses or resumes.
+    fn apply_policy(
+        &mut self,
+        decision: &PolicyDecision,
+        sentinel: Option<&str>,
+        writer: &mut EventWriter<'_>,
+    ) {
         match decision {
             PolicyDecision::Pause { instance, owner, reason, for_ms, .. } => {
                 let since_ms = writer.at_ms;
@@ -207,14 +220,14 @@ impl Group {
                         self.policy.pause = Some(pause);
                         self.master.clone()
                     }
-                    Some(instance) if self.replicas.contains(instance) => {
+                    Some(instance) if self.replicas.contains(instance) || sentinel.is_some() => {
                         self.policy.instances.insert(instance.clone(), pause);
                         instance.clone()
                     }
                     Some(_) => return,
                 };
                 let length = for_ms.map_or("until resumed".to_owned(), |ms| format!("for {} s", ms / 1000));
-                let event = writer.instance(EventKind::Pause, self, &about, &length);
+                let event = writer.process(EventKind::Pause, self, &about, sentinel, &length);
                 for (name, value) in [("owner", owner), ("reason", reason)] {
                     if !value.is_empty() {
                         detail(event, name, value);
@@ -231,7 +244,7 @@ impl Group {
                 };
                 if gone.is_some() {
                     let how = if *expired { "expired" } else { "resumed" };
-                    writer.instance(EventKind::PauseEnd, self, &about, how);
+                    writer.process(EventKind::PauseEnd, self, &about, sentinel, how);
                 }
             }
             PolicyDecision::Acknowledge { .. } => {

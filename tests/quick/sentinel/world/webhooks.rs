@@ -25,6 +25,23 @@ impl World {
         self.webhooks.received.entry(webhook.name.clone()).or_default();
     }
 
+    /// Puts sentinel N and the Nth server on the host 10.0.0.N, in the installation `staging`. The fleet must not have
+    /// run yet, and needs a restart.
+    pub fn spread_over_hosts(&mut self) {
+        let host = |number: u64| format!("10.0.0.{number}");
+        for (number, mut node) in (1..).zip(std::mem::take(&mut self.nodes).into_values()) {
+            node.address.host = host(number);
+            node.follows.iter_mut().for_each(|master| master.host = host(1));
+            self.nodes.insert(node.address.clone(), node);
+        }
+        for config in self.configs.values_mut() {
+            config.installation = Some("staging".parse().unwrap());
+            config.masters[0].address.host = host(1);
+            config.peers.iter_mut().for_each(|peer| peer.address.host = host(peer.id));
+        }
+        self.disks.clear();
+    }
+
     /// Tells the other sentinels that this one has these webhooks, as its daemon does when a link comes up.
     pub fn report_webhooks(&mut self, from: u64, names: &[&str]) {
         let digests = Value::from_iter(names.iter().map(|name| json!(["webhook", name, from])));
@@ -42,7 +59,8 @@ impl World {
 
     pub(super) fn start_delivery(&mut self, id: u64) {
         let files = Files { key: Some("k".repeat(32)), ..Files::default() };
-        let targets = self.configs[&id].webhooks.iter().map(|config| Target::new(config, &files).unwrap());
+        let targets =
+            self.configs[&id].named_webhooks().into_iter().map(|it| Target::new(&it, &files).unwrap());
         let mut delivery = Delivery::new(String::new(), targets.collect(), Rng::with_seed(id));
         if self.sentinels[&id].ledger().cluster_id.is_empty() {
             delivery.await_fleet(self.current_time().mono, format!("host-{id}"));

@@ -1,0 +1,24 @@
+//! Which sentinels the maintenance of servers and groups covers, and the maintenance of a sentinel itself.
+
+use super::features::SENTINEL_MAINTENANCE_LEVEL;
+use super::{Group, Ledger};
+use crate::base::model::Address;
+use crate::base::model::tolerance::host_of;
+
+impl Ledger {
+    /// Whether a process on the host of `address` is in maintenance, by itself or with its group.
+    pub(crate) fn is_host_in_maintenance(&self, address: &Address) -> bool {
+        let is_there = |other: &Address| host_of(other) == host_of(address);
+        let has_maintenance = |group: &Group| {
+            group.policy.instances.keys().any(is_there)
+                || (group.policy.pause.is_some() && group.instances().any(is_there))
+        };
+        self.groups.values().any(has_maintenance)
+    }
+
+    /// The run ID of the sentinel at `address`, if it can be paused like a replica. A witness has no server to pause.
+    pub(super) fn pausable_sentinel(&self, address: &Address, level: u16) -> Option<&str> {
+        let voter = self.voters.values().find(|voter| voter.address.as_ref() == Some(address))?;
+        (level >= SENTINEL_MAINTENANCE_LEVEL).then_some(voter.run_id.as_str())
+    }
+}
