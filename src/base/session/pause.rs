@@ -15,6 +15,7 @@ pub(crate) enum PauseReason {
     Failover,
     Migrate,
     Shutdown,
+    Drill,
 }
 
 #[derive(Debug)]
@@ -58,15 +59,23 @@ impl Hub {
         }
     }
 
+    /// Like [`Hub::pause_writes`], but may also shorten the pause.
+    pub(crate) fn set_pause_end(&mut self, reason: PauseReason, until: Instant) {
+        if let Some(pause) = &mut self.pause {
+            pause.ends.remove(&reason);
+        }
+        self.pause_writes(reason, until);
+    }
+
     pub(crate) fn unpause(&mut self, reason: PauseReason) {
         self.end_pause_reasons(|other, _| other == reason);
     }
 
-    /// CLIENT UNPAUSE. FAILOVER and SHUTDOWN keep their pause, because they would lose the writes.
+    /// CLIENT UNPAUSE. FAILOVER, SHUTDOWN and a drill keep their pause, because they would lose the writes.
     pub(super) fn client_unpause(&mut self) {
         let is_leaving = self.is_leaving();
         self.end_pause_reasons(|reason, _| {
-            is_leaving || !matches!(reason, PauseReason::Failover | PauseReason::Shutdown)
+            is_leaving || !matches!(reason, PauseReason::Failover | PauseReason::Shutdown | PauseReason::Drill)
         });
     }
 

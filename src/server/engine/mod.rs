@@ -11,6 +11,8 @@ pub(super) mod cluster;
 pub(super) mod commands;
 mod connections;
 mod delayed_writes;
+#[cfg(test)]
+mod drill_tests;
 pub(super) mod durability;
 mod execute;
 mod memory;
@@ -42,6 +44,7 @@ pub struct Server {
 
     replication: server::replication::Replicator,
     supervisor: server::supervision::orders::Supervisor,
+    drill_faults: server::supervision::orders::DrillFaults,
     readiness: server::supervision::readiness::ReadinessChecks,
     group_state: server::shared_state::GroupState,
 

@@ -19,6 +19,7 @@ impl Server {
             self.blocking.next_wakeup(),
             self.group_state.next_wakeup(),
             self.cx.hub.pause.as_ref().map(|pause| pause.next_end()),
+            self.drill_faults.next_wakeup(now.mono),
             self.replication.next_wakeup(now.mono),
             self.persistence.snapshot().next_wakeup(now.mono),
             self.verification.next_wakeup(now.mono),
@@ -55,6 +56,7 @@ impl Server {
         self.watch_sentinel_logins(now);
         self.apply_group_settings(now);
         self.tick_restore(now);
+        self.drill_faults.tick(&mut self.cx, &mut self.replication, now.mono);
         self.tick_replication(now);
         self.supervisor.retry_state_write(&mut self.cx, &mut self.replication, now);
         self.tick_commits(now);

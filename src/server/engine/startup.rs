@@ -32,6 +32,7 @@ impl Server {
 
             replication,
             supervisor: Default::default(),
+            drill_faults: Default::default(),
             readiness: Default::default(),
             group_state: crate::server::shared_state::GroupState::new(&cx),
 

@@ -356,6 +356,9 @@ fn vedette(
         Request::Switch(id, epoch) => server.order_switch(now, id, epoch)?,
         Request::EndRestore(id) => server.restore.order_end(&mut server.cx, &mut server.persistence, id),
         Request::DeclineSwitchover => server.shutdown.decline_switchover(),
+        Request::Drill(fault) => {
+            return server.drill_faults.begin(&mut server.cx, &server.replication, session, now.mono, fault);
+        }
         Request::Release(epoch) => return server.release(session, now, epoch),
         Request::Order(request) => return server.take_order(session, now, *request, out),
     }

@@ -16,6 +16,8 @@ use tokio::sync::{mpsc, watch};
 const PACE: Duration = Duration::from_millis(5);
 /// How long the master stays paused beyond down-after.
 const HANG_MARGIN: Duration = Duration::from_secs(4);
+/// Longer than a master waits for its replicas before it refuses a fault.
+const FAULT_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Runs a drill on the fleet that this sentinel belongs to.
 pub async fn run(
@@ -77,7 +79,7 @@ impl FaultInjector for LiveFaultInjector {
 }
 
 impl LiveFaultInjector {
-    /// Sends `VEDETTE DRILL`. A server that accepts it crashes or hangs before it can reply, so a timeout or
+    /// Sends `VEDETTE DRILL`. A server that accepts it may crash or hang before it can reply, so a timeout or
     /// a closed connection means success.
     async fn send_drill_command(&self, master: &Address, epoch: u64, args: &[&str]) -> Result<(), String> {
         let mut client = self
@@ -88,7 +90,7 @@ impl LiveFaultInjector {
         let epoch = epoch.to_string();
         let mut command = vec!["VEDETTE", "DRILL", &self.target.group, &epoch];
         command.extend(args);
-        match client.call(&command, Duration::from_millis(300)).await {
+        match client.call(&command, FAULT_DEADLINE).await {
             Ok(Reply::Error(text)) => Err(format!("{master} refuses: {text}")),
             Ok(_) | Err(ClientError::Late | ClientError::Closed) => Ok(()),
             Err(error) => Err(format!("{master}: {error}")),

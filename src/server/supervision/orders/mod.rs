@@ -26,6 +26,7 @@ use crate::server::supervision::state::orders::{Order, Orders, Pending};
 use crate::server::supervision::state::{AssignedRole, GroupIdentity, Record, Refusal};
 use crate::server::{Action, Level};
 use bytes::Bytes;
+pub(crate) use drill::{DrillFaults, Fault};
 pub(crate) use shutdown_switchover::{SwitchoverWait, can_ask_for_switchover};
 
 type Done = Result<(), CommandError>;
@@ -48,6 +49,7 @@ pub(crate) struct Supervisor {
 pub(crate) enum Request {
     Done,
     DeclineSwitchover,
+    Drill(Fault),
     Switch(RestoreId, Epoch),
     EndRestore(RestoreId),
     Release(Option<Epoch>),
@@ -111,8 +113,7 @@ impl Supervisor {
         }
         if is_drill {
             let words: Result<Vec<&str>, _> = (4..argv.len()).map(|index| arg_at(argv, index)).collect();
-            drill::drill(cx, replication, session, &group, epoch, &words?)?;
-            return Ok(Request::Done);
+            return drill::parse(cx, replication, session, &group, epoch, &words?).map(Request::Drill);
         }
         if argv.len() == 4 && argv[1].eq_ignore_ascii_case(b"RELEASE") {
             return Ok(self.request_release(replication, Some(epoch)));
