@@ -6,6 +6,7 @@
 pub use crate::base::model::compat::in_incident::*;
 use crate::base::model::{Address, Epoch, NodeId, Offset};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// The cause of a switchover that replaces a slow master.
 pub(crate) const SLOW_CAUSE: &str = "slow";
@@ -213,9 +214,39 @@ pub struct LossReport {
 impl LossReport {
     /// Recomputes `bytes_at_least` and `verdict` from the other fields.
     pub fn settle(&mut self) {
+        self.settle_as_stored();
+        self.correct_verdict();
+    }
+
+    /// Like `settle`, with the verdict that the ledger stores. Every release must derive the same ledger from a log,
+    /// so that text cannot change. Readers get it through [`Incident::for_readers`].
+    pub(crate) fn settle_as_stored(&mut self) {
         if let (Some(master), Some(successor)) = (self.master_offset, self.successor_offset) {
             self.bytes_at_least = Some(master.saturating_sub(successor));
         }
+        self.verdict = self.verdict_with(self.divergent_bytes, "unpromised");
+    }
+
+    /// An old master may return from an older file, with fewer writes than it is known to have had. Its report then
+    /// does not replace what was known.
+    fn correct_verdict(&mut self) {
+        let Some(divergent) = self.divergent_bytes else { return };
+        let is_complete = self.bytes_at_least.is_none_or(|known| divergent >= known);
+        self.verdict = self.verdict_with(is_complete.then_some(divergent), "unconfirmed");
+        if let Some(file) = self.saved_as.as_ref().filter(|_| !is_complete) {
+            self.verdict += &format!("; the old master saved {} as {file}", format_byte_count(divergent));
+        }
+    }
+
+    /// How many bytes of the old master's stream the new master is known to lack.
+    pub(crate) fn known_loss_bytes(&self) -> u64 {
+        match self.bytes_at_least {
+            Some(0) if self.master_stopped => 0,
+            known => known.max(self.divergent_bytes).unwrap_or(0),
+        }
+    }
+
+    fn verdict_with(&self, divergent_bytes: Option<u64>, unconfirmed: &str) -> String {
         let waits = match (&self.risk, self.waits_kept) {
             (Some(risk), _) if self.synchronous => format!("acknowledged writes may be lost: {risk}"),
             (None, Some(true)) if self.synchronous => {
@@ -225,7 +256,7 @@ impl LossReport {
             (None, Some(true)) => "every WAIT kept".to_owned(),
             (None, _) => "nothing was promoted".to_owned(),
         };
-        self.verdict = match (self.divergent_bytes, self.bytes_at_least) {
+        match (divergent_bytes, self.bytes_at_least) {
             (_, Some(0)) if self.master_stopped && self.risk.is_none() => {
                 format!("none: the successor had all that the old master had when it stopped; {waits}")
             }
@@ -237,13 +268,13 @@ impl LossReport {
                     Some(file) => format!("saved by that server as {file}"),
                     None => "which only the old master had".to_owned(),
                 };
-                format!("{} of unpromised writes, {kept}; {waits}", format_byte_count(bytes))
+                format!("{} of {unconfirmed} writes, {kept}; {waits}", format_byte_count(bytes))
             }
             (None, Some(0)) if self.risk.is_none() => format!("none known: {waits}"),
             (None, Some(bytes)) => format!("at least {}; {waits}", format_byte_count(bytes)),
             (None, None) if self.waits_kept == Some(true) => format!("none known: {waits}"),
             (None, None) => waits,
-        };
+        }
     }
 }
 
@@ -255,6 +286,16 @@ pub fn format_byte_count(count: u64) -> String {
 impl Incident {
     pub fn id_of(group: &str, epoch: Epoch) -> String {
         format!("{group}-{epoch}")
+    }
+
+    /// A stored record as commands and the status show it.
+    pub(crate) fn for_readers(mut self: Arc<Self>) -> Arc<Self> {
+        // The status lists every record, so the usual one without a loss is not copied.
+        let loss = &self.receipt;
+        if loss.divergent_bytes.is_some() && (loss.known_loss_bytes() > 0 || loss.risk.is_some()) {
+            Arc::make_mut(&mut self).receipt.correct_verdict();
+        }
+        self
     }
 
     /// The first step of this kind.
@@ -309,7 +350,7 @@ mod tests {
         receipt.settle();
         assert_eq!(
             receipt.verdict,
-            "140 bytes of unpromised writes, which only the old master had; every WAIT kept"
+            "140 bytes of unconfirmed writes, which only the old master had; every WAIT kept"
         );
         receipt.saved_as = Some("divergent-x-900-1040.resp".into());
         receipt.settle();
@@ -318,5 +359,30 @@ mod tests {
         receipt.divergent_bytes = Some(0);
         receipt.settle();
         assert!(receipt.verdict.contains("may be lost: only 1 was frozen"), "{}", receipt.verdict);
+    }
+
+    #[test]
+    fn returning_master_does_not_shrink_a_known_loss() {
+        let mut receipt = LossReport {
+            master_offset: Some(1000),
+            successor_offset: Some(900),
+            waits_kept: Some(true),
+            divergent_bytes: Some(0),
+            ..LossReport::default()
+        };
+        receipt.settle();
+        assert_eq!(receipt.verdict, "at least 100 bytes; every WAIT kept");
+        (receipt.divergent_bytes, receipt.saved_as) = (Some(40), Some("d.resp".into()));
+        receipt.settle();
+        assert_eq!(
+            receipt.verdict,
+            "at least 100 bytes; every WAIT kept; the old master saved 40 bytes as d.resp"
+        );
+        assert_eq!(receipt.known_loss_bytes(), 100);
+        receipt.settle_as_stored();
+        assert_eq!(
+            receipt.verdict,
+            "40 bytes of unpromised writes, saved by that server as d.resp; every WAIT kept"
+        );
     }
 }

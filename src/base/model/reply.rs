@@ -117,7 +117,7 @@ pub(super) fn restore<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Rest
 }
 
 /// An incident without its steps of unknown kinds.
-pub(crate) struct IncidentReply(pub(crate) Incident);
+pub(crate) struct IncidentReply(pub(crate) Arc<Incident>);
 
 impl<'de> Deserialize<'de> for IncidentReply {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
@@ -125,7 +125,8 @@ impl<'de> Deserialize<'de> for IncidentReply {
         if let Some(Value::Array(steps)) = incident.get_mut("steps") {
             steps.retain(|step| !is_unknown::<Step>(step));
         }
-        Incident::deserialize(&incident).map(Self).map_err(Error::custom)
+        // Sentinels up to 0.3.0 send the stored verdict.
+        Incident::deserialize(&incident).map(|it| Self(Arc::new(it).for_readers())).map_err(Error::custom)
     }
 }
 
@@ -133,7 +134,7 @@ impl<'de> Deserialize<'de> for IncidentReply {
 pub(crate) struct IncidentsReply(#[serde(deserialize_with = "incidents")] pub(crate) Vec<Arc<Incident>>);
 
 pub(super) fn incidents<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<Arc<Incident>>, D::Error> {
-    Ok(known_items(input)?.into_iter().map(|IncidentReply(incident)| Arc::new(incident)).collect())
+    Ok(known_items(input)?.into_iter().map(|IncidentReply(incident)| incident).collect())
 }
 
 pub(super) fn write_events<S: Serializer>(events: &[Event], output: S) -> Result<S::Ok, S::Error> {

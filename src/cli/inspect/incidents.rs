@@ -79,7 +79,7 @@ fn loss_summary(loss: &LossReport, rule_was_met: bool) -> String {
     let verdict = &loss.verdict;
     match verdict.split([':', ';', ',']).next().unwrap_or(verdict) {
         // Not "none", because a connection can opt out of synchronous durability.
-        "none known" if loss.synchronous && rule_was_met => "no synchronous write".to_owned(),
+        "none known" if loss.synchronous && rule_was_met => "no confirmed write".to_owned(),
         amount => amount.to_owned(),
     }
 }
@@ -173,7 +173,7 @@ mod tests {
         assert_eq!(loss_summary(&loss, true), "none");
         loss.divergent_bytes = Some(140);
         loss.settle();
-        assert_eq!(loss_summary(&loss, true), "140 bytes of unpromised writes");
+        assert_eq!(loss_summary(&loss, true), "140 bytes of unconfirmed writes");
         for bytes in [Some(0), Some(140), None] {
             loss.divergent_bytes = bytes;
             loss.risk = Some("only 1 was frozen".into());
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn loss_summary_states_the_guarantee_of_a_synchronous_group() {
         for (synchronous, rule_was_met, expected) in
-            [(true, true, "no synchronous write"), (true, false, "none known"), (false, true, "none known")]
+            [(true, true, "no confirmed write"), (true, false, "none known"), (false, true, "none known")]
         {
             let mut loss = LossReport { synchronous, waits_kept: Some(true), ..LossReport::default() };
             loss.settle();

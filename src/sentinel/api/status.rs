@@ -35,11 +35,10 @@ pub(crate) fn status_with(state: &StateView<'_>, now: Now, groups: Vec<GroupStat
     let node = &state.node;
     let newest = node.ledger.events.len().saturating_sub(EVENTS_SHOWN);
     Status {
-        drills: drill::status(node, now),
         tolerance: state.forecaster(now.mono).tolerance(&groups),
         groups,
         events: node.ledger.events.iter().skip(newest).cloned().collect(),
-        incidents: node.ledger.incidents.iter().cloned().collect(),
+        incidents: node.ledger.incidents.iter().map(|it| it.clone().for_readers()).collect(),
         ..sentinels_status(state, now)
     }
 }
@@ -111,6 +110,7 @@ pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
             until_ms: None,
         }),
         archives: state.archives.statuses(node, now),
+        drills: drill::status(node, now),
         webhooks: webhooks::statuses(node.config, node.ledger),
         proxies: Vec::new(),
         sentinel_differences: node.peers.setting_differences(),

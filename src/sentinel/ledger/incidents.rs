@@ -308,7 +308,7 @@ impl Incident {
                 let text = self.reason.clone().unwrap_or_default();
                 self.add_step(entry, StepKind::Kept, at, instance, &text);
                 self.count_outage(at);
-                self.receipt.settle();
+                self.receipt.settle_as_stored();
                 let lost = event.detail("lost_bytes").and_then(|bytes| bytes.parse().ok());
                 self.receipt.verdict = match lost {
                     // Writes after the last probe are unknown.
@@ -342,7 +342,7 @@ impl Incident {
         let text = reason.clone().unwrap_or_default();
         self.reason = reason;
         self.add_step(entry, StepKind::Aborted, entry.at_ms, None, &text);
-        self.receipt.settle();
+        self.receipt.settle_as_stored();
     }
 
     fn record_successor(&mut self, entry: &Entry, event: &Event) {
@@ -373,7 +373,7 @@ impl Incident {
         self.receipt.waits_kept = Some(risk.is_none());
         self.receipt.risk = risk.as_deref().map(truncate_text);
         self.add_step(entry, StepKind::Chosen, entry.at_ms, event.instance.as_ref(), &why);
-        self.receipt.settle();
+        self.receipt.settle_as_stored();
         if event.detail("alone_since_ms").is_some() && risk.is_none() && self.receipt.bytes_at_least.is_none()
         {
             self.receipt.verdict = LONE_MASTER_VERDICT.to_owned();
@@ -427,7 +427,7 @@ impl Incident {
         }
         self.copies = replicas.iter().take(COPIES_MAX).cloned().collect();
         let verdict = std::mem::take(&mut self.receipt.verdict);
-        self.receipt.settle();
+        self.receipt.settle_as_stored();
         if self.outcome == Outcome::Kept
             || (verdict == LONE_MASTER_VERDICT && self.receipt.bytes_at_least.is_none())
         {
@@ -460,7 +460,7 @@ impl Incident {
                 &format!("as {file} in its directory"),
             );
         }
-        self.receipt.settle();
+        self.receipt.settle_as_stored();
     }
 }
 

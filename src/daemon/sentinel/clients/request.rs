@@ -153,16 +153,16 @@ impl Request<'_> {
             Outcome::Incidents { group } => {
                 let incidents = &source.ledger().incidents;
                 let chosen: Vec<_> = match &group {
-                    Some(group) => incidents.of(group).collect(),
-                    None => incidents.iter().collect(),
+                    Some(group) => incidents.of(group).map(|it| it.clone().for_readers()).collect(),
+                    None => incidents.iter().map(|it| it.clone().for_readers()).collect(),
                 };
                 // All map keys in an incident are strings, so serialization cannot fail.
                 reply.bulk(&serde_json::to_vec(&chosen).unwrap_or_default());
                 None
             }
             Outcome::Incident { id } => {
-                match source.ledger().incidents.get(&id) {
-                    Some(incident) => reply.bulk(&serde_json::to_vec(incident).unwrap_or_default()),
+                match source.ledger().incidents.get(&id).map(|it| it.clone().for_readers()) {
+                    Some(incident) => reply.bulk(&serde_json::to_vec(&incident).unwrap_or_default()),
                     None => reply.error(Message::NoSuchIncident.template()),
                 }
                 None
