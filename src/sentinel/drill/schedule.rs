@@ -19,6 +19,17 @@ pub fn due(drill: &DrillConfig, drills: &Drills, now_ms: u64) -> Option<u64> {
     Some(due)
 }
 
+/// Why the schedule did not run when it was last due, or empty. A due time that no leader handled leaves nothing in the
+/// log. Such times count only after `started_ms`, because the schedule may have been different before this process started.
+pub(super) fn skip_reason(drill: &DrillConfig, drills: &Drills, started_ms: u64, now_ms: u64) -> String {
+    let considered = drills.considered.get(&drill.name);
+    let next = drill.next_after(considered.map_or(0, |known| known.due_ms).max(started_ms));
+    if drills.running.is_none() && due(drill, drills, now_ms).is_none() && next.is_some_and(|next| next <= now_ms) {
+        return "no leader had this schedule when it was due, or another drill was running".to_owned();
+    }
+    considered.map(|known| known.skipped.clone()).unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::Considered;
@@ -42,6 +53,16 @@ mod tests {
         assert_eq!(due(&hourly, &drills, MIDNIGHT + 3_600_000), Some(MIDNIGHT + 3_600_000));
         // There was no leader for 10 minutes.
         assert_eq!(due(&hourly, &drills, MIDNIGHT + 3_600_000 + 600_000), None);
+    }
+
+    #[test]
+    fn due_time_that_no_leader_handled_counts_as_skipped() {
+        let (hourly, mut drills, late) = (drill("0 * * * *"), Drills::default(), MIDNIGHT + 600_000);
+        assert_eq!(skip_reason(&hourly, &drills, MIDNIGHT - 5000, MIDNIGHT + 5), "");
+        assert!(skip_reason(&hourly, &drills, MIDNIGHT - 5000, late).starts_with("no leader"));
+        assert_eq!(skip_reason(&hourly, &drills, MIDNIGHT + 5000, late), "");
+        drills.considered.insert("d".into(), Considered { due_ms: MIDNIGHT, skipped: "busy".into() });
+        assert_eq!(skip_reason(&hourly, &drills, MIDNIGHT - 5000, late), "busy");
     }
 
     #[test]

@@ -1,11 +1,14 @@
 //! The status of running, scheduled and finished drills.
 
+use super::schedule::skip_reason;
 use crate::base::model::drill::{DrillRun, DrillSchedule, DrillsStatus};
 use crate::base::stdx::time::Now;
 use crate::sentinel::fleet::view::NodeView;
 
 pub(crate) fn status(node: &NodeView<'_>, now: Now) -> DrillsStatus {
     let drills = &node.ledger.drills;
+    let now_ms = now.wall.as_millis();
+    let started_ms = now_ms.saturating_sub(now.mono.since(node.local.started_at()).as_millis() as u64);
     DrillsStatus {
         running: drills.running.as_ref().map(|drill| DrillRun {
             id: drill.id,
@@ -26,12 +29,8 @@ pub(crate) fn status(node: &NodeView<'_>, now: Now) -> DrillsStatus {
                     group: drill.group.clone(),
                     scenario: drill.scenario()?,
                     schedule: drill.schedule.clone(),
-                    next_ms: drill.next_after(now.wall.as_millis()),
-                    skipped: drills
-                        .considered
-                        .get(&drill.name)
-                        .map(|c| c.skipped.clone())
-                        .unwrap_or_default(),
+                    next_ms: drill.next_after(now_ms),
+                    skipped: skip_reason(drill, drills, started_ms, now_ms),
                 })
             })
             .collect(),

@@ -32,6 +32,7 @@ const CHAT_EVENTS: &[EventKind] = &[
     EventKind::DivergentSaved,
     EventKind::DivergentWrites,
     EventKind::DrillFailed,
+    EventKind::DrillSkipped,
     EventKind::DrillSloMissed,
     EventKind::Durability,
     EventKind::ObservedOutcome,

@@ -102,6 +102,7 @@ kinds! {
         [Inspect "To list the differences, run" ("config" "diff")];
     FailoversHeld "failovers-held" Warning
         [RepairNetwork "Check the network"] [Configure "Then run" ("acknowledge" "--fleet")];
+    ScheduledDrill "scheduled-drill" Notice [Inspect "Remove the cause, which is also shown by" ("drill" "list")];
     ConfigFile "config-file" Notice [Configure "Correct the file"];
     UpgradeHeld "upgrade-held" Notice
         [Configure "Once every sentinel is upgraded and you no longer need to downgrade, run" ("upgrade" "confirm")];

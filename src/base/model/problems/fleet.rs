@@ -1,6 +1,7 @@
 //! The rules for the sentinels themselves: their majority, files, certificates and webhooks.
 
 use super::archive::of_archive;
+use super::drills::of_schedule;
 use super::{Problem, ProblemKind, Severity};
 use crate::base::model::NodeId;
 use crate::base::model::certificate::{CertificateFile, Validity};
@@ -46,6 +47,7 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
     }
     found.extend(status.webhooks.iter().filter_map(webhook));
     found.extend(status.archives.iter().flat_map(|archive| of_archive(archive, status)));
+    found.extend(status.drills.scheduled.iter().filter_map(|it| of_schedule(it, &status.drills)));
     found.extend(status.proxies.iter().filter_map(of_proxy).take(PROXY_PROBLEMS_MAX));
     for file in status.certificates.iter().filter(|file| file.validity.is_renewal_due(status.time_ms)) {
         let kind = if file.kind == CertificateFile::CA { "CA" } else { "certificate" };

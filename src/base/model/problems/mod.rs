@@ -5,6 +5,7 @@ mod archive;
 pub mod catalogue;
 mod cluster;
 mod differences;
+mod drills;
 mod fleet;
 mod group;
 mod login;
