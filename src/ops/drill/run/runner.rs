@@ -21,7 +21,7 @@ use crate::base::stdx::time::{Instant, Now};
 use crate::io::process::clock;
 use crate::ops::drill::scoring::evaluate::evaluate_with;
 use crate::ops::drill::scoring::proxy::ProxyScore;
-use crate::ops::drill::scoring::{Record, figure};
+use crate::ops::drill::scoring::{Record, application, figure};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -156,6 +156,13 @@ async fn wait_for_abort(abort: &mut watch::Receiver<Option<String>>) -> String {
     }
 }
 
+fn may_evict(group: &GroupStatus) -> bool {
+    group.servers().filter_map(|server| server.stats.as_ref()).any(|stats| {
+        stats.memory.limit_bytes.is_some_and(|bytes| bytes > 0)
+            && stats.memory.policy.as_deref().is_some_and(|policy| policy != "noeviction")
+    })
+}
+
 struct Drill<'a> {
     target: &'a DrillTarget,
     plan: &'a DrillPlan,
@@ -175,6 +182,8 @@ struct Drill<'a> {
     baseline_written: bool,
     cluster: Option<ClusterDrill>,
     forecast_check: Option<Check>,
+    application_check: Option<Check>,
+    may_evict: bool,
     proxy_score: Option<ProxyScore>,
 }
 
@@ -236,6 +245,8 @@ impl<'a> Drill<'a> {
             baseline_written: false,
             cluster: None,
             forecast_check: None,
+            application_check: None,
+            may_evict: may_evict(group),
             proxy_score: None,
         }
     }
@@ -325,7 +336,13 @@ impl<'a> Drill<'a> {
         if self.plan.go_back {
             self.switch_back().await;
         }
-        outcome
+        outcome?;
+        if self.plan.live {
+            let status = observer::fresh_status(self.target).await.ok_or("no sentinel has quorum contact")?;
+            let check = application::check(&status.incidents, &self.target.group, self.record.started_ms);
+            self.application_check = Some(check);
+        }
+        Ok(())
     }
 
     async fn read_forecast(&mut self) -> Result<ZoneDrill, String> {
@@ -448,6 +465,7 @@ impl<'a> Drill<'a> {
     async fn read_server_data(&mut self) -> Result<(), String> {
         if let Some(status) = observer::fresh_status(self.target).await {
             self.collect_events(&status);
+            self.may_evict |= observer::group(self.target, &status).is_some_and(may_evict);
             self.keys.check_owner(&status, &self.target.group)?;
             // Plain writes that were acknowledged after such a change may be lost legitimately.
             let is_turned_off =
@@ -541,9 +559,10 @@ impl<'a> Drill<'a> {
         let fault_us = self.record.fault_us.unwrap_or(0);
         let mut checks = self.cluster.map_or_else(Vec::new, |cluster| cluster.checks(fault_us));
         checks.extend(self.forecast_check);
+        checks.extend(self.application_check);
         if let Some(score) = &self.proxy_score {
             checks.extend(score.checks(self.plan.scenario, self.record.durability));
         }
-        DrillOutcome { card: evaluate_with(&self.record, checks), proxy: self.proxy_score }
+        DrillOutcome { card: evaluate_with(&self.record, checks, self.may_evict), proxy: self.proxy_score }
     }
 }

@@ -1,14 +1,14 @@
 //! Evaluates a drill record into a scorecard: the write gap, the failover steps and the checks.
 
-use super::figure;
-use super::record::{Attempt, Record};
+use super::record::{Attempt, Holding, Record};
+use super::{application, figure};
 use crate::base::model::Address;
 use crate::base::model::drill::{Check, Lane, Scorecard, Slot, Step, Verdict, WriteCounts};
 use crate::base::model::event::EventKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Minimum number of confirmed writes before the fault. With fewer, the drill proves nothing.
-const PROMISED_MIN: usize = 20;
+const CONFIRMED_MIN: usize = 20;
 const SLOTS: u64 = 160;
 /// Time shown before the fault and after the last step if there is no gap to zoom in on.
 const MARGIN_US: i64 = 600_000;
@@ -19,19 +19,21 @@ const ERRORS_MAX: usize = 12;
 const TEXT_MAX: usize = 160;
 
 pub fn evaluate(record: &Record) -> Scorecard {
-    evaluate_with(record, Vec::new())
+    evaluate_with(record, Vec::new(), false)
 }
 
-/// Like `evaluate`, with further checks that count toward the verdict.
-pub(crate) fn evaluate_with(record: &Record, further_checks: Vec<Check>) -> Scorecard {
+/// Like `evaluate`, with further checks that count toward the verdict. `may_evict` says that the group has a
+/// memory limit and an eviction policy.
+pub(crate) fn evaluate_with(record: &Record, further_checks: Vec<Check>, may_evict: bool) -> Scorecard {
+    let is_evicted = may_evict && record.holdings.iter().any(lacks_a_key);
     let gap = Gap::measure(record);
     let steps = steps(record, &gap);
-    let (writes, lost) = count(record);
+    let (writes, lost) = count(record, is_evicted);
     let checks = match record.trouble {
         Some(_) => Vec::new(),
-        None => [checks(record, &gap, &writes, &lost), further_checks].concat(),
+        None => [checks(record, &gap, &writes, &lost, is_evicted), further_checks].concat(),
     };
-    let (verdict, summary) = verdict(record, &gap, &writes, &checks);
+    let (verdict, summary) = verdict(record, &gap, &writes, &checks, is_evicted);
     Scorecard {
         id: record.id,
         name: record.name.clone(),
@@ -65,6 +67,11 @@ pub(crate) fn evaluate_with(record: &Record, further_checks: Vec<Check>) -> Scor
         sentinels: record.sentinels,
         version: record.version.clone(),
     }
+}
+
+/// The canary's set is created with the member 0, so one without it was deleted and written again.
+fn lacks_a_key(holding: &Holding) -> bool {
+    holding.baseline == Some(0) || holding.numbers.as_ref().is_some_and(|numbers| !numbers.contains(&0))
 }
 
 /// The final master, if all sentinels report the same one.
@@ -138,12 +145,13 @@ fn steps(record: &Record, gap: &Gap) -> Vec<Step> {
     named.into_iter().filter_map(|(name, at)| at.map(|at_us| Step { name: name.to_owned(), at_us })).collect()
 }
 
-/// Returns the write counts and the promised writes that are missing on the master.
-fn count(record: &Record) -> (WriteCounts, Vec<u64>) {
+/// Returns the write counts and the confirmed writes that are missing on the master. Evicted ones are not lost.
+fn count(record: &Record, is_evicted: bool) -> (WriteCounts, Vec<u64>) {
     let on_master = master(record)
         .and_then(|master| record.servers.iter().position(|server| server == master))
         .and_then(|index| record.holdings.iter().find(|holding| holding.server == index))
-        .and_then(|holding| holding.numbers.as_ref());
+        .and_then(|holding| holding.numbers.as_ref())
+        .filter(|_| !is_evicted);
     let gone = |attempt: &Attempt| on_master.is_some_and(|numbers| !numbers.contains(&attempt.number));
     let mut writes = WriteCounts { attempted: record.attempts.len() as u64, ..WriteCounts::default() };
     let mut lost = Vec::new();
@@ -166,7 +174,7 @@ fn count(record: &Record) -> (WriteCounts, Vec<u64>) {
     (writes, lost)
 }
 
-fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec<Check> {
+fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64], is_evicted: bool) -> Vec<Check> {
     let mut checks = Vec::new();
     let mut check = |name: &str, passed: bool, detail: String| {
         checks.push(Check { name: name.to_owned(), passed, detail });
@@ -176,8 +184,8 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
     let before = promised.filter(|at| record.fault_us.is_some_and(|fault| *at <= fault)).count();
     check(
         "enough-writes",
-        before >= PROMISED_MIN,
-        format!("{before} writes were {confirmed} before the fault; a valid drill needs {PROMISED_MIN}"),
+        before >= CONFIRMED_MIN,
+        format!("{before} writes were {confirmed} before the fault; a valid drill needs {CONFIRMED_MIN}"),
     );
     let readable = master(record).is_some_and(|master| {
         let index = record.servers.iter().position(|server| server == master);
@@ -188,6 +196,7 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
         readable && lost.is_empty(),
         match (readable, lost) {
             (false, _) => "the master could not be read, so data loss cannot be ruled out".to_owned(),
+            _ if is_evicted => "the cache evicted the drill's keys, so only the incident records count".to_owned(),
             (true, []) => format!("all {} {confirmed} writes are on the master", writes.promised),
             (true, lost) => format!(
                 "{} of {} {confirmed} writes are lost (numbers {})",
@@ -226,7 +235,7 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64]) -> Vec
     one_master(record, named, &mut check);
     moved(record, &mut check);
     same_data(record, &mut check);
-    if record.baseline > 0 {
+    if record.baseline > 0 && !is_evicted {
         let short: Vec<String> = record
             .holdings
             .iter()
@@ -355,7 +364,7 @@ pub(super) fn abbreviated_list(items: impl ExactSizeIterator<Item = impl ToStrin
     text
 }
 
-fn verdict(record: &Record, gap: &Gap, writes: &WriteCounts, checks: &[Check]) -> (Verdict, String) {
+fn verdict(record: &Record, gap: &Gap, writes: &WriteCounts, checks: &[Check], is_evicted: bool) -> (Verdict, String) {
     if let Some(error) = &record.trouble {
         return (Verdict::Aborted, format!("did not finish: {error}"));
     }
@@ -365,7 +374,10 @@ fn verdict(record: &Record, gap: &Gap, writes: &WriteCounts, checks: &[Check]) -
         let texts: Vec<&str> = broken.iter().map(|check| check.detail.as_str()).collect();
         return (Verdict::Failed, texts.join("; "));
     }
-    let kept = format!("none of {} {} writes was lost", writes.promised, record.loss_rule().adjective());
+    let kept = match is_evicted {
+        true => application::NO_LOSS.to_owned(),
+        false => format!("none of {} {} writes was lost", writes.promised, record.loss_rule().adjective()),
+    };
     let back = gap.any.map_or(String::new(), |us| format!("writes resumed after {}", figure(us)));
     match checks.iter().find(|check| !check.passed) {
         Some(missed) => (Verdict::SloMissed, format!("{}; {kept}", missed.detail)),

@@ -4,7 +4,6 @@ use super::*;
 use crate::base::model::drill::Scenario;
 use crate::base::model::durability::Durability;
 use crate::base::model::event::Event;
-use crate::ops::drill::scoring::record::Holding;
 
 const START_MS: u64 = 1_795_300_000_000;
 const FAULT_US: u64 = 1_000_000;
@@ -155,6 +154,24 @@ fn lost_confirmed_write_fails_the_drill() {
     assert_eq!((card.verdict, broken(&card)), (Verdict::Failed, vec!["no-loss"]));
     assert!(card.summary.contains("numbers 50"), "{}", card.summary);
     assert_eq!(card.writes.lost, 1);
+}
+
+#[test]
+fn evicted_key_is_no_loss_but_a_missing_member_is() {
+    let without = |gone: std::ops::Range<u64>| {
+        let mut record = killed();
+        for numbers in record.holdings.iter_mut().filter_map(|holding| holding.numbers.as_mut()) {
+            numbers.insert(0);
+            numbers.retain(|number| !gone.contains(number));
+        }
+        record
+    };
+    let mut evicted = without(0..150);
+    evicted.holdings.iter_mut().for_each(|holding| holding.baseline = Some(0));
+    let card = evaluate_with(&evicted, Vec::new(), true);
+    assert_eq!((card.verdict, card.writes.lost), (Verdict::Passed, 0), "{}", card.summary);
+    assert_eq!(broken(&evaluate_with(&evicted, Vec::new(), false)), ["no-loss", "nobody-wiped"]);
+    assert_eq!(broken(&evaluate_with(&without(50..51), Vec::new(), true)), ["no-loss"]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! Evaluation is deterministic and performs no I/O. A drill never passes if it saw too few writes or lost a
 //! write that had to survive.
 
+pub(crate) mod application;
 pub(crate) mod archive;
 pub(crate) mod cluster;
 mod compat;

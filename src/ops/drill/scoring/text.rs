@@ -1,7 +1,7 @@
 //! Scorecards for a terminal.
 
 use super::proxy::ProxyScore;
-use super::{LossRule, figure};
+use super::{LossRule, application, figure};
 use crate::base::model::drill::{Check, Scorecard, Verdict};
 
 const BAR: usize = 40;
@@ -26,6 +26,10 @@ pub(crate) fn card_with_proxy(card: &Scorecard, proxy: Option<&ProxyScore>) -> S
     );
     if let Some(proxy) = proxy {
         text.push_str(&format!("\n{}\n  For comparison, a direct client without the proxy", proxy.figures()));
+    }
+    let of_application = card.checks.iter().find(|check| check.name == application::CHECK_NAME);
+    if let Some(check) = of_application {
+        text.push_str(&format!("\n  All clients: {}\n\n  The drill's own client", check.detail));
     }
     let objective = card.slo_gap_ms.map_or(String::new(), |ms| format!(" (objective {})", figure(ms * 1000)));
     let gap = card.gap_us.map_or("unbounded".to_owned(), figure);
@@ -85,13 +89,13 @@ fn timeline(card: &Scorecard, text: &mut String) {
 /// Renders a table with one line per scorecard.
 pub fn table(cards: &[Scorecard]) -> String {
     let mut text = format!(
-        "{:<11} {:<16} {:>9}  {:>8}  {:>4}  {}\n",
-        "VERDICT", "SCENARIO", "GAP", "PROMISED", "LOST", "WHY"
+        "{:<11} {:<16} {:>9}  {:>9}  {:>4}  {}\n",
+        "VERDICT", "SCENARIO", "GAP", "CONFIRMED", "LOST", "WHY"
     );
     for card in cards {
         let gap = card.gap_us.map_or("-".to_owned(), figure);
         text.push_str(&format!(
-            "{:<11} {:<16} {:>9}  {:>8}  {:>4}  {}\n",
+            "{:<11} {:<16} {:>9}  {:>9}  {:>4}  {}\n",
             verdict(card.verdict).trim(),
             card.scenario.name(),
             gap,
