@@ -75,7 +75,8 @@ impl Hub {
     pub(super) fn client_unpause(&mut self) {
         let is_leaving = self.is_leaving();
         self.end_pause_reasons(|reason, _| {
-            is_leaving || !matches!(reason, PauseReason::Failover | PauseReason::Shutdown | PauseReason::Drill)
+            is_leaving
+                || !matches!(reason, PauseReason::Failover | PauseReason::Shutdown | PauseReason::Drill)
         });
     }
 

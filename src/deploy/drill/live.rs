@@ -67,8 +67,9 @@ pub(super) fn run(
 fn loss_warning(status: &Status, name: &str, scenario: Scenario) -> Option<String> {
     let group = status.groups.iter().find(|group| group.name == name)?;
     let software = group.master.stats.as_ref().and_then(|stats| stats.software.as_ref());
-    let is_safe =
-        scenario == Scenario::Planned || !group.durability.mode.is_async() || software.is_some_and(waits_for_replicas);
+    let is_safe = scenario == Scenario::Planned
+        || !group.durability.mode.is_async()
+        || software.is_some_and(waits_for_replicas);
     (!is_safe).then(|| {
         format!(
             "this drill can lose the application's last writes, because {name} is asynchronous and its master is not \
@@ -323,7 +324,9 @@ mod tests {
 
     #[test]
     fn servers_before_0_4_do_not_wait_for_their_replicas() {
-        for (version, waits) in [("0.3.0", false), ("0.4.0-rc.1", true), ("0.10.2", true), ("1.0.0", true), ("x", false)] {
+        for (version, waits) in
+            [("0.3.0", false), ("0.4.0-rc.1", true), ("0.10.2", true), ("1.0.0", true), ("x", false)]
+        {
             let software = Software { name: "vedette".to_owned(), version: version.to_owned() };
             assert_eq!(waits_for_replicas(&software), waits, "{version}");
         }

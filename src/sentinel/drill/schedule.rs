@@ -24,7 +24,10 @@ pub fn due(drill: &DrillConfig, drills: &Drills, now_ms: u64) -> Option<u64> {
 pub(super) fn skip_reason(drill: &DrillConfig, drills: &Drills, started_ms: u64, now_ms: u64) -> String {
     let considered = drills.considered.get(&drill.name);
     let next = drill.next_after(considered.map_or(0, |known| known.due_ms).max(started_ms));
-    if drills.running.is_none() && due(drill, drills, now_ms).is_none() && next.is_some_and(|next| next <= now_ms) {
+    if drills.running.is_none()
+        && due(drill, drills, now_ms).is_none()
+        && next.is_some_and(|next| next <= now_ms)
+    {
         return "no leader had this schedule when it was due, or another drill was running".to_owned();
     }
     considered.map(|known| known.skipped.clone()).unwrap_or_default()

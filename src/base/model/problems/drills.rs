@@ -41,13 +41,18 @@ mod tests {
         };
         let results = results.iter().map(result).collect();
         let drills = DrillsStatus { running: None, scheduled: vec![schedule], results };
-        of_fleet(&Status { drills, ..Status::default() }).into_iter().find(|it| it.is(ProblemKind::ScheduledDrill))
+        of_fleet(&Status { drills, ..Status::default() })
+            .into_iter()
+            .find(|it| it.is(ProblemKind::ScheduledDrill))
     }
 
     #[test]
     fn schedule_is_a_notice_until_its_last_drill_has_passed() {
         assert_eq!(problem("", &[]), None);
-        assert_eq!(problem("", &[("weekly", Verdict::Failed), ("weekly", Verdict::Passed), ("", Verdict::Failed)]), None);
+        assert_eq!(
+            problem("", &[("weekly", Verdict::Failed), ("weekly", Verdict::Passed), ("", Verdict::Failed)]),
+            None
+        );
         let skipped = problem("the master refuses", &[("weekly", Verdict::Passed)]).unwrap();
         assert_eq!(skipped.evidence, "The scheduled drill weekly on m was skipped: the master refuses.");
         assert_eq!(skipped.commands, ["vedette drill kill --live --group m"]);

@@ -80,9 +80,13 @@ mod tests {
 
     #[test]
     fn only_failovers_of_the_drill_count() {
-        let incidents = [incident(3, 7000, behind(0)), incident(2, 6000, behind(0)), incident(1, 4000, behind(70))];
+        let incidents =
+            [incident(3, 7000, behind(0)), incident(2, 6000, behind(0)), incident(1, 4000, behind(70))];
         let found = check(&incidents, "m", STARTED_MS);
-        assert_eq!((found.passed, found.detail), (true, format!("{NO_LOSS}; outage 400 ms in m-2, 400 ms in m-3")));
+        assert_eq!(
+            (found.passed, found.detail),
+            (true, format!("{NO_LOSS}; outage 400 ms in m-2, 400 ms in m-3"))
+        );
         assert!(check(&incidents, "other", 0).passed && !check(&incidents, "m", 0).passed);
     }
 
@@ -90,8 +94,15 @@ mod tests {
     fn acknowledged_writes_that_the_successor_lacks_fail_the_check() {
         let judge = |receipt| check(&[incident(2, 6000, receipt)], "m", STARTED_MS);
         let lost = judge(behind(70));
-        assert_eq!((lost.passed, lost.detail.as_str()), (false, "data loss in m-2: at least 70 bytes; every WAIT kept"));
-        assert!(judge(LossReport { divergent_bytes: Some(90), ..behind(0) }).detail.contains("90 bytes of unconfirmed"));
+        assert_eq!(
+            (lost.passed, lost.detail.as_str()),
+            (false, "data loss in m-2: at least 70 bytes; every WAIT kept")
+        );
+        assert!(
+            judge(LossReport { divergent_bytes: Some(90), ..behind(0) })
+                .detail
+                .contains("90 bytes of unconfirmed")
+        );
         assert!(judge(LossReport { synchronous: true, ..behind(70) }).passed);
         assert!(!judge(LossReport { synchronous: true, risk: Some("forced".into()), ..behind(0) }).passed);
     }

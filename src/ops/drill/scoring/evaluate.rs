@@ -196,7 +196,9 @@ fn checks(record: &Record, gap: &Gap, writes: &WriteCounts, lost: &[u64], is_evi
         readable && lost.is_empty(),
         match (readable, lost) {
             (false, _) => "the master could not be read, so data loss cannot be ruled out".to_owned(),
-            _ if is_evicted => "the cache evicted the drill's keys, so only the incident records count".to_owned(),
+            _ if is_evicted => {
+                "the cache evicted the drill's keys, so only the incident records count".to_owned()
+            }
             (true, []) => format!("all {} {confirmed} writes are on the master", writes.promised),
             (true, lost) => format!(
                 "{} of {} {confirmed} writes are lost (numbers {})",
@@ -364,7 +366,13 @@ pub(super) fn abbreviated_list(items: impl ExactSizeIterator<Item = impl ToStrin
     text
 }
 
-fn verdict(record: &Record, gap: &Gap, writes: &WriteCounts, checks: &[Check], is_evicted: bool) -> (Verdict, String) {
+fn verdict(
+    record: &Record,
+    gap: &Gap,
+    writes: &WriteCounts,
+    checks: &[Check],
+    is_evicted: bool,
+) -> (Verdict, String) {
     if let Some(error) = &record.trouble {
         return (Verdict::Aborted, format!("did not finish: {error}"));
     }

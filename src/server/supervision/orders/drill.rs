@@ -99,8 +99,14 @@ impl DrillFaults {
         }
         let (epoch, deadline) = (replication.supervision().epoch, now + CATCH_UP_MAX);
         cx.hub.pause_writes(PauseReason::Drill, deadline);
-        self.waiting =
-            Some(Waiting { fault, session: session.id, protocol: session.protocol, epoch, deadline, offset: None });
+        self.waiting = Some(Waiting {
+            fault,
+            session: session.id,
+            protocol: session.protocol,
+            epoch,
+            deadline,
+            offset: None,
+        });
         cx.log(Level::Info, "failover drill: writes are paused until the replicas have caught up");
         cx.defer_reply(session);
         Ok(())
@@ -148,7 +154,9 @@ fn inject(cx: &mut Context, now: Instant, fault: Fault) {
     let (name, action, duration) = match fault {
         Fault::Crash => ("CRASH".to_owned(), Action::Crash, Duration::from_millis(HANG_MAX_MS)),
         // After the hang the lease has expired, which protects the writes from then on.
-        Fault::Hang(duration) => (format!("HANG {}", duration.as_millis()), Action::Stall { duration }, duration),
+        Fault::Hang(duration) => {
+            (format!("HANG {}", duration.as_millis()), Action::Stall { duration }, duration)
+        }
     };
     cx.hub.set_pause_end(PauseReason::Drill, now + duration);
     cx.log(Level::Warning, format!("failover drill started: {name}"));
