@@ -16,11 +16,12 @@
 //! | `fleet` | `Leadership`, `Peers`, `Proposals`, `MembershipManager` | the sentinels as a Raft cluster: heartbeats, operator commands, membership, bootstrap |
 //! | `rule` | `GroupView`, `Output` | what a rule reads and writes in the check of one group |
 //! | `shared_state` | `SharedStates` | shared users and settings: commits ACL changes and sends the state to the servers |
-//! | `replicas` | `SyncSetTracker`, `LeaseTracker`, `Reconciler` | upkeep of a healthy group: sync set, leases, discovery, reconfiguration |
+//! | `replicas` | `SyncSetTracker`, `LeaseTracker` | upkeep of a healthy group: sync set, leases, discovery |
+//! | `roles` | `RoleTable`, `RoleSender` | the wanted state of each server, and all commands that change a role |
 //! | `failover` | `FailoverAttempt` | one failover or switchover, from trigger to switch |
 //! | `forecast` | `Forecaster` | what the loss of a host or zone would do, by the rules of `replicas` and `failover` |
 //! | `cluster` | `Clusters` | cluster mode: sends slot maps, runs slot moves, plans rebalances |
-//! | `group` | `GroupRuntime` | the check of one group, which runs the rules of `replicas` and `failover` in order |
+//! | `group` | `GroupRuntime` | the check of one group, which runs the rules of `replicas`, `roles` and `failover` in order |
 //! | `hooks` | `Hooks` | scripts, hooks and webhooks, and their committed progress |
 //! | `drill` | `DrillCoordinator` | failover drills on a live fleet |
 //! | `archives` | `Archives` | the reports of archivers, and the health of archives |
@@ -44,6 +45,7 @@ pub mod ledger;
 pub mod monitor;
 mod node;
 mod replicas;
+mod roles;
 mod rule;
 mod shared_state;
 

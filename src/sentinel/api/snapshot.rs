@@ -19,7 +19,7 @@ use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::servers::naming;
 use crate::sentinel::monitor::{probe, sdown};
-use crate::sentinel::rule;
+use crate::sentinel::roles;
 
 /// The master address to return to clients. `None` if the group does not exist, this sentinel may be out of
 /// date (P7), or the server at that address has lost the group's data or is a foreign server.
@@ -221,7 +221,7 @@ fn timers(fleet: &FleetSettings, config: &SentinelConfig) -> Vec<(&'static str, 
         own("DEFAULT-FAILOVER-TIMEOUT"),
         ("TILT-TRIGGER", 0),
         ("TILT-PERIOD", 0),
-        ("SLAVE-RECONF-TIMEOUT", rule::REPEAT_AFTER.as_millis() as u64),
+        ("SLAVE-RECONF-TIMEOUT", roles::CORRECTION_INTERVAL.as_millis() as u64),
         ("MIN-LINK-RECONNECT-PERIOD", probe::DIAL_PACE_MAX.as_millis() as u64),
         ("ELECTION-TIMEOUT", raft.election_milliseconds_max),
         own("SCRIPT-MAX-RUNTIME"),

@@ -11,7 +11,7 @@ use super::loss::OffsetHistory;
 use super::pre_hook::HookCall;
 use super::retry::RetryState;
 use super::selection::master_may_stay;
-use super::switchover::SwitchoverAttempt;
+use super::switchover::{Context, Outcome, SwitchoverAttempt};
 use crate::base::model::{Address, Epoch};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
@@ -20,23 +20,20 @@ use crate::sentinel::ledger::{Failover, Phase};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::request::Request;
 use crate::sentinel::replicas::lease::LeaseTracker;
 use crate::sentinel::replicas::master_sample::MasterSample;
-use crate::sentinel::replicas::reconcile::Reconciler;
 use crate::sentinel::replicas::refusals::Refusals;
-use crate::sentinel::rule::{Corrections, GroupView, Output};
+use crate::sentinel::roles::{Delivery, RoleSender, Wanted, persist_role};
+use crate::sentinel::rule::{GroupView, Output, PROPAGATION_POLL};
 use std::collections::BTreeMap;
 
-const RESEND_INTERVAL: Duration = Duration::from_millis(100);
 const RECHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The other components of the group that an attempt uses.
 pub(crate) struct Dependencies<'a> {
     pub retry: &'a mut RetryState,
     pub lease: &'a mut LeaseTracker,
-    pub corrections: &'a mut Corrections,
-    pub reconciler: &'a mut Reconciler,
+    pub roles: &'a mut RoleSender,
     pub refusals: &'a Refusals,
     pub offsets: &'a OffsetHistory,
     pub master_sample: &'a MasterSample,
@@ -57,6 +54,9 @@ impl FailoverRunner {
             return forced::begin_retry(view, out);
         };
         self.attempt.take_if(|attempt| attempt.epoch != failover.epoch);
+        if self.attempt.as_ref().is_none_or(|attempt| attempt.phase != failover.phase) {
+            deps.roles.forget_orders();
+        }
         let attempt = self
             .attempt
             .get_or_insert_with(|| FailoverAttempt::new(failover, view.now, view.group_round_trip()));
@@ -64,13 +64,12 @@ impl FailoverRunner {
         if attempt.phase != failover.phase {
             attempt.phase = failover.phase;
             attempt.since = view.now;
-            attempt.sent.clear();
         }
         out.check_again_at(view.now + RECHECK_INTERVAL);
         match failover.phase {
             Phase::Begun => attempt.freeze_and_choose(view, out, deps, failover),
-            Phase::Promoted => attempt.promote(view, out, deps.lease, failover),
-            Phase::Switched => attempt.finish_switch(view, out, deps.reconciler, failover),
+            Phase::Promoted => attempt.promote(view, out, deps, failover),
+            Phase::Switched => attempt.finish_switch(view, out, deps.roles, failover),
         }
         if std::mem::take(&mut attempt.needs_backoff) {
             deps.retry.back_off(view.now);
@@ -111,32 +110,22 @@ pub(crate) struct FailoverAttempt {
     /// When the replicas were first told to stop. A hook or a handover may have taken any time before that.
     pub(super) freeze_began: Option<Instant>,
     pub(super) frozen: BTreeMap<Address, FrozenReplica>,
-    pub(super) sent: BTreeMap<Address, SendTimes>,
     /// The group's longest round-trip time when this attempt began. It is not updated, so that timeouts
     /// derived from it cannot grow beyond a write pause that was already sent.
     round_trip: Duration,
-    pub(super) switchover: SwitchoverAttempt,
+    switchover: SwitchoverAttempt,
     pub(super) hook: HookCall,
     /// The old master's replication state when it stopped taking writes.
     pub(super) stopped_master: Option<FrozenReplica>,
-    /// When a stock master was asked to pause writes.
+    /// When `await_handover` asked a stock master to pause writes.
     pub(super) paused_at: Option<Instant>,
     pub(super) rule_met_at: Option<Instant>,
     /// The new master, a stock server, was sent CONFIG REWRITE.
-    pub(super) role_written: bool,
+    role_written: bool,
     /// The failover was open when this node became leader. The previous leader's actions in it are unknown.
     pub(super) inherited: bool,
     /// An abort that counts as a failure was proposed in this check.
     needs_backoff: bool,
-}
-
-/// When a server was sent its command in the current phase.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct SendTimes {
-    /// Every INFO requested since then shows the command's effect, even if the command was repeated before
-    /// the reply came.
-    pub(super) first: Instant,
-    last: Instant,
 }
 
 impl FailoverAttempt {
@@ -147,7 +136,6 @@ impl FailoverAttempt {
             since: now,
             freeze_began: None,
             frozen: BTreeMap::new(),
-            sent: BTreeMap::new(),
             round_trip,
             switchover: SwitchoverAttempt::default(),
             hook: HookCall::default(),
@@ -171,7 +159,7 @@ impl FailoverAttempt {
 
     /// Records the master's reply to CLIENT PAUSE.
     pub(crate) fn record_pause_reply(&mut self, now: Instant, reply: &Reply) {
-        self.switchover.paused(now, reply);
+        self.switchover.pause.record_reply(now, reply);
     }
 
     /// The stopped old master, if any, and the frozen replicas.
@@ -213,32 +201,18 @@ impl FailoverAttempt {
             self.needs_backoff = true;
         }
         if failover.cause.planned() && (self.paused_at.is_some() || self.switchover.may_be_paused()) {
-            let master = &view.group.master;
-            out.send(view, master, Request::ResumeWrites);
+            self.switchover.pause.roll_back(view, out);
         }
-        self.resume_pings(view, out, failover);
+        self.switchover.pause.resume_pings(view, out, failover, self.inherited);
         let reason: String = reason.into();
-        if failover.standby.is_some() {
-            self.switchover.rollback = Some((kind, reason.clone()));
-        }
+        self.switchover.note_abort(failover, kind, &reason);
         out.propose(Decision::Abort {
             group: view.group.name.clone(),
             epoch: failover.epoch,
             kind,
             reason,
-            untouched: self.switchover.untouched(),
+            untouched: self.switchover.is_untouched(),
         });
-    }
-
-    /// Whether a command may be sent, or sent again, to this server now. If so, records the send time.
-    pub(super) fn should_send(&mut self, view: &GroupView, address: &Address) -> bool {
-        let interval = RESEND_INTERVAL.max(view.round_trip(address) * 2);
-        let due = self.sent.get(address).is_none_or(|asked| view.now.since(asked.last) >= interval);
-        if due {
-            self.sent.entry(address.clone()).or_insert(SendTimes { first: view.now, last: view.now }).last =
-                view.now;
-        }
-        due
     }
 
     fn freeze_and_choose(
@@ -261,28 +235,48 @@ impl FailoverAttempt {
         if !failover.cause.planned() && adopt_new_master(view, out, failover) {
             return;
         }
-        if self.handle_modified_master(view, out, failover) {
+        if self.handle_modified_master(view, out, deps.roles, failover) {
             return;
         }
         // Writes are not paused until the hook has answered.
         if self.blocked_by_hook(view, out, deps.offsets, failover, failover.cause.planned()) {
             return;
         }
-        // A retry commits no standby, so that it can choose among all replicas.
-        if failover.cause.planned()
-            && !self.skips_standby(failover)
-            && self.switch_over(view, out, deps, failover)
-        {
-            return;
-        }
-        if failover.cause.planned() && !self.await_handover(view, out, failover) {
-            return;
+        if failover.cause.planned() {
+            match self.advance_switchover(view, out, deps, failover) {
+                Outcome::Continue => return,
+                Outcome::Abort(kind, reason) => return self.abort(view, out, failover, kind, reason),
+                Outcome::FailOver if !self.await_handover(view, out, deps.roles, failover) => return,
+                Outcome::FailOver => {}
+            }
         }
         if master_may_stay(view, failover.cause) {
-            self.read_restarted_master(view, out);
+            self.read_restarted_master(view, out, deps.roles);
         }
-        self.freeze(view, out);
+        self.freeze(view, out, deps.roles);
         self.choose(view, out, deps, failover);
+    }
+
+    fn advance_switchover(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        deps: &mut Dependencies,
+        failover: &Failover,
+    ) -> Outcome {
+        // The retry of a forced failover commits no standby, so that it can choose among all replicas.
+        if failover.retry.is_some() {
+            return self.switchover.fail_over();
+        }
+        let mut context = Context {
+            view,
+            failover,
+            began_at: self.since,
+            is_inherited: self.inherited,
+            round_trip: self.round_trip,
+            stopped_master: &mut self.stopped_master,
+        };
+        self.switchover.advance(&mut context, out, deps)
     }
 
     /// Whether the same process answers again as master, which removes the reason for the failover.
@@ -295,16 +289,15 @@ impl FailoverAttempt {
     }
 
     /// Promotes the committed successor, and commits the switch once INFO confirms it.
-    fn promote(&mut self, view: &GroupView, out: &mut Output, lease: &mut LeaseTracker, failover: &Failover) {
+    fn promote(&mut self, view: &GroupView, out: &mut Output, deps: &mut Dependencies, failover: &Failover) {
         let Some(address) = failover.successor.clone() else { return };
         // An old master that reappears meanwhile is fenced at once.
         let old = &view.group.master;
         let old_master_is_back = view.info(old).is_some_and(|info| {
             info.bundled.as_ref().is_some_and(|b| b.role == BundledRole::Master && b.epoch < failover.epoch)
         });
-        if old_master_is_back && self.should_send(view, old) {
-            out.send(view, old, Request::Fence { group: view.group.name.clone(), epoch: failover.epoch });
-            out.request_info(view, old);
+        if old_master_is_back {
+            deps.roles.order_and_read(view, out, old, &Wanted::Fenced { epoch: failover.epoch });
         }
         let limit = self.timeout(view.group.settings.down_after().max(Duration::from_secs(2)), 6);
         let limit = limit.min(view.group.settings.failover_timeout());
@@ -317,35 +310,61 @@ impl FailoverAttempt {
             let reason = format!("{address} restarted before its promotion completed");
             return self.abort(view, out, failover, AbortKind::ReplicaTimeout, reason);
         }
-        let sent_at = self.sent.get(&address).map(|asked| asked.first);
-        let epoch = view.acting_epoch(failover.epoch);
-        let is_master = match &info.bundled {
-            Some(bundled) => bundled.role == BundledRole::Master && bundled.epoch == epoch,
-            None => info.is_master(),
-        };
-        if is_master && sent_at.is_some_and(|at| info.asked_at >= at) {
-            if let (Some(run_id), Some(history)) = (info.run_id.clone(), info.history.clone()) {
-                out.propose(Decision::Switch {
-                    group: view.group.name.clone(),
-                    epoch: failover.epoch,
-                    run_id,
-                    history,
-                    bundled: info.bundled.is_some(),
-                });
-            }
-            return;
-        }
-        let bundled = info.bundled.is_some();
-        if self.should_send(view, &address) {
-            let request =
-                if bundled { view.promote_request(&address, epoch) } else { Request::ReplicaOfNoOne };
-            out.send(view, &address, request);
-            if bundled {
-                lease.request_timestamp(view, out, &address, epoch);
-            }
-            out.request_info(view, &address);
+        if !deps.roles.has_obeyed(
+            view,
+            &address,
+            &Wanted::Master { epoch: view.acting_epoch(failover.epoch) },
+        ) {
+            order_promotion(view, out, deps, failover, &address);
+        } else if let (Some(run_id), Some(history)) = (info.run_id.clone(), info.history.clone()) {
+            out.propose(Decision::Switch {
+                group: view.group.name.clone(),
+                epoch: failover.epoch,
+                run_id,
+                history,
+                bundled: info.bundled.is_some(),
+            });
         }
     }
+
+    /// After the switch is committed, unpauses the old master's clients, but only once every sentinel names the new
+    /// master. A new stock master persists its role. `roles::Repointer` does the rest, and ends the failover.
+    fn finish_switch(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        roles: &mut RoleSender,
+        failover: &Failover,
+    ) {
+        if view.switch_propagating {
+            out.check_again_at(view.now + PROPAGATION_POLL);
+        } else if failover.cause.planned() {
+            self.switchover.pause.release(view, out, roles, failover, self.inherited);
+        }
+        if !view.group.bundled && !self.role_written && view.master_matches_ledger() {
+            self.role_written = persist_role(view, out, &view.group.master);
+        }
+    }
+}
+
+/// Orders the successor of a failover or a switchover to become master. Returns whether the order was sent.
+pub(super) fn order_promotion(
+    view: &GroupView,
+    out: &mut Output,
+    deps: &mut Dependencies,
+    failover: &Failover,
+    successor: &Address,
+) -> bool {
+    let epoch = view.acting_epoch(failover.epoch);
+    let Some(info) = view.info(successor) else { return false };
+    if deps.roles.order(view, out, successor, &Wanted::Master { epoch }) != Delivery::Queued {
+        return false;
+    }
+    if info.bundled.is_some() {
+        deps.lease.request_timestamp(view, out, successor, epoch);
+    }
+    out.request_info(view, successor);
+    true
 }
 
 /// Commits an external role change. No server is frozen, because the new master is serving clients.

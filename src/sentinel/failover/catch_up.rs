@@ -12,12 +12,8 @@ use crate::base::model::Address;
 use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Ancestor, Failover, IDENTITY_LEVEL};
 use crate::sentinel::monitor::frozen::FrozenReplica;
-use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::monitor::request::Request;
-use crate::sentinel::rule::{Corrections, GroupView, Output};
-
-/// Write pause for a stock source. Every request renews it, so it expires if the leader fails.
-const SOURCE_PAUSE_MS: u64 = 2000;
+use crate::sentinel::roles::{Delivery, RoleSender, Wanted};
+use crate::sentinel::rule::{GroupView, Output};
 
 impl FailoverAttempt {
     /// Returns true if the attempt continues, or was ended for a retry. False means that it must be refused.
@@ -25,11 +21,11 @@ impl FailoverAttempt {
         &mut self,
         view: &GroupView,
         out: &mut Output,
-        corrections: &mut Corrections,
+        roles: &mut RoleSender,
         failover: &Failover,
     ) -> bool {
         successor::tail_transfer(view.group, &self.frozen, failover.wanted())
-            .is_some_and(|transfer| self.catch_up(view, out, corrections, failover, transfer))
+            .is_some_and(|transfer| self.catch_up(view, out, roles, failover, transfer))
     }
 
     /// Makes `target` replicate from `source`. Returns false if that is impossible or has timed out.
@@ -37,7 +33,7 @@ impl FailoverAttempt {
         &mut self,
         view: &GroupView,
         out: &mut Output,
-        corrections: &mut Corrections,
+        roles: &mut RoleSender,
         failover: &Failover,
         (source, target): (Address, Address),
     ) -> bool {
@@ -72,52 +68,23 @@ impl FailoverAttempt {
                 "the failover restarts"
             };
             let reason = format!("{target} has caught up with {source}; {next}");
-            if from.bundled.is_none()
-                && from.is_master()
-                && corrections.send(view, out, &source, Request::Freeze)
-            {
-                out.send(view, &source, Request::ResumeWrites);
+            if from.bundled.is_none() && from.is_master() {
+                roles.stop_stock_source(view, out, &source);
             }
             self.abort(view, out, failover, AbortKind::CaughtUp, reason);
             return true;
         }
-        let Some(requests) = catch_up_requests(view, failover, &source, from, to) else { return false };
-        for (address, requests) in [source, target].into_iter().zip(requests) {
-            if self.should_send(view, &address) {
-                for request in requests {
-                    out.send(view, &address, request);
-                }
+        // An older bundled server can only serve a partial sync, and only to a bundled replica of its epoch.
+        if from.bundled.as_ref().is_some_and(|source| !source.can_supply) && to.bundled.is_none() {
+            return false;
+        }
+        let epoch = view.acting_epoch(failover.epoch);
+        let replica = Wanted::TemporaryReplica { of: source.clone(), epoch };
+        for (address, wanted) in [(source, Wanted::SyncSource { epoch }), (target, replica)] {
+            if roles.order(view, out, &address, &wanted) != Delivery::NotDue {
                 out.ensure_info_requested(view, &address);
             }
         }
         true
     }
-}
-
-/// The requests for the source and for the lagging replica. `None` if the source cannot serve this replica.
-fn catch_up_requests(
-    view: &GroupView,
-    failover: &Failover,
-    source: &Address,
-    from: &InstanceInfo,
-    to: &InstanceInfo,
-) -> Option<[Vec<Request>; 2]> {
-    let (group, epoch) = (view.group.name.clone(), view.acting_epoch(failover.epoch));
-    let pause = Request::PauseWrites { ms: SOURCE_PAUSE_MS };
-    let source_requests = match &from.bundled {
-        Some(bundled) if bundled.can_supply => vec![Request::Supply { group: group.clone(), epoch }],
-        // An older bundled server can only serve a partial sync, and only to a bundled replica of its epoch.
-        Some(_) if to.bundled.is_some() => Vec::new(),
-        Some(_) => return None,
-        None if from.is_master() => vec![pause],
-        // A replica waits 1 s before retrying a refused sync, so make the source a master first.
-        None => return Some([vec![pause, Request::ReplicaOfNoOne], Vec::new()]),
-    };
-    let (master, stock_master) = (source.clone(), from.bundled.is_none());
-    let follow = match to.bundled {
-        _ if to.follows(source) => Vec::new(),
-        Some(_) => vec![Request::Follow { group, epoch, master, stock_master, fork: None }],
-        None => vec![Request::ReplicaOf { master }],
-    };
-    Some([source_requests, follow])
 }

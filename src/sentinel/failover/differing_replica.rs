@@ -11,7 +11,8 @@ use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::{Failover, Group};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::{Instance, Registry};
-use crate::sentinel::rule::{Corrections, GroupView, Output};
+use crate::sentinel::roles::RoleSender;
+use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
 
 /// Shorter than the failover timeout, because the differing replica can still be promoted.
@@ -62,7 +63,7 @@ impl FailoverAttempt {
         &mut self,
         view: &GroupView,
         out: &mut Output,
-        corrections: &mut Corrections,
+        roles: &mut RoleSender,
         failover: &Failover,
         chosen: &Address,
     ) -> bool {
@@ -80,6 +81,6 @@ impl FailoverAttempt {
             return true;
         }
         replacement(view.group, view.registry, &self.frozen, chosen)
-            .is_some_and(|target| self.catch_up(view, out, corrections, failover, (chosen.clone(), target)))
+            .is_some_and(|target| self.catch_up(view, out, roles, failover, (chosen.clone(), target)))
     }
 }

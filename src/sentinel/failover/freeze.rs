@@ -8,16 +8,22 @@ use crate::base::stdx::time::Duration;
 use crate::sentinel::ledger::Failover;
 use crate::sentinel::ledger::decision::{AbortKind, Cause};
 use crate::sentinel::monitor::frozen::FrozenReplica;
-use crate::sentinel::monitor::request::Request;
+use crate::sentinel::roles::{Delivery, RoleSender, Wanted};
 use crate::sentinel::rule::{GroupView, Output};
 
 /// How long a planned handover waits for a replica to catch up.
 const HANDOVER_LIMIT: Duration = Duration::from_secs(2);
 
 impl FailoverAttempt {
-    /// In a planned failover, stops writes on the master and waits for a replica to catch up. Returns true
-    /// when the replicas can be frozen.
-    pub(super) fn await_handover(&mut self, view: &GroupView, out: &mut Output, failover: &Failover) -> bool {
+    /// In a switchover that continues as an unplanned failover, stops the master's writes if it still answers, and waits
+    /// for a replica to catch up. Returns true when the replicas can be frozen.
+    pub(super) fn await_handover(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        roles: &mut RoleSender,
+        failover: &Failover,
+    ) -> bool {
         let address = &view.group.master;
         let master_available = can_hand_over(view);
         let waited = view.now.since(self.since);
@@ -27,18 +33,12 @@ impl FailoverAttempt {
                 // No master can hand over: continue as an unplanned failover, under the same promotion rule.
                 return true;
             }
-            if self.should_send(view, address) {
-                if view.group.bundled {
-                    let request = Request::Fence {
-                        group: view.group.name.clone(),
-                        epoch: view.acting_epoch(failover.epoch),
-                    };
-                    out.send(view, address, request);
-                } else {
-                    self.paused_at.get_or_insert(view.now);
-                    out.send(view, address, Request::PauseWrites { ms: 2 * limit.as_millis() as u64 });
-                    out.request_info(view, address);
-                }
+            if view.group.bundled {
+                roles.order(view, out, address, &Wanted::Fenced { epoch: view.acting_epoch(self.epoch) });
+            } else if roles.order_and_read(view, out, address, &Wanted::Paused { length: limit * 2 })
+                != Delivery::NotDue
+            {
+                self.paused_at.get_or_insert(view.now);
             }
             if let Some(at) = self.paused_at {
                 let info = view.registry.get(address).and_then(|m| m.since(at));
@@ -91,23 +91,24 @@ impl FailoverAttempt {
     }
 
     /// Reads the state of a restarted master, which may hold the only copy of the data.
-    pub(super) fn read_restarted_master(&mut self, view: &GroupView, out: &mut Output) {
+    pub(super) fn read_restarted_master(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        roles: &mut RoleSender,
+    ) {
         let address = &view.group.master;
         let Some(info) = view.info(address) else { return };
         if info.bundled.is_none() {
             // A server that is syncing or loading holds neither its old data nor the new data.
             let is_complete = !info.syncing && !info.loading;
             self.stopped_master = FrozenReplica::from_facts(info).filter(|_| is_complete);
-        } else if self.stopped_master.is_none() && self.should_send(view, address) {
-            out.send(
-                view,
-                address,
-                Request::Fence { group: view.group.name.clone(), epoch: view.acting_epoch(self.epoch) },
-            );
+        } else if self.stopped_master.is_none() {
+            roles.order(view, out, address, &Wanted::Fenced { epoch: view.acting_epoch(self.epoch) });
         }
     }
 
-    pub(super) fn freeze(&mut self, view: &GroupView, out: &mut Output) {
+    pub(super) fn freeze(&mut self, view: &GroupView, out: &mut Output, roles: &mut RoleSender) {
         for address in &view.group.replicas {
             let Some(info) = view.info(address) else { continue };
             // A replica that restarted after it was frozen is frozen again. A damaged one was not fenced, so it may
@@ -127,26 +128,18 @@ impl FailoverAttempt {
                 continue;
             }
             if info.bundled.is_some() {
-                if self.should_send(view, address) {
-                    let request = Request::Fence {
-                        group: view.group.name.clone(),
-                        epoch: view.acting_epoch(self.epoch),
-                    };
-                    out.send(view, address, request);
-                }
-                continue;
-            }
-            let frozen_master = Request::frozen_master();
-            let asked_at = self.sent.get(address).map(|asked| asked.first);
-            let is_frozen = asked_at.is_some_and(|at| info.asked_at >= at) && info.follows(&frozen_master);
-            if is_frozen {
-                if let Some(frozen) = FrozenReplica::from_facts(info) {
-                    self.frozen.insert(address.clone(), frozen);
-                }
-            } else if self.should_send(view, address) && out.send(view, address, Request::Freeze) {
-                out.request_info(view, address);
+                // `record_fence_reply` gets its final offset.
+                roles.order(view, out, address, &Wanted::Fenced { epoch: view.acting_epoch(self.epoch) });
+            } else if roles.has_obeyed(view, address, &Wanted::Frozen) {
+                self.frozen.extend(FrozenReplica::from_facts(info).map(|frozen| (address.clone(), frozen)));
+            } else {
+                roles.order_and_read(view, out, address, &Wanted::Frozen);
             }
         }
+        self.apply_injected_bugs(view);
+    }
+
+    fn apply_injected_bugs(&mut self, view: &GroupView) {
         for frozen in self.frozen.values_mut() {
             frozen.synced |= view.bugs.unsynced_is_eligible;
             if view.bugs.any_history_counts || view.bugs.unsynced_is_eligible {

@@ -1,11 +1,11 @@
-//! One failover, from its trigger to the switch. `group` decides the order in which these rules run.
+//! One failover, from its trigger to the switch. `group` decides the order in which these rules run, and `roles` sends
+//! their commands.
 //!
 //! | stage | file | job |
 //! |---|---|---|
 //! | before | `trigger` | decides that a failover is due, or why it is refused |
 //! | | `retry` | backoff, and attempts that would fail again |
 //! | | `limits`, `maintenance` | the blast-radius guard; expiry of maintenance |
-//! | | `hold_replicas` | protects the data while a failover is held back |
 //! | | `preview`, `loss` | what a failover would choose and lose |
 //! | | `refusal` | why a failover does not happen, and what an operator can do |
 //! | | `external`, `unknown_master` | a role change made by someone else; a master that was never seen |
@@ -26,7 +26,6 @@ pub(crate) mod differing_replica;
 mod external;
 mod forced;
 mod freeze;
-pub(crate) mod hold_replicas;
 pub(crate) mod limits;
 pub(crate) mod loss;
 pub(crate) mod maintenance;
@@ -36,7 +35,7 @@ pub(crate) mod pre_hook;
 pub(crate) mod preview;
 mod promotion;
 pub(crate) mod refusal;
-mod restarted_master;
+pub(crate) mod restarted_master;
 pub(crate) mod retry;
 mod selection;
 pub(crate) mod successor;

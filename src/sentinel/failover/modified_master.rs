@@ -8,6 +8,7 @@ use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
 use crate::sentinel::ledger::{Failover, Group, LAST_COPY_LEVEL};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Registry};
+use crate::sentinel::roles::RoleSender;
 use crate::sentinel::rule::{GroupView, Output};
 
 fn is_modified(view: &GroupView) -> bool {
@@ -71,6 +72,7 @@ impl FailoverAttempt {
         &mut self,
         view: &GroupView,
         out: &mut Output,
+        roles: &mut RoleSender,
         failover: &Failover,
     ) -> bool {
         let address = &view.group.master;
@@ -94,7 +96,7 @@ impl FailoverAttempt {
             return true;
         }
         if is_chosen {
-            self.read_restarted_master(view, out);
+            self.read_restarted_master(view, out, roles);
         }
         let Some(master) = self.stopped_master.as_ref().filter(|_| is_modified(view)) else {
             return is_chosen;

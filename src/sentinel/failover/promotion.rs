@@ -12,6 +12,7 @@ use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::replicas::lease::{LeaseTracker, with_margin};
+use crate::sentinel::roles::Wanted;
 use crate::sentinel::rule::{GroupView, Output};
 
 pub(super) struct Successor {
@@ -31,7 +32,7 @@ impl FailoverAttempt {
         failover: &Failover,
         Successor { address, offset, risk, has_every_write }: Successor,
     ) {
-        if self.catch_up_from_differing(view, out, deps.corrections, failover, &address) {
+        if self.catch_up_from_differing(view, out, deps.roles, failover, &address) {
             return;
         }
         if failover.cause == Cause::Silent
@@ -65,8 +66,8 @@ impl FailoverAttempt {
             out.check_again_at(until);
             return;
         }
-        if view.bugs.told_before_agreed && self.should_send(view, &address) {
-            out.send(view, &address, view.promote_request(&address, failover.epoch));
+        if view.bugs.told_before_agreed {
+            deps.roles.order(view, out, &address, &Wanted::Master { epoch: failover.epoch });
         }
         let Some(chosen) = self.frozen.get(&address) else { return };
         if failover.standby.as_ref().is_some_and(|standby| standby.run_id != chosen.run_id) {

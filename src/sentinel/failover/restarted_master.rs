@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 const UNSYNCED_MS_MAX: u64 = 2000;
 
 /// Whether a replica, reachable or not, may have writes that the restarted master lacks.
-pub(super) fn may_lack_writes(view: &GroupView, offsets: &OffsetHistory, master: &FrozenReplica) -> bool {
+pub(crate) fn may_lack_writes(view: &GroupView, offsets: &OffsetHistory, master: &FrozenReplica) -> bool {
     let group = view.group;
     if naming::is_emptied(group, view.registry) {
         return true;

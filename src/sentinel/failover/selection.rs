@@ -83,7 +83,7 @@ impl FailoverAttempt {
                 (address, offset)
             }
             (Choice::Nobody(reason), None) => {
-                if !self.catch_up_from_ineligible(view, out, deps.corrections, failover) {
+                if !self.catch_up_from_ineligible(view, out, deps.roles, failover) {
                     self.refuse(view, out, deps, failover, reason);
                 }
                 return;

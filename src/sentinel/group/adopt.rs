@@ -18,7 +18,8 @@ use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::replicas::discovery::{discover_waiting, undiscovered};
 use crate::sentinel::replicas::lease::LeaseTracker;
-use crate::sentinel::rule::{Corrections, GroupView, Output};
+use crate::sentinel::roles::RoleSender;
+use crate::sentinel::rule::{GroupView, Output};
 
 /// Finds the master of a group for which the ledger has no master process.
 #[derive(Debug, Default)]
@@ -34,7 +35,7 @@ impl MasterFinder {
         &mut self,
         view: &GroupView,
         out: &mut Output,
-        corrections: &mut Corrections,
+        roles: &mut RoleSender,
         lease: &LeaseTracker,
         configured: &[Address],
     ) -> bool {
@@ -64,7 +65,7 @@ impl MasterFinder {
             Some(to) => Decision::Relocate { group, to: to.clone() },
             None => match self.assigned_upstream(view).or_else(|| unread_replica(view)) {
                 Some(address) => Decision::AddReplica { group, address },
-                None => return self.recover_last_master(view, out, corrections),
+                None => return self.recover_last_master(view, out, roles),
             },
         };
         out.propose(decision);

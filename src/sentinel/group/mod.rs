@@ -13,7 +13,7 @@
 //! 3. Call it from `run_leader_rules`.
 //!
 //! A new condition for starting a failover belongs in `failover::trigger`, and one for choosing the new
-//! master in `failover::successor`.
+//! master in `failover::successor`. A new reason to change a server's role is a row in `roles::table`.
 //!
 //! | file | job |
 //! |---|---|
@@ -48,11 +48,12 @@ pub(crate) use runtime::GroupRuntime;
 
 use super::cluster::{abandon, commit_announcements};
 use super::failover::attempt::Dependencies;
-use super::failover::hold_replicas;
+use super::failover::restarted_master::may_lack_writes;
 use super::failover::switchover::scheduled;
 use super::monitor::odown::Verdict;
 use super::replicas::lease::GroupActivity;
-use super::replicas::{discovery, durability, expiry, foreign_data, reconcile};
+use super::replicas::{discovery, durability, expiry, foreign_data};
+use super::roles::{RoleTable, persist_role};
 use super::rule::{CheckResult, GroupView, Output};
 use events::{changes, other_sentinels};
 use health::CHECK_INTERVAL_HEALTHY;
@@ -88,13 +89,13 @@ impl GroupRuntime {
             || leader.returned_replicas.tick(view, out)
             || self.epoch_raiser.tick(view, out)
             || durability::adopt_stronger_mode(view, out)
-            || leader.master_finder.tick(view, out, &mut leader.corrections, &leader.lease, configured)
+            || leader.master_finder.tick(view, out, &mut leader.roles, &leader.lease, configured)
         {
             if out.hold().is_some() {
                 out.update_hold(view, verdict);
             }
             // A refused command may be what blocks this step, so report it before returning.
-            leader.refusals.tick(view, out);
+            leader.refusals.tick(view, out, persist_role);
             return;
         }
 
@@ -105,7 +106,7 @@ impl GroupRuntime {
         changes::report_changes(view, out);
         foreign_data::report_foreign_data(view, out);
         other_sentinels::report_other_sentinels(view, out);
-        leader.refusals.tick(view, out);
+        leader.refusals.tick(view, out, persist_role);
         self.maintenance.tick(view, out);
         leader.restore.advance(view, out);
 
@@ -113,27 +114,27 @@ impl GroupRuntime {
         let mut deps = Dependencies {
             retry: &mut leader.retry,
             lease: &mut leader.lease,
-            corrections: &mut leader.corrections,
-            reconciler: &mut leader.reconciler,
+            roles: &mut leader.roles,
             refusals: &leader.refusals,
             offsets: &self.offsets,
             master_sample: &self.master_sample,
         };
         leader.failover.tick(view, out, &mut deps);
 
-        // 4. Confirm the master, or start a failover. `failing_over` ends when the switch is committed, so a
-        // new master is handled normally while its replicas are still being reconfigured.
+        // 4. Start a failover, and give servers the states that cannot wait. `failing_over` ends when the switch is
+        // committed, so a new master is handled normally while its replicas are still being reconfigured.
+        let mut table = RoleTable { view, refusals: &leader.refusals, outage: None };
         if !view.group.failing_over() {
-            let (corrections, situation) = (&mut leader.corrections, self.health.situation());
-            reconcile::confirm_master(view, out, corrections);
-            reconcile::unfreeze_master(view, out, corrections);
             identity::record_master_identity(view, out);
             self.trigger.tick(view, out, &mut leader.retry, &leader.refusals, &self.offsets, verdict);
-            self.replica_freezer.tick(view, out, corrections, &leader.refusals, &self.offsets, verdict);
-            hold_replicas::fence_emptied_master(view, out, corrections);
-            foreign_data::freeze_old_masters(view, out, corrections, &leader.refusals);
+            table.outage =
+                self.outage.observe(view, verdict, out.hold().is_some(), &leader.refusals, |master| {
+                    may_lack_writes(view, &self.offsets, master)
+                });
+            leader.roles.converge(&table, out);
+            let situation = self.health.situation();
             scheduled::run_scheduled_switchover(view, out, situation, verdict);
-            leader.shutdown_switchover.tick(view, out, corrections, situation, verdict);
+            leader.shutdown_switchover.tick(view, out, &mut leader.roles, situation, verdict);
             leader.slow_master.tick(view, out, verdict);
         } else if view.group.accepts_identity(view.feature_level) {
             identity::record_master_identity(view, out);
@@ -158,7 +159,7 @@ impl GroupRuntime {
             leader.sync_set.tick(view, out, &leader.lease, &self.master_sample);
             leader.min_replicas.tick(view, out);
             leader.stock_settings.tick(view, out);
-            leader.reconciler.tick(view, out, &mut leader.corrections, leader.failover.phase_since());
+            leader.repointer.tick(&table, out, &mut leader.roles, leader.failover.phase_since());
             self.preferred_handover.tick(view, out, verdict);
             leader.zone_return.tick(view, out, verdict);
             expiry::forget_absent_replicas(view, out, configured);

@@ -16,16 +16,16 @@ use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::replicas::reconcile::Reconciler;
 use crate::sentinel::replicas::script_kill::ScriptKiller;
-use crate::sentinel::replicas::{discovery, expiry, foreign_data, min_replicas};
-use crate::sentinel::rule::{Corrections, Effect, GroupView, Output};
+use crate::sentinel::replicas::{discovery, expiry, foreign_data};
+use crate::sentinel::roles::{Repointer, RoleSender, RoleTable, min_replicas};
+use crate::sentinel::rule::{Effect, GroupView, Output};
 
 impl GroupRuntime {
     pub(super) fn run_observer_rules(&mut self, view: &GroupView, out: &mut Output, verdict: Verdict) {
         let (leader, configured) = (&mut self.leader, self.configured.as_slice());
         if leader.returned_replicas.tick(view, out)
-            || leader.master_finder.tick(view, out, &mut leader.corrections, &leader.lease, configured)
+            || leader.master_finder.tick(view, out, &mut leader.roles, &leader.lease, configured)
         {
             return;
         }
@@ -69,7 +69,8 @@ impl GroupRuntime {
         let mut dry_run = Output::new(view.now + super::health::CHECK_INTERVAL_HEALTHY);
         let mut retry = RetryState::new(view.now);
         self.trigger.tick(view, &mut dry_run, &mut retry, &self.leader.refusals, &self.offsets, verdict);
-        Reconciler::default().tick(view, &mut dry_run, &mut Corrections::default(), None);
+        let table = RoleTable { view, refusals: &self.leader.refusals, outage: None };
+        Repointer::default().tick(&table, &mut dry_run, &mut RoleSender::default(), None);
         ScriptKiller::default().tick(view, &mut dry_run);
         let result = dry_run.finish();
         out.check_again_at(result.next_check);

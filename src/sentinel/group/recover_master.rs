@@ -15,9 +15,9 @@ use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::{Absence, Ancestor, Group, IDENTITY_LEVEL, ServerRecord};
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::{PingError, Registry};
-use crate::sentinel::monitor::request::Request;
 use crate::sentinel::replicas::discovery::commit_records;
-use crate::sentinel::rule::{Corrections, GroupView, Output};
+use crate::sentinel::roles::{RoleSender, Wanted};
+use crate::sentinel::rule::{GroupView, Output};
 
 /// A server awaiting a role contacts a reachable peer within 1 s of that peer's start.
 const PEER_CONTACT_WAIT: Duration = Duration::from_millis(2500);
@@ -37,7 +37,7 @@ impl MasterFinder {
         &mut self,
         view: &GroupView,
         out: &mut Output,
-        corrections: &mut Corrections,
+        roles: &mut RoleSender,
     ) -> bool {
         let epochs = ReportedEpochs::new(view.group, view.registry);
         if !epochs.has_no_master() {
@@ -91,7 +91,7 @@ impl MasterFinder {
                 out.propose(Decision::EpochFloor { group, above, displaced: false });
                 return true;
             }
-            corrections.send(view, out, &last, Request::Fence { group, epoch });
+            roles.correct(view, out, &last, &Wanted::Fenced { epoch });
             return true;
         }
         // The previously configured master still has a `NotMaster` error. Wait for the next probe so that the

@@ -10,7 +10,6 @@ use super::restore::RestoreDriver;
 use crate::base::model::{Address, Epoch};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::failover::attempt::FailoverRunner;
-use crate::sentinel::failover::hold_replicas::ReplicaFreezer;
 use crate::sentinel::failover::loss::OffsetHistory;
 use crate::sentinel::failover::maintenance::MaintenanceDeadlines;
 use crate::sentinel::failover::retry::RetryState;
@@ -26,16 +25,15 @@ use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::replicas::discovery::ReturnedReplicas;
 use crate::sentinel::replicas::lease::LeaseTracker;
 use crate::sentinel::replicas::master_sample::MasterSample;
-use crate::sentinel::replicas::min_replicas::MinReplicasManager;
-use crate::sentinel::replicas::reconcile::Reconciler;
 use crate::sentinel::replicas::refusals::Refusals;
-use crate::sentinel::replicas::retired::RetiredWatcher;
 use crate::sentinel::replicas::script_kill::ScriptKiller;
 use crate::sentinel::replicas::standby_lag::StandbyLag;
 use crate::sentinel::replicas::stock_settings::StockSettings;
 use crate::sentinel::replicas::sync_set::SyncSetTracker;
 use crate::sentinel::replicas::wait_usage::WaitUsage;
-use crate::sentinel::rule::Corrections;
+use crate::sentinel::roles::min_replicas::MinReplicasManager;
+use crate::sentinel::roles::retired::RetiredWatcher;
+use crate::sentinel::roles::{OutageWatch, Repointer, RoleSender};
 
 /// Time for connected sentinels to learn of a new master.
 const SWITCH_PROPAGATION_LIMIT: Duration = Duration::from_millis(20);
@@ -57,7 +55,7 @@ pub(crate) struct GroupRuntime {
     pub(super) health_reporter: HealthReporter,
     pub(super) script_killer: ScriptKiller,
     pub(super) trigger: FailoverTrigger,
-    pub(super) replica_freezer: ReplicaFreezer,
+    pub(super) outage: OutageWatch,
     pub(super) preferred_handover: PreferredHandover,
     returned_masters: ReturnedMasters,
     pub(super) leader: LeaderState,
@@ -82,10 +80,10 @@ pub(super) struct LeaderState {
     pub wait_usage: WaitUsage,
     pub min_replicas: MinReplicasManager,
     pub stock_settings: StockSettings,
-    pub reconciler: Reconciler,
+    pub repointer: Repointer,
     pub retired: RetiredWatcher,
     pub restore: RestoreDriver,
-    pub corrections: Corrections,
+    pub roles: RoleSender,
 }
 
 impl LeaderState {
@@ -106,10 +104,10 @@ impl LeaderState {
             wait_usage: WaitUsage::default(),
             min_replicas: MinReplicasManager::default(),
             stock_settings: StockSettings::default(),
-            reconciler: Reconciler::default(),
+            repointer: Repointer::default(),
             retired: RetiredWatcher::default(),
             restore: RestoreDriver::default(),
-            corrections: Corrections::default(),
+            roles: RoleSender::default(),
         }
     }
 }
@@ -129,7 +127,7 @@ impl GroupRuntime {
             health_reporter: HealthReporter::default(),
             script_killer: ScriptKiller::default(),
             trigger: FailoverTrigger::default(),
-            replica_freezer: ReplicaFreezer::default(),
+            outage: OutageWatch::default(),
             preferred_handover: PreferredHandover::default(),
             returned_masters: ReturnedMasters::default(),
             leader: LeaderState::new(now, LeaseTracker::new(now)),

@@ -11,7 +11,8 @@ use crate::sentinel::group::precheck;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::request::RequestId;
 use crate::sentinel::replicas::durability_replies::ModeChange;
-use crate::sentinel::replicas::{durability, min_replicas, release, reset};
+use crate::sentinel::replicas::{durability, reset};
+use crate::sentinel::roles::{min_replicas, release};
 use crate::sentinel::{Action, Command, FailoverRequest};
 
 impl Sentinel {

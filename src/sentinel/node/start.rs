@@ -23,7 +23,7 @@ use crate::sentinel::injected_bugs::InjectedBugs;
 use crate::sentinel::ledger::settings::file::FileSettings;
 use crate::sentinel::ledger::{BadSnapshot, Ledger};
 use crate::sentinel::monitor::Monitor;
-use crate::sentinel::replicas::release::Releases;
+use crate::sentinel::roles::release::Releases;
 use crate::sentinel::{Action, Auth};
 use std::collections::BTreeMap;
 

@@ -1,21 +1,18 @@
-//! Reports and freezes servers with foreign data. If an address was reassigned to a server
+//! Reports servers with foreign data. If an address was reassigned to a server
 //! with its own data, that server is never made a replica, which would wipe it, and never promoted. It is
-//! reported as `+foreign-data` and keeps its data until an operator decides. At an old master's address it is
-//! frozen, because it may be that master.
+//! reported as `+foreign-data` and keeps its data until an operator decides. At an old master's address `roles`
+//! freezes it, because it may be that master.
 //!
 //! `Standing` decides whose data a server holds.
 //!
 //! The freeze follows the commit of `+foreign-data`. A frozen server without a replication ID otherwise counts as a
 //! member, so the committed report is what protects its data after the sentinels restart.
 
-use super::refusals::Refusals;
 use crate::base::model::Address;
 use crate::base::model::event::EventKind;
 use crate::sentinel::ledger::Group;
-use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::servers::standing::committed_master_info;
-use crate::sentinel::rule::{Corrections, GroupView, Output};
+use crate::sentinel::rule::{GroupView, Output};
 
 /// Reports foreign data once, and again when it ends: the server follows the master, is empty, or was
 /// replaced.
@@ -58,35 +55,6 @@ pub(crate) fn report_foreign_data(view: &GroupView, out: &mut Output) {
     }
 }
 
-fn is_old_master(group: &Group, address: &Address) -> bool {
+pub(crate) fn is_old_master(group: &Group, address: &Address) -> bool {
     group.servers.get(address).is_some_and(|record| record.was_master)
-}
-
-/// Stops the writes of a master with unrecognized data at an old master's address (guarantee P3). The key count of
-/// an old master can differ from its successor's by any amount.
-///
-/// The report must be committed first. Without it, a sentinel that restarts would take the frozen server for a
-/// member and overwrite its data.
-pub(crate) fn freeze_old_masters(
-    view: &GroupView,
-    out: &mut Output,
-    corrections: &mut Corrections,
-    refusals: &Refusals,
-) {
-    let group = view.group;
-    // A recovered ledger may have missed a failover back to the old master.
-    if group.policy.pause.is_some() || group.has_recovered_sync_set() {
-        return;
-    }
-    for address in &group.foreign {
-        let must_freeze = is_old_master(group, address)
-            && view.info(address).is_some_and(InstanceInfo::is_master)
-            && view.standing(address).holds_foreign_data()
-            && !view.in_maintenance(address)
-            && refusals.replicaof_refusal(address).is_none();
-        if must_freeze && corrections.send(view, out, address, Request::Freeze) {
-            // Its clients ask for the master again only when they reconnect.
-            out.send(view, address, Request::Disconnect { subscribers: false });
-        }
-    }
 }

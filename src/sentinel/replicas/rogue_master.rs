@@ -13,7 +13,7 @@ use crate::sentinel::rule::{GroupView, Output};
 const ANSWER_EXPECTED: Duration = Duration::from_millis(5);
 
 /// Commits changes to the set of such servers, and sets a hold that tells the operator what to do.
-pub(super) fn report_rogue_masters(view: &GroupView, out: &mut Output) {
+pub(crate) fn report_rogue_masters(view: &GroupView, out: &mut Output) {
     let mut to_report = None;
     for address in &view.group.replicas {
         let known = view.group.policy.spared.contains(address);

@@ -5,14 +5,11 @@
 //! |---|---|
 //! | `view` | [`GroupView`]: the committed state and the observations of one group |
 //! | `output` | [`Output`]: decisions to propose, requests to send, and the time of the next check |
-//! | `corrections` | [`Corrections`]: the rate limit on commands that reconfigure a server |
 //! | `hold` | the guards that hold back an automatic action |
 
-mod corrections;
 pub(crate) mod hold;
 mod output;
 mod view;
 
-pub(crate) use corrections::{Corrections, REPEAT_AFTER};
 pub(crate) use output::{CheckResult, Effect, Output};
 pub(crate) use view::{GroupView, LeaderAuthority, PROPAGATION_POLL};

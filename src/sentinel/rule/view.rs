@@ -15,7 +15,6 @@ use crate::sentinel::monitor::durability::{DurabilityLimit, limits};
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::peer_reports::Peer;
-use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::standing::Standing;
 use crate::sentinel::monitor::slow_master::SlowMasters;
@@ -191,18 +190,6 @@ impl<'a> GroupView<'a> {
         self.supported_durability(
             self.uncommitted_durability().map_or(group.settings.durability, |wanted| wanted.mode),
         )
-    }
-
-    /// The command that makes this bundled server the master. An operator can force the role on a server that
-    /// lacks the group's durability mode, and that server would reject the option.
-    pub(crate) fn promote_request(&self, address: &Address, epoch: Epoch) -> Request {
-        let limit = self.info(address).and_then(InstanceInfo::durability_limit);
-        let durability = self
-            .group
-            .required_durability()
-            .max(self.minimum_durability())
-            .min(DurabilityLimit::strongest_mode(limit));
-        Request::Promote { group: self.group.name.clone(), epoch, durability }
     }
 
     /// Zero for an instance that has never answered.

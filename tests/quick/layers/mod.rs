@@ -80,7 +80,7 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ),
     (
         "sentinel",
-        "consensus agent injected_bugs ledger monitor fleet rule shared_state replicas failover forecast cluster group hooks drill archives api node",
+        "consensus agent injected_bugs ledger monitor fleet rule shared_state replicas roles failover forecast cluster group hooks drill archives api node",
     ),
     (
         "client",
@@ -254,6 +254,44 @@ fn only_the_routing_folder_extends_sentinel() {
         .partition(|path| path.starts_with("src/sentinel/node/"));
     assert!(!inside.is_empty());
     assert_none(&outside);
+}
+
+/// The variants of the sentinel's `Request` that change a server's role, stop its writes or disconnect its clients.
+const ORDERS: &str = "Fence Promote Follow Supply Release NoSwitchover Freeze ReplicaOf ReplicaOfNoOne PauseWrites \
+                      ResumeWrites Disconnect KillClient RewriteConfig SetMinReplicas SetMinReplicasLag SetPingPeriod \
+                      SuspendPings";
+
+/// The files outside `sentinel/roles` that recognize an order in a pattern, and the orders that each may name.
+const ORDER_READERS: &[(&str, &str)] = &[
+    ("monitor/request.rs", ORDERS),
+    ("monitor/probe/requests.rs", "Follow"),
+    ("rule/output.rs", "Freeze ReplicaOf"),
+    ("shared_state/mod.rs", "Promote"),
+    ("group/observe.rs", "ReplicaOf"),
+    ("group/replies.rs", "Fence PauseWrites SetMinReplicas SetMinReplicasLag"),
+];
+
+#[test]
+fn only_the_roles_folder_gives_orders_to_servers() {
+    let lists = |list: &str, name: &str| list.split_whitespace().any(|listed| listed == name);
+    let (mut violations, mut sent) = (Vec::new(), Vec::new());
+    for file in product_files().filter(|file| file.module[0] == "sentinel" && !file.is_tests()) {
+        let readable = ORDER_READERS.iter().find(|(path, _)| file.path == format!("src/sentinel/{path}"));
+        let code = without_comments(&without_tests(&file.text));
+        let paths = code.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
+        for order in
+            paths.filter_map(|path| Some(path.split_once("Request::")?.1)).filter(|it| lists(ORDERS, it))
+        {
+            if is_under(&file.module, "sentinel/roles") {
+                sent.push(order.to_owned());
+            } else if !readable.is_some_and(|(_, orders)| lists(orders, order)) {
+                violations.push(format!("{}: only sentinel/roles may use Request::{order}", file.path));
+            }
+        }
+    }
+    let unused = ORDERS.split_whitespace().filter(|order| !sent.iter().any(|name| name == order));
+    violations.extend(unused.map(|order| format!("sentinel/roles does not send {order}")));
+    assert_none(&violations);
 }
 
 /// Whether the code uses the type `Server`, and not a variant or an INFO section of that name.

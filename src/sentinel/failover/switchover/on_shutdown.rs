@@ -7,9 +7,9 @@ use crate::base::model::{Epoch, RunId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::monitor::odown::Verdict;
-use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::situation::Situation;
-use crate::sentinel::rule::{Corrections, GroupView, Output};
+use crate::sentinel::roles::RoleSender;
+use crate::sentinel::rule::{GroupView, Output};
 
 /// The master repeats its request every 100 ms. If none arrives for this long, the shutdown was aborted or
 /// has finished.
@@ -59,7 +59,7 @@ impl ShutdownSwitchover {
         &mut self,
         view: &GroupView,
         out: &mut Output,
-        corrections: &mut Corrections,
+        roles: &mut RoleSender,
         situation: &Situation,
         verdict: Verdict,
     ) {
@@ -82,11 +82,11 @@ impl ShutdownSwitchover {
         }
         let was_rolled_back = request.proposed_after.is_some_and(|after| after != group.last_epoch);
         if was_rolled_back || group.policy.pause.is_some() {
-            return decline_switchover(view, out, corrections);
+            return roles.decline_switchover(view, out);
         }
         if switchover_obstacle(view, situation, verdict, None).is_some() {
             if now.since(request.first_at) >= SUCCESSOR_WAIT {
-                return decline_switchover(view, out, corrections);
+                return roles.decline_switchover(view, out);
             }
             return group.instances().for_each(|address| out.ensure_info_requested(view, address));
         }
@@ -101,14 +101,4 @@ impl ShutdownSwitchover {
             timeout_ms: 0,
         });
     }
-}
-
-fn decline_switchover(view: &GroupView, out: &mut Output, corrections: &mut Corrections) {
-    let group = view.group;
-    corrections.send(
-        view,
-        out,
-        &group.master,
-        Request::NoSwitchover { group: group.name.clone(), epoch: group.epoch },
-    );
 }

@@ -6,7 +6,6 @@
 
 use crate::base::model::Offset;
 use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::failover::attempt::FailoverAttempt;
 use crate::sentinel::monitor::info::PING_BYTES;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
@@ -39,27 +38,25 @@ impl StreamWatch {
     fn is_idle(&self, now: Instant) -> bool {
         self.pinged && self.quiet.is_some_and(|(_, since)| now.since(since) >= QUIET_MIN)
     }
-}
 
-impl FailoverAttempt {
     /// Whether the master is alive but neither replies nor accepts writes, as under `CLIENT PAUSE ... ALL`.
     /// Its replicas then hold all its data, so it can be replaced like a failed master.
-    pub(super) fn is_paused_entirely(&mut self, view: &GroupView) -> bool {
+    pub(super) fn is_paused_entirely(&mut self, view: &GroupView, began_at: Instant) -> bool {
         let answered = view.master().and_then(|master| master.answered_at);
         // The master may just be unreachable from here. In that case only `min-replicas-to-write` stops its
         // writes once its replicas are repointed.
         let needs_replicas =
             view.group.managed.get(&view.group.master).is_some_and(|set| set.value.count > 0);
-        if !needs_replicas || answered.is_some_and(|at| at > self.since) {
+        if !needs_replicas || answered.is_some_and(|at| at > began_at) {
             return false;
         }
-        let replicas = view.group.replicas.iter().filter_map(|a| view.registry.get(a)?.since(self.since));
+        let replicas = view.group.replicas.iter().filter_map(|a| view.registry.get(a)?.since(began_at));
         let streaming = replicas.filter(|info| {
             info.link_up && info.follows(&view.group.master) && info.history == view.group.history
         });
         let Some(offset) = streaming.map(|info| info.offset).max() else { return false };
-        self.switchover.stream.note(view.now, offset);
-        self.switchover.stream.is_idle(view.now)
+        self.note(view.now, offset);
+        self.is_idle(view.now)
     }
 }
 

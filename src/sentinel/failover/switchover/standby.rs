@@ -1,98 +1,83 @@
 //! Selects the standby for a planned switchover: the best replica that could take over now. It is committed
 //! before any write is paused.
 
+use super::Context;
 use crate::base::model::{Address, Offset, RunId};
-use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::failover::attempt::FailoverAttempt;
+use crate::base::stdx::time::Instant;
 use crate::sentinel::failover::{differing_replica, successor};
-use crate::sentinel::ledger::decision::{AbortKind, Cause, Decision};
-use crate::sentinel::ledger::{Failover, StandBy};
+use crate::sentinel::ledger::StandBy;
+use crate::sentinel::ledger::decision::Cause;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::replicas::master_sample::MasterSample;
 use crate::sentinel::rule::{GroupView, Output};
+use std::cmp::Reverse;
 
-/// How long to wait for all replicas to answer before choosing among them.
-const ALL_REPLICAS_WAIT: Duration = Duration::from_millis(100);
+pub(super) struct Search {
+    pub best: Option<StandBy>,
+    /// Why each of the other replicas cannot take over.
+    pub obstacles: Vec<String>,
+    /// A connected replica has not answered since the attempt began.
+    pub has_silent_replica: bool,
+}
 
-impl FailoverAttempt {
-    /// Chooses the standby and proposes it, before writes are paused. Returns false when a forced switchover
-    /// stops waiting for a candidate.
-    pub(super) fn choose_standby(
-        &mut self,
-        view: &GroupView,
-        out: &mut Output,
-        master_sample: &MasterSample,
-        failover: &Failover,
-    ) -> bool {
-        let waited = view.now.since(self.since);
-        let candidates: Vec<Address> = match &failover.target {
-            Some(target) => vec![target.clone()],
-            None => view.group.replicas.iter().cloned().collect(),
-        };
-        let mut best = None;
-        let mut obstacles = Vec::new();
-        let mut silent = false;
-        for address in candidates {
-            let fitness =
-                check_eligibility(view, &address, self.since, failover.target.is_some()).and_then(|fit| {
-                    let replica = view.info(&address);
-                    // Over a lossy link, a replica may catch up only once writes are paused.
-                    let caught_up = view.group.slow_switchover().is_some()
-                        || replica
-                            .is_some_and(|info| master_sample.is_caught_up(view, info.asked_at, info.offset));
-                    let saves = replica.is_some_and(|info| !info.cannot_persist);
-                    if failover.cause != Cause::Forced {
-                        check_site_confirms_writes(view, &address)?;
-                    }
-                    match () {
-                        () if !caught_up => Err(format!("is behind (offset {})", fit.2)),
-                        () if !saves && failover.cause != Cause::Forced => {
-                            Err("cannot save to its disk, and would refuse writes as master".to_owned())
-                        }
-                        () => Ok((fit, saves)),
-                    }
-                });
-            match fitness {
-                Ok(((run_id, priority, offset), saves)) => {
-                    let rank = successor::preference(view.group, &address, priority);
-                    let key = (!saves, rank, std::cmp::Reverse(offset), address.clone());
-                    if best.as_ref().is_none_or(|(known, _)| key < *known) {
-                        best = Some((key, StandBy { address, run_id }));
-                    }
-                }
-                Err(obstacle) => {
-                    obstacles.push(format!("{address} {obstacle}"));
-                    let Some(replica) = view.registry.get(&address) else { continue };
-                    // Polled until eligible, because its offset may have been read before the master's.
-                    silent |= replica.up()
-                        && !view.group.is_standby(&address)
-                        && replica.since(self.since).is_none();
-                    if replica.up() {
-                        out.ensure_info_requested(view, &address);
-                    }
-                }
+/// Finds the best replica, and polls those that cannot take over yet.
+pub(super) fn search(cx: &Context, out: &mut Output, master_sample: &MasterSample) -> Search {
+    let view = cx.view;
+    let addresses = match &cx.failover.target {
+        Some(target) => vec![target],
+        None => Vec::from_iter(&view.group.replicas),
+    };
+    let (mut candidates, mut obstacles, mut has_silent_replica) = (Vec::new(), Vec::new(), false);
+    for address in addresses {
+        match check_candidate(cx, master_sample, address) {
+            Ok((run_id, priority, offset)) => {
+                let preference = successor::preference(view.group, address, priority);
+                let rank = (cannot_save(view, address), preference, Reverse(offset), address);
+                candidates.push((rank, StandBy { address: address.clone(), run_id }));
+            }
+            Err(obstacle) => {
+                obstacles.push(format!("{address} {obstacle}"));
+                let Some(replica) = view.registry.get(address).filter(|replica| replica.up()) else {
+                    continue;
+                };
+                has_silent_replica |= !view.group.is_standby(address) && replica.since(cx.began_at).is_none();
+                // Its offset may have been read before the master's.
+                out.ensure_info_requested(view, address);
             }
         }
-        match best {
-            Some((_, standby)) if !silent || waited > self.timeout(ALL_REPLICAS_WAIT, 3) => {
-                out.propose(Decision::StandBy {
-                    group: view.group.name.clone(),
-                    epoch: failover.epoch,
-                    successor: standby.address,
-                    run_id: standby.run_id,
-                });
-            }
-            None if failover.cause == Cause::Forced && waited > self.timeout(ALL_REPLICAS_WAIT, 3) => {
-                self.switchover.unplanned = true;
-            }
-            None if waited > failover.pause_limit(self) => {
-                let reason = format!("no replica could take over: {}", obstacles.join("; "));
-                self.abort(view, out, failover, AbortKind::RolledBack, reason);
-            }
-            _ => {}
-        }
-        !self.switchover.unplanned
     }
+    let best = candidates.into_iter().min_by(|a, b| a.0.cmp(&b.0)).map(|(_, standby)| standby);
+    Search { best, obstacles, has_silent_replica }
+}
+
+/// Like [`check_eligibility`], with the conditions that a running switchover adds.
+fn check_candidate(
+    cx: &Context,
+    master_sample: &MasterSample,
+    address: &Address,
+) -> Result<(RunId, i64, Offset), String> {
+    let (view, is_forced) = (cx.view, cx.failover.cause == Cause::Forced);
+    let (run_id, priority, offset) =
+        check_eligibility(view, address, cx.began_at, cx.failover.target.is_some())?;
+    if !is_forced {
+        check_site_confirms_writes(view, address)?;
+    }
+    // Over a lossy link, a replica may catch up only once writes are paused.
+    let is_caught_up = view.group.slow_switchover().is_some()
+        || view
+            .info(address)
+            .is_some_and(|info| master_sample.is_caught_up(view, info.asked_at, info.offset));
+    if !is_caught_up {
+        Err(format!("is behind (offset {offset})"))
+    } else if cannot_save(view, address) && !is_forced {
+        Err("cannot save to its disk, and would refuse writes as master".to_owned())
+    } else {
+        Ok((run_id, priority, offset))
+    }
+}
+
+fn cannot_save(view: &GroupView, address: &Address) -> bool {
+    view.info(address).is_none_or(|info| info.cannot_persist)
 }
 
 /// After a switch of sites, only the other servers in the successor's site count for the sync quorum.

@@ -4,7 +4,6 @@
 
 mod reasons;
 
-use super::persist_role::persist_role;
 use crate::base::model::Address;
 use crate::base::model::event::EventKind;
 use crate::base::model::event_pairs::id::COMMAND_TAG;
@@ -22,6 +21,8 @@ const LOGIN_GRACE_MAX: Duration = Duration::from_secs(30);
 /// `ACL SETUSER` takes effect on open connections without notice, so refused commands are retried at this
 /// interval.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
+
+type PersistRole = fn(&GroupView, &mut Output, &Address) -> bool;
 
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
@@ -98,9 +99,10 @@ pub(crate) fn findings(group: &Group, essential: bool) -> impl Iterator<Item = F
 }
 
 impl Refusals {
-    pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output) {
+    /// `persist_role` retries a refused `CONFIG REWRITE`, which cannot be tested without its effect.
+    pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output, persist_role: PersistRole) {
         self.note_logins(view);
-        self.check_refused_commands(view, out);
+        self.check_refused_commands(view, out, persist_role);
         let group = view.group;
         self.outcomes.retain(|address, _| group.knows(address));
         let mut events = Vec::new();
@@ -149,7 +151,7 @@ impl Refusals {
 
     /// Retries refused commands periodically. Commands that are sent regularly anyway (`INFO`, `PUBLISH`,
     /// `CONFIG GET`, `VEDETTE`) need no retry.
-    fn check_refused_commands(&mut self, view: &GroupView, out: &mut Output) {
+    fn check_refused_commands(&mut self, view: &GroupView, out: &mut Output, persist_role: PersistRole) {
         let group = view.group;
         let checked_at = &mut self.checked_at;
         if group.refusing.is_empty() || group.failover.is_some() {

@@ -8,8 +8,6 @@
 
 use super::min_replicas::set_min_replicas;
 use crate::base::model::Address;
-use crate::sentinel::monitor::frozen::FrozenReplica;
-use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
 
@@ -31,20 +29,4 @@ pub(crate) fn persist_role(view: &GroupView, out: &mut Output, address: &Address
         set_min_replicas(view, out, address, managed.value);
     }
     sent
-}
-
-/// Whether the committed master, a stock server that reports the replica role, holds all acknowledged
-/// writes. That is so if the sync set is empty (its confirmation found no server with more), or if it
-/// still has the committed replication ID and no reachable replica is ahead of it.
-pub(super) fn may_be_master_again(view: &GroupView, info: &InstanceInfo) -> bool {
-    if info.syncing || info.loading {
-        return false;
-    }
-    if view.group.sync_set().members.is_empty() {
-        return true;
-    }
-    let holds =
-        |info: &InstanceInfo| FrozenReplica::from_facts(info).and_then(|frozen| frozen.holds(view.group));
-    let replicas = view.group.replicas.iter().filter_map(|a| view.info(a));
-    holds(info).is_some() && replicas.map(holds).max().flatten() <= holds(info)
 }
