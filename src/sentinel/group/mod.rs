@@ -108,7 +108,7 @@ impl GroupRuntime {
         other_sentinels::report_other_sentinels(view, out);
         leader.refusals.tick(view, out, persist_role);
         self.maintenance.tick(view, out);
-        leader.restore.advance(view, out);
+        leader.restore.advance(view, out, verdict);
 
         // 3. Run the open failover, if there is one.
         let mut deps = Dependencies {
@@ -132,9 +132,8 @@ impl GroupRuntime {
                     may_lack_writes(view, &self.offsets, master)
                 });
             leader.roles.converge(&table, out);
-            let situation = self.health.situation();
-            scheduled::run_scheduled_switchover(view, out, situation, verdict);
-            leader.shutdown_switchover.tick(view, out, &mut leader.roles, situation, verdict);
+            scheduled::run_scheduled_switchover(view, out, self.health.situation(), verdict);
+            leader.shutdown_switchover.tick(view, out, &mut leader.roles, verdict);
             leader.slow_master.tick(view, out, verdict);
         } else if view.group.accepts_identity(view.feature_level) {
             identity::record_master_identity(view, out);

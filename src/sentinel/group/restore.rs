@@ -4,12 +4,14 @@
 use crate::base::model::Address;
 use crate::base::model::restore::{RestoreId, RestorePhase, ServerPhase, ServerReport};
 use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::failover::switchover::admission::{Starter, admit};
 use crate::sentinel::fleet::command::restore::bounded;
 use crate::sentinel::ledger::Group;
-use crate::sentinel::ledger::decision::{Cause, Decision};
+use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::restore::{Restore, RestoreChange, Step};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Registry;
+use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
@@ -141,11 +143,13 @@ impl RestoreDriver {
         }
     }
 
-    pub(super) fn advance(&mut self, view: &GroupView, out: &mut Output) {
+    pub(super) fn advance(&mut self, view: &GroupView, out: &mut Output, verdict: Verdict) {
         let Some(restore) = view.group.restore.as_deref() else { return };
         match restore.status.phase {
             RestorePhase::Staging | RestorePhase::Writing => self.end_if_abandoned(view, out, restore),
-            RestorePhase::Switching if !view.group.has_switched() => return self.finish(view, out, restore),
+            RestorePhase::Switching if !view.group.has_switched() => {
+                return self.finish(view, out, verdict, restore);
+            }
             _ => {}
         }
         self.blocked_since = None;
@@ -168,7 +172,7 @@ impl RestoreDriver {
         propose(view, out, id, if is_staging { Step::Abort(reason) } else { Step::Fail(reason) });
     }
 
-    fn finish(&mut self, view: &GroupView, out: &mut Output, restore: &Restore) {
+    fn finish(&mut self, view: &GroupView, out: &mut Output, verdict: Verdict, restore: &Restore) {
         let id = restore.status.id;
         let stall = match progress(view, id) {
             Progress::Switched => return propose(view, out, id, Step::Switched(view.group.last_epoch)),
@@ -177,7 +181,7 @@ impl RestoreDriver {
                 None
             }
             Progress::Blocked(why) => {
-                self.replace_unstaged_master(view, out, id);
+                self.replace_unstaged_master(view, out, verdict, id);
                 let is_stalled = view.now.since(*self.blocked_since.get_or_insert(view.now)) > STALL_LIMIT;
                 (is_stalled || restore.status.reason.is_some()).then(|| bounded(&why))
             }
@@ -188,30 +192,25 @@ impl RestoreDriver {
     }
 
     /// A replica that was down during the upload may have been promoted since.
-    fn replace_unstaged_master(&mut self, view: &GroupView, out: &mut Output, id: RestoreId) {
-        let group = view.group;
+    fn replace_unstaged_master(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        verdict: Verdict,
+        id: RestoreId,
+    ) {
         let lacks_data = view.master_info().is_some_and(|info| phase(info, id) == Some(ServerPhase::Failed));
-        if !lacks_data
-            || group.failover.is_some()
-            || !view.master_matches_ledger()
-            || view.now < self.next_switchover
-        {
+        if !lacks_data || view.now < self.next_switchover {
             return;
         }
         let is_fit = |info: &InstanceInfo| {
             info.link_up && info.priority != 0 && phase(info, id) == Some(ServerPhase::Staged)
         };
-        let mut members = group.sync_set().members.keys();
-        if let Some(target) = members.find(|at| !view.in_maintenance(at) && view.info(at).is_some_and(is_fit))
-        {
+        let members = view.group.sync_set().members.keys();
+        let mut staged = members.filter(|at| !view.in_maintenance(at) && view.info(at).is_some_and(is_fit));
+        if let Some(admitted) = staged.find_map(|at| admit(view, verdict, Starter::Restore, Some(at)).ok()) {
             self.next_switchover = view.now + SWITCHOVER_INTERVAL;
-            out.propose(Decision::Begin {
-                group: group.name.clone(),
-                after: group.last_epoch,
-                cause: Cause::Manual,
-                target: Some(target.clone()),
-                timeout_ms: 0,
-            });
+            admitted.begin(view, out, 0);
         }
     }
 }

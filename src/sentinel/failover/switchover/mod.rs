@@ -9,7 +9,8 @@
 //!
 //! | stage | file | job |
 //! |---|---|---|
-//! | before | `scheduled`, `on_shutdown`, `slow_master`, `preferred`, `zone_return` | the rules that ask for a switchover |
+//! | before | `scheduled`, `on_shutdown`, `slow_master`, `preferred`, `zone_return` | the rules that ask for a switchover, besides `group::restore` |
+//! | | `admission` | whether such a request may begin |
 //! | during | `state` | the states, and the next step in each; this file carries it out |
 //! | | `facts`, `paused_master` | what that decision reads from the servers |
 //! | | `standby` | which replica takes over |
@@ -17,6 +18,7 @@
 //! | | `failure` | the reasons for a rollback, as operators read them |
 //! | after | `replies` | the reply to `SENTINEL FAILOVER` |
 
+pub(crate) mod admission;
 mod commit;
 mod facts;
 mod failure;

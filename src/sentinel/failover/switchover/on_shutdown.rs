@@ -2,12 +2,11 @@
 //!
 //! The master repeats its request until it exits, so nothing about it is in the ledger. One attempt is made.
 
-use super::scheduled::switchover_obstacle;
+use super::admission::{Starter, admit};
 use crate::base::model::{Epoch, RunId};
 use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::ledger::decision::{Cause, Decision};
+use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::odown::Verdict;
-use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::roles::RoleSender;
 use crate::sentinel::rule::{GroupView, Output};
 
@@ -60,7 +59,6 @@ impl ShutdownSwitchover {
         view: &GroupView,
         out: &mut Output,
         roles: &mut RoleSender,
-        situation: &Situation,
         verdict: Verdict,
     ) {
         let (now, group) = (view.now, view.group);
@@ -84,21 +82,15 @@ impl ShutdownSwitchover {
         if was_rolled_back || group.policy.pause.is_some() {
             return roles.decline_switchover(view, out);
         }
-        if switchover_obstacle(view, situation, verdict, None).is_some() {
+        let Ok(admitted) = admit(view, verdict, Starter::Shutdown, None) else {
             if now.since(request.first_at) >= SUCCESSOR_WAIT {
                 return roles.decline_switchover(view, out);
             }
             return group.instances().for_each(|address| out.ensure_info_requested(view, address));
-        }
+        };
         if let Some(request) = &mut self.request {
             request.proposed_after = Some(group.last_epoch);
         }
-        out.propose(Decision::Begin {
-            group: group.name.clone(),
-            after: group.last_epoch,
-            cause: Cause::Manual,
-            target: None,
-            timeout_ms: 0,
-        });
+        admitted.begin(view, out, 0);
     }
 }

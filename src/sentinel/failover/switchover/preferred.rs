@@ -3,20 +3,16 @@
 //! switchover moves the role to it, which loses nothing and pauses writes for milliseconds. This is tried
 //! once, within failover-timeout.
 
-use super::standby::check_eligibility;
+use super::admission::{Starter, admit};
 use crate::base::model::{Address, Offset};
-use crate::base::stdx::time::{Duration, Instant};
+use crate::base::stdx::time::Instant;
 use crate::sentinel::failover::attempt::FailoverAttempt;
 use crate::sentinel::failover::successor;
 use crate::sentinel::ledger::Failover;
-use crate::sentinel::ledger::decision::{Cause, Decision};
+use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::PolicyDecision;
 use crate::sentinel::monitor::odown::Verdict;
-use crate::sentinel::rule::hold::active_hold;
 use crate::sentinel::rule::{GroupView, Output};
-
-/// Maximum age of replica INFO that counts as current.
-const INFO_AGE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub(crate) struct PreferredHandover {
@@ -64,27 +60,9 @@ impl PreferredHandover {
             let ended = PolicyDecision::HandoverEnded { group, target, reason };
             return out.propose(Decision::Policy(ended));
         }
-        if !is_ready_for_handover(view, &target, verdict) {
-            return;
+        if let Ok(admitted) = admit(view, verdict, Starter::PreferredReplica, Some(&target)) {
+            out.propose(Decision::Policy(PolicyDecision::HandoverBegins { group, target }));
+            admitted.begin(view, out, 0);
         }
-        let begins = PolicyDecision::HandoverBegins { group: group.clone(), target: target.clone() };
-        out.propose(Decision::Policy(begins));
-        out.propose(Decision::Begin {
-            group,
-            after: view.group.last_epoch,
-            cause: Cause::Manual,
-            target: Some(target),
-            timeout_ms: 0,
-        });
     }
-}
-
-/// Whether an automatic switchover to this replica may begin now.
-pub(super) fn is_ready_for_handover(view: &GroupView, target: &Address, verdict: Verdict) -> bool {
-    verdict == Verdict::Well
-        && !view.group.confirm
-        && view.master_matches_ledger()
-        && active_hold(view.group, view.fleet, view.wall_ms).is_none()
-        && view.group.sync_set().members.contains_key(target)
-        && check_eligibility(view, target, view.now.earlier_by(INFO_AGE_MAX), false).is_ok()
 }

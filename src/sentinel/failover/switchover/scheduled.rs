@@ -4,20 +4,18 @@
 //! Invariant: starting a switchover and removing it from the schedule are one log entry, so it runs once
 //! across leader changes. Uses the wall clock, because operators give wall-clock times.
 
-use super::standby::check_eligibility;
+use super::admission::{Guard, Starter, admit, replica_obstacles};
 use crate::base::model::Address;
 use crate::base::model::message::Message;
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::{Duration, Wall};
-use crate::sentinel::ledger::decision::{Cause, Decision};
+use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::rule::{GroupView, Output};
 
 /// A switchover that is later than this is skipped, because operators no longer expect it.
 const LATE_MAX_MS: u64 = 60_000;
-/// Maximum age of replica INFO that counts as current.
-const INFO_AGE_MAX: Duration = Duration::from_secs(3);
 
 /// Rejects a past time in the reply, because a caller that gets OK does not watch for a refusal event.
 pub(crate) fn past_schedule_error(now_ms: u64, at_ms: u64) -> Option<String> {
@@ -42,55 +40,35 @@ pub(crate) fn run_scheduled_switchover(
         return;
     }
     let late_ms = now_ms - scheduled.at_ms;
-    let obstacle = if late_ms > LATE_MAX_MS {
-        Some(format!(
+    let target = scheduled.target.as_ref();
+    let admitted = if late_ms > LATE_MAX_MS {
+        Err(format!(
             "there was no leader at the scheduled time; skipped because it is {} s overdue",
             late_ms / 1000
         ))
     } else {
-        switchover_obstacle(view, situation, verdict, scheduled.target.as_ref())
+        admit(view, verdict, Starter::Schedule, target)
+            .map_err(|guard| refusal(view, situation, guard, target))
     };
-    let (group, at_ms) = (view.group.name.clone(), scheduled.at_ms);
-    match obstacle {
-        Some(reason) => out.propose(Decision::Unschedule { group, at_ms, refused: Some(reason) }),
-        None => {
-            let begin = Decision::Begin {
-                group: group.clone(),
-                after: view.group.last_epoch,
-                cause: Cause::Manual,
-                target: scheduled.target.clone(),
-                timeout_ms: scheduled.timeout_ms,
-            };
-            out.propose(Decision::Unschedule { group, at_ms, refused: None });
-            out.propose(begin);
-        }
+    let refused = admitted.as_ref().err().cloned();
+    out.propose(Decision::Unschedule { group: view.group.name.clone(), at_ms: scheduled.at_ms, refused });
+    if let Ok(admitted) = admitted {
+        admitted.begin(view, out, scheduled.timeout_ms);
     }
 }
 
-/// Why a switchover cannot start now, if so.
-pub(super) fn switchover_obstacle(
-    view: &GroupView,
-    situation: &Situation,
-    verdict: Verdict,
-    target: Option<&Address>,
-) -> Option<String> {
-    if view.group.failover.is_some() || view.group.confirm {
-        return Some("a failover was under way".to_owned());
-    }
-    if verdict != Verdict::Well || !view.master_matches_ledger() {
-        return Some(format!("the group was not healthy ({})", situation.name()));
-    }
-    let earlier = view.now.earlier_by(INFO_AGE_MAX);
-    let mut obstacles = Vec::new();
-    for address in view.group.replicas.iter().filter(|a| target.is_none_or(|target| target == *a)) {
-        match check_eligibility(view, address, earlier, target.is_some()) {
-            Ok(_) => return None,
-            Err(obstacle) => obstacles.push(format!("{address} {obstacle}")),
+fn refusal(view: &GroupView, situation: &Situation, guard: Guard, target: Option<&Address>) -> String {
+    let obstacles = Vec::from_iter(
+        replica_obstacles(view, Starter::Schedule, target)
+            .filter_map(|(address, obstacle)| Some(format!("{address} {}", obstacle?))),
+    );
+    match (guard, target) {
+        (Guard::NoOpenFailover | Guard::MasterConfirmed, _) => "a failover was under way".to_owned(),
+        (Guard::EligibleReplica, _) if !obstacles.is_empty() => {
+            format!("no replica could take over: {}", obstacles.join("; "))
         }
+        (Guard::EligibleReplica, Some(target)) => format!("{target} is no longer a replica"),
+        (Guard::EligibleReplica, None) => "there was no replica".to_owned(),
+        _ => format!("the group was not healthy ({})", situation.name()),
     }
-    Some(match (obstacles.is_empty(), target) {
-        (false, _) => format!("no replica could take over: {}", obstacles.join("; ")),
-        (true, Some(target)) => format!("{target} is no longer a replica"),
-        (true, None) => "there was no replica".to_owned(),
-    })
 }

@@ -1,16 +1,15 @@
 //! Commits that a quorum finds the master slow, and starts a switchover if a replica is clearly better. The master
 //! still takes writes, so it is replaced without loss or not at all.
 
-use super::standby::check_eligibility;
+use super::admission::{Admitted, Starter, admit};
 use crate::base::model::Address;
 use crate::base::stdx::tally::majority;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::failover::successor;
 use crate::sentinel::ledger::SlowMasterChange;
-use crate::sentinel::ledger::decision::{Cause, Decision};
+use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::monitor::slow_master::SlowReport;
-use crate::sentinel::rule::hold::active_hold;
 use crate::sentinel::rule::{GroupView, Output};
 use std::cmp::Reverse;
 
@@ -21,8 +20,6 @@ const PAUSE_LIMIT_MS: u64 = 10_000;
 /// A failed attempt pauses writes in vain, so the time between attempts triples, up to 13.5 minutes.
 const RETRY_GROWTH: u64 = 3;
 const RETRY_STEPS_MAX: u32 = 4;
-/// Maximum age of replica INFO that counts as current.
-const INFO_AGE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub(crate) struct SlowMasterSwitchover {
@@ -48,21 +45,16 @@ impl SlowMasterSwitchover {
             return self.end_finding(view, out);
         };
         self.unconfirmed_since = None;
-        let target = may_begin(view, verdict).then(|| best_replica(view, &reports, needed)).flatten();
-        if target.is_some() || group.slow_master().is_none() {
+        let is_wanted = group.settings.replaces_slow_master() && is_attempt_due(view);
+        let switchover = is_wanted.then(|| best_switchover(view, verdict, &reports, needed)).flatten();
+        if switchover.is_some() || group.slow_master().is_none() {
             let evidence =
                 format!("{}; {} of {} sentinels agree", first.evidence, reports.len(), view.voter_count);
-            let found = SlowMasterChange::Found { evidence, switchover: target.is_some() };
+            let found = SlowMasterChange::Found { evidence, switchover: switchover.is_some() };
             out.propose(decision(view, &group.master, found));
         }
-        if target.is_some() {
-            out.propose(Decision::Begin {
-                group: group.name.clone(),
-                after: group.last_epoch,
-                cause: Cause::Manual,
-                target,
-                timeout_ms: PAUSE_LIMIT_MS,
-            });
+        if let Some(switchover) = switchover {
+            switchover.begin(view, out, PAUSE_LIMIT_MS);
         }
     }
 
@@ -79,33 +71,29 @@ fn decision(view: &GroupView, address: &Address, change: SlowMasterChange) -> De
     Decision::SlowMaster { group: view.group.name.clone(), address: address.clone(), change }
 }
 
-fn may_begin(view: &GroupView, verdict: Verdict) -> bool {
-    let group = view.group;
-    let is_due = group.slow_master().and_then(|slow| slow.last_attempt).is_none_or(|last| {
+fn is_attempt_due(view: &GroupView) -> bool {
+    view.group.slow_master().and_then(|slow| slow.last_attempt).is_none_or(|last| {
         let steps = last.number.saturating_sub(1).min(RETRY_STEPS_MAX);
         view.wall_ms.abs_diff(last.at_ms) >= PAUSE_LIMIT_MS * RETRY_GROWTH.pow(steps)
-    });
-    is_due
-        && group.settings.replaces_slow_master()
-        && !group.confirm
-        && !group.odown
-        && !matches!(verdict, Verdict::Down { .. } | Verdict::Crashed { .. })
-        && view.master_info().is_some_and(|info| info.is_master() && info.run_id == group.run_id)
-        && active_hold(group, view.fleet, view.wall_ms).is_none()
+    })
 }
 
-/// The preferred one of the eligible replicas that `needed` sentinels find clearly better.
-fn best_replica(view: &GroupView, reports: &[&SlowReport], needed: usize) -> Option<Address> {
+/// A switchover to the preferred one of the eligible replicas that `needed` sentinels find clearly better.
+fn best_switchover(
+    view: &GroupView,
+    verdict: Verdict,
+    reports: &[&SlowReport],
+    needed: usize,
+) -> Option<Admitted> {
     let group = view.group;
     let better = group.replicas.iter().filter(|address| {
         reports.iter().filter(|report| report.better.contains(address)).count() >= needed
             && !group.was_slow(address)
-            && view.info(address).is_some_and(|info| !info.cannot_persist)
     });
     let ranked = better.filter_map(|address| {
-        let (_, priority, offset) =
-            check_eligibility(view, address, view.now.earlier_by(INFO_AGE_MAX), false).ok()?;
-        Some((successor::preference(group, address, priority), Reverse(offset), address))
+        let info = view.info(address).filter(|info| !info.cannot_persist)?;
+        let rank = (successor::preference(group, address, info.priority), Reverse(info.offset), address);
+        Some((rank, admit(view, verdict, Starter::SlowMaster, Some(address)).ok()?))
     });
-    ranked.min().map(|(.., address)| address.clone())
+    ranked.min_by(|a, b| a.0.cmp(&b.0)).map(|(_, admitted)| admitted)
 }

@@ -1,10 +1,9 @@
 //! Moves the master back to the preferred zone once a replica there has stayed in sync for `return-to-zone-after`.
 
-use super::preferred::is_ready_for_handover;
+use super::admission::{Starter, admit};
 use crate::base::model::Address;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::failover::successor;
-use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::monitor::odown::Verdict;
 use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
@@ -20,30 +19,24 @@ impl ZoneReturn {
         let group = view.group;
         let wait = Duration::from_millis(group.settings.return_to_zone_after_ms);
         let preferred = group.settings.policy.prefer_zone.as_deref();
-        let is_busy = group.failover.is_some() || group.is_restoring() || view.ledger.is_drilled(&group.name);
-        if wait.is_zero() || preferred.is_none() || group.zone(&group.master) == preferred || is_busy {
+        if wait.is_zero() || preferred.is_none() || group.zone(&group.master) == preferred {
             return self.ready_since.clear();
         }
-        let ready = group.replicas.iter().filter(|at| {
-            group.zone(at) == preferred && !group.was_slow(at) && is_ready_for_handover(view, at, verdict)
-        });
+        let admitted = |at: &Address| admit(view, verdict, Starter::ZoneReturn, Some(at)).ok();
+        let ready = group
+            .replicas
+            .iter()
+            .filter(|at| group.zone(at) == preferred && !group.was_slow(at) && admitted(at).is_some());
         let since = |at: &Address| self.ready_since.get(at).copied().unwrap_or(view.now);
         self.ready_since = ready.map(|at| (at.clone(), since(at))).collect();
         let stable =
             self.ready_since.iter().filter(|(_, since)| view.now.since(**since) >= wait).map(|(at, _)| at);
-        let target = stable
-            .min_by_key(|at| view.info(at).map(|info| successor::preference(group, at, info.priority)))
-            .cloned();
-        if target.is_some() {
+        let target =
+            stable.min_by_key(|at| view.info(at).map(|info| successor::preference(group, at, info.priority)));
+        if let Some(admitted) = target.and_then(admitted) {
             // An attempt that is rolled back is repeated only after another whole wait.
             self.ready_since.clear();
-            out.propose(Decision::Begin {
-                group: group.name.clone(),
-                after: group.last_epoch,
-                cause: Cause::Manual,
-                target,
-                timeout_ms: 0,
-            });
+            admitted.begin(view, out, 0);
         }
     }
 }
