@@ -18,7 +18,7 @@
 //! P18 does not hold if a fault during the switchover stops commits or ends the lease, or if a client needs more than
 //! 10 s to read its replies.
 
-use super::{Count, Counts, Exemption};
+use super::{Count, Counts, Exemption, Shape};
 use crate::simulation::cluster::{Key, group_name};
 use crate::simulation::values::Values;
 use std::collections::BTreeMap;
@@ -235,10 +235,14 @@ impl Checker {
         }
     }
 
-    pub fn totals(&self) -> Counts {
+    pub fn totals(&self, shape: Shape) -> Counts {
         let mut counts = self.counts.clone();
         for write in self.writes.values().filter(|write| write.is_confirmed) {
             counts.increase(Count::Confirmed, 1);
+            counts.increase(Count::ConfirmedIn(shape), 1);
+            if let Some(reason) = write.exemption {
+                counts.increase(Count::ExemptIn(shape, reason), 1);
+            }
             counts.increase(Count::WrittenDuringMove, u64::from(write.is_during_move));
             counts.increase(write.exemption.map_or(Count::Verified, Count::Exempt), 1);
             counts

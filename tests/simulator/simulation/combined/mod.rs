@@ -18,9 +18,9 @@
 //! a failover was forced or ran in `available` mode, a replica was not discoverable, or a limit of stock servers
 //! applied. The totals count each of them.
 //!
-//! A sweep fails unless two thirds of the confirmed writes have no exemption, three quarters of the worlds end with a
-//! master in each group, and each check has run often enough. A single world need not converge, because a group may
-//! rightly wait for an operator.
+//! A sweep fails unless each exemption stays within its limit (`exemption_limits`), three quarters of the worlds end
+//! with a master in each group, and each check has run often enough. A single world need not converge, because a group
+//! may rightly wait for an operator.
 //!
 //! These worlds have no cloned sentinels, and no groups that mix stock and bundled servers. A clone without an
 //! installation name runs only while its original is reachable. I33 to I35 cover bundled servers only.
@@ -71,6 +71,7 @@ pub mod checker;
 mod corruption;
 mod defects;
 pub mod draw;
+mod exemption_limits;
 pub mod features;
 pub mod health;
 mod lasting;
@@ -80,6 +81,7 @@ mod sweep;
 mod waits;
 
 use super::process::Persistence;
+use super::schedule::Plan;
 pub use defects::Defect;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -214,6 +216,25 @@ impl fmt::Display for CombinedPlan {
     }
 }
 
+/// The worlds whose exemptions are limited together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Shape {
+    Stock,
+    /// One group of bundled servers.
+    Group,
+    Cluster,
+}
+
+impl Shape {
+    pub fn of(plan: &Plan) -> Self {
+        match &plan.cluster {
+            _ if !plan.bundled => Shape::Stock,
+            Some(cluster) if cluster.shards > 0 => Shape::Cluster,
+            _ => Shape::Group,
+        }
+    }
+}
+
 /// Why a confirmed write may vanish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Exemption {
@@ -261,6 +282,8 @@ pub enum Count {
     /// Confirmed writes that no exemption covered, and that still had a copy at the end.
     Verified,
     Exempt(Exemption),
+    ConfirmedIn(Shape),
+    ExemptIn(Shape, Exemption),
     VerifiedOnDisk,
     /// Sent while their slot was moving, so possibly after the target's snapshot. I33 does not cover them.
     WrittenDuringMove,

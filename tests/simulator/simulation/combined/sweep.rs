@@ -1,7 +1,7 @@
 //! The seed sweep of combined worlds.
 
 use super::health::Impairment;
-use super::{Count, Counts, Proof, Repair};
+use super::{Count, Counts, Proof, Repair, Shape};
 use crate::simulation::schedule::{Plan, draw, read, write};
 use crate::simulation::seeds::seeds;
 use crate::simulation::sweep::{Totals, fail_with_schedule, number, sweep, sweep_all};
@@ -14,19 +14,14 @@ const LARGE_SYNC_SEEDS: u64 = 30;
 
 /// Prints the failing seeds, grouped by invariant and shape.
 fn list_failures(failures: &[(Plan, Outcome)]) {
-    let mut by_kind: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
+    let mut by_kind: BTreeMap<(&str, Shape), Vec<u64>> = BTreeMap::new();
     for (plan, outcome) in failures {
         let invariant = outcome.failure.iter().flat_map(|text| text.split(':')).next().unwrap_or_default();
         println!("seed {}: {}", plan.seed, outcome.failure.as_deref().unwrap_or_default());
-        let shape = match &plan.cluster {
-            _ if !plan.bundled => "stock",
-            Some(cluster) if cluster.shards > 0 => "cluster",
-            _ => "group",
-        };
-        by_kind.entry((invariant, shape)).or_default().push(plan.seed);
+        by_kind.entry((invariant, Shape::of(plan))).or_default().push(plan.seed);
     }
     for ((invariant, shape), seeds) in by_kind {
-        println!("{invariant} ({shape}), {} seeds: {seeds:?}", seeds.len());
+        println!("{invariant} ({shape:?}), {} seeds: {seeds:?}", seeds.len());
     }
 }
 
@@ -89,6 +84,7 @@ fn last_copy_is_never_destroyed() {
         run_sweep(Plan::combined, USUAL_SEEDS);
     super::features::assert_coverage(&counts, seeds);
     let moves = cluster.moves_committed;
+    super::exemption_limits::assert_within_limits(&counts);
     assert!(counts.get(Count::Verified) * 3 > counts.get(Count::Confirmed) * 2, "too many writes are exempt");
     assert!(counts.get(Count::Serving) * 4 > seeds * 3, "too many worlds end without a master");
     assert!(failovers.min(switchovers).min(moves) * 10 > seeds, "too few masters and slots have changed");

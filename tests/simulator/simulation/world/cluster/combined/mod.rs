@@ -21,7 +21,7 @@ mod waits;
 
 use crate::simulation::combined::checker::Checker;
 use crate::simulation::combined::health::HealthChecker;
-use crate::simulation::combined::{CombinedPlan, Counts};
+use crate::simulation::combined::{CombinedPlan, Counts, Shape};
 use crate::simulation::network::Host;
 use crate::simulation::process::Persistence;
 use crate::simulation::process::{Directory, Options};
@@ -125,7 +125,11 @@ impl World {
     }
 
     pub(in crate::simulation) fn combined_counts(&self) -> Counts {
-        if self.is_combined() { self.combined().checker.totals() } else { Counts::default() }
+        if self.is_combined() {
+            self.combined().checker.totals(Shape::of(&self.plan))
+        } else {
+            Counts::default()
+        }
     }
 
     pub(super) fn combined_options(&self, node: usize) -> Options {
