@@ -40,5 +40,9 @@ fn missing_fence_of_a_second_master_is_caught() {
 
 #[test]
 fn lasting_fence_is_caught() {
-    assert_are_caught_in(PLAN, "at 0 for 700 cut-sentinels n1 - 0", &[(Defect::AgentNeverUnpauses, "I68")]);
+    assert_are_caught_in(
+        PLAN,
+        "at 3000 for 700 cut-sentinels n1 - 0",
+        &[(Defect::AgentNeverUnpauses, "I68")],
+    );
 }
