@@ -4,6 +4,7 @@ A function that breaks something returns the function that repairs it. zoned_fle
 """
 
 import contextlib
+import fnmatch
 import itertools
 import signal
 import threading
@@ -52,15 +53,48 @@ class Flaw:
     loss: Loss
     # The two sides of a path whose open connections hide the flaw. If a sentinel is healthy, they end with the loss.
     reconnects: tuple[str, ...]
+    # A regular expression that the remedy of that problem must contain.
+    remedy: str
 
 
 FLAWS: dict[str, Flaw] = {}
+
+# The words with which a remedy asks for the repair of each flaw that has suspects. The first matching name applies.
+REMEDIES = {
+    "link-*": "repair the network|allow new connections",
+    "login-follower-cluster-secret/*": "cluster secret",
+    "login-follower-user/*": "auth-user",
+    "login-follower-*": "auth-pass-file",
+    "login-replica*": "masteruser and masterauth that all the others accept",
+    "login-*": "lacks the sentinels' user, its password",
+    "permission-renamed-*": "enable SLAVEOF",
+    "permission-replication-*": "masteruser and masterauth that all the others accept",
+    "permission-*-ping/*": r"\+ping",
+    "permission-*-info/*": r"\+info",
+    "permission-*-slaveof/*": r"\+slaveof",
+    "permission-*-vedette/*": r"\+vedette",
+    "certificate-*": "certificate",
+    # A stock replica exits when it cannot write, so the sentinels cannot know the cause.
+    "disk-candidate-*/stock": "^start ",
+    "disk-*": "free space .* or repair",
+    "setting-*-min-replicas/*": "lower min-replicas-to-write",
+    "setting-*-maxmemory/*": "raise maxmemory",
+    "setting-*-evicts/*": "replica-ignore-maxmemory",
+    "setting-*-maxclients/*": "maxclients",
+    "setting-*-priority/*": "replica-priority",
+    "setting-*-bind/*": "bind",
+    "setting-*-writable/*": "replica-read-only",
+    "setting-*-appendonly/*": "appendonly",
+    "setting-*-nat-map/*": "nat-map",
+}
 
 
 def add(name: str, setups: str, inject: Break, suspects: str = "", loss: Loss = ZONE_A, reconnects: tuple[str, ...] = (),
         **changes: str | bool) -> None:
     for setup in setups.split():
-        FLAWS[f"{name}/{setup}"] = Flaw(replace(SETUPS[setup], **changes), inject, tuple(suspects.split()), loss, reconnects)
+        key = f"{name}/{setup}"
+        remedy = next(words for pattern, words in REMEDIES.items() if fnmatch.fnmatch(key, pattern)) if suspects else ""
+        FLAWS[key] = Flaw(replace(SETUPS[setup], **changes), inject, tuple(suspects.split()), loss, reconnects, remedy)
 
 
 def machines(fleet: ZonedFleet, names: str) -> list[Machine]:
@@ -337,5 +371,6 @@ add("setting-candidate-idle-timeout", "stock", setting("d2", "timeout", "1"))
 add("setting-candidate-announced-port", "stock", setting("d2", "replica-announce-port", "6380"))
 add("setting-candidate-writable", "stock", setting("d2", "replica-read-only", "no"), "d2", Loss((), switch_over_and_back))
 add("setting-candidate-second-address", "stock", second_address, loss=Loss(("d1", "d3"), lose_both_copies, is_tolerated=False))
-add("setting-candidate-appendonly", "sync-disk", setting("d2", "appendonly", "no"), "d2")
+# The server refuses this change with CONFIG SET.
+add("setting-candidate-appendonly", "sync-disk", config_line("d2", "appendonly no"), "d2")
 add("setting-follower-nat-map", "async", config_line("s2", 'nat-map: [{{ announced: "{net}.12", dial: "{net}.31" }}]'), "s2")

@@ -20,8 +20,8 @@ pub(super) fn refusal(group: &GroupStatus, server: &InstanceStatus) -> Option<Re
             "rejects the sentinel's credentials",
             vec![
                 configure(
-                    "If the server lacks the sentinels' user or password, define it in the server's own files and \
-                     reload them",
+                    "If the server lacks the sentinels' user, its password or its rule +ping, define that in the \
+                     server's own files and reload them",
                 ),
                 configure("If the sentinels' login is wrong, correct their auth-pass-file, or run").template(
                     &["config", "set", &group.name, "auth-user", "USER", "--auth-pass-file", "FILE"],

@@ -105,7 +105,9 @@ fn describe(cause: &Cause) -> (String, Step) {
     let configure = |text: &str| Step::new(Action::Configure, text);
     let repair = || Step::new(Action::RepairNetwork, "Repair the network or the firewall between them");
     let (reason, step) = match cause {
-        Cause::Silent => ("it gets no answer, although other sentinels do", repair()),
+        Cause::Silent => {
+            ("it gets no answer, although other sentinels do", repair().then(", and check any nat-map"))
+        }
         Cause::Unanswered => {
             ("new connections fail or get no answer", repair().then(", and check the server's bind"))
         }
