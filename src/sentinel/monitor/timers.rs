@@ -2,7 +2,8 @@
 
 use crate::base::model::Address;
 use crate::base::stdx::time::{Duration, Instant};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
+use std::hash::Hash;
 
 /// Inexact deadlines are aligned to multiples of this, so that they fire together.
 pub(crate) const GRID: Duration = Duration::from_millis(25);
@@ -26,7 +27,7 @@ pub(crate) fn aligned_deadline(now: Instant, pace: Duration, key: &Address, inst
 }
 
 /// What a deadline is for: a group check or an instance probe.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Timer {
     Group(String),
     Instance(Address),
@@ -36,17 +37,18 @@ pub(crate) enum Timer {
 
 #[derive(Clone, Debug)]
 pub struct Schedule<K> {
-    at: BTreeMap<K, Instant>,
+    /// Hashed, because every probe looks its key up. Only `queue` decides the order.
+    at: HashMap<K, Instant, foldhash::fast::FixedState>,
     queue: BTreeSet<(Instant, K)>,
 }
 
 impl<K> Default for Schedule<K> {
     fn default() -> Self {
-        Schedule { at: BTreeMap::new(), queue: BTreeSet::new() }
+        Schedule { at: HashMap::default(), queue: BTreeSet::new() }
     }
 }
 
-impl<K: Ord + Clone> Schedule<K> {
+impl<K: Ord + Hash + Clone> Schedule<K> {
     /// Sets or replaces the key's deadline.
     pub fn set(&mut self, key: &K, at: Instant) {
         match self.at.get_mut(key) {

@@ -11,6 +11,7 @@ use crate::sentinel::ledger::decision::{Decision, Entry};
 use crate::sentinel::ledger::{Ledger, MemberDecision};
 use crate::sentinel::{Action, PeerMessage, drill};
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 
 /// The local results of applying the log.
 #[derive(Debug, Default)]
@@ -20,11 +21,17 @@ pub(super) struct ApplyState {
     snapshot_too_large: Option<consensus::StateTooLarge>,
     /// A fatal error was reported, so no more input is handled.
     failed: bool,
+    /// Of the present ledger. It takes a whole encoding, and an idle fleet compares the same one again and again.
+    digest: OnceLock<u64>,
 }
 
 impl ApplyState {
     pub(super) fn has_failed(&self) -> bool {
         self.failed
+    }
+
+    pub(super) fn digest(&self, ledger: &Ledger) -> u64 {
+        *self.digest.get_or_init(|| ledger.digest())
     }
 }
 
@@ -114,6 +121,7 @@ impl Sentinel {
             .then(|| self.ledger.cluster_conflict(&entry.decisions))
             .flatten();
         self.release_servers(now.mono, index, &entry.decisions, actions);
+        self.applying.digest.take();
         for event in self.ledger.apply(index, &entry) {
             self.applying.last_emitted_event = event.id;
             let exit = if replayed { None } else { self.crash_after(event.kind) };
@@ -189,6 +197,7 @@ impl Sentinel {
             Err(error) => return self.stop_fatally(error.to_string(), false, actions),
             Ok(ledger) => self.ledger = ledger,
         }
+        self.applying.digest.take();
         let last_emitted = self.applying.last_emitted_event;
         for event in self.ledger.events_after(last_emitted) {
             actions.push(Action::Emit { event: event.clone(), replayed });

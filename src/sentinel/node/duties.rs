@@ -40,7 +40,9 @@ impl Sentinel {
             None => {}
         }
         if self.leadership.send_heartbeat(now.mono, &self.config, &self.consensus, actions) {
-            self.leadership.send_state_digest(now.mono, &self.consensus, &self.ledger, &self.peers, actions);
+            let (ledger, peers) = (&self.ledger, &self.peers);
+            let digest = || self.applying.digest(ledger);
+            self.leadership.send_state_digest(now.mono, &self.consensus, ledger, peers, digest, actions);
         }
         if self.is_active_leader() {
             if let Some(decisions) = takeover::raise_feature_level(&view!(self), now.mono) {

@@ -88,7 +88,8 @@ impl Sentinel {
                 }
             }
             PeerMessage::State { applied, digest } => {
-                if state_check::has_diverged(&view!(self), from, applied, digest) {
+                let own_digest = || self.applying.digest(&self.ledger);
+                if state_check::has_diverged(&view!(self), from, applied, digest, own_digest) {
                     self.adopt_leader_state(now, actions);
                 }
             }

@@ -23,6 +23,9 @@ const FLEET_INTERVAL: Duration = Duration::from_secs(1);
 const GROUP_INTERVAL: Duration = Duration::from_millis(250);
 /// For a group that looks healthy. Only missing conditions and certificates are found this late.
 const HEALTHY_GROUP_INTERVAL: Duration = Duration::from_millis(3500);
+/// For such a group on a follower, while the ledger does not change. Only the leader alerts, and the status is derived on
+/// request, so a follower needs its list only for the start times.
+const FOLLOWER_GROUP_INTERVAL: Duration = Duration::from_secs(15);
 /// Outlasts one lost report.
 const CLIENT_LIMIT_AGE_MAX: Duration = Duration::from_millis(2500);
 /// Longer than a rolling restart that adds a webhook and waits for a healthy status after each sentinel.
@@ -53,6 +56,8 @@ pub(super) struct ProblemInputs {
     /// The voters that lack a webhook, and since when.
     missing_webhooks: BTreeMap<NodeId, Instant>,
     fleet_checked_at: Option<Instant>,
+    /// The ledger's applied index, and when it was first seen here.
+    applied: Option<(u64, Instant)>,
 }
 
 impl ProblemInputs {
@@ -183,8 +188,17 @@ impl Sentinel {
 
     pub(super) fn track_group_problems(&mut self, now: Now, name: &str) {
         let (Some(group), Some(runtime)) = (self.ledger.group(name), self.groups.get(name)) else { return };
-        let is_healthy = self.looks_healthy(group, runtime.situation());
-        let interval = if is_healthy { HEALTHY_GROUP_INTERVAL } else { GROUP_INTERVAL };
+        let applied = &mut self.problem_inputs.applied;
+        applied.take_if(|(index, _)| *index != self.ledger.applied);
+        let (_, changed_at) = *applied.get_or_insert((self.ledger.applied, now.mono));
+        let is_idle_follower = runtime.problems_checked_at > Some(changed_at)
+            && view!(self).remote_leader().is_some()
+            && view!(self).is_fresh(now.mono);
+        let interval = match self.looks_healthy(group, runtime.situation()) {
+            true if is_idle_follower => FOLLOWER_GROUP_INTERVAL,
+            true => HEALTHY_GROUP_INTERVAL,
+            false => GROUP_INTERVAL,
+        };
         if runtime.problems_checked_at.is_some_and(|at| now.mono.since(at) < interval) {
             return;
         }

@@ -2,27 +2,34 @@
 //! body, with a key specific to the link and direction, so no frame can be injected, changed, replayed,
 //! dropped or reordered. An empty body is a keepalive.
 
-use super::handshake::{equal, hmac};
+use super::handshake::equal;
 use crate::base::stdx::cursor::{Malformed, Put};
 use crate::sentinel::PeerMessage;
 use crate::sentinel::fleet::peer::codec::{self, MAX_FRAME};
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::Sha256;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
 const MAC_BYTES: usize = 16;
 const READ_CHUNK_BYTES: usize = 64 * 1024;
 
 pub(super) struct FrameKey {
-    key: [u8; 32],
+    /// The state after the key, whose setup costs more than the MAC of a heartbeat.
+    keyed: Hmac<Sha256>,
     count: u64,
 }
 
 impl FrameKey {
     pub(super) fn new(key: [u8; 32]) -> Self {
-        FrameKey { key, count: 0 }
+        // HMAC pads a short key with zeros too, and this form cannot fail.
+        let mut block = [0; 64];
+        block[..key.len()].copy_from_slice(&key);
+        FrameKey { keyed: Hmac::new(&block.into()), count: 0 }
     }
 
     fn next_mac(&mut self, body: &[u8]) -> [u8; MAC_BYTES] {
-        let whole = hmac(&self.key, &[&self.count.to_le_bytes(), body]);
+        let state = self.keyed.clone().chain_update(self.count.to_le_bytes()).chain_update(body);
+        let whole = state.finalize().into_bytes();
         self.count += 1;
         let mut mac = [0; MAC_BYTES];
         mac.copy_from_slice(&whole[..MAC_BYTES]);
@@ -136,5 +143,19 @@ impl<W: AsyncWrite + Unpin> PeerWriter<W> {
     pub async fn send(&mut self, message: &PeerMessage) -> std::io::Result<()> {
         self.put(&codec::encode(message));
         self.flush().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::net::peer_link::handshake::hmac;
+
+    #[test]
+    fn a_mac_is_the_hmac_of_the_sequence_number_and_the_body() {
+        let (key, mut frames) = ([7; 32], FrameKey::new([7; 32]));
+        for (count, body) in (0u64..).zip([&b""[..], b"beat", &[1; 200]]) {
+            assert_eq!(frames.next_mac(body), hmac(&key, &[&count.to_le_bytes(), body])[..MAC_BYTES]);
+        }
     }
 }

@@ -27,6 +27,7 @@ impl Leadership {
         consensus: &Consensus,
         ledger: &Ledger,
         peers: &Peers,
+        digest: impl FnOnce() -> u64,
         actions: &mut Vec<Action>,
     ) {
         let stays_learner =
@@ -38,7 +39,7 @@ impl Leadership {
         }
         self.next_digest = now + DIGEST_INTERVAL;
         // Uses Raft's applied index, not the ledger's, because it also counts empty entries.
-        let state = PeerMessage::State { applied: consensus.applied(), digest: ledger.digest() };
+        let state = PeerMessage::State { applied: consensus.applied(), digest: digest() };
         let same = peers.iter().filter(|(_, peer)| peer.connected && peer.log_version == LOG_VERSION);
         for (to, _) in same {
             actions.push(Action::SendPeer { to: *to, message: state.clone() });
@@ -48,7 +49,13 @@ impl Leadership {
 
 /// As follower: whether the leader's digest shows that this state differs. If the applied indexes differ, the
 /// comparison waits for the next digest.
-pub(crate) fn has_diverged(node: &NodeView<'_>, from: NodeId, applied: u64, digest: u64) -> bool {
+pub(crate) fn has_diverged(
+    node: &NodeView<'_>,
+    from: NodeId,
+    applied: u64,
+    digest: u64,
+    own_digest: impl FnOnce() -> u64,
+) -> bool {
     let comparable = node.consensus.leader() == Some(from) && node.consensus.applied() == applied;
-    comparable && !node.bugs.states_not_compared && node.ledger.digest() != digest
+    comparable && !node.bugs.states_not_compared && own_digest() != digest
 }

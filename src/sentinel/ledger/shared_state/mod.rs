@@ -22,7 +22,7 @@ const LEVEL_8_TOTAL_BYTES_MAX: usize = 2 << 20;
 const EVENT_CHARS_MAX: usize = 200;
 
 /// The servers that share one state.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Scope {
     Group(String),
