@@ -4,7 +4,7 @@ use super::engine::Engine;
 use crate::data::store::footprint;
 use crate::io::disk::snapshot::SnapshotFile;
 use crate::io::disk::staged_file::StagedFiles;
-use crate::io::process::{clock, machine, memory_meter};
+use crate::io::process::{clock, memory_meter, memory_room};
 use crate::server::Input;
 use crate::server::restore::job::{DataSet, Event, Gauges, Job, Load, Stage, Summary};
 use bytes::Bytes;
@@ -145,7 +145,11 @@ impl Gauges for Worker {
     }
 
     fn available_bytes(&self) -> u64 {
-        machine::available_bytes()
+        memory_room::measure().available
+    }
+
+    fn obtainable_bytes(&self) -> u64 {
+        memory_room::measure().limit
     }
 
     fn live_key_bytes(&self, db: usize, key: &[u8]) -> u64 {

@@ -5,7 +5,6 @@ use crate::base::config::server::oom::OomConfig;
 use crate::io::net::listener;
 use crate::server::admin::ProcessInfo;
 use slog::{Logger, crit, error, warn};
-use std::path::Path;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
@@ -42,28 +41,6 @@ pub(crate) fn cpu_ms(path: &str) -> [u64; 4] {
 pub(crate) fn machine_bytes() -> u64 {
     let info = rustix::system::sysinfo();
     info.totalram.saturating_mul(u64::from(info.mem_unit))
-}
-
-/// Memory that this process can still get from the machine and from its control groups. `u64::MAX` if unknown.
-pub(crate) fn available_bytes() -> u64 {
-    let number = |path: &Path, prefix: &str| {
-        let text = std::fs::read_to_string(path).ok()?;
-        text.lines()
-            .find_map(|line| line.strip_prefix(prefix)?.split_whitespace().next()?.parse::<u64>().ok())
-    };
-    // The page cache is left out of the usage, because the kernel reclaims it.
-    let room = |dir: &Path, limit: &str, usage: &str| {
-        Some(number(&dir.join(limit), "")?.saturating_sub(number(&dir.join("memory.stat"), usage)?))
-    };
-    let root = Path::new("/sys/fs/cgroup");
-    let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let own = Path::new(groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default());
-    own.ancestors()
-        .filter_map(|group| room(&root.join(group), "memory.max", "anon "))
-        .chain(room(&root.join("memory"), "memory.limit_in_bytes", "total_rss "))
-        .chain(number(Path::new("/proc/meminfo"), "MemAvailable:").map(|kilobytes| kilobytes * 1024))
-        .min()
-        .unwrap_or(u64::MAX)
 }
 
 /// Resident set size of this process, or 0 if it is unavailable.
@@ -148,12 +125,12 @@ pub(crate) fn disable_huge_pages(logger: &Logger) {
 
 /// Host and process details for INFO.
 pub fn place_of(config: &ServerConfig) -> ProcessInfo {
-    let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let kernel = rustix::system::uname();
     let shown =
         |path: std::io::Result<PathBuf>| path.map_or(String::new(), |path| path.display().to_string());
     let is_supervised = config.stock.supervised != "no" && std::env::var_os("NOTIFY_SOCKET").is_some();
     ProcessInfo {
-        os: format!("Linux {} {}", kernel.trim(), std::env::consts::ARCH),
+        os: format!("Linux {} {}", kernel.release().to_string_lossy(), std::env::consts::ARCH),
         executable: shown(std::env::current_exe()),
         config_file: config.file.as_ref().map_or(String::new(), |file| shown(std::path::absolute(file))),
         supervised: if is_supervised { "systemd" } else { "no" }.into(),

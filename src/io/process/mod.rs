@@ -4,6 +4,7 @@ pub(crate) mod log_lines;
 pub mod logging;
 pub(crate) mod machine;
 pub mod memory_meter;
+pub(crate) mod memory_room;
 pub(crate) mod panics;
 pub(crate) mod pid_file;
 pub(crate) mod program_pages;

@@ -83,8 +83,12 @@ impl DataSet {
 pub trait Gauges {
     /// Memory that the verification holds now.
     fn allocated_bytes(&self) -> u64;
-    /// What the process can still allocate.
+    /// What the process can still allocate without swapping. It decides whether a second copy is kept.
     fn available_bytes(&self) -> u64;
+    /// The most that the process may still get, also from swap. A restore that needs more is refused.
+    fn obtainable_bytes(&self) -> u64 {
+        self.available_bytes()
+    }
     /// Memory of this key in the live data set.
     fn live_key_bytes(&self, db: usize, key: &[u8]) -> u64;
 }
@@ -143,7 +147,7 @@ impl Stage {
             if self.merges { self.used_bytes.saturating_sub(replaced_bytes) } else { self.empty_bytes };
         self.check_memory(
             remaining + summary.memory_bytes,
-            gauges.available_bytes().saturating_add(held_bytes()),
+            gauges.obtainable_bytes().saturating_add(held_bytes()),
         )?;
         if !self.merges {
             summary.functions.clone_from(&loaded.0.functions);

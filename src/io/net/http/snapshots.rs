@@ -8,7 +8,6 @@ use crate::monitoring::status::prometheus::EventCounts;
 use crate::monitoring::status::{STALE_AFTER_MS, aged, json, status_page};
 use axum::body::Bytes;
 use parking_lot::Mutex;
-use prometheus::core::Collector;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Mutex as AsyncMutex, watch};
@@ -153,7 +152,8 @@ fn render(form: Form, status: &Status, counts: &EventCounts) -> Result<String, S
             serde_json::to_string(&status_page::tree(status)).map_err(|error| error.to_string())
         }
         Form::Metrics => {
-            let process = prometheus::process_collector::ProcessCollector::for_self().collect();
+            let process =
+                prometheus::core::Collector::collect(&super::process_metrics::ProcessMetrics::new());
             crate::monitoring::status::prometheus::text(status, counts, &process)
                 .map_err(|error| error.to_string())
         }
