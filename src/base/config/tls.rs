@@ -223,7 +223,7 @@ pub fn validate(config: &SentinelConfig, errors: &mut Vec<ConfigError>) {
         refuse(
             "tls-peers",
             "`port: 0` disables the plaintext port that peers connect to: set `tls-peers: yes` on every \
-             sentinel (`tls-replication yes` in a sentinel.conf), or use a nonzero `port`",
+             sentinel, or use a nonzero `port`",
         );
     }
     for (index, master) in config.masters.iter().enumerate() {

@@ -10,15 +10,14 @@ use crate::base::config::ConfigError;
 use crate::base::config::environment::{AGENT_PREFIX, Environment, SENTINEL_PREFIX};
 use crate::base::config::limits::{FILE_BYTES_MAX, SERVER_FILES_BYTES_MAX};
 use crate::base::config::sentinel::SentinelConfig;
-use crate::base::config::sentinel_conf::Flags;
 use crate::base::config::server::{ConfigFile, STANDARD_INPUT, ServerConfig};
 use crate::base::stdx::byte_text;
 use crate::client::Failure;
 use crate::daemon::{agent, sentinel, server};
-use crate::deploy::config_files::check_startup;
 use crate::deploy::config_files::flags::ProcessOptions;
 use crate::deploy::config_files::flags::SentinelStart;
 use crate::deploy::config_files::load::{self, Loaded};
+use crate::deploy::config_files::{check_startup, is_conf, state_dir};
 use crate::io::disk::config_files;
 use crate::io::disk::text_file;
 use crate::io::process::logging::{self, LogFormat, LogLevel};
@@ -119,31 +118,45 @@ fn load_sentinel(options: &SentinelStart) -> Result<(Loaded<SentinelConfig>, Sou
     let environment = load::process_environment();
     let file = options.file.as_deref().or(options.config.as_deref());
     let source = Source::read(file, &environment, SENTINEL_PREFIX)?;
-    let loaded = options.load(&source.file, &source.text, &environment);
+    let loaded = load_with_dir(options, &source.file, &source.text, &environment);
     Ok((loaded.map_err(|errors| source.report(&errors))?, source))
+}
+
+/// Also decides where the Raft log is, which depends on the files and permissions that this process finds.
+fn load_with_dir(
+    options: &SentinelStart,
+    file: &Path,
+    text: &str,
+    environment: &Environment,
+) -> Result<Loaded<SentinelConfig>, Vec<ConfigError>> {
+    let mut loaded = options.load(file, text, environment)?;
+    if is_conf(file, text) {
+        state_dir::settle(file, loaded.lists_sentinels, &mut loaded.config);
+    }
+    // Relative script paths are resolved against it.
+    if let Ok(dir) = std::path::absolute(&loaded.config.dir) {
+        loaded.config.dir = dir;
+    }
+    Ok(loaded)
 }
 
 /// Returns the configuration and the warnings about it. Errors are printed, prefixed with the file name.
 pub(super) fn read_sentinel(options: &SentinelStart) -> Result<(SentinelConfig, Vec<String>), Failure> {
-    let (Loaded { mut config, left_out, notes, origins }, source) = load_sentinel(options)?;
+    let (Loaded { mut config, left_out, mut notes, origins, .. }, source) = load_sentinel(options)?;
     let refused = check_startup::errors(&config);
     if !refused.is_empty() {
         return Err(source.report(&origins.locate(&source.text, refused)));
     }
     config.file = source.file;
-    // Relative script paths are resolved against it.
-    config.dir = std::path::absolute(&config.dir).unwrap_or(config.dir);
+    notes.extend(state_dir::warning(&config.file, &config.dir).map(|why| format!("dir: {why}")));
     Ok((config, left_out.iter().map(|line| format!("left out: {line}")).chain(notes).collect()))
 }
 
 /// Loads the edited file of a running sentinel. It prints nothing: `vedette check` shows the errors.
 fn reload_sentinel(options: &SentinelStart, file: &Path) -> Option<SentinelConfig> {
     let text = text_file::read(file, FILE_BYTES_MAX).ok()?;
-    let (fleet, secret) = (options.fleet.as_fleet(), options.cluster_secret_file.as_deref());
-    let flags = Flags { fleet: &fleet, cluster_secret_file: secret, observe: options.observe };
-    let config = load::sentinel_with_flags(file, &text, flags, &load::process_environment()).ok()?.config;
-    let dir = std::path::absolute(&config.dir).ok()?;
-    Some(SentinelConfig { file: file.to_owned(), dir, ..config })
+    let config = load_with_dir(options, file, &text, &load::process_environment()).ok()?.config;
+    Some(SentinelConfig { file: file.to_owned(), ..config })
 }
 
 /// Runs a sentinel. All configuration errors are reported at once.

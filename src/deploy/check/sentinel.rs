@@ -18,7 +18,7 @@ use crate::daemon::delivery::alert_sender;
 use crate::daemon::sentinel::{check_tls_and_cluster_secret, requires_password};
 use crate::deploy::config_files::flags::{ProcessOptions, SentinelStart};
 use crate::deploy::config_files::load::{self, Loaded};
-use crate::deploy::config_files::{check_startup, placeholder_fleet};
+use crate::deploy::config_files::{check_startup, placeholder_fleet, state_dir};
 use clap::Parser;
 
 const WEBHOOK_CA_BYTES_MAX: u64 = 1 << 20;
@@ -57,7 +57,7 @@ fn read(input: &Input<'_>) -> Result<Loaded<SentinelConfig>, Vec<ConfigError>> {
 }
 
 pub(super) fn check(input: &Input<'_>, report: &mut Report, logins: &mut Logins) {
-    let Loaded { mut config, left_out, notes, origins } = match read(input) {
+    let Loaded { mut config, left_out, notes, origins, .. } = match read(input) {
         Ok(read) => read,
         Err(errors) => {
             report.add_errors(errors);
@@ -85,6 +85,12 @@ pub(super) fn check(input: &Input<'_>, report: &mut Report, logins: &mut Logins)
         report.summary.push_str(&format!(", in the zone {zone}"));
     }
     files::check_dir(report, input.unit, "dir", &config.dir, true);
+    // `check_dir` reports the private /tmp of a unit.
+    if !input.unit.is_some_and(|unit| unit.is_temporary(&config.dir))
+        && let Some(why) = state_dir::warning(input.file, &config.dir)
+    {
+        report.warning("dir", why);
+    }
     for warning in
         secret_warnings::of_sentinel(&config).into_iter().chain(validate::ineffective_keys(&config))
     {

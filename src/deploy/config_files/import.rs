@@ -2,6 +2,7 @@
 //! input file is not modified.
 
 use super::fleet_options::FleetOptions;
+use super::state_dir;
 use crate::base::config::ConfigError;
 use crate::base::config::limits::FILE_BYTES_MAX;
 use crate::base::config::sentinel_conf::{self, Import};
@@ -39,6 +40,7 @@ pub(crate) fn run(
     if let Some(conflict) = PasswordConflict::find(&config) {
         conflict.resolve(&mut import);
     }
+    settle_dir(file, &mut import);
     for line in &import.left_out {
         eprintln!("{shown}: left out: {line}");
     }
@@ -92,6 +94,19 @@ pub(crate) fn run(
             shell_word(&out.to_string_lossy())
         ),
     )
+}
+
+/// The YAML must name the Raft log of a sentinel that has run from `file`. A temporary `dir` is kept, with a note,
+/// because it is not known where the sentinel's user may write.
+fn settle_dir(file: &Path, import: &mut Import) {
+    let Some(quoted) = import.yaml.lines().find_map(|line| line.strip_prefix("dir: ")) else { return };
+    let Ok(dir) = serde_json::from_str::<PathBuf>(quoted) else { return };
+    if let Some(used) = state_dir::used_substitute(file, &dir) {
+        let used = serde_json::Value::from(used.to_string_lossy());
+        import.yaml = import.yaml.replace(&format!("\ndir: {quoted}\n"), &format!("\ndir: {used}\n"));
+    } else {
+        import.notes.extend(state_dir::warning(file, &dir).map(|why| format!("dir: {why}")));
+    }
 }
 
 /// Returns the name and content of each password file.

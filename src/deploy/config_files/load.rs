@@ -20,11 +20,19 @@ pub(crate) struct Loaded<T> {
     pub(crate) notes: Vec<String>,
     /// Locates errors that are found later.
     pub(crate) origins: Origins,
+    /// It is a sentinel.conf with `sentinel known-sentinel` lines.
+    pub(crate) lists_sentinels: bool,
 }
 
 impl<T> Loaded<T> {
     fn new((config, origins): (T, Origins)) -> Self {
-        Loaded { config, left_out: Vec::new(), notes: origins.warnings.clone(), origins }
+        Loaded {
+            config,
+            left_out: Vec::new(),
+            notes: origins.warnings.clone(),
+            origins,
+            lists_sentinels: false,
+        }
     }
 }
 
@@ -60,6 +68,7 @@ pub(crate) fn sentinel_with_flags(
     let (config, remarks, origins) = sentinel_conf::read_in(text, flags, &files_on_disk(), environment)?;
     let mut loaded = Loaded::new((config, origins));
     loaded.left_out = remarks.left_out;
+    loaded.lists_sentinels = remarks.lists_sentinels;
     loaded.notes.extend(remarks.notes);
     loaded.notes.extend(PasswordConflict::find(&loaded.config).map(PasswordConflict::note));
     Ok(loaded)

@@ -6,6 +6,7 @@ pub(crate) mod fleet_options;
 pub(crate) mod import;
 pub(super) mod installed;
 pub(crate) mod load;
+pub(crate) mod state_dir;
 
 use crate::base::config::sentinel_conf::{self, Files, Fleet};
 use crate::base::model::Address;

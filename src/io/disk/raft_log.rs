@@ -55,7 +55,7 @@ pub enum OpenError {
     )]
     InUse { path: PathBuf },
     #[error(
-        "{} belongs to node {found}, but this node is configured as {asked}: set `id: {found}`, or give \
+        "{} belongs to node {found}, but this node is configured as {asked}: start it with the id {found}, or give \
          node {asked} a directory of its own", path.display()
     )]
     OtherNode { path: PathBuf, found: NodeId, asked: NodeId },

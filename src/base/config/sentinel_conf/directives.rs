@@ -14,10 +14,10 @@ const STATE: &str =
     "runtime state written by Redis Sentinel; Vedette rediscovers it and replicates it among the sentinels";
 
 /// Global `sentinel` directives that have the same name in `sentinel.yaml`.
-const FLEET_KEYS: &[&str] =
+pub(super) const FLEET_KEYS: &[&str] =
     &["announce-ip", "announce-port", "resolve-hostnames", "announce-hostnames", "deny-scripts-reconfig"];
 /// `sentinel KEY group value`.
-const GROUP_KEYS: &[&str] = &[
+pub(super) const GROUP_KEYS: &[&str] = &[
     "down-after-milliseconds",
     "failover-timeout",
     "parallel-syncs",

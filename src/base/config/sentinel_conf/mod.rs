@@ -6,6 +6,7 @@
 
 mod directives;
 mod membership;
+mod remedies;
 mod sentinel_yaml;
 mod server_directives;
 mod whole_file;
@@ -24,7 +25,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// The Raft log is in a directory with this prefix, inside the file's `dir`.
-pub(super) const LOG_DIR_PREFIX: &str = "vedette-sentinel-";
+pub(crate) const LOG_DIR_PREFIX: &str = "vedette-sentinel-";
 
 /// Access to the files that a sentinel.conf names.
 pub(crate) struct Files<'a> {
@@ -53,6 +54,8 @@ impl Files<'static> {
 pub(crate) struct Remarks {
     pub(crate) left_out: Vec<String>,
     pub(crate) notes: Vec<String>,
+    /// The file has `sentinel known-sentinel` lines.
+    pub(crate) lists_sentinels: bool,
 }
 
 /// Passwords given inline in a sentinel.conf.
@@ -164,13 +167,17 @@ pub fn import(text: &str, fleet: &Fleet) -> Result<Import, Vec<ConfigError>> {
 }
 
 pub(crate) fn import_with(text: &str, fleet: &Fleet, files: &Files<'_>) -> Result<Import, Vec<ConfigError>> {
+    parse(text, files)?.finish(fleet)
+}
+
+fn parse(text: &str, files: &Files<'_>) -> Result<ConfParser, Vec<ConfigError>> {
     let mut parser = ConfParser::default();
     limits::check_file_size(text).map_err(|error| vec![error])?;
     if parser.parse_file(text, None, &includes::bounded(files.read), 0).is_none() {
         return Err(parser.errors);
     }
     parser.resolve_paths(files);
-    parser.finish(fleet)
+    Ok(parser)
 }
 
 impl ConfParser {
@@ -249,7 +256,10 @@ pub(crate) fn read_in(
     let (fleet, observe) = membership::complete(flags, sources)?;
     let is_alone = observe && fleet.peers.is_empty();
     let fleet = if is_alone { Fleet { id: Some(1), ..Fleet::default() } } else { fleet };
-    let mut import = import_with(text, &fleet, files)?;
+    let parser = parse(text, files)?;
+    let groups = Vec::from_iter(parser.groups.iter().map(|(name, _)| name.clone()));
+    let lists_sentinels = !parser.known_sentinels.is_empty();
+    let mut import = parser.finish(&fleet)?;
     import.notes.retain(|note| !is_alone || note != whole_file::NO_BIND);
     let with_flags = |config: &mut SentinelConfig| {
         Flags { fleet: &fleet, ..flags }.apply(config);
@@ -257,19 +267,18 @@ pub(crate) fn read_in(
             super::observe::move_listener(config);
         }
     };
-    // The user never sees the generated YAML, so its line numbers would mislead.
-    let without_positions = |errors: Vec<ConfigError>| {
-        errors.into_iter().map(|error| ConfigError { at: None, ..error }).collect::<Vec<_>>()
+    let reword = |errors: Vec<ConfigError>| {
+        errors.into_iter().map(|error| remedies::reword(error, &groups)).collect::<Vec<_>>()
     };
     let (mut config, origins) =
-        SentinelConfig::read_from(&import.yaml, sources, with_flags).map_err(without_positions)?;
+        SentinelConfig::read_from(&import.yaml, sources, with_flags).map_err(reword)?;
     for master in &mut config.masters {
         if let Some((user, _)) = import.secrets.masters.get(&master.name) {
             master.auth_user = master.auth_user.take().or_else(|| user.clone());
         }
     }
     config.inline = import.secrets;
-    Ok((config, Remarks { left_out: import.left_out, notes: import.notes }, origins))
+    Ok((config, Remarks { left_out: import.left_out, notes: import.notes, lists_sentinels }, origins))
 }
 
 #[cfg(test)]

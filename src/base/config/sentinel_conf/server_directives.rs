@@ -48,7 +48,7 @@ const FILE_KEYS: [&str; 8] = [
     "tls-ca-cert-file",
 ];
 /// Directives that have the same name in `sentinel.yaml`, and whose values are keywords or numbers.
-const KEYWORD_KEYS: [&str; 6] = [
+pub(super) const KEYWORD_KEYS: [&str; 6] = [
     "tls-port",
     "tls-allow-plaintext",
     "tls-auth-clients",

@@ -240,3 +240,26 @@ fn ineffective_security_settings_are_reported() {
         assert!(left_out.len() == 1 && left_out[0].contains(expected), "{line}: {left_out:?}");
     }
 }
+
+#[test]
+fn errors_name_directives_and_flags_instead_of_yaml_keys() {
+    let tls = "tls-port 26380\ntls-cert-file /c\ntls-key-file /k\n";
+    for (text, key, remedy) in [
+        ("sentinel monitor m db.example 6379 2\n", "sentinel monitor", "`sentinel resolve-hostnames yes`"),
+        ("sentinel monitor m 127.0.0.1 6379 0\n", "sentinel monitor m", "give 1 or more"),
+        (
+            "sentinel monitor m 127.0.0.1 6379 2\nsentinel parallel-syncs m 0\n",
+            "sentinel parallel-syncs m",
+            "1 or",
+        ),
+        ("sentinel announce-ip a,b\n", "sentinel announce-ip", "host name"),
+        (tls, "tls-auth-clients", "`tls-auth-clients no`"),
+        (&format!("{tls}port 26380\n"), "tls-port", "`port 0`"),
+        (&format!("{tls}port 0\n"), "tls-replication", "`tls-replication yes`"),
+    ] {
+        let errors = read(text, &fleet(), None).unwrap_err();
+        assert!(errors.iter().any(|error| error.key == key && error.message.contains(remedy)), "{errors:?}");
+    }
+    let remote = Fleet { join: vec![Address::new("10.0.0.1", 26379)], ..fleet() };
+    assert_eq!(read("port 26379\n", &remote, None).unwrap_err()[0].key, "--cluster-secret-file");
+}
