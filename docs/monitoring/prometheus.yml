@@ -14,7 +14,10 @@ scrape_configs:
     static_configs:
       # The `http` address of every sentinel.
       - targets: ["10.0.0.1:26380", "10.0.0.2:26380", "10.0.0.3:26380"]
+        # Each fleet needs its own value. For a second fleet, copy this job under a name such as vedette-staging.
+        labels: { fleet: production }
   # Uncomment this job for a fleet with transparent proxies.
   # - job_name: vedette-proxy
   #   static_configs:
   #     - targets: ["10.0.0.1:26378", "10.0.0.2:26378", "10.0.0.3:26378"]
+  #       labels: { fleet: production }

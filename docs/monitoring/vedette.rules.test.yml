@@ -601,3 +601,113 @@ tests:
           - exp_labels: { instance: p1, job: vedette-proxy, reason: write_lost, severity: warning }
             exp_annotations:
               summary: "proxy p1 closed clients: write_lost"
+
+  # A host is rebooted during the maintenance of its server, which nobody is told. After 10 minutes the maintenance
+  # has ended, but the host is still down.
+  - interval: 1m
+    input_series:
+      - series: 'up{fleet="a",instance="h1:26380",job="vedette"}'
+        values: "1x20"
+      - series: 'up{fleet="a",instance="h2:26380",job="vedette"}'
+        values: "0x20"
+      - series: 'up{fleet="a",instance="h2:26378",job="vedette-proxy"}'
+        values: "0x20"
+      - series: 'up{fleet="a",instance="h9:26378",job="vedette-proxy"}'
+        values: "0x20"
+      - series: 'vedette_build_info{fleet="a",instance="h1:26380",job="vedette"}'
+        values: "1x20"
+      - series: 'vedette_fresh{fleet="a",instance="h1:26380",job="vedette"}'
+        values: "1x20"
+      - series: 'vedette_raft_role{role="leader",fleet="a",instance="h1:26380",job="vedette"}'
+        values: "1x20"
+      - series: 'vedette_peer_connected{peer="2",fleet="a",instance="h1:26380",job="vedette"}'
+        values: "0x20"
+      - series: 'vedette_problem{kind="sentinel-down",severity="notice",fleet="a",instance="h1:26380",job="vedette"}'
+        values: "1x9 stale"
+      - series: 'vedette_instance_paused{group="orders",address="h2:6379",fleet="a",instance="h1:26380",job="vedette"}'
+        values: "1x9 stale"
+      - series: 'vedette_instance_up{group="orders",address="h2:6379",role="replica",fleet="a",instance="h1:26380",job="vedette"}'
+        values: "0x20"
+      - series: 'vedette_group_ok{group="orders",fleet="a",instance="h1:26380",job="vedette"}'
+        values: "0x20"
+      - series: 'vedette_group_sync_set_size{group="orders",fleet="a",instance="h1:26380",job="vedette"}'
+        values: "0x20"
+      - series: 'vedette_group_sync_quorum{group="orders",fleet="a",instance="h1:26380",job="vedette"}'
+        values: "1x20"
+      - series: 'vedette_group_degraded{group="orders",fleet="a",instance="h1:26380",job="vedette"}'
+        values: "1x20"
+      - series: 'vedette_group_protection_reduced{group="orders",fleet="a",instance="h1:26380",job="vedette"}'
+        values: "1x20"
+    promql_expr_test:
+      - expr: group by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{ labels: '{alertname="VedetteProxyDown",instance="h9:26378"}', value: 1 }]
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 14m
+        exp_samples:
+          - { labels: '{alertname="VedetteSentinelDown"}', value: 1 }
+          - { labels: '{alertname="VedettePeerLost"}', value: 1 }
+          - { labels: '{alertname="VedetteReplicaDown"}', value: 1 }
+          - { labels: '{alertname="VedetteGroupNotWell"}', value: 1 }
+          - { labels: '{alertname="VedetteSyncSetTooSmall"}', value: 1 }
+          - { labels: '{alertname="VedetteDegraded"}', value: 1 }
+          - { labels: '{alertname="VedetteProtectionReduced"}', value: 1 }
+          - { labels: '{alertname="VedetteProxyDown"}', value: 2 }
+
+  # Three switchovers are no flapping. Sentinels of 0.3.0 do not tell them from failovers.
+  - interval: 1m
+    input_series:
+      - series: 'vedette_failovers_total{group="planned",fleet="a",instance="s1",job="vedette"}'
+        values: "0+1x3 3x20"
+      - series: 'vedette_failovers_unplanned_last_hour{group="planned",fleet="a",instance="s1",job="vedette"}'
+        values: "0x20"
+      - series: 'vedette_failovers_total{group="failing",fleet="a",instance="s1",job="vedette"}'
+        values: "0+1x3 3x20"
+      - series: 'vedette_failovers_unplanned_last_hour{group="failing",fleet="a",instance="s1",job="vedette"}'
+        values: "0+1x3 3x20"
+      - series: 'vedette_failovers_total{group="old",fleet="a",instance="s1",job="vedette"}'
+        values: "0+1x3 3x20"
+    promql_expr_test:
+      - expr: group by (group) (ALERTS{alertname="VedetteFlapping"})
+        eval_time: 10m
+        exp_samples: [{ labels: '{group="failing"}', value: 1 }, { labels: '{group="old"}', value: 1 }]
+
+  # Fleet a has two leaders, so it is really two. The targets of b are dead, and those of c have vanished.
+  - interval: 1m
+    input_series:
+      - series: 'vedette_raft_role{role="leader",fleet="a",instance="s1",job="vedette"}'
+        values: "1x20"
+      - series: 'vedette_raft_role{role="leader",fleet="a",instance="s2",job="vedette"}'
+        values: "1x20"
+      - series: 'vedette_build_info{fleet="a",instance="s1",job="vedette"}'
+        values: "1x20"
+      - series: 'up{fleet="b",instance="s3",job="pods"}'
+        values: "1 1 0x20"
+      - series: 'vedette_build_info{fleet="b",instance="s3",job="pods"}'
+        values: "1 1 stale"
+      - series: 'up{fleet="b",instance="other",job="pods"}'
+        values: "0x20"
+      - series: 'up{fleet="c",instance="s4",job="vedette"}'
+        values: "1 1 stale"
+      - series: 'vedette_build_info{fleet="c",instance="s4",job="vedette"}'
+        values: "1 1 stale"
+    alert_rule_test:
+      - alertname: VedetteFleetsMixed
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { fleet: a, severity: warning }
+            exp_annotations:
+              summary: "a: 2 fleets count as one, so each can hide the alerts of another"
+              description: "Give the targets of each fleet their own value of the label `fleet`."
+      - alertname: VedetteSentinelDown
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { fleet: b, instance: s3, job: pods, severity: warning }
+            exp_annotations: { summary: "b: the sentinel s3 cannot be scraped" }
+      - alertname: VedetteAbsent
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { fleet: b, severity: critical }
+            exp_annotations: { summary: "b: no sentinel is scraped" }
+          - exp_labels: { fleet: c, severity: critical }
+            exp_annotations: { summary: "c: no sentinel is scraped" }

@@ -137,6 +137,10 @@ def main():
         and monitor["spec"]["endpoints"][0]["port"] in [port["name"] for port in service["spec"]["ports"]]
     ]
     assert scraped == ["db-vedette-sentinel-headless"], scraped
+    _, resources = render("metrics.serviceMonitor.enabled=true,proxy.mode=transparent")
+    relabelings = [monitor["spec"]["endpoints"][0]["relabelings"] for monitor in of_kind(resources, "ServiceMonitor")]
+    fleet = f"{monitor['metadata']['namespace']}/db-vedette"
+    assert relabelings == [[{"action": "replace", "targetLabel": "fleet", "replacement": fleet}]] * 2, relabelings
 
     manifests, resources = render(stdin=OPTIONS)
     assert len(of_kind(resources, "Secret")) == 1 and len(of_kind(resources, "StatefulSet")) == 11

@@ -17,6 +17,7 @@ EMPTY_WHEN_HEALTHY = ("Failed persistence and loading", "Failing TLS handshakes"
 
 def query(expression):
     expression = expression.replace("$group", ".*").replace("$__rate_interval", "1m")
+    expression = expression.replace("$fleet", "production")
     url = "http://127.0.0.1:9090/api/v1/query?" + urllib.parse.urlencode(
         {"query": expression}
     )

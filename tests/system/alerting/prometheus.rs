@@ -1,11 +1,12 @@
 //! Tests with real Prometheus and promtool: the metrics pass lint, the rule tests pass, every dashboard
-//! expression is valid and uses existing metrics, and an alert fires when a master dies.
+//! expression is valid and uses existing metrics, an alert fires when a master dies, and fleets are kept apart.
 
 use super::tools::{escape, eventually, get, get_json, http_port, repository, run, start, succeeded};
-use crate::support::fleet::{Fleet, GROUP};
+use crate::support::fleet::{Daemon, Fleet, GROUP};
 use crate::support::{free_port, vedette};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::path::Path;
 
 #[test]
 fn the_rules_pass_their_own_tests() {
@@ -26,7 +27,8 @@ fn expressions(dashboard: &Value, out: &mut Vec<String>) {
             for (key, value) in map {
                 match value.as_str() {
                     Some(text) if key == "expr" => {
-                        out.push(text.replace("$group", ".*").replace("$__rate_interval", "1m"));
+                        let text = text.replace("$group", ".*").replace("$fleet", "production");
+                        out.push(text.replace("$__rate_interval", "1m"));
                     }
                     _ => expressions(value, out),
                 }
@@ -40,6 +42,102 @@ fn expressions(dashboard: &Value, out: &mut Vec<String>) {
 fn metrics(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != ':')
         .filter(|word| word.starts_with("vedette_") || word.starts_with("process_"))
+}
+
+#[test]
+fn every_rule_and_panel_keeps_fleets_apart() {
+    let rules = std::fs::read_to_string(repository("docs/monitoring/vedette.rules.yml")).unwrap();
+    for line in rules.lines().filter(|line| !line.trim_start().starts_with('#')) {
+        // The one rule for a Prometheus that scrapes no fleet at all.
+        let line = line.replace("or on () absent(vedette_build_info)", "");
+        for clause in [" by (", " on ("] {
+            assert!(line.split(clause).skip(1).all(|labels| labels.starts_with("fleet")), "{line}");
+        }
+        for over_all in ["sum", "min", "max", "avg", "count", "group", "absent", "scalar"] {
+            let is_called =
+                [format!(" {over_all}("), format!("({over_all}(")].iter().any(|call| line.contains(call));
+            assert!(!is_called, "{line}");
+        }
+        assert!(!line.contains("summary: \"") || line.contains("$labels.fleet"), "{line}");
+    }
+    for expr in dashboard_expressions() {
+        assert_eq!(metrics(&expr).count(), expr.matches("{fleet=\"production\"").count(), "{expr}");
+    }
+}
+
+fn dashboard_expressions() -> Vec<String> {
+    let dashboard = std::fs::read_to_string(repository("docs/monitoring/grafana.json")).unwrap();
+    let mut used = Vec::new();
+    expressions(&serde_json::from_str(&dashboard).unwrap(), &mut used);
+    assert!(used.len() > 20, "{}", used.len());
+    used
+}
+
+/// Both fleets have the same job and the same group name, as two releases of the chart have.
+#[test]
+fn a_healthy_fleet_hides_no_alert_of_another() {
+    let staging = Fleet::builder().start();
+    let mut production = Fleet::builder().start();
+    let targets = |name: &str, fleet: &Fleet| {
+        let targets = Vec::from_iter((0..3).map(|index| format!("127.0.0.1:{}", http_port(fleet, index))));
+        json!({"targets": targets, "labels": {"fleet": name}})
+    };
+    let dir = staging.dir.path();
+    // The rules' own tests cover the delays.
+    let rules = std::fs::read_to_string(repository("docs/monitoring/vedette.rules.yml")).unwrap();
+    let rules = Vec::from_iter(rules.lines().filter(|line| !line.trim_start().starts_with("for:")));
+    std::fs::write(dir.join("rules.yml"), rules.join("\n")).unwrap();
+    let fleets = [targets("staging", &staging), targets("production", &production)];
+    let config = json!({
+        "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+        "rule_files": ["rules.yml"],
+        "scrape_configs": [{"job_name": "vedette", "static_configs": fleets}],
+    });
+    let port = free_port();
+    let prometheus = start_prometheus(&config.to_string(), port, dir);
+    let query = |expr: &str| {
+        let answer = get_json(port, &format!("/api/v1/query?query={}", escape(expr))).unwrap_or_default();
+        answer["data"]["result"].as_array().cloned().unwrap_or_default()
+    };
+    let alerts = || -> BTreeSet<String> {
+        let found = query("ALERTS{severity!=\"info\"}");
+        let label = |alert: &Value, name: &str| alert["metric"][name].as_str().unwrap_or_default().to_owned();
+        found
+            .iter()
+            .map(|alert| ["fleet", "alertname", "kind"].map(|name| label(alert, name)).join(" "))
+            .collect()
+    };
+    let report = || format!("{:?}\n{}", alerts(), prometheus.log());
+    let only_production_has = |names: &[&str]| {
+        let alerts = alerts();
+        names.iter().all(|name| alerts.iter().any(|alert| alert.trim() == format!("production {name}")))
+            && alerts.iter().all(|alert| alert.starts_with("production "))
+    };
+    eventually("both fleets are healthy", &report, || {
+        query("vedette:group_ok:min == 1").len() == 2 && alerts().is_empty()
+    });
+
+    production.sentinels[0].kill();
+    eventually("a dead target alerts", &report, || only_production_has(&["VedetteSentinelDown"]));
+    production.sentinels[1].kill();
+    eventually("the lost majority alerts", &report, || {
+        only_production_has(&["VedetteNoLeader", "VedetteProblem no-majority"])
+    });
+    production.sentinels[2].kill();
+    eventually("the lost fleet alerts", &report, || only_production_has(&["VedetteAbsent"]));
+    let rules = get_json(port, "/api/v1/rules").unwrap().to_string();
+    assert!(!rules.contains("lastError"), "{rules}");
+}
+
+fn start_prometheus(config: &str, port: u16, dir: &Path) -> Daemon {
+    let path = dir.join("prometheus.yml");
+    std::fs::write(&path, config).unwrap();
+    let args = vec![
+        format!("--config.file={}", path.display()),
+        format!("--storage.tsdb.path={}", dir.join("tsdb").display()),
+        format!("--web.listen-address=127.0.0.1:{port}"),
+    ];
+    start("prometheus", port, "prometheus", args, dir)
 }
 
 #[test]
@@ -89,14 +187,7 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
         .replace("vedette.rules.yml", &rules.display().to_string())
         .replace("\"10.0.0.1:26380\", \"10.0.0.2:26380\", \"10.0.0.3:26380\"", &targets.join(", "));
     assert!(config.contains(&targets[0]) && !config.contains("\"10.0.0."), "{config}");
-    let path = fleet.dir.path().join("prometheus.yml");
-    std::fs::write(&path, config).unwrap();
-    let args = vec![
-        format!("--config.file={}", path.display()),
-        format!("--storage.tsdb.path={}", fleet.dir.path().join("tsdb").display()),
-        format!("--web.listen-address=127.0.0.1:{port}"),
-    ];
-    let prometheus = start("prometheus", port, "prometheus", args, fleet.dir.path());
+    let prometheus = start_prometheus(&config, port, fleet.dir.path());
     let logs = fleet.logs();
     let report = || format!("{}{logs}", prometheus.log());
     let query = |expr: &str| get_json(port, &format!("/api/v1/query?query={}", escape(expr)));
@@ -109,11 +200,7 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
         value("vedette_proxy_ready{job=\"vedette-proxy\"}") == Some(1.0)
     });
 
-    let dashboard = std::fs::read_to_string(repository("docs/monitoring/grafana.json")).unwrap();
-    let dashboard: Value = serde_json::from_str(&dashboard).unwrap();
-    let mut used = Vec::new();
-    expressions(&dashboard, &mut used);
-    assert!(used.len() > 20, "{}", used.len());
+    let used = dashboard_expressions();
     for expr in &used {
         eventually(&format!("Prometheus understands {expr}"), &report, || {
             query(expr).is_some_and(|answer| answer["status"] == "success")

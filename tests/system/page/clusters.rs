@@ -169,7 +169,7 @@ fn cluster_and_problem_panels_have_data() {
             _ => "",
         };
         for target in panel["targets"].as_array().unwrap() {
-            let query = target["expr"].as_str().unwrap().replace("$group", ".*");
+            let query = target["expr"].as_str().unwrap().replace("$group", ".*").replace("$fleet", "");
             let query = format!("group(({query}) {condition})");
             queries.push(
                 json!({"expr": query, "eval_time": "1m", "exp_samples": [{"labels": "{}", "value": 1}]}),

@@ -2,6 +2,8 @@
 {{- if not .Values.metrics.enabled }}
   {{- fail "metrics.serviceMonitor.enabled needs metrics.enabled" }}
 {{- end }}
+{{- /* The alert rules and the dashboard keep fleets apart by this label. */}}
+{{- $fleet := printf "%s/%s" .Release.Namespace (include "vedette.fullname" .) }}
 {{- $labels := include "vedette.labels" (list . "sentinel") | fromYaml }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -18,6 +20,7 @@ spec:
     # Only the headless Service has a port of this name, so each sentinel is scraped once.
     - port: metrics
       interval: {{ quote .Values.metrics.serviceMonitor.interval }}
+      relabelings: [{ action: replace, targetLabel: fleet, replacement: {{ quote $fleet }} }]
 {{- if include "vedette.transparentProxy" . }}
 ---
 {{- /* Without jobLabel, so that the dashboard does not count the proxies as sentinels. */}}
@@ -34,5 +37,6 @@ spec:
   endpoints:
     - port: metrics
       interval: {{ quote .Values.metrics.serviceMonitor.interval }}
+      relabelings: [{ action: replace, targetLabel: fleet, replacement: {{ quote $fleet }} }]
 {{- end }}
 {{- end }}

@@ -83,6 +83,7 @@ pub(crate) fn collectors(
     sentinel::raft_commits(&metrics, status)?;
     sentinel::probes(&metrics, status)?;
     sentinel::failovers(&metrics, status)?;
+    sentinel::unplanned_failovers(&metrics, status)?;
     sentinel::webhooks(&metrics, status)?;
     archives::archives(&metrics, status)?;
     zones::zones(&metrics, status)?;

@@ -115,6 +115,26 @@ pub(super) fn failovers(m: &Metrics, status: &Status) -> Result<(), prometheus::
     )
 }
 
+/// `vedette_failovers_total` also counts switchovers, of which a rolling restart has several.
+pub(super) fn unplanned_failovers(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
+    const HOUR_MS: u64 = 3_600_000;
+    let mut counts = BTreeMap::from_iter(status.groups.iter().map(|group| (group.name.as_str(), 0.0)));
+    for incident in status.incidents.iter().filter(|incident| !incident.planned) {
+        let published = incident.step(StepKind::Published);
+        if published.is_some_and(|step| step.at_ms + HOUR_MS > status.time_ms)
+            && let Some(count) = counts.get_mut(incident.group.as_str())
+        {
+            *count += 1.0;
+        }
+    }
+    m.gauge(
+        "vedette_failovers_unplanned_last_hour",
+        "Failovers of the last hour that nobody requested, among the incident records.",
+        ["group"],
+        counts.into_iter().map(|(group, count)| ([group.to_owned()], count)),
+    )
+}
+
 pub(super) fn webhooks(m: &Metrics, status: &Status) -> Result<(), prometheus::Error> {
     let hooks = |value: &dyn Fn(&WebhookStatus) -> f64| {
         status.webhooks.iter().map(|hook| ([hook.name.clone()], value(hook))).collect::<Vec<_>>()

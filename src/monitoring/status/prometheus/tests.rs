@@ -221,3 +221,19 @@ fn group_and_commit_metrics_in_the_rules_and_the_dashboard_exist() {
         }
     }
 }
+
+#[test]
+fn only_recent_failovers_that_nobody_requested_count_as_unplanned() {
+    use crate::base::model::incident::{Incident, StepKind};
+    let mut status = sample::healthy();
+    let published = status.incidents.iter().find(|incident| incident.step(StepKind::Published).is_some());
+    let incident = Incident::clone(published.unwrap());
+    let published_ms = incident.step(StepKind::Published).unwrap().at_ms;
+    let series = format!(r#"vedette_failovers_unplanned_last_hour{{group="{}"}}"#, incident.group);
+    status.incidents =
+        [true, false, false].map(|planned| Incident { planned, ..incident.clone() }.into()).into();
+    for (age_ms, count) in [(3_599_999, 2.0), (3_600_000, 0.0)] {
+        status.time_ms = published_ms + age_ms;
+        assert_eq!(samples(&scrape(&status)).get(&series), Some(&count));
+    }
+}
