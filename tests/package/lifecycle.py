@@ -13,6 +13,7 @@ FINGERPRINT = "find {} -type f -exec sha256sum {{}} + -printf '%p %m %U %G\\n' |
 
 def check_contents(host):
     assert host.run("dpkg --verify vedette") == ""
+    assert "systemd (>= 251)" in host.run("dpkg-query -W -f '${Recommends}' vedette")
     assert host.run("readelf --sections /usr/bin/vedette | grep -c 'symtab\\|debug_' || true").strip() == "0"
     host.run("getent group vedette; vedette check /usr/share/doc/vedette/examples/*")
     listed = host.run("vedette --help", quiet=True).split("Usage:")[1].split("Options:")[0]
