@@ -14,6 +14,7 @@ use crate::archive::io::store::Location;
 use crate::base::model::Address;
 use crate::client::data::access::ServerAccessOptions;
 use crate::client::{Failure, SentinelOptions, duration};
+use crate::io::net::listener;
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -80,6 +81,8 @@ pub(crate) fn run(options: KubernetesOptions, run_command: RunCommand) -> Result
         Action::Run { args } => {
             files::write_configuration()?;
             secrets::copy_and_follow()?;
+            // The chart does not know the cluster's address family, and its arguments must suit older images too.
+            listener::extend_wildcard_to_ipv6();
             run_in_process(run_command, args)
         }
         Action::Prepare(logins) => jobs::prepare(&logins),

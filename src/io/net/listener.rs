@@ -10,6 +10,7 @@ use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
@@ -62,6 +63,19 @@ pub fn bind(
         return Err(BindError { host: hosts.join(" "), port, kind: io::ErrorKind::NotFound, why });
     }
     Ok(listeners)
+}
+
+static WILDCARD_COVERS_IPV6: AtomicBool = AtomicBool::new(false);
+
+/// Makes `0.0.0.0` in a `HOST:PORT` setting of this process stand for all IPv6 addresses too.
+pub(crate) fn extend_wildcard_to_ipv6() {
+    WILDCARD_COVERS_IPV6.store(true, Relaxed);
+}
+
+/// The argument of [`bind`] for the host of a `HOST:PORT` setting.
+pub(crate) fn hosts_for(host: &str) -> Vec<String> {
+    let ipv6 = (host == "0.0.0.0" && WILDCARD_COVERS_IPV6.load(Relaxed)).then_some("-::*");
+    std::iter::once(host).chain(ipv6).map(str::to_owned).collect()
 }
 
 /// Prefers a name's first IPv4 address, as Redis does.

@@ -8,6 +8,7 @@ use crate::io::process::{machine, stored_listener};
 use slog::{Logger, warn};
 use std::io::{self, Write};
 use std::net::SocketAddr;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -26,26 +27,29 @@ pub(super) const KEEPALIVE: Duration = Duration::from_secs(60);
 pub(super) const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 
 /// Under systemd the socket outlasts the process, so that clients wait in its backlog during a restart.
-pub(super) fn open_client_port(address: &Address) -> Result<std::net::TcpListener, String> {
+pub(super) fn open_client_port(address: &Address) -> Result<Vec<std::net::TcpListener>, String> {
     if let Some(socket) = stored_listener::take() {
         let wanted = listener::resolve(&address.host, address.port).ok();
         if socket.local_addr().is_ok_and(|actual| Some(actual) == wanted)
             && socket.set_nonblocking(true).is_ok()
         {
-            return Ok(socket);
+            return Ok(vec![socket]);
         }
         stored_listener::remove(socket);
         std::thread::sleep(RELEASE_DELAY);
     }
-    bind(address, "--listen").inspect(stored_listener::store)
+    bind(address, "--listen").inspect(|sockets| sockets.iter().take(1).for_each(stored_listener::store))
 }
 
 /// `flag` is the option that gave the address.
-pub(super) fn bind(address: &Address, flag: &str) -> Result<std::net::TcpListener, String> {
-    let cannot_listen = |why: String| format!("cannot listen on {address} ({why}); choose another {flag}");
-    let bound = listener::bind(std::slice::from_ref(&address.host), address.port, BACKLOG, |_| {});
-    let socket = bound.map_err(|error| cannot_listen(error.kind.to_string()))?.pop();
-    socket.ok_or_else(|| cannot_listen("no such address".to_owned()))
+pub(super) fn bind(address: &Address, flag: &str) -> Result<Vec<std::net::TcpListener>, String> {
+    listener::bind(&listener::hosts_for(&address.host), address.port, BACKLOG, |_| {})
+        .map_err(|error| format!("cannot listen on {address} ({}); choose another {flag}", error.kind))
+}
+
+/// Registers the sockets with the current runtime.
+pub(super) fn register(sockets: Vec<std::net::TcpListener>) -> io::Result<Vec<TcpListener>> {
+    sockets.into_iter().map(TcpListener::from_std).collect()
 }
 
 /// Raises the descriptor limit, and returns how many of the `wanted` clients can each connect to every shard.
@@ -62,9 +66,16 @@ pub(super) fn fit_clients(wanted: u32, shards: usize, reserved: usize, logger: &
     lowered
 }
 
-pub(super) async fn accept(socket: &TcpListener, warnings: &Warnings) -> (TcpStream, SocketAddr) {
+pub(super) async fn accept(sockets: &[TcpListener], warnings: &Warnings) -> (TcpStream, SocketAddr) {
     loop {
-        match socket.accept().await {
+        let next = std::future::poll_fn(|context| {
+            sockets
+                .iter()
+                .map(|socket| socket.poll_accept(context))
+                .find(Poll::is_ready)
+                .unwrap_or(Poll::Pending)
+        });
+        match next.await {
             Ok(accepted) => return accepted,
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {

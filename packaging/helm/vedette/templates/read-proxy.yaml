@@ -49,6 +49,7 @@ spec:
       containers:
         - name: proxy
           {{- include "vedette.container" (list . $proxy) | nindent 10 }}
+          # Under `kubernetes run`, 0.0.0.0 also covers IPv6 where the node has it.
           args: [kubernetes, run, proxy, {{ quote .Values.group.name }}, --replicas, --listen, "0.0.0.0:6379"]
           env:
             {{- include "vedette.files" (list . (dict "POD_CLI_YAML" (include "vedette.cliConfig" .))) | nindent 12 }}

@@ -132,7 +132,7 @@ pub(crate) async fn start(
     let http_plaintext = http::PlaintextClients::default();
     let mut http_thread = None;
     if let Some(http) = &config.http {
-        let listeners = listen("http", std::slice::from_ref(&http.host), http.port, &logger)?;
+        let listeners = listen("http", &listener::hosts_for(&http.host), http.port, &logger)?;
         let service = http::Service {
             status: status_reader,
             auth: http_auth.clone(),

@@ -19,7 +19,6 @@ use reads::Reads;
 use slog::{Logger, info, warn};
 use std::io;
 use std::sync::Arc;
-use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -50,17 +49,17 @@ struct Shared {
 /// Runs until a shutdown signal, then drains the connections.
 pub(crate) fn run(mut settings: Settings, destination: Destination, logger: &Logger) -> Result<(), String> {
     settings.connections_max = listener::fit_clients(settings.connections_max, 1, 0, logger);
-    let socket = listener::open_client_port(&settings.listen)?;
-    super::block_on(serve(socket, settings, destination, logger))
+    let sockets = listener::open_client_port(&settings.listen)?;
+    super::block_on(serve(sockets, settings, destination, logger))
 }
 
 async fn serve(
-    socket: std::net::TcpListener,
+    sockets: Vec<std::net::TcpListener>,
     settings: Settings,
     destination: Destination,
     logger: &Logger,
 ) -> io::Result<()> {
-    let socket = TcpListener::from_std(socket)?;
+    let sockets = listener::register(sockets)?;
     let mut shutdown = Shutdown::on_signals()?;
     let mut notifier = Notifier::from_environment();
     let (sender, route) = watch::channel(Route::default());
@@ -103,7 +102,7 @@ async fn serve(
     let signal = loop {
         discovery.update_report(|report| report.clients = connections.len());
         let (client, peer) = tokio::select! {
-            accepted = listener::accept(&socket, &shared.warnings) => accepted,
+            accepted = listener::accept(&sockets, &shared.warnings) => accepted,
             Some(_) = connections.join_next() => continue,
             signal = shutdown.requested() => break signal,
         };
@@ -114,7 +113,7 @@ async fn serve(
             listener::refuse_at_limit(client, &shared.warnings);
         }
     };
-    drop(socket);
+    drop(sockets);
     notifier.stopping();
     info!(logger, "stopping; draining {} connections", connections.len(); "reason" => signal);
     if timeout(settings.drain, async { while connections.join_next().await.is_some() {} }).await.is_err() {

@@ -17,18 +17,18 @@ use tokio::time::{sleep, timeout};
 
 /// The task ends at a shutdown signal, and closes the port.
 pub(super) fn start(
-    socket: std::net::TcpListener,
+    sockets: Vec<std::net::TcpListener>,
     context: &Arc<Context>,
     shutdown: Shutdown,
 ) -> io::Result<JoinHandle<()>> {
     let _runtime = context.connect_threads.enter();
-    Ok(tokio::spawn(accept(TcpListener::from_std(socket)?, context.clone(), shutdown)))
+    Ok(tokio::spawn(accept(listener::register(sockets)?, context.clone(), shutdown)))
 }
 
-async fn accept(socket: TcpListener, context: Arc<Context>, mut shutdown: Shutdown) {
+async fn accept(sockets: Vec<TcpListener>, context: Arc<Context>, mut shutdown: Shutdown) {
     loop {
         let (client, peer) = tokio::select! {
-            accepted = listener::accept(&socket, &context.warnings) => accepted,
+            accepted = listener::accept(&sockets, &context.warnings) => accepted,
             _ = shutdown.requested() => return,
         };
         let has_room = context.clients() < context.metrics.clients_max.load(Relaxed);

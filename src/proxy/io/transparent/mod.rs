@@ -94,7 +94,7 @@ pub(crate) fn run(
     panics::abort_on_panic(logger);
     machine::disable_huge_pages(logger);
     let clients_max = fit_clients(settings, options, 1, logger);
-    let socket = listener::open_client_port(&settings.listen)?;
+    let sockets = listener::open_client_port(&settings.listen)?;
     let http = options.http.as_ref().map(|address| listener::bind(address, "--http")).transpose()?;
     let connect_threads = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(options.threads)
@@ -130,12 +130,12 @@ pub(crate) fn run(
     });
     let ended = super::block_on(async {
         secrets.keep_current(context.clone())?;
-        if let Some(http) = http {
-            http::start(http, context.clone())?;
+        for socket in http.into_iter().flatten() {
+            http::start(socket, context.clone())?;
         }
         tokio::select! {
             biased;
-            ended = serve(socket, settings, &context) => ended,
+            ended = serve(sockets, settings, &context) => ended,
             () = follow_topology(settings, options, &context) => Ok(()),
             () = report_workers(&context) => Ok(()),
             () = context.discovery.check_masters(Probe::Request(context.server_tls.as_deref())) => Ok(()),
@@ -145,12 +145,12 @@ pub(crate) fn run(
     ended
 }
 
-async fn serve(socket: TcpListener, settings: &Settings, context: &Arc<Context>) -> io::Result<()> {
+async fn serve(sockets: Vec<TcpListener>, settings: &Settings, context: &Arc<Context>) -> io::Result<()> {
     let logger = &context.logger;
     let mut shutdown = Shutdown::on_signals()?;
     let mut notifier = Notifier::from_environment();
     worker::start_all(context)?;
-    let accepting = accept::start(socket, context, shutdown.clone())?;
+    let accepting = accept::start(sockets, context, shutdown.clone())?;
     info!(logger, "proxy listens on {}", settings.listen;
         "name" => &settings.name, "mode" => "transparent", "threads" => context.workers.len());
     notifier.ready("accepting connections");
