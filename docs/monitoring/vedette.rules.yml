@@ -36,8 +36,13 @@ groups:
           up{job="vedette"} or up{job=~"vedette-.*", job!~".*proxy.*", fleet!=""}
           or (up and on (fleet, instance, job) (vedette_build_info or vedette:sentinel:up))
       # The sentinels decide what maintenance explains: they list it as a notice, or not at all.
-      - record: vedette:sentinels_in_maintenance:max
-        expr: max by (fleet) (vedette:problem:max{kind="sentinel-down", severity="notice"})
+      - record: vedette:sentinels_in_maintenance:sum
+        expr: sum by (fleet) (vedette:problem:max{kind="sentinel-down", severity="notice"})
+      # A dead target does not say which sentinel it is, so maintenance must explain all of them.
+      - record: vedette:sentinel:down_for_maintenance
+        expr: >-
+          vedette:sentinel:up == 0
+          and on (fleet) count by (fleet) (vedette:sentinel:up == 0) <= vedette:sentinels_in_maintenance:sum
       - record: vedette:group_in_maintenance:max
         expr: >-
           max by (fleet, group) (vedette_group_paused == 1 or vedette_instance_paused)
@@ -158,15 +163,13 @@ groups:
         expr: >-
           min by (fleet, peer) (vedette_peer_connected) == 0
           unless on (fleet) (
-            count by (fleet) (min by (fleet, peer) (vedette_peer_connected) == 0) <= vedette:sentinels_in_maintenance:max)
+            count by (fleet) (min by (fleet, peer) (vedette_peer_connected) == 0) <= vedette:sentinels_in_maintenance:sum)
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}sentinel {{ $labels.peer }} is unreachable from at least one other sentinel"
       - alert: VedetteSentinelDown
-        expr: >-
-          vedette:sentinel:up == 0
-          unless on (fleet) count by (fleet) (vedette:sentinel:up == 0) <= vedette:sentinels_in_maintenance:max
+        expr: vedette:sentinel:up == 0 unless vedette:sentinel:down_for_maintenance
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -397,14 +400,13 @@ groups:
   - name: vedette.proxies
     rules:
       # The chart's job is named after its service, for example vedette-proxy-metrics.
-      # A proxy may be down while a server on its host is down for maintenance.
+      # A proxy may be down while the sentinel on its host is down for maintenance.
       - alert: VedetteProxyDown
         expr: >-
           max without (vedette_host) (
             label_replace(up{job=~".*vedette.*-proxy(-metrics)?"} == 0, "vedette_host", "$1", "instance", "(.*):.*")
-            unless on (fleet, vedette_host) (
-              label_replace(vedette:server_in_maintenance:max, "vedette_host", "$1", "address", "(.*):.*")
-              and on (fleet, group, address) max by (fleet, group, address) (vedette_instance_up) == 0))
+            unless on (fleet, vedette_host)
+            label_replace(vedette:sentinel:down_for_maintenance, "vedette_host", "$1", "instance", "(.*):.*"))
         for: 1m
         labels: { severity: critical }
         annotations:
