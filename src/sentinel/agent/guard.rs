@@ -61,12 +61,29 @@ impl Agent {
         }
     }
 
+    /// A replica needs no lease, so wrong settings would otherwise show only when its promotion pauses all writes.
+    fn warn_of_unheard_replica(&mut self, now: Instant, actions: &mut Vec<Action>) {
+        if self.next_unguarded_warning.is_none_or(|again| again <= now) {
+            self.next_unguarded_warning = Some(now + UNGUARDED_WARNING_INTERVAL);
+            let text = format!(
+                "{} is NOT GUARDED: no sentinel has ever answered this agent{}, so as master it would get no lease. \
+                 Compare `group`, `sentinels` and `sentinel-pass-file` with the sentinels' configuration",
+                self.plan.announced,
+                self.reasons()
+            );
+            actions.push(Action::Tell { warning: true, text });
+        }
+    }
+
     /// Fences a master that has no lease. Lifts the fence when the lease is renewed or the server becomes a
     /// replica, so that its clients get READONLY instead of blocking.
     pub(super) fn guard(&mut self, now: Instant, actions: &mut Vec<Action>) {
         let needs_no_fence = self.replica || self.is_vouched(now);
         if needs_no_fence {
-            if self.next_unguarded_warning.take().is_some() && self.is_vouched(now) {
+            let is_unheard = self.epoch == 0 && !self.is_vouched(now);
+            if is_unheard && self.sentinels.iter().all(|link| link.error.is_some()) {
+                self.warn_of_unheard_replica(now, actions);
+            } else if self.next_unguarded_warning.take().is_some() && self.is_vouched(now) {
                 let text = format!("{} is guarded now", self.plan.announced);
                 actions.push(Action::Tell { warning: false, text });
             }

@@ -303,3 +303,15 @@ fn agent_of_replica_sleeps_between_polls() {
     harness.run(5000);
     assert!(harness.agent.next_wakeup() > Instant::from_millis(harness.now));
 }
+
+#[test]
+fn the_agent_of_a_replica_warns_if_no_sentinel_has_ever_answered() {
+    for (reply, warnings) in [(None, 1), (Some(("other", 5)), 0)] {
+        let mut harness = Harness::new();
+        (harness.role, harness.sentinel_replies) = ("slave", vec![None, None, reply]);
+        harness.run(5000);
+        harness.sentinel_replies = vec![None; 3];
+        harness.run(5000);
+        assert_eq!(harness.logged.iter().filter(|text| text.contains("NOT GUARDED")).count(), warnings);
+    }
+}
