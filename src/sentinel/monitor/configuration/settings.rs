@@ -49,7 +49,8 @@ impl Settings {
             let value = pair[1].as_str()?;
             let value =
                 group_settings::validate(name, value).map_or_else(|_| value.into(), |(_, it)| it.into());
-            let assumed = admission::SETTINGS.into_iter().find(|assumed| assumed == name);
+            let mut of_stock = admission::SETTINGS.into_iter().chain([replication_login::CERTIFICATE_USER]);
+            let assumed = of_stock.find(|assumed| assumed == name);
             Some((assumed.or_else(|| Some(directives::find(name)?.name))?, value))
         });
         let mut values = Vec::from_iter(values);
