@@ -2,9 +2,9 @@
 
 use super::Forecaster;
 use super::outcome::{Obstacle, Prediction, Survivors, Votes, is_lost};
+use crate::base::model::NodeId;
 use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::tolerance::{Outcome, Place, SentinelPlace};
-use crate::base::model::{Address, NodeId};
 use crate::sentinel::failover::loss::OffsetHistory;
 use crate::sentinel::ledger::Group;
 
@@ -47,7 +47,7 @@ impl Forecaster<'_> {
             ));
             survivors.failed_check = Some(finding.about([closed]).step(step.on([closed])));
         }
-        let intact = survivors.predict(group, votes, is_held);
+        let mut intact = survivors.predict(group, votes, is_held);
         if intact.obstacle.is_some() || !table.affects_failovers() {
             return intact;
         }
@@ -61,18 +61,26 @@ impl Forecaster<'_> {
             let prediction = survivors.predict(group, votes.with_left(0), is_held);
             return Prediction { obstacle: Some(Obstacle::Election), ..prediction };
         };
+        let led_by = |id: NodeId, votes: Votes| {
+            Survivors::observed(group, self.registry, offsets, lost, |at| table.is_blocked(id, at), self.now)
+                .predict(group, votes, is_held)
+        };
+        // In mode `available`, the first leader promotes one of the servers that it can use before it hands over.
+        if !group.settings.safe() {
+            let failovers = self.electable(lost).map(|(id, votes)| led_by(id, votes));
+            let risks = failovers.filter(|it| it.outcome == Outcome::Failover).map(|it| it.at_risk);
+            intact.at_risk = risks.fold(intact.at_risk, Ord::max);
+        }
         let failure = |(id, votes): (NodeId, Votes)| {
-            let is_blocked = |at: &Address| table.is_blocked(id, at);
             // Only a leader that can use the master shrinks its sync set and grants its lease.
-            if intact.outcome == Outcome::Pause && is_blocked(&group.master) {
+            if intact.outcome == Outcome::Pause && table.is_blocked(id, &group.master) {
                 return Some(Prediction {
                     outcome: Outcome::Outage,
                     obstacle: Some(Obstacle::Access),
                     ..intact.clone()
                 });
             }
-            let prediction = Survivors::observed(group, self.registry, offsets, lost, is_blocked, self.now)
-                .predict(group, votes, is_held);
+            let prediction = led_by(id, votes);
             let obstacle = match prediction.obstacle.as_ref()? {
                 Obstacle::Quorum => Obstacle::Election,
                 _ => Obstacle::Access,

@@ -315,6 +315,15 @@ fn a_standby_that_served_a_catch_up_is_not_mistaken_for_a_takeover() {
     assert_eq!(run.compare_forecast().unwrap()[0].outcome, Outcome::Failover);
 }
 
+/// In mode `available`, the first leader after the loss cannot reach the replica with the confirmed writes.
+#[test]
+fn the_forecast_allows_for_a_leader_that_promotes_before_it_hands_over() {
+    let mut run = Run::new(100_474, flaws::draw_layout);
+    run.settle().unwrap();
+    let (flaw, groups) = run.compare_with_flaw().unwrap();
+    assert_eq!((flaw, groups[0].expected.at_risk), (Flaw::ServerCut, AtRisk::Confirmed));
+}
+
 /// Two sentinels survive no loss, like a fleet that was set up with two.
 #[test]
 fn a_shrunken_fleet_is_unhealthy_until_that_is_acknowledged() {
