@@ -6,6 +6,7 @@ A function that breaks something returns the function that repairs it. zoned_fle
 import contextlib
 import fnmatch
 import itertools
+import shutil
 import signal
 import threading
 import time
@@ -67,6 +68,7 @@ REMEDIES = {
     "login-follower-*": "auth-pass-file",
     "login-replica*": "masteruser and masterauth that all the others accept",
     "login-*": "lacks the sentinels' user, its password",
+    "permission-renamed-lpush/*": "command names, and restart it without its data files",
     "permission-renamed-*": "enable SLAVEOF",
     "permission-replication-*": "masteruser and masterauth that all the others accept",
     "permission-*-ping/*": r"\+ping",
@@ -78,7 +80,7 @@ REMEDIES = {
     "disk-candidate-*/stock": "^start ",
     "disk-*": "free space .* or repair",
     "setting-*-min-replicas/*": "lower min-replicas-to-write",
-    "setting-*-maxmemory/*": "raise maxmemory",
+    "setting-*-maxmemory*": "raise maxmemory",
     "setting-*-evicts/*": "replica-ignore-maxmemory",
     "setting-*-maxclients/*": "maxclients",
     "setting-*-priority/*": "replica-priority",
@@ -249,6 +251,24 @@ def second_address(fleet: ZonedFleet) -> Repair:
     return repair
 
 
+def lacks_a_command(fleet: ZonedFleet) -> Repair:
+    """d2 confirms a write that it cannot execute."""
+    machine = fleet["d2"]
+    restore_file = config_line("d2", 'rename-command LPUSH ""')(fleet)
+    fleet.await_health()
+    key = f"list:{time.monotonic_ns()}"
+    fleet.admin(fleet["d1"], "LPUSH", key, 1)
+    if fleet.admin(fleet["d1"], "WAIT", 2, 5000) == 2:
+        fleet.confirmed.append(key)
+
+    def repair() -> None:
+        restore_file()
+        machine.signal(signal.SIGKILL)
+        shutil.rmtree(Path(machine.dir, "appendonlydir"))
+        fleet.restart(machine)
+    return repair
+
+
 def lose_both_copies(fleet: ZonedFleet) -> None:
     """Only d1 and d3 have the last confirmed writes."""
     cut("d1", "d2")(fleet)
@@ -336,6 +356,9 @@ add("permission-minimal-slaveof", "stock", denied("d2", "sentinel", "+slaveof"),
 add("permission-replica-slaveof", "stock", denied("d3", "sentinel", "+slaveof"), "d3", users="full")
 add("permission-replica-vedette", "sync", denied("d3", "sentinel", "+vedette"), "d3", users="full")
 add("permission-preferred-slaveof", "stock", denied("d2", "sentinel", "+slaveof"), "d2", users="full", second_candidate=True)
+# The sentinels can no longer lower the min-replicas-to-write that they have set.
+add("permission-master-config", "stock", denied("d1", "sentinel", "+config"), loss=Loss(("d2", "d3"), is_tolerated=False), users="full")
+add("permission-renamed-lpush", "stock", lacks_a_command, "d2")
 add("permission-renamed-slaveof", "stock", config_line("d2", 'rename-command SLAVEOF ""\nrename-command REPLICAOF ""'), "d2")
 add("permission-renamed-config", "stock", config_line("d2", 'rename-command CONFIG ""'))
 
@@ -362,6 +385,7 @@ add("disk-replica-fails", "sync-disk", disk("d3", "fails"), "d3")
 add("setting-candidate-min-replicas", "async sync stock", setting("d2", "min-replicas-to-write", "2"), "d2")
 add("setting-preferred-min-replicas", "async stock", setting("d2", "min-replicas-to-write", "2"), "d2", second_candidate=True)
 add("setting-candidate-maxmemory", "async stock", setting("d2", "maxmemory", "1"), "d2")
+add("setting-candidate-maxmemory-volatile", "stock", both(setting("d2", "maxmemory-policy", "volatile-lru"), setting("d2", "maxmemory", "1")), "d2")
 add("setting-candidate-evicts", "stock", both(setting("d2", "maxmemory", "1gb"), setting("d2", "replica-ignore-maxmemory", "no")), "d2")
 add("setting-candidate-maxclients", "async stock", setting("d2", "maxclients", "1"), "d2")
 add("setting-candidate-priority", "async stock", setting("d2", "replica-priority", "0"), "d2 d1")

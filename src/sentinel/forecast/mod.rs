@@ -7,6 +7,8 @@ mod remedy;
 mod servers;
 mod shrinkage;
 mod summary;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use layout::PlannedGroup;
 pub(crate) use summary::describe_layout;

@@ -93,7 +93,7 @@ pub(super) struct Survivors {
     pub min_replicas: usize,
     /// The replicas that may be promoted. Which of them has the newest writes is decided only by the failure.
     pub candidates: Vec<Address>,
-    /// Why one of them would take no writes as master.
+    /// Why one of them would be unfit as master, or why the remaining master would take no writes.
     pub failed_check: Option<Finding>,
 }
 
@@ -138,6 +138,7 @@ impl Survivors {
             failed_check: None,
         };
         if has_master && !group.failing_over() {
+            survivors.failed_check = servers.stuck_min_replicas(survivors.streaming);
             return survivors;
         }
         let preview = preview_without(group, registry, offsets, now, |at| left(at).is_none());
@@ -188,10 +189,7 @@ impl Survivors {
                             .on([candidate]),
                     ),
             };
-            servers
-                .disk_fault(candidate)
-                .or_else(|| servers.memory_fault(candidate))
-                .or_else(|| lacking.map(cause))
+            servers.candidate_fault(candidate).or_else(|| lacking.map(cause))
         };
         survivors.failed_check = survivors.candidates.iter().find_map(check);
         survivors

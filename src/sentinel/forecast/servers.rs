@@ -2,13 +2,15 @@
 //! broken or unknown.
 
 use crate::base::model::Address;
+use crate::base::model::differences::UserMismatch;
 use crate::base::model::problems::{self, Problem, ProblemKind, Severity};
 use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::tolerance::enumerate;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::{Instance, Registry};
 use crate::sentinel::monitor::readiness::Proof;
-use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::{admission, sdown};
+use crate::sentinel::replicas::refusals::servers_refusing;
 
 const LOGINS_DESCRIBED_MAX: usize = 4;
 
@@ -48,13 +50,66 @@ impl<'a> Servers<'a> {
         )
     }
 
+    /// Why the candidate would refuse writes as master, lack confirmed ones, or not be found by clients.
+    pub fn candidate_fault(self, candidate: &Address) -> Option<Finding> {
+        [Self::disk_fault, Self::memory_fault, Self::admission_fault, Self::announcement_fault]
+            .into_iter()
+            .find_map(|check| check(self, candidate))
+    }
+
+    /// The master would keep a `min-replicas-to-write` above `streaming` that the sentinels have set.
+    pub fn stuck_min_replicas(self, streaming: usize) -> Option<Finding> {
+        let master = &self.group.master;
+        let value = self.group.managed.get(master)?.value.count;
+        let mut refusing =
+            ["config|get", "config|set"].into_iter().flat_map(|right| servers_refusing(self.group, right));
+        let is_stuck = self.registry.get(master)?.checks.needs_replicas && refusing.any(|at| at == master);
+        (is_stuck && streaming < value).then(|| {
+            let text =
+                format!("Give the sentinels' ACL user +config|get and +config|set, or lower it on {master}");
+            Finding::new(format!(
+                "the sentinels may no longer lower min-replicas-to-write {value} on {master}"
+            ))
+            .about([master])
+            .step(Step::new(Action::Configure, text).on([master]))
+        })
+    }
+
+    fn admission_fault(self, replica: &Address) -> Option<Finding> {
+        let mut losing = admission::ROWS.iter().filter(|row| row.violation.loses_writes());
+        let row = losing.find(|row| row.violation.applies(self.group, self.registry, replica))?;
+        let finding = Finding::new(row.problem).after(&format!("{replica} may be promoted"));
+        Some(finding.about([replica]).step(Step::new(Action::Configure, row.remedy).on([replica])))
+    }
+
+    /// Another shared address could be a floating one that follows the master.
+    fn announcement_fault(self, replica: &Address) -> Option<Finding> {
+        let master = &self.group.master;
+        let (own, of_master) = (self.group.announced.get(replica)?, self.group.announced.get(master)?);
+        let is_copied = own.ip.as_ref() == Some(&master.host)
+            && replica.host != master.host
+            && (&own.hostname, own.port, own.tls_port)
+                == (&of_master.hostname, of_master.port, of_master.tls_port);
+        is_copied.then(|| {
+            let step = Step::new(Action::Configure, format!("Correct cluster-announce-ip on {replica}"));
+            Finding::new(format!(
+                "{replica} may be promoted, and announces the address of {master} to clients"
+            ))
+            .about([replica])
+            .step(step.on([replica]))
+        })
+    }
+
     /// A replica ignores its `maxmemory`, which applies again once it is promoted.
-    pub fn memory_fault(self, replica: &Address) -> Option<Finding> {
+    fn memory_fault(self, replica: &Address) -> Option<Finding> {
         let memory = |at| Some(&self.registry.get(at)?.stats.as_ref()?.memory);
         let (own, of_master) = (memory(replica)?, memory(&self.group.master)?);
         let limit =
             own.limit_bytes.filter(|limit| of_master.limit_bytes.is_none_or(|higher| higher > *limit))?;
-        (own.used_bytes? > limit && own.policy.as_deref() == Some("noeviction")).then(|| {
+        // An asynchronous cache may lose any key, and takes writes again once it has evicted enough.
+        let is_cache =
+            self.group.required_durability().is_async() && own.policy.as_ref()?.starts_with("allkeys-");
+        (own.used_bytes? > limit && !is_cache).then(|| {
             let step = Step::new(Action::RaiseMemory, format!("Raise maxmemory on {replica}")).on([replica]);
             Finding::new(format!("{replica} may be promoted, and is above its maxmemory"))
                 .about([replica])
@@ -106,10 +161,20 @@ impl<'a> Servers<'a> {
                 Vec::from_iter(candidates().filter(|(at, it)| is_unknown(at, it)).map(|(at, _)| at));
             (!servers.is_empty()).then(|| format!("{what} {}", enumerate(servers, "and")))
         };
+        // A difference is no failure, because the sentinels cannot tell whether any client logs in as that user.
+        let lacks_users = |_: &Address, server: &Instance| {
+            let master = self.registry.get(&self.group.master);
+            let both =
+                master.and_then(|it| server.configuration.users.confirmed_with(&it.configuration.users));
+            both.is_some_and(|(own, of_master)| {
+                own.differences(of_master, false).any(|(_, mismatch)| mismatch != UserMismatch::Extra)
+            })
+        };
         let lists = [
             list("the permission to promote", &|_, it| !it.is_promotion_tested()),
             list("min-replicas-to-write on", &|at, it| it.own_min_replicas(self.group, at).is_err()),
             list("the login of the other replicas to", &has_unknown_login),
+            list("whether clients need the users that are missing or different on", &lacks_users),
         ];
         lists.into_iter().flatten().collect()
     }

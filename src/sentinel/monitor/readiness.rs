@@ -1,7 +1,9 @@
 //! Tries beforehand what a failover will need of each server: this sentinel's access to it, its own settings and disk,
 //! and its login to the other servers. `fleet::readiness` combines the results of all sentinels.
 
+use super::admission::FailedCommands;
 use super::configuration::{digest, printable, replication_login};
+use super::info::InstanceInfo;
 use super::instances::{Instance, PingError};
 use super::rejection::Rejection;
 use super::request::Request;
@@ -100,11 +102,13 @@ pub struct ServerChecks {
     report: Option<(Box<ServerReport>, Instant)>,
     is_overdue: bool,
     /// INFO shows that `min-replicas-to-write` is in effect, but not its value.
-    needs_replicas: bool,
+    pub(crate) needs_replicas: bool,
+    pub(super) failed_commands: FailedCommands,
 }
 
 impl ServerChecks {
-    pub(super) fn observe(&mut self, info: &Info<'_>) {
+    pub(super) fn observe(&mut self, info: &Info<'_>, facts: &InstanceInfo) {
+        self.failed_commands.observe(info, facts);
         self.needs_replicas = info.get("min_slaves_good_slaves").is_some();
     }
 }
@@ -171,11 +175,10 @@ impl Instance {
         let Some(login) = report.logins.iter().find(|login| login.address == *address) else {
             return Proof::Unknown;
         };
+        let tried_at = asked_at.earlier_by(Duration::from_millis(login.age_ms));
         match &login.fault {
-            // The target may have been down, or another process, at the time.
-            _ if asked_at.earlier_by(Duration::from_millis(login.age_ms)) < target.link_since => {
-                Proof::Unknown
-            }
+            // Either server may have been down or cut off at the time, or the target another process.
+            _ if tried_at < target.link_since.max(self.link_since) => Proof::Unknown,
             Some(fault) => Proof::Broken(printable(fault)),
             None => Proof::Proven,
         }
@@ -293,5 +296,30 @@ impl Monitor {
             Some(RedisError::UnknownCommand) => Err(Cause::UnknownSlaveof),
             _ => Ok(()),
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::instances::Link;
+    use super::*;
+    use crate::base::model::readiness::LoginCheck;
+
+    #[test]
+    fn a_login_from_before_either_server_was_reached_again_is_unknown() {
+        let (address, at) = (Address::new("a", 1), Instant::from_millis);
+        let server = |link_ms| Instance {
+            link: Link::Up,
+            facts: InstanceInfo::read("role:slave\nvedette_role:replica", at(100), 0),
+            ..Instance::new("m", at(link_ms))
+        };
+        for (source_ms, target_ms, is_known) in [(0, 0, true), (60, 0, false), (0, 60, false)] {
+            let logins =
+                vec![LoginCheck { address: address.clone(), age_ms: 50, fault: Some("timeout".into()) }];
+            let mut source = server(source_ms);
+            source.checks.report =
+                Some((Box::new(ServerReport { logins, ..ServerReport::default() }), at(100)));
+            assert_eq!(source.login_to(&address, &server(target_ms)) != Proof::Unknown, is_known);
+        }
     }
 }

@@ -60,6 +60,29 @@ fn the_forecast_names_the_sync_quorum_that_a_layout_needs() {
 }
 
 #[test]
+fn the_forecast_names_a_stock_candidate_that_lacks_a_user_or_a_database() {
+    let builder = Fleet::builder().data(Data::Stock).directive("repl-diskless-sync-delay", "0");
+    let mut fleet = builder.zones(&["a", "b", "c"]).start();
+    let zones =
+        fleet.data.iter().zip(["a", "b", "c"]).map(|(it, zone)| format!("127.0.0.1:{}={zone}", it.port));
+    await_result(&fleet, &format!("config set {GROUP} zones {}", Vec::from_iter(zones).join(",")), 0, "");
+    let mut master = Wire::connect(fleet.data[0].port);
+    assert!(master.line("ACL SETUSER app on >secret").is_ok());
+    await_result(&fleet, "explain --lose a", 0, "users that are missing or different on");
+
+    fleet.data[1].kill();
+    fleet.data[1].add_arguments(&["--databases", "2"]);
+    fleet.data[1].start();
+    // A snapshot with this database would make the replica exit.
+    fleet.wait("the replica has synced", DEADLINE, || {
+        let role = Wire::once(fleet.data[1].port, &["ROLE"]);
+        role.is_some_and(|role| role.as_array().is_some_and(|items| items[3].as_str() == Some("connected")))
+    });
+    assert!(master.line("SELECT 2").is_ok() && master.line("SET key 1").is_ok());
+    await_result(&fleet, "explain --lose a", 1, "lacks a database");
+}
+
+#[test]
 fn sites_switch_and_the_standby_takes_over() {
     const EAST: [usize; 3] = [0, 1, 4];
     const WEST: [usize; 3] = [2, 3, 5];

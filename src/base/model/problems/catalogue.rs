@@ -319,6 +319,7 @@ pub const CONDITIONS: &[&str] = &[
     "read-only-replicas",
     "replicas-keep-keys",
     "enough-databases",
+    "replicas-apply-writes",
     "supervised-servers",
     "supervised-cluster",
 ];

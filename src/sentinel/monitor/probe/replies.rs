@@ -203,7 +203,7 @@ fn on_info_reply(instance: &mut Instance, asked: &PendingRequest, reply: &Reply,
         facts.bundled = None;
     }
     instance.write_errors.observe(&info, facts.is_master(), now);
-    instance.checks.observe(&info);
+    instance.checks.observe(&info, &facts);
     instance.traffic.record(asked.at, now, &info);
     let before = instance.facts.take();
     if facts.bundled.is_none() && instance.write_errors.needs_hello() {

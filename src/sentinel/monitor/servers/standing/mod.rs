@@ -86,6 +86,8 @@ impl<'a> Standing<'a> {
             Some("may have dropped keys, because it has replica-ignore-maxmemory no")
         } else if violates(Violation::TooFewDatabases) {
             Some("lacks a database of its master")
+        } else if violates(Violation::DroppedCommands) {
+            Some("has failed to execute writes of its master")
         } else {
             None
         }
