@@ -61,6 +61,8 @@ pub mod tolerance;
 pub(crate) mod upgrade;
 pub mod verify;
 pub mod webhook;
+#[doc(hidden)]
+pub mod webhook_path;
 
 pub use address::Address;
 #[doc(hidden)]

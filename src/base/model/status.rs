@@ -19,6 +19,7 @@ use crate::base::model::server_fault::{LoginFault, ServerFault};
 use crate::base::model::server_stats::ServerStats;
 use crate::base::model::settings::{FileReport, SentinelDifference};
 use crate::base::model::software::Software;
+use crate::base::model::webhook_path::WebhookPathStatus;
 use crate::base::model::{Address, Epoch, NodeId, Offset, reply};
 use crate::base::stdx::tally;
 use serde::{Deserialize, Serialize, Serializer};
@@ -88,6 +89,9 @@ pub struct Status {
     pub events: Vec<Event>,
     #[serde(flatten, serialize_with = "reply::write_webhooks", deserialize_with = "reply::read_webhooks")]
     pub webhooks: Vec<WebhookStatus>,
+    /// The paths to the receivers, of this sentinel and of the peers that report theirs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub webhook_paths: Vec<WebhookPathStatus>,
     /// All automatic failovers are held: too many groups lost their master together.
     #[serde(default)]
     pub held: Option<HeldStatus>,

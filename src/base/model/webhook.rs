@@ -19,7 +19,8 @@ pub struct DeadLetter {
 }
 
 /// A webhook's delivery progress.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Progress {
     pub webhook: String,
     /// Every event up to this ID was delivered, filtered out or abandoned.

@@ -4,6 +4,7 @@ use crate::base::model::NodeId;
 use crate::base::model::event::EventKind;
 use crate::base::model::settings::{LocalSetting, SentinelDifference};
 use crate::base::model::status::{Status, WebhookStatus};
+use crate::base::model::webhook_path::{ANY_SENDER_LEVEL, WebhookPathStatus};
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
 use crate::client::fleet::FleetClient;
@@ -12,10 +13,13 @@ use crate::client::output::render;
 use crate::client::sentinel::client::Client;
 use crate::client::{Failure, SentinelOptions, duration, print, print_json, print_result};
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// Delays the progress notice, because most deliveries finish sooner.
 const NOTICE_AFTER: Duration = Duration::from_secs(2);
+/// How long a test waits for the other sentinels once it is delivered. A request times out after 10 s.
+const RESULTS_WAIT: Duration = Duration::from_secs(12);
 
 #[derive(clap::Subcommand, Clone, Debug)]
 pub(in crate::cli) enum WebhookAction {
@@ -25,7 +29,7 @@ pub(in crate::cli) enum WebhookAction {
         #[arg(long)]
         json: bool,
     },
-    /// Send a test event and wait until the receiver accepts it
+    /// Send a test event from every sentinel, and wait until the receiver accepts it
     Test {
         /// Webhook name
         name: String,
@@ -131,6 +135,15 @@ fn list(options: &SentinelOptions, status: &Status) -> Result<(), Failure> {
     let mut text = table.to_string();
     text.push('\n');
     text.push_str(&differences);
+    for path in &status.webhook_paths {
+        let WebhookPathStatus { webhook, sentinel, .. } = path;
+        if let Some(error) = &path.error {
+            text.push_str(&format!("{webhook}: the last attempt of sentinel {sentinel} failed: {error}\n"));
+        }
+        if path.is_sender && Some(*sentinel) != status.raft_leader {
+            text.push_str(&format!("{webhook}: sentinel {sentinel} delivers in place of the leader\n"));
+        }
+    }
     if let Some(leader) = status.peers.iter().find(|peer| Some(peer.id) == deliverer(status)) {
         text.push_str(&format!(
             "sentinel {} is the leader and delivers webhooks; to see its errors, run: {}\n",
@@ -141,9 +154,9 @@ fn list(options: &SentinelOptions, status: &Status) -> Result<(), Failure> {
     print(text)
 }
 
-/// The leader, which delivers webhooks, unless it is the queried sentinel.
+/// The leader, if only it delivers webhooks and knows their errors, unless it is the queried sentinel.
 fn deliverer(status: &Status) -> Option<NodeId> {
-    status.raft_leader.filter(|leader| *leader != status.node)
+    status.raft_leader.filter(|leader| *leader != status.node && status.feature_level < ANY_SENDER_LEVEL)
 }
 
 fn state(status: &Status, webhook: &WebhookStatus) -> String {
@@ -176,51 +189,92 @@ fn dead(status: &Status, name: Option<&str>, json: bool) -> Result<(), Failure> 
 }
 
 /// The test event takes the normal path, so it also exercises the Raft log, the delivering sentinel and
-/// ordering.
+/// ordering. It succeeds if any sentinel delivers it, as an alert would.
 fn test(session: &mut FleetClient, name: &str, timeout: Duration, json: bool) -> Result<(), Failure> {
     let before = session.status()?;
     find(&before, name)?;
     let known = before.events.last().map_or(0, |event| event.id);
     session.request_once(&["SENTINEL", "WEBHOOKS", "TEST", name])?;
     let started = Instant::now();
-    let mut notified = false;
+    let (mut notified, mut test) = (false, None);
     loop {
         let status = session.status()?;
         let webhook = find(&status, name)?;
-        if started.elapsed() > NOTICE_AFTER && !std::mem::replace(&mut notified, true) {
-            let (state, left) =
-                (state(&status, webhook), timeout.saturating_sub(started.elapsed()).as_secs());
-            eprintln!(
-                "{name}: not delivered yet ({state}); waiting {left} s more, Ctrl-C ends only this command"
-            );
+        let tests = status.events.iter().filter(|it| it.kind == EventKind::WebhookTest && it.payload == name);
+        test = test.or(tests.map(|event| event.id).filter(|id| *id > known).min());
+        let dead_letter = webhook.dead.iter().find(|dead_letter| Some(dead_letter.id) == test);
+        let delivered = test.filter(|id| webhook.delivered_up_to >= *id && dead_letter.is_none());
+        let outcomes = outcomes(&status, name, test, delivered.is_some());
+        let lines = String::from_iter(outcomes.iter().map(|(id, outcome)| format!("\n  sentinel {id}: {outcome}")));
+        if let Some(dead_letter) = dead_letter {
+            let why = &dead_letter.why;
+            return Err(Failure::new(format!("{name}: delivery of the test event failed permanently: {why}{lines}")));
         }
-        let ours = |id: u64| id > known;
-        let tests = status
-            .events
-            .iter()
-            .filter(|event| event.kind == EventKind::WebhookTest && event.payload == name && ours(event.id));
-        if let Some(test) = tests.min_by_key(|event| event.id) {
-            if let Some(dead_letter) = webhook.dead.iter().find(|dead_letter| dead_letter.id == test.id) {
-                return Err(Failure::new(format!(
-                    "{name}: delivery of the test event failed permanently: {}",
-                    dead_letter.why
-                )));
+        if let Some(id) = delivered {
+            let is_complete = outcomes.iter().all(|(_, outcome)| *outcome != Outcome::NoResult);
+            if is_complete || started.elapsed() > timeout.min(RESULTS_WAIT) {
+                let sentinels = Vec::from_iter(outcomes.iter().map(|(id, outcome)| {
+                    json!({ "id": id, "delivered": *outcome == Outcome::Delivered, "result": outcome.to_string() })
+                }));
+                let result = json!({ "webhook": name, "delivered_event": id, "sentinels": sentinels });
+                return print_result(json, &result, format!("{name}: delivered (event {id}){lines}\n"));
             }
-            if webhook.delivered_up_to >= test.id {
-                let result = json!({ "webhook": name, "delivered_event": test.id });
-                return print_result(json, &result, format!("{name}: delivered (event {})\n", test.id));
-            }
-        }
-        if webhook.disabled.is_some() || started.elapsed() > timeout {
+        } else if webhook.disabled.is_some() || started.elapsed() > timeout {
             return Err(Failure::new(format!(
-                "{name}: not delivered after {} s ({}; {} pending); the event stays in the queue",
+                "{name}: not delivered after {} s ({}; {} pending); the event stays in the queue{lines}",
                 started.elapsed().as_secs(),
                 state(&status, webhook),
                 webhook.pending,
             )));
+        } else if started.elapsed() > NOTICE_AFTER && !std::mem::replace(&mut notified, true) {
+            let (state, left) = (state(&status, webhook), timeout.saturating_sub(started.elapsed()).as_secs());
+            eprintln!("{name}: not delivered yet ({state}); waiting {left} s more, Ctrl-C ends only this command");
         }
         session.pause(started)?;
     }
+}
+
+/// What a test has shown about one sentinel.
+#[derive(Debug, PartialEq, Eq)]
+enum Outcome {
+    Delivered,
+    Failed(String),
+    NoResult,
+    NotTested(&'static str),
+}
+
+impl std::fmt::Display for Outcome {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Outcome::Delivered => f.write_str("delivered"),
+            Outcome::Failed(why) => write!(f, "FAILED: {why}"),
+            Outcome::NoResult => f.write_str("no result yet"),
+            Outcome::NotTested(why) => write!(f, "not tested: {why}"),
+        }
+    }
+}
+
+fn outcomes(status: &Status, name: &str, test: Option<u64>, is_delivered: bool) -> Vec<(NodeId, Outcome)> {
+    let outcome = |id: NodeId| {
+        if status.feature_level < ANY_SENDER_LEVEL {
+            return match Some(id) == status.raft_leader {
+                true if is_delivered => Outcome::Delivered,
+                true => Outcome::NoResult,
+                false => Outcome::NotTested("only the leader delivers until the fleet's upgrade is confirmed"),
+            };
+        }
+        let Some(path) = status.webhook_paths.iter().find(|path| path.sentinel == id && path.webhook == name) else {
+            let mut differences = status.sentinel_differences.iter().filter(|it| it.setting == LocalSetting::Webhook);
+            let is_missing = differences.any(|it| it.name == name && it.missing.contains(&id));
+            return Outcome::NotTested(if is_missing { "its file lacks this webhook" } else { "it sends no reports" });
+        };
+        match path.test.as_ref().filter(|result| test.is_some_and(|id| result.event >= id)) {
+            Some(result) => result.error.clone().map_or(Outcome::Delivered, Outcome::Failed),
+            None => Outcome::NoResult,
+        }
+    };
+    let ids = BTreeSet::from_iter(status.peers.iter().map(|peer| peer.id).chain([status.node]));
+    ids.into_iter().map(|id| (id, outcome(id))).collect()
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! 2. every `Action::Webhook`: [`AlertSender::own`] or [`AlertSender::disown`].
 //!
 //! It must feed each [`Progress`] back as `Input::Webhook`, merge [`status`] into the snapshot's webhooks
-//! with [`merge_status`], and pass on each `AlertUpdate`. None of these calls blocks.
+//! with [`merge_status`], and pass on each `AlertUpdate` and each change of the paths. None of these calls blocks.
 //!
 //! Requests do not follow redirects and ignore proxy environment variables. The connect timeout is 5 s, the
 //! total timeout is 10 s, and at most 4 KB of a response are read. Dropping the sender cancels requests in
@@ -13,6 +13,7 @@
 //!
 //! [`status`]: AlertSender::status
 
+use super::connection_checks::ConnectionChecks;
 use super::webhook_client::WebhookClient;
 use crate::base::config::Secret;
 use crate::base::config::webhook::{TEMPLATE_BYTES_MAX, WebhookConfig};
@@ -20,6 +21,7 @@ use crate::base::model::alert::AlertUpdate;
 use crate::base::model::event::Event;
 use crate::base::model::status::WebhookStatus;
 use crate::base::model::webhook::{Progress, WebhookAssignment};
+use crate::base::model::webhook_path::WebhookPath;
 use crate::base::stdx::Rng;
 use crate::base::stdx::time::Now;
 use crate::monitoring::alerts::delivery::{Action, Answer, Delivery, Input};
@@ -52,12 +54,14 @@ pub enum StartError {
 pub struct AlertSender {
     inputs: mpsc::UnboundedSender<Message>,
     status: watch::Receiver<Vec<WebhookStatus>>,
+    paths: watch::Receiver<BTreeMap<String, WebhookPath>>,
     setups: BTreeMap<String, Setup>,
 }
 
 enum Message {
     Input(Input),
     AwaitFleet(String),
+    CheckConnections,
     Update(Box<AlertUpdate>),
     Replace(Box<(Target, WebhookClient)>),
 }
@@ -182,6 +186,7 @@ impl AlertSender {
         let (inputs, input_queue) = mpsc::unbounded_channel();
         let (progress, progress_queue) = mpsc::unbounded_channel();
         let (status_sender, status) = watch::channel(Vec::new());
+        let (paths_sender, paths) = watch::channel(BTreeMap::new());
         let task = DeliveryTask {
             delivery: Delivery::new(cluster, targets, rng),
             clients,
@@ -189,16 +194,28 @@ impl AlertSender {
             logger,
             progress,
             status: status_sender,
+            paths: paths_sender,
+            checks: ConnectionChecks::default(),
             in_flight: JoinSet::new(),
             webhook_by_task: BTreeMap::new(),
         };
         tokio::spawn(task.run(input_queue));
-        Ok((AlertSender { inputs, status, setups }, progress_queue))
+        Ok((AlertSender { inputs, status, paths, setups }, progress_queue))
     }
 
     /// See [`Delivery::await_fleet`].
     pub(crate) fn await_fleet(&self, name: String) {
         self.send(Message::AwaitFleet(name));
+    }
+
+    /// From now on, connects to every receiver at intervals.
+    pub(crate) fn check_connections(&self) {
+        self.send(Message::CheckConnections);
+    }
+
+    /// [`Delivery::paths`], if they have changed since the last call.
+    pub(crate) fn take_paths(&mut self) -> Option<BTreeMap<String, WebhookPath>> {
+        self.paths.has_changed().unwrap_or(false).then(|| self.paths.borrow_and_update().clone())
     }
 
     /// Sets the cluster name. No event is sent until it is known.
@@ -282,6 +299,8 @@ struct DeliveryTask<C> {
     logger: Logger,
     progress: mpsc::UnboundedSender<Progress>,
     status: watch::Sender<Vec<WebhookStatus>>,
+    paths: watch::Sender<BTreeMap<String, WebhookPath>>,
+    checks: ConnectionChecks,
     in_flight: JoinSet<Answer>,
     /// The webhook name for each request in flight.
     webhook_by_task: BTreeMap<tokio::task::Id, String>,
@@ -311,6 +330,10 @@ impl<C: Fn() -> Now> DeliveryTask<C> {
                     let Some(webhook) = self.webhook_by_task.remove(&id) else { continue };
                     Input::Answered { webhook, answer }
                 },
+                Some((webhook, error)) = self.checks.next() => {
+                    self.delivery.note_connection(&webhook, error);
+                    Input::Tick
+                },
                 () = sleep => Input::Tick,
             };
             self.delivery.handle((self.clock)(), input, &mut actions);
@@ -318,6 +341,7 @@ impl<C: Fn() -> Now> DeliveryTask<C> {
                 self.execute(action);
             }
             self.status.send_replace(self.delivery.status());
+            self.paths.send_replace(self.delivery.paths());
         }
     }
 
@@ -326,10 +350,17 @@ impl<C: Fn() -> Now> DeliveryTask<C> {
         match message {
             Message::Input(input) => return input,
             Message::AwaitFleet(name) => self.delivery.await_fleet((self.clock)().mono, name),
+            Message::CheckConnections => {
+                self.clients.iter().for_each(|(name, client)| self.checks.start(name.clone(), client.clone()));
+            }
             Message::Update(update) => self.delivery.update((self.clock)(), *update, actions),
             Message::Replace(replacement) => {
                 let (target, client) = *replacement;
-                self.clients.insert(target.name.clone(), Arc::new(client));
+                let client = Arc::new(client);
+                if self.checks.has_started() {
+                    self.checks.start(target.name.clone(), client.clone());
+                }
+                self.clients.insert(target.name.clone(), client);
                 self.delivery.replace_target((self.clock)(), target);
             }
         }

@@ -5,6 +5,7 @@ use crate::base::stdx::time::Wall;
 use crate::io::net::tls::https_client;
 use crate::monitoring::alerts::delivery::Answer;
 use crate::monitoring::alerts::{Endpoint, HttpRequest, Target, Vendor, error_body, retry};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
@@ -60,37 +61,51 @@ impl WebhookClient {
         })
     }
 
-    pub(crate) async fn post(self: std::sync::Arc<Self>, request: HttpRequest, at: Wall) -> Answer {
+    pub(crate) async fn post(self: Arc<Self>, request: HttpRequest, at: Wall) -> Answer {
+        let mut post = match self.prepare().await {
+            Ok(http) => http.post(self.endpoint.reveal()).body(request.body),
+            Err(why) => return Answer::Failed(why),
+        };
+        for (name, value) in request.headers {
+            post = post.header(name, value);
+        }
+        match post.send().await {
+            Ok(response) => self.read(response, at).await,
+            Err(error) => Answer::Failed(self.describe(&error)),
+        }
+    }
+
+    /// Connects as a request would, with the same name lookup, proxy and TLS handshake, and then closes the connection. It
+    /// sends no request, because some receivers act on any: a heartbeat monitor counts even `HEAD`.
+    pub(crate) async fn check_connection(self: &Arc<Self>) -> Result<(), String> {
+        // The client has no call that only connects. It speaks only HTTP/1, and refuses a request for HTTP/2 once it has
+        // connected. The URL has neither the path nor the credentials.
+        let request = self.prepare().await?.request(reqwest::Method::OPTIONS, self.endpoint.to_string());
+        match request.version(reqwest::Version::HTTP_2).send().await {
+            Err(error) if error.is_connect() || error.is_timeout() => Err(self.describe(&error)),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    async fn prepare(self: &Arc<Self>) -> Result<&reqwest::Client, String> {
         let client = self.clone();
         let build = || async move {
             let built = tokio::task::spawn_blocking(move || client.build()).await;
             built.unwrap_or_else(|_| Err("cannot create an HTTP client".to_owned()))
         };
-        let sent = match self.http.get_or_try_init(build).await {
-            Ok(http) => self.send(http, request).await,
-            Err(why) => Err(why),
-        };
-        match sent {
-            Ok(response) => self.read(response, at).await,
-            Err(why) => Answer::Failed(why),
-        }
-    }
-
-    async fn send(&self, http: &reqwest::Client, request: HttpRequest) -> Result<reqwest::Response, String> {
+        let http = self.http.get_or_try_init(build).await?;
         if self.proxy.is_some() {
             self.resolver.check_before_proxy().await?;
         }
-        let mut post = http.post(self.endpoint.reveal()).body(request.body);
-        for (name, value) in request.headers {
-            post = post.header(name, value);
+        Ok(http)
+    }
+
+    fn describe(&self, error: &reqwest::Error) -> String {
+        let why = guarded_http::describe(error, TOTAL_TIMEOUT);
+        match &self.proxy {
+            Some(proxy) => format!("through the proxy {proxy}: {why}"),
+            None => why,
         }
-        post.send().await.map_err(|error| {
-            let why = guarded_http::describe(&error, TOTAL_TIMEOUT);
-            match &self.proxy {
-                Some(proxy) => format!("through the proxy {proxy}: {why}"),
-                None => why,
-            }
-        })
     }
 
     async fn read(&self, mut response: reqwest::Response, at: Wall) -> Answer {

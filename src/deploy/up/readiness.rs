@@ -34,6 +34,7 @@ pub(super) fn is_healthy(plan: &Plan, status: &Status, is_restart: bool) -> bool
             _ if problem.is_about_archive() => false,
             // Edits of the files can cause these, and the fleet works regardless.
             _ if problem.is(ProblemKind::SentinelsDiffer) || problem.is(ProblemKind::WebhookFailing) => false,
+            _ if problem.is(ProblemKind::WebhookUnreachable) => false,
             Some(group) if !group.servers().all(|server| is_own(plan, server)) => {
                 is_own(plan, &group.master) && problem.is_outage()
             }

@@ -18,6 +18,8 @@ use std::collections::BTreeSet;
 pub(super) const LIFETIME_MS: u64 = 8 * 60 * 1000;
 /// How long the alert of a one-off event fires after it is sent.
 const ONE_OFF_LIFETIME_MS: u64 = 15 * 60 * 1000;
+/// A test ends by itself. An alert that is resolved within `group_wait`, 30 s by default, would notify nobody.
+const TEST_LIFETIME_MS: u64 = 60 * 1000;
 /// Alertmanager ignores an end time that is still in the future on its own clock, so end times are backdated.
 /// Repeating the resolved alert covers a larger clock skew.
 const BACKDATE_MS: u64 = 5000;
@@ -57,6 +59,9 @@ pub(super) fn body_at(
             (event.kind, State::Firing { since_ms: event.at_ms, for_ms: LIFETIME_MS })
         }
         ProblemTransition::Ends(begun) => (begun, ended),
+        ProblemTransition::Moment if event.kind == EventKind::WebhookTest => {
+            (event.kind, State::Firing { since_ms: event.at_ms, for_ms: TEST_LIFETIME_MS })
+        }
         ProblemTransition::Moment => {
             let heartbeat = context.target.filter.heartbeat().map(|every| every * HEARTBEATS_MISSED);
             let for_ms = heartbeat.map_or(ONE_OFF_LIFETIME_MS, |lifetime| lifetime.as_millis() as u64);

@@ -66,6 +66,11 @@ pub(super) fn resolve_body(context: &AlertContext<'_>, id: &ProblemId) -> Result
     Ok(envelope(context, RESOLVE, &dedup_key(context, id))?.to_string().into_bytes())
 }
 
+/// Resolves the incident that a `+webhook-test` triggers.
+pub(super) fn resolve_test_body(context: &AlertContext<'_>) -> Result<Vec<u8>, String> {
+    Ok(envelope(context, RESOLVE, &context.id())?.to_string().into_bytes())
+}
+
 /// The problem that the event's own request resolves.
 pub(super) fn resolved(event: &Event) -> Option<ProblemId> {
     let kind = match event.kind.turn() {

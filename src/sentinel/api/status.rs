@@ -111,7 +111,8 @@ pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
         }),
         archives: state.archives.statuses(node, now),
         drills: drill::status(node, now),
-        webhooks: webhooks::statuses(node.config, node.ledger),
+        webhooks: webhooks::statuses(node),
+        webhook_paths: node.readiness.webhook_table(node.config.id).statuses(),
         proxies: Vec::new(),
         sentinel_differences: node.peers.setting_differences(),
         ..Status::default()

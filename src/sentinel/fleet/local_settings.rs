@@ -1,4 +1,4 @@
-//! Compares the settings that each sentinel takes from its own file, and that apply only while it leads.
+//! Compares the settings that each sentinel takes from its own file.
 //!
 //! Sentinels exchange a digest of each setting when they connect. The message also carries the state of a rotation,
 //! and is repeated when that changes. The digests stay in memory: the status shows only which sentinels agree.
@@ -75,11 +75,6 @@ impl LocalSettings {
         }
     }
 
-    fn webhook_names(&self) -> BTreeSet<&str> {
-        let webhooks = self.digests.keys().filter(|(setting, _)| *setting == LocalSetting::Webhook);
-        webhooks.map(|(_, name)| name.as_str()).collect()
-    }
-
     pub(crate) fn message(&self) -> PeerMessage {
         let entries = self.digests.iter().map(|((setting, name), digest)| json!([setting, name, digest]));
         let text = Value::Array(entries.chain([json!({ "rotation": self.rotation })]).collect()).to_string();
@@ -124,15 +119,6 @@ pub(super) fn differences(sentinels: &BTreeMap<NodeId, LocalSettings>) -> Vec<Se
         Some(SentinelDifference { setting: key.0, name: key.1.clone(), variants, missing })
     });
     differing.take(DIFFERENCES_MAX).collect()
-}
-
-/// The sentinels whose webhooks are only some of another sentinel's. Other differences do not show that an alert
-/// would be lost, because each host may have a receiver and a name of its own.
-pub(super) fn missing_webhooks(sentinels: &BTreeMap<NodeId, LocalSettings>) -> Vec<NodeId> {
-    let all = Vec::from_iter(sentinels.iter().map(|(id, settings)| (*id, settings.webhook_names())));
-    let lacking =
-        all.iter().filter(|(_, own)| all.iter().any(|(_, other)| own != other && own.is_subset(other)));
-    lacking.map(|(id, _)| *id).collect()
 }
 
 /// Omits what may differ by host: paths, the proxy, the CAs and credentials. The contents of files are omitted too,

@@ -101,11 +101,6 @@ impl Peers {
         local_settings::differences(&self.settings)
     }
 
-    /// May include this sentinel.
-    pub(crate) fn missing_webhooks(&self) -> Vec<NodeId> {
-        local_settings::missing_webhooks(&self.settings)
-    }
-
     pub(crate) fn disconnect(&mut self, id: NodeId) {
         self.settings.remove(&id);
         if let Some(peer) = self.peers.get_mut(&id) {

@@ -1,9 +1,11 @@
 //! Scripts, hooks and webhooks: which of them an event triggers, and how far they have run. The leader's daemon
-//! runs them, and `Hooks` commits their progress so that the next leader does not repeat them.
+//! runs scripts and hooks, and `senders` says who delivers each webhook. `Hooks` commits the progress, so that it
+//! survives a change of leader.
 
 pub(crate) mod alerts;
 pub mod job;
 pub mod queue;
+mod senders;
 pub(crate) mod webhooks;
 
 use super::Action;
@@ -27,14 +29,15 @@ pub(crate) struct Hooks {
     pending_events: Vec<(EventKind, String)>,
     next_commit: Option<Instant>,
     webhooks: WebhookCursors,
+    pub(crate) senders: senders::Senders,
     pub(crate) alerts: alerts::Alerts,
 }
 
 impl Hooks {
-    /// Tells the daemon whether this node delivers webhooks and runs scripts and hooks. `is_owner` is true if
-    /// it does.
+    /// Tells the daemon whether this node runs scripts and hooks. The one that does also chooses the senders of the
+    /// webhooks.
     pub(crate) fn assign(&mut self, node: &NodeView<'_>, is_owner: bool, actions: &mut Vec<Action>) {
-        webhooks::assign(node.config, node.ledger, is_owner, actions);
+        self.senders.set_leading(node, is_owner, actions);
         // Progress reported in an earlier term is out of date.
         self.progress = node.ledger.errands_done();
         actions.push(Action::Errands { done: is_owner.then(|| self.progress.clone()) });

@@ -1,13 +1,12 @@
-//! Assigns webhook delivery to the leader, and batches its delivery progress into the log a few times per
-//! second. `daemon::delivery` sends the requests.
+//! The leader batches the delivery progress of all senders into the log a few times per second. `daemon::delivery` sends
+//! the requests.
 
 use super::Hooks;
-use crate::base::config::sentinel::SentinelConfig;
 use crate::base::model::status::{DeadLetterStatus, WebhookStatus};
-use crate::base::model::webhook::{DeadLetter, Progress, WebhookAssignment};
+use crate::base::model::webhook::{DeadLetter, Progress};
+use crate::base::model::webhook_path::Activity;
 use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::Action;
-use crate::sentinel::ledger::Ledger;
+use crate::sentinel::fleet::view::NodeView;
 use crate::sentinel::ledger::decision::Decision;
 use std::collections::BTreeMap;
 
@@ -113,6 +112,7 @@ impl WebhookCursors {
 
 impl Hooks {
     pub(crate) fn on_webhook_progress(&mut self, now: Instant, progress: Progress) {
+        self.senders.note_cursor(&progress.webhook, progress.up_to);
         self.webhooks.record(now, progress);
     }
 
@@ -137,33 +137,10 @@ impl Hooks {
     }
 }
 
-pub(super) fn assign(config: &SentinelConfig, ledger: &Ledger, is_owner: bool, actions: &mut Vec<Action>) {
-    for webhook in &config.webhooks {
-        let office = is_owner.then(|| ledger.webhook_office(&webhook.name));
-        actions.push(Action::Webhook { name: webhook.name.clone(), office });
-    }
-}
-
-/// Updates the local webhook senders after a log entry changed their state.
-pub(crate) fn update(
-    config: &SentinelConfig,
-    ledger: &Ledger,
-    decisions: &[Decision],
-    actions: &mut Vec<Action>,
-) {
-    if !decisions.iter().any(Decision::changes_webhooks) {
-        return;
-    }
-    for webhook in &config.webhooks {
-        let asked = |d: &Decision| matches!(d, Decision::Webhook { name, .. } if *name == webhook.name);
-        let wake = decisions.iter().any(asked);
-        let office = Some(WebhookAssignment { wake, ..ledger.webhook_office(&webhook.name) });
-        actions.push(Action::Webhook { name: webhook.name.clone(), office });
-    }
-}
-
-/// The committed delivery status. The daemon adds what only the sender knows.
-pub(crate) fn statuses(config: &SentinelConfig, ledger: &Ledger) -> Vec<WebhookStatus> {
+/// The committed delivery status, with the errors that a peer reports as the sender. If this sentinel is the sender, the
+/// daemon adds its own.
+pub(crate) fn statuses(node: &NodeView<'_>) -> Vec<WebhookStatus> {
+    let (config, ledger, table) = (node.config, node.ledger, node.readiness.webhook_table(node.config.id));
     let status = |webhook: &crate::base::config::webhook::WebhookConfig| {
         let delivered_up_to = ledger.webhooks.get(&webhook.name).copied().unwrap_or(0);
         let state = ledger.webhook_cares.get(&webhook.name);
@@ -171,11 +148,15 @@ pub(crate) fn statuses(config: &SentinelConfig, ledger: &Ledger) -> Vec<WebhookS
         let waiting = ledger.events_after(delivered_up_to).filter(|event| filter.wants(event));
         let replay = state.map_or(0, |state| state.replay.iter().filter(|event| filter.wants(event)).count());
         let dead = state.map(|state| state.dead.iter().map(dead_letter).collect());
+        let mut of_peers = table.paths(&webhook.name).filter(|(id, _)| *id != config.id);
+        let sender = of_peers.find(|(_, path)| path.activity != Activity::Standby).map(|(_, path)| path);
         WebhookStatus {
             name: webhook.name.clone(),
             format: webhook.format.clone(),
             delivered_up_to,
             pending: (waiting.count() + replay) as u64,
+            failures: sender.map_or(0, |path| path.failures),
+            last_error: sender.and_then(|path| path.request_error.clone()),
             disabled: state.and_then(|state| state.disabled.clone()),
             dead: dead.unwrap_or_default(),
             given_up: state.map_or(0, |state| state.given_up),

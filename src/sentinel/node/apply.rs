@@ -6,7 +6,6 @@ use crate::base::stdx::time::Now;
 use crate::sentinel::consensus;
 use crate::sentinel::fleet::proposals::OUTCOME_UNKNOWN;
 use crate::sentinel::group::GroupRuntime;
-use crate::sentinel::hooks::webhooks;
 use crate::sentinel::ledger::decision::{Decision, Entry};
 use crate::sentinel::ledger::{Ledger, MemberDecision};
 use crate::sentinel::{Action, PeerMessage, drill};
@@ -174,9 +173,7 @@ impl Sentinel {
                 }
             }
         }
-        if !replayed && self.is_active_leader() {
-            webhooks::update(&self.config, &self.ledger, &entry.decisions, actions);
-        }
+        self.hooks.senders.on_applied(&view!(self), &entry.decisions, actions);
         self.clusters.on_ledger_changed(now.mono, &self.ledger, &self.config.clusters);
         if let Some((proposed_in, reply_to)) = self.proposals.take_pending(index) {
             if proposed_in != term {

@@ -57,6 +57,7 @@ impl Sentinel {
         self.check_sites(now, actions);
         self.check_archives(now, actions);
         self.check_alerts(now, actions);
+        self.check_webhook_senders(now.mono, actions);
         self.commit_webhook_progress(now, actions);
         self.tick_drills(now, actions);
         self.commit_job_progress(now, actions);
@@ -119,15 +120,6 @@ impl Sentinel {
         if !decisions.is_empty() {
             // If the proposal is lost, the next check repeats it.
             let _ = self.propose(now, decisions, actions);
-        }
-    }
-
-    fn commit_webhook_progress(&mut self, now: Now, actions: &mut Vec<Action>) {
-        if self.is_active_leader()
-            && let Some(decision) = self.hooks.take_webhook_report(now.mono)
-        {
-            let refused = self.propose(now, vec![decision.clone()], actions).is_err();
-            self.hooks.webhook_report_done(now.mono, refused.then_some(decision));
         }
     }
 

@@ -44,6 +44,7 @@ mod setting_checks;
 mod settings;
 mod shared_state;
 mod start;
+mod webhooks;
 
 use super::archives::Archives;
 use super::cluster::Clusters;
@@ -181,7 +182,7 @@ impl Sentinel {
             Input::Credentials { by_group, cluster } => {
                 self.take_credentials(by_group, cluster.as_ref(), actions);
             }
-            Input::Webhook(progress) => self.hooks.on_webhook_progress(now.mono, progress),
+            Input::Webhook(progress) => self.on_own_webhook_progress(now.mono, progress, actions),
             Input::DrillEnded { card } => self.drills.drill_ended(card),
             Input::Rehearsed { group, trouble } => self.on_preflight_result(now, group, trouble, actions),
         }

@@ -116,6 +116,7 @@ impl Sentinel {
             }
             PeerMessage::ClientLimit(limit) => self.note_peer_client_limit(now.mono, from, limit),
             PeerMessage::Readiness(report) => self.readiness.record(now.mono, from, report),
+            PeerMessage::WebhookProgress(progress) => self.on_webhook_progress(now.mono, progress),
             PeerMessage::Zone(zone) => self.commit_zone(now, from, &zone, actions),
             PeerMessage::Join(request) => self.admit(now, &request, actions),
             PeerMessage::Forwarded { id, error } => {

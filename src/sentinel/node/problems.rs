@@ -28,8 +28,6 @@ const HEALTHY_GROUP_INTERVAL: Duration = Duration::from_millis(3500);
 const FOLLOWER_GROUP_INTERVAL: Duration = Duration::from_secs(15);
 /// Outlasts one lost report.
 const CLIENT_LIMIT_AGE_MAX: Duration = Duration::from_millis(2500);
-/// Longer than a rolling restart that adds a webhook and waits for a healthy status after each sentinel.
-const MISSING_WEBHOOK_GRACE: Duration = Duration::from_secs(3600);
 /// An older peer closes the link on [`PeerMessage::ClientLimit`].
 const CLIENT_LIMIT_LOG_VERSION: u16 = 9;
 
@@ -53,8 +51,6 @@ pub(super) struct ProblemInputs {
     reached_client_limit: Option<usize>,
     /// The limit that each peer has reached, and when it last said so.
     peer_client_limits: BTreeMap<NodeId, (u64, Instant)>,
-    /// The voters that lack a webhook, and since when.
-    missing_webhooks: BTreeMap<NodeId, Instant>,
     fleet_checked_at: Option<Instant>,
     /// The ledger's applied index, and when it was first seen here.
     applied: Option<(u64, Instant)>,
@@ -62,12 +58,7 @@ pub(super) struct ProblemInputs {
 
 impl ProblemInputs {
     fn of_peers(&self) -> impl Iterator<Item = Problem> {
-        let limits =
-            self.peer_client_limits.iter().map(|(id, (limit, _))| problems::client_limit(*id, *limit));
-        let overdue = self.missing_webhooks.iter().filter(|(_, since)| {
-            self.fleet_checked_at.is_some_and(|now| now >= **since + MISSING_WEBHOOK_GRACE)
-        });
-        limits.chain(overdue.map(|(id, _)| problems::missing_webhooks(*id)))
+        self.peer_client_limits.iter().map(|(id, (limit, _))| problems::client_limit(*id, *limit))
     }
 }
 
@@ -108,7 +99,7 @@ impl Sentinel {
         }
     }
 
-    fn report_readiness(&mut self, now: Instant, actions: &mut Vec<Action>) {
+    pub(super) fn report_readiness(&mut self, now: Instant, actions: &mut Vec<Action>) {
         let (registry, checks) = (self.monitor.registry(), self.problem_inputs.process.checks.clone());
         let report = self.readiness.update(now, self.config.id, &self.ledger, &self.peers, registry, checks);
         for to in Readiness::recipients(&self.ledger, &self.peers) {
@@ -138,14 +129,6 @@ impl Sentinel {
             }
         }
         self.peers.record_settings(self.config.id, settings);
-    }
-
-    fn track_missing_webhooks(&mut self, now: Instant) {
-        let known = std::mem::take(&mut self.problem_inputs.missing_webhooks);
-        let voters = &self.consensus.members().voters;
-        let lacking = self.peers.missing_webhooks().into_iter().filter(|id| voters.contains(id));
-        self.problem_inputs.missing_webhooks =
-            lacking.map(|id| (id, known.get(&id).copied().unwrap_or(now))).collect();
     }
 
     fn rotation_problem(&self) -> Option<Problem> {
@@ -251,7 +234,6 @@ impl Sentinel {
         self.report_client_limit(actions);
         self.report_rotation(actions);
         self.report_readiness(now.mono, actions);
-        self.track_missing_webhooks(now.mono);
         self.problem_inputs
             .peer_client_limits
             .retain(|_, (_, at)| now.mono.since(*at) < CLIENT_LIMIT_AGE_MAX);

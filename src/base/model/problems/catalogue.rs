@@ -109,6 +109,8 @@ kinds! {
     WebhookDisabled "webhook-disabled" Warning [Configure "Correct its URL, and run" ("webhooks" "enable" "{}")];
     WebhookFailing "webhook-failing" Warning
         [Configure "Repair the receiver or its settings, and run" ("webhooks" "test" "{}")];
+    WebhookUnreachable "webhook-unreachable" Notice
+        [Configure "Let every sentinel's host reach the receiver, compare their URLs and secrets, and run" ("webhooks" "test" "{}")];
     WebhookDeadLetters "webhook-dead-letters" Notice
         [Inspect "See them with" ("webhooks" "dead" "{}")] [Other "Resend them with" ("webhooks" "replay" "{}")];
     TooManyProblems "too-many-problems" Critical [Inspect "Run `vedette status` to list all problems"];

@@ -2,14 +2,15 @@
 
 use super::archive::of_archive;
 use super::drills::of_schedule;
-use super::{Problem, ProblemKind, Severity};
+use super::{Problem, ProblemKind};
 use crate::base::model::NodeId;
 use crate::base::model::certificate::{CertificateFile, Validity};
 use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::model::remedy::{Action, Step};
-use crate::base::model::settings::{FileReport, SentinelDifference};
+use crate::base::model::settings::{FileReport, LocalSetting, SentinelDifference};
 use crate::base::model::status::{Status, WebhookStatus};
 use crate::base::model::tolerance::enumerate;
+use crate::base::model::webhook_path::ANY_SENDER_LEVEL;
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
 
@@ -39,11 +40,13 @@ pub(crate) fn of_fleet(status: &Status) -> Vec<Problem> {
     if !status.sentinel_differences.is_empty() {
         let shown = status.sentinel_differences.iter().take(DIFFERENCES_SHOWN_MAX);
         let evidence = Vec::from_iter(shown.map(SentinelDifference::sentence)).join(" ");
-        found.push(Problem::new(
-            ProblemKind::SentinelsDiffer,
-            "",
-            evidence + " Only the leader's settings apply.",
-        ));
+        let is_of_webhooks = status.sentinel_differences.iter().all(|it| it.setting == LocalSetting::Webhook);
+        let effect = match status.feature_level >= ANY_SENDER_LEVEL {
+            true if is_of_webhooks => "",
+            true => " Only the leader's hooks, scripts and schedules apply.",
+            false => " Only the leader's settings apply.",
+        };
+        found.push(Problem::new(ProblemKind::SentinelsDiffer, "", evidence + effect));
     }
     found.extend(status.webhooks.iter().filter_map(webhook));
     found.extend(status.archives.iter().flat_map(|archive| of_archive(archive, status)));
@@ -72,18 +75,6 @@ pub(crate) fn of_proxy(proxy: &ProxyStatus) -> Option<Problem> {
     };
     let ProxyStatus { name, host, listen, .. } = proxy;
     Some(Problem::new(kind, &proxy.id(), format!("The proxy of {name} on {host} ({listen}) {predicate}.")))
-}
-
-/// Only the leader delivers, so one election can silence these webhooks.
-pub(crate) fn missing_webhooks(node: NodeId) -> Problem {
-    let evidence = format!(
-        "Sentinel {node} has had fewer webhooks than another sentinel for more than an hour. The missing ones get no \
-         alerts while it leads."
-    );
-    Problem {
-        severity: Severity::Warning,
-        ..Problem::new(ProblemKind::SentinelsDiffer, &node.to_string(), evidence)
-    }
 }
 
 pub(crate) fn client_limit(node: NodeId, limit: u64) -> Problem {

@@ -19,7 +19,7 @@ mod zones;
 
 pub(crate) use catalogue::ProblemKind;
 pub(crate) use cluster::of_cluster;
-pub(crate) use fleet::{client_limit, is_seen_only_by_leader, missing_webhooks, of_fleet, of_proxy};
+pub(crate) use fleet::{client_limit, is_seen_only_by_leader, of_fleet, of_proxy};
 pub(crate) use group::{GroupContext, of_group};
 pub(crate) use rotation::of_rotation;
 pub(crate) use tracker::Tracker;

@@ -96,6 +96,9 @@ impl Shell {
         }
         let no_majority = !self.core.is_fresh(now.mono) && !self.core.is_removed() && !self.core.is_joining();
         self.majority_warning.check(now.mono, no_majority, &self.logger);
+        if let Some(paths) = self.alerts.take_paths() {
+            self.core.note_webhook_paths(paths);
+        }
         let status_due = self.status_due <= now.mono;
         if status_due {
             self.status_due = now.mono + STATUS_EVERY;

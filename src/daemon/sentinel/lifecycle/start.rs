@@ -116,6 +116,7 @@ pub(crate) async fn start(
         alerts.named(&cluster);
     }
 
+    alerts.check_connections();
     let alert_status = alerts.status();
     let (hooks, hook_events) = HookRunner::new(logger.clone());
 

@@ -2,9 +2,12 @@
 //!
 //! Retries use exponential backoff with jitter. [`crate::monitoring::alerts::retry`] classifies status codes.
 
+use super::direct::{Direct, Origin};
 use super::webhook::{Flight, Webhook};
 use super::{Action, Answer, BufferedEvent};
+use crate::base::model::event::EventKind;
 use crate::base::model::webhook::{Progress, shorten};
+use crate::base::model::webhook_path::Activity;
 use crate::base::stdx::time::{Duration, Now};
 use crate::monitoring::alerts::Vendor;
 use crate::monitoring::alerts::retry::{RETRY_AFTER_MAX, Verdict, verdict};
@@ -26,6 +29,14 @@ impl Webhook {
         jitter: f64,
         actions: &mut Vec<Action>,
     ) {
+        let test = match (&self.direct, self.in_flight) {
+            (Some(Direct::Local(Origin::Test, event)), _) => Some(event.id),
+            (_, Some(Flight::Queued(id))) => {
+                ring.get(&id).filter(|held| held.event.kind == EventKind::WebhookTest).map(|_| id)
+            }
+            _ => None,
+        };
+        self.note_response(&answer, test);
         if let Some(direct) = self.direct.take() {
             return self.on_direct_response(now, direct, answer, jitter, actions);
         }
@@ -33,17 +44,20 @@ impl Webhook {
             return self.on_renewal_response(now, answer, actions);
         }
         let Some(flight) = self.in_flight.take() else { return };
-        let Some(owned_since) = self.owned_since else { return };
         let held = match flight {
             Flight::Queued(id) if id <= self.cursor => return,
             Flight::Queued(id) => ring.get(&id),
             Flight::Replayed(id) => self.replay.iter().find(|held| held.event.id == id),
         };
-        let Some((event, since)) = held.map(|held| (held.event.clone(), held.arrived.max(owned_since)))
+        let Some((event, since)) = held.map(|held| (held.event.clone(), held.arrived.max(self.trying_since)))
         else {
             return;
         };
         let (outcome, why, retry_after) = self.classify_response(answer);
+        // A former owner reports only a delivery, so that the next one does not repeat it.
+        if self.owned_since.is_none() && outcome != Verdict::Taken {
+            return;
+        }
         match outcome {
             Verdict::Taken => {
                 self.failures_in_a_row = 0;
@@ -53,6 +67,10 @@ impl Webhook {
                 self.last_error = None;
                 if let Some(resolved) = self.resolves.in_flight.take() {
                     self.resolves.done.insert(resolved);
+                    return;
+                }
+                let opens_incident = event.kind == EventKind::WebhookTest && self.target.vendor() == Vendor::PagerDuty;
+                if opens_incident && self.resolves.triggered_test.replace(event.id) != Some(event.id) {
                     return;
                 }
                 self.delivered += 1;
@@ -73,6 +91,8 @@ impl Webhook {
             None
         };
         if let Some(why) = given_up {
+            // The next event may be valid, and fail only here.
+            self.path.failure = Some(Activity::Failing);
             self.dead_letter(flight, event, &why, actions);
         }
     }

@@ -108,7 +108,9 @@ impl Webhook {
         if event.kind == EventKind::WebhookDropped && event.detail("webhook") == Some(&self.target.name) {
             self.catch_up.missed_up_to = Some(event.id);
         }
-        if !self.target.wants(event) {
+        // This sentinel may have sent a test before it became the sender. PagerDuty has then got no trigger.
+        let is_repeated_test = self.has_passed_test(event) && self.target.vendor() != Vendor::PagerDuty;
+        if !self.target.wants(event) || is_repeated_test {
             return false;
         }
         if !problems.follows_state || self.target.format.standard {

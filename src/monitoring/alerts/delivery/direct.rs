@@ -1,5 +1,6 @@
-//! Requests outside the queue of committed events: the alert of a sentinel without a majority, heartbeats, and
-//! those of `catch_up`. They describe the present, so a newer one replaces one that is still being retried.
+//! Requests outside the queue of committed events: the alert of a sentinel without a majority, heartbeats, the
+//! test of a sentinel that is not the sender, and those of `catch_up`. They describe the present, so a newer one
+//! replaces one that is still being retried.
 
 use super::answer::REJECTED_ATTEMPTS_MAX;
 use super::webhook::Webhook;
@@ -9,8 +10,8 @@ use crate::base::model::event::{Event, EventKind};
 use crate::base::model::event_pairs::id::ProblemId;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::monitoring::alerts::problems::Problems;
-use crate::monitoring::alerts::request;
 use crate::monitoring::alerts::retry::{RETRY_AFTER_MAX, Verdict};
+use crate::monitoring::alerts::{AlertContext, Vendor, pagerduty, request, unsigned_request};
 
 const LOCAL_RETRY_MAX: Duration = Duration::from_secs(30);
 
@@ -19,6 +20,8 @@ const LOCAL_RETRY_MAX: Duration = Duration::from_secs(30);
 pub(super) enum Origin {
     Fleet,
     UnjoinedSentinel(String),
+    /// A committed `+webhook-test`, with the name of the fleet. It is sent only once.
+    Test,
 }
 
 /// What a request in flight carries.
@@ -47,7 +50,7 @@ impl Webhook {
         }
     }
 
-    /// Only the leader sends heartbeats, so they also stop when the majority is lost.
+    /// Only the owner sends heartbeats, and they stop when the majority is lost.
     pub(super) fn queue_heartbeat(&mut self, now: Now, has_majority: bool) {
         let Some(interval) = self.target.filter.heartbeat() else { return };
         if self.owned_since.is_none() || !has_majority {
@@ -76,10 +79,17 @@ impl Webhook {
             return;
         }
         let name = match &origin {
-            Origin::Fleet => cluster,
+            Origin::Fleet | Origin::Test => cluster,
             Origin::UnjoinedSentinel(name) => name,
         };
-        match request(&event, &self.target, name, now.wall) {
+        let request = if origin == Origin::Test && self.target.vendor() == Vendor::PagerDuty {
+            // The sender triggers the incident. Another trigger could follow its resolve, and page again.
+            let context = AlertContext { event: &event, cluster, target: &self.target };
+            pagerduty::resolve_test_body(&context).map(|body| unsigned_request(&self.target, body))
+        } else {
+            request(&event, &self.target, name, now.wall)
+        };
+        match request {
             Ok(request) => {
                 self.direct = Some(Direct::Local(origin, event));
                 actions.push(Action::Send { webhook: self.target.name.clone(), request });
@@ -151,7 +161,7 @@ impl Webhook {
             // A newer event has replaced it.
             Direct::Local(origin, sent)
                 if self.local.get(&origin).is_none_or(|(event, _)| *event != sent) => {}
-            Direct::Local(origin, _) if is_done || verdict == Verdict::Gone => {
+            Direct::Local(origin, _) if is_done || verdict == Verdict::Gone || origin == Origin::Test => {
                 self.local.remove(&origin);
             }
             Direct::Local(origin, sent) => {

@@ -11,6 +11,7 @@ mod answer;
 mod catch_up;
 mod dead_letters;
 mod direct;
+mod path;
 mod renewal;
 mod unjoined;
 mod webhook;
@@ -167,6 +168,7 @@ impl Delivery {
     pub(crate) fn replace_target(&mut self, now: Now, target: Target) {
         if let Some(webhook) = self.find(&target.name) {
             webhook.target = target;
+            webhook.forget_refusal();
             webhook.retry_at = None;
             webhook.renewal.due = now.mono;
         }
@@ -196,6 +198,7 @@ impl Delivery {
                 if let Some(webhook) = self.find(&webhook) {
                     webhook.owned_since = None;
                 }
+                self.queue_unsent_test(now, &webhook);
             }
             Input::Answered { webhook, answer } => self.on_response(now, &webhook, answer, actions),
         }
@@ -245,6 +248,7 @@ impl Delivery {
         if self.webhooks.is_empty() {
             return;
         }
+        self.queue_test(now, &event);
         let before = self.problems.listed_severity(&event);
         let ended = self.problems.apply(&event, now);
         let after = self.problems.listed_severity(&event);

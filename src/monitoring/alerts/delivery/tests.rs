@@ -338,7 +338,8 @@ fn new_owner_resumes_at_committed_cursor() {
     let committed = progress(&old.answer("ops", 200))[0].0;
     // Event 2 is delivered too, but the old owner loses leadership before committing that.
     old.feed(Input::Disown { webhook: "ops".into() });
-    assert!(old.answer("ops", 200).is_empty(), "a former owner ignores the response");
+    let late = old.answer("ops", 200);
+    assert_eq!((progress(&late), sent(&late).len()), (vec![(2, 0)], 0), "a former owner only reports it");
     assert!(old.event(4, EventKind::ODown).is_empty());
     assert_eq!(sent(&new.own("ops", committed + 1)), to("ops", 2), "at least once, same id");
     // On regaining leadership, delivery restarts from the cursor.

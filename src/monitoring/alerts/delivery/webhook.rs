@@ -4,9 +4,10 @@
 
 use super::catch_up::CatchUp;
 use super::direct::{Direct, Origin};
+use super::path::Path;
 use super::renewal::{FIRST_AFTER, Renewal};
 use super::{Action, BufferedEvent};
-use crate::base::model::event::Event;
+use crate::base::model::event::{Event, EventKind};
 use crate::base::model::event_pairs::ProblemTransition;
 use crate::base::model::event_pairs::id::ProblemId;
 use crate::base::model::status::WebhookStatus;
@@ -35,11 +36,15 @@ pub(super) struct Resolves {
     pub done: BTreeSet<ProblemId>,
     /// `None` while the event's own request, which comes last, is in flight.
     pub in_flight: Option<ProblemId>,
+    /// PagerDuty has accepted this test, so the next request resolves it.
+    pub triggered_test: Option<u64>,
 }
 
 pub(super) struct Webhook {
     pub(super) target: Target,
     pub(super) owned_since: Option<Instant>,
+    /// When this node first owned the webhook since its last successful request.
+    pub(super) trying_since: Instant,
     /// All events up to this id are delivered, skipped or abandoned.
     pub(super) cursor: u64,
     /// The cursor last proposed to the Raft log.
@@ -68,6 +73,7 @@ pub(super) struct Webhook {
     pub(super) announced: BTreeSet<Origin>,
     pub(super) heartbeat_at: Option<Instant>,
     pub(super) direct: Option<Direct>,
+    pub(super) path: Path,
 }
 
 impl Webhook {
@@ -75,6 +81,7 @@ impl Webhook {
         Webhook {
             target,
             owned_since: None,
+            trying_since: Instant::ZERO,
             cursor: 0,
             reported: 0,
             report_at: None,
@@ -95,6 +102,7 @@ impl Webhook {
             announced: BTreeSet::new(),
             heartbeat_at: None,
             direct: None,
+            path: Path::default(),
         }
     }
 
@@ -140,12 +148,15 @@ impl Webhook {
         self.replayed.clear();
         self.catch_up = CatchUp::taking_over(problems, buffered.map_or(0, |(_, last)| last));
         self.catch_up.history = buffered.filter(|_| committed == 0);
+        // The sentinels take turns while a receiver is down, which must not restart the backoff or the time limit.
+        if assignment.wake || committed != self.cursor || self.failures_in_a_row == 0 {
+            (self.trying_since, self.retry_at, self.failures_in_a_row) = (now.mono, None, 0);
+        }
         self.cursor = committed;
         self.reported = committed;
         self.report_at = None;
-        self.retry_at = None;
-        self.failures_in_a_row = 0;
         self.rejections = 0;
+        self.path.failure = None;
     }
 
     /// Skips filtered events, sends the next request and reports progress when due.
@@ -287,6 +298,9 @@ fn next_request(
             return Ok(None);
         }
         Vendor::Alertmanager => alertmanager::body_at(context, &further_ends(), problems, at),
+        Vendor::PagerDuty if event.kind == EventKind::WebhookTest && resolves.triggered_test == Some(event.id) => {
+            pagerduty::resolve_test_body(context)?
+        }
         Vendor::PagerDuty => {
             if resolves.event != event.id {
                 *resolves = Resolves { event: event.id, ..Resolves::default() };

@@ -117,6 +117,10 @@ pub fn encode(message: &PeerMessage) -> Vec<u8> {
             out.put_u8(43);
             out.put_bytes(&report.encode());
         }
+        PeerMessage::WebhookProgress(progress) => {
+            out.put_u8(44);
+            out.put_bytes(&serde_json::to_vec(progress).unwrap_or_default());
+        }
         PeerMessage::ClientLimit(limit) => {
             out.put_u8(41);
             out.put_u64(*limit);
@@ -192,6 +196,9 @@ pub fn decode(bytes: &[u8]) -> Result<PeerMessage, Malformed> {
         42 => PeerMessage::Zone(reader.text(ZONE_BYTES_MAX)?.to_owned()),
         43 => PeerMessage::Readiness(
             Report::decode(reader.bytes(report::BYTES_MAX)?).ok_or(Malformed::Meaningless)?,
+        ),
+        44 => PeerMessage::WebhookProgress(
+            serde_json::from_slice(reader.bytes(MAX_FRAME)?).map_err(|_| Malformed::Meaningless)?,
         ),
         kind => return Err(Malformed::NewerKind(kind)),
     };
@@ -303,6 +310,7 @@ mod tests {
             "[0-9a-z.]{1,20}".prop_map(PeerMessage::Version),
             any::<u64>().prop_map(PeerMessage::ClientLimit),
             Just(PeerMessage::Readiness(Report::default())),
+            Just(PeerMessage::WebhookProgress(Default::default())),
             "[a-z]{0,20}".prop_map(PeerMessage::Zone),
             (view(), "[ -~]{0,99}", 0..3usize).prop_map(|(View { group, instance, .. }, evidence, count)| {
                 let better = vec![Address::new("replica", 1); count];

@@ -6,6 +6,7 @@ pub mod codec;
 use super::membership::JoinRequest;
 use super::readiness::report::Report;
 use crate::base::model::Address;
+use crate::base::model::webhook::Progress;
 pub use crate::sentinel::monitor::peer_reports::View;
 use crate::sentinel::monitor::slow_master::SlowReport;
 
@@ -50,4 +51,6 @@ pub enum PeerMessage {
     Zone(String),
     /// What the sender could use in a failover. Sent to every peer each second, from feature level 10.
     Readiness(Report),
+    /// Follower to leader, from feature level 10: how far it has delivered a webhook.
+    WebhookProgress(Progress),
 }

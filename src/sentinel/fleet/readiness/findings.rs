@@ -34,7 +34,7 @@ impl Readiness {
         let problem = |(kind, severity, finding): (_, _, Option<Finding>)| {
             Some(problems::of_finding(kind, "", severity, &finding?))
         };
-        found.into_iter().filter_map(problem).collect()
+        found.into_iter().filter_map(problem).chain(self.webhook_problems(ledger)).collect()
     }
 
     /// Why running voters may be unable to elect a leader.
@@ -143,7 +143,7 @@ fn describe(cause: &Cause) -> (String, Step) {
 }
 
 /// `sentinel 2 (host:port)`.
-fn names(ledger: &Ledger, ids: &[NodeId]) -> String {
+pub(super) fn names(ledger: &Ledger, ids: &[NodeId]) -> String {
     let name = |id: &NodeId| match ledger.membership.members.get(id) {
         Some(member) => format!("sentinel {id} ({})", member.address),
         None => format!("sentinel {id}"),

@@ -9,6 +9,7 @@ mod lasting;
 pub(crate) mod report;
 #[cfg(test)]
 mod tests;
+pub(crate) mod webhooks;
 
 use super::peers::Peers;
 use crate::base::model::{Address, NodeId};
@@ -52,6 +53,7 @@ pub(crate) struct Readiness {
     disks: Lasting<NodeId, String>,
     /// Connected peers whose reports have stopped.
     overdue: Lasting<NodeId, ()>,
+    webhooks: webhooks::Webhooks,
     /// For each sentinel, the number of servers that it cannot use.
     blocked_counts: BTreeMap<NodeId, usize>,
 }
@@ -129,6 +131,7 @@ impl Readiness {
             servers: unproven.by_ref().take(SERVERS_MAX).collect(),
             is_truncated: unproven.next().is_some(),
             disk_fault: process.disk_fault,
+            webhooks: self.webhooks.own.clone(),
         };
         self.record(now, own, report.clone());
         let members = &ledger.membership.members;
@@ -140,6 +143,7 @@ impl Readiness {
             reporting,
         };
         self.find_faults(now, &roster);
+        self.find_webhook_faults(now, own, members.len());
         report
     }
 

@@ -1,5 +1,6 @@
 //! One sentinel's row of the readiness table, which it sends to its peers every second.
 
+use super::webhooks::WebhookReport;
 use crate::base::model::{Address, NodeId};
 use crate::sentinel::monitor::readiness::{AccessFault, Proof};
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,8 @@ pub struct Report {
     pub(super) is_truncated: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) disk_fault: Option<String>,
+    #[serde(skip_serializing_if = "WebhookReport::is_empty")]
+    pub(super) webhooks: WebhookReport,
 }
 
 impl Report {

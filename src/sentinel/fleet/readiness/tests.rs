@@ -164,6 +164,7 @@ fn the_report_of_level_10_is_read_and_written_unchanged() {
         servers: servers.into(),
         is_truncated: true,
         disk_fault: Some("full".to_owned()),
+        ..Report::default()
     };
     assert_eq!(Report::decode(LEVEL_10).as_ref(), Some(&report));
     assert_eq!(report.encode(), LEVEL_10.trim_ascii_end());

@@ -72,7 +72,8 @@ impl Alerts {
     ) -> Option<Decision> {
         let step = self.checked_at.map_or(CHECK_INTERVAL, |at| now.mono.since(at));
         let interval = if self.has_backlog { BACKLOG_INTERVAL } else { CHECK_INTERVAL };
-        if step < interval || (node.config.webhooks.is_empty() && node.ledger.alerts.is_empty()) {
+        let has_webhooks = || !node.config.webhooks.is_empty() || node.readiness.has_webhooks();
+        if step < interval || (node.ledger.alerts.is_empty() && !has_webhooks()) {
             return None;
         }
         self.checked_at = Some(now.mono);
