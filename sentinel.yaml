@@ -26,7 +26,7 @@ masters:
     quorum: 2                      # sentinels that must find the master down
     down-after-milliseconds: 5000
 
-# Any sentinel can become the leader, so give all of them the same webhooks and drills.
+# Any sentinel can be lost, so give all of them the same webhooks and drills.
 # This webhook needs an Alertmanager on this machine. docs/alerts.md has other receivers.
 webhooks:
   - name: pager

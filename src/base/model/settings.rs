@@ -10,8 +10,8 @@ pub(crate) const RENAME_COMMAND: &str = "rename-command";
 /// The key of the difference for a group that is in the file but is not monitored.
 const ADDRESS: &str = "address";
 const KEYS_NAMED_MAX: usize = 6;
-pub(crate) const SENTINELS_DIFFER_REMEDY: &str = "Only the leader's settings apply. Make the sentinels' files equal, \
-                                                  and restart each sentinel whose file you change.";
+pub(crate) const SENTINELS_DIFFER_REMEDY: &str =
+    "Make the sentinels' files equal, and restart each sentinel whose file you change.";
 
 /// Values by key, in the form in which they are set.
 pub type Values = BTreeMap<String, String>;
@@ -67,7 +67,8 @@ pub struct FileReport {
     pub restart_keys: Vec<String>,
 }
 
-/// A kind of setting that each sentinel takes from its own file, and that applies only while it leads.
+/// A kind of setting that each sentinel takes from its own file. Except for a webhook, it applies only
+/// while that sentinel leads.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -205,10 +205,13 @@ fn test(session: &mut FleetClient, name: &str, timeout: Duration, json: bool) ->
         let dead_letter = webhook.dead.iter().find(|dead_letter| Some(dead_letter.id) == test);
         let delivered = test.filter(|id| webhook.delivered_up_to >= *id && dead_letter.is_none());
         let outcomes = outcomes(&status, name, test, delivered.is_some());
-        let lines = String::from_iter(outcomes.iter().map(|(id, outcome)| format!("\n  sentinel {id}: {outcome}")));
+        let lines =
+            String::from_iter(outcomes.iter().map(|(id, outcome)| format!("\n  sentinel {id}: {outcome}")));
         if let Some(dead_letter) = dead_letter {
             let why = &dead_letter.why;
-            return Err(Failure::new(format!("{name}: delivery of the test event failed permanently: {why}{lines}")));
+            return Err(Failure::new(format!(
+                "{name}: delivery of the test event failed permanently: {why}{lines}"
+            )));
         }
         if let Some(id) = delivered {
             let is_complete = outcomes.iter().all(|(_, outcome)| *outcome != Outcome::NoResult);
@@ -227,8 +230,11 @@ fn test(session: &mut FleetClient, name: &str, timeout: Duration, json: bool) ->
                 webhook.pending,
             )));
         } else if started.elapsed() > NOTICE_AFTER && !std::mem::replace(&mut notified, true) {
-            let (state, left) = (state(&status, webhook), timeout.saturating_sub(started.elapsed()).as_secs());
-            eprintln!("{name}: not delivered yet ({state}); waiting {left} s more, Ctrl-C ends only this command");
+            let (state, left) =
+                (state(&status, webhook), timeout.saturating_sub(started.elapsed()).as_secs());
+            eprintln!(
+                "{name}: not delivered yet ({state}); waiting {left} s more, Ctrl-C ends only this command"
+            );
         }
         session.pause(started)?;
     }
@@ -260,13 +266,21 @@ fn outcomes(status: &Status, name: &str, test: Option<u64>, is_delivered: bool) 
             return match Some(id) == status.raft_leader {
                 true if is_delivered => Outcome::Delivered,
                 true => Outcome::NoResult,
-                false => Outcome::NotTested("only the leader delivers until the fleet's upgrade is confirmed"),
+                false => {
+                    Outcome::NotTested("only the leader delivers until the fleet's upgrade is confirmed")
+                }
             };
         }
-        let Some(path) = status.webhook_paths.iter().find(|path| path.sentinel == id && path.webhook == name) else {
-            let mut differences = status.sentinel_differences.iter().filter(|it| it.setting == LocalSetting::Webhook);
+        let Some(path) = status.webhook_paths.iter().find(|path| path.sentinel == id && path.webhook == name)
+        else {
+            let mut differences =
+                status.sentinel_differences.iter().filter(|it| it.setting == LocalSetting::Webhook);
             let is_missing = differences.any(|it| it.name == name && it.missing.contains(&id));
-            return Outcome::NotTested(if is_missing { "its file lacks this webhook" } else { "it sends no reports" });
+            return Outcome::NotTested(if is_missing {
+                "its file lacks this webhook"
+            } else {
+                "it sends no reports"
+            });
         };
         match path.test.as_ref().filter(|result| test.is_some_and(|id| result.event >= id)) {
             Some(result) => result.error.clone().map_or(Outcome::Delivered, Outcome::Failed),

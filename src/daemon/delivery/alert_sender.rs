@@ -351,7 +351,9 @@ impl<C: Fn() -> Now> DeliveryTask<C> {
             Message::Input(input) => return input,
             Message::AwaitFleet(name) => self.delivery.await_fleet((self.clock)().mono, name),
             Message::CheckConnections => {
-                self.clients.iter().for_each(|(name, client)| self.checks.start(name.clone(), client.clone()));
+                self.clients
+                    .iter()
+                    .for_each(|(name, client)| self.checks.start(name.clone(), client.clone()));
             }
             Message::Update(update) => self.delivery.update((self.clock)(), *update, actions),
             Message::Replace(replacement) => {

@@ -209,3 +209,26 @@ fn owner_status_overrides_replicated_status() {
     let seen: Vec<(&str, u64)> = known.iter().map(|w| (w.name.as_str(), w.pending)).collect();
     assert_eq!(seen, [("a", 0), ("b", 5)]);
 }
+
+#[tokio::test]
+async fn a_connection_check_sends_nothing_and_finds_a_closed_port() {
+    use tokio::io::AsyncReadExt;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let config = webhook("ops", &format!("http://user:hunter2@{}/hook", listener.local_addr().unwrap()));
+    let (setup, secrets) = Setup::read(&config).unwrap();
+    let client = Arc::new(setup.build(&secrets).unwrap().1);
+    let receive = async {
+        let mut bytes = Vec::new();
+        listener.accept().await.unwrap().0.read_to_end(&mut bytes).await.ok()?;
+        Some(bytes)
+    };
+    assert_eq!(tokio::join!(client.check_connection(), soon(receive)), (Ok(()), Vec::new()));
+
+    drop(listener);
+    let (mut sender, _progress) = start(&[config]);
+    sender.check_connections();
+    soon(async {
+        sender.paths.wait_for(|paths| paths.values().any(|it| it.fault().is_some())).await.ok().map(drop)
+    })
+    .await;
+}

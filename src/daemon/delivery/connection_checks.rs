@@ -37,7 +37,11 @@ impl ConnectionChecks {
             let Ok((id, checked)) = self.running.join_next_with_id().await? else { continue };
             let Checked { webhook, client, error } = checked;
             if self.by_webhook.get(&webhook).is_some_and(|latest| latest.id() == id) {
-                self.schedule(webhook.clone(), client, if error.is_some() { RETRY_INTERVAL } else { INTERVAL });
+                self.schedule(
+                    webhook.clone(),
+                    client,
+                    if error.is_some() { RETRY_INTERVAL } else { INTERVAL },
+                );
                 return Some((webhook, error));
             }
         }

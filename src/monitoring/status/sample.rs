@@ -211,6 +211,7 @@ pub(crate) fn healthy() -> Status {
         archives: Vec::new(),
         config_files: Vec::new(),
         proxies: Vec::new(),
+        webhook_paths: Vec::new(),
         sentinel_differences: Vec::new(),
         incidents: super::sample_incidents::incidents(at),
     }

@@ -134,11 +134,13 @@ impl Senders {
 
     fn follow(&mut self, node: &NodeView<'_>, senders: &BTreeMap<String, Sender>, actions: &mut Vec<Action>) {
         for name in node.config.webhooks.iter().map(|webhook| &webhook.name) {
-            let after = senders.get(name).filter(|sender| sender.id == node.config.id).and_then(|it| it.after);
+            let after =
+                senders.get(name).filter(|sender| sender.id == node.config.id).and_then(|it| it.after);
             let office = match after {
                 Some(after) if self.owned.insert(name.clone()) => {
                     let committed = node.ledger.webhook_office(name);
-                    let (from, wake) = (committed.from.max(after.saturating_add(1)), self.tried.insert(name.clone()));
+                    let (from, wake) =
+                        (committed.from.max(after.saturating_add(1)), self.tried.insert(name.clone()));
                     Some(WebhookAssignment { from, wake, ..committed })
                 }
                 None if self.owned.remove(name) => None,
@@ -149,12 +151,18 @@ impl Senders {
     }
 
     /// Passes on what a log entry has changed for the webhooks that this sentinel delivers.
-    pub(crate) fn on_applied(&mut self, node: &NodeView<'_>, decisions: &[Decision], actions: &mut Vec<Action>) {
+    pub(crate) fn on_applied(
+        &mut self,
+        node: &NodeView<'_>,
+        decisions: &[Decision],
+        actions: &mut Vec<Action>,
+    ) {
         if !decisions.iter().any(Decision::changes_webhooks) {
             return;
         }
-        let is_asked =
-            |name: &String| decisions.iter().any(|it| matches!(it, Decision::Webhook { name: of, .. } if of == name));
+        let is_asked = |name: &String| {
+            decisions.iter().any(|it| matches!(it, Decision::Webhook { name: of, .. } if of == name))
+        };
         self.tried.retain(|name| self.owned.contains(name) || !is_asked(name));
         for name in &self.owned {
             let office = Some(WebhookAssignment { wake: is_asked(name), ..node.ledger.webhook_office(name) });
@@ -188,7 +196,8 @@ fn next_sender(
     };
     let sender = choice.sender.id;
     // Among equals, the next id after the sender's.
-    let best = able.iter().filter(|(id, _)| **id != sender).min_by_key(|(id, path)| (rank(path), **id < sender));
+    let best =
+        able.iter().filter(|(id, _)| **id != sender).min_by_key(|(id, path)| (rank(path), **id < sender));
     let takes_over = |other: &WebhookPath| match path.activity {
         _ if path.connect_error.is_some() != other.connect_error.is_some() => path.connect_error.is_some(),
         Activity::Standby | Activity::Sending => false,

@@ -51,6 +51,7 @@ pub(super) struct ProblemInputs {
     reached_client_limit: Option<usize>,
     /// The limit that each peer has reached, and when it last said so.
     peer_client_limits: BTreeMap<NodeId, (u64, Instant)>,
+    injected: Vec<Problem>,
     fleet_checked_at: Option<Instant>,
     /// The ledger's applied index, and when it was first seen here.
     applied: Option<(u64, Instant)>,
@@ -83,6 +84,13 @@ impl Sentinel {
     #[doc(hidden)]
     pub fn note_client_limit(&mut self, reached: Option<usize>) {
         self.problem_inputs.reached_client_limit = reached;
+    }
+
+    /// Treats these as open problems, so that a test can follow every kind to the receivers without causing it. No
+    /// configuration or command calls this.
+    #[doc(hidden)]
+    pub fn inject_problems(&mut self, problems: Vec<Problem>) {
+        self.problem_inputs.injected = problems;
     }
 
     pub(super) fn note_peer_client_limit(&mut self, now: Instant, id: NodeId, limit: u64) {
@@ -254,6 +262,7 @@ impl Sentinel {
         }
         let mut found = problems::of_fleet(&status);
         found.extend(self.problem_inputs.of_peers());
+        found.extend_from_slice(&self.problem_inputs.injected);
         found.extend(self.rotation_problem());
         found.extend(self.readiness_problems(&status));
         let has_outage = |shard: &str| self.problems.of_group(shard).iter().any(Problem::is_outage);

@@ -25,7 +25,12 @@ impl Sentinel {
     }
 
     /// Progress that cannot reach the leader is dropped, so the next sender repeats those events.
-    pub(super) fn on_own_webhook_progress(&mut self, now: Instant, progress: Progress, actions: &mut Vec<Action>) {
+    pub(super) fn on_own_webhook_progress(
+        &mut self,
+        now: Instant,
+        progress: Progress,
+        actions: &mut Vec<Action>,
+    ) {
         match view!(self).remote_leader() {
             Some(to) if Readiness::recipients(&self.ledger, &self.peers).any(|id| id == to) => {
                 actions.push(Action::SendPeer { to, message: PeerMessage::WebhookProgress(progress) });

@@ -77,7 +77,7 @@ with Fleet() as fleet:
         wait_until("every sentinel is up", lambda: first.attempt("vedette peer list").stdout.count(" up ") == 3)
 
     for name in ("chat", "pager", "alertmanager"):
-        assert "delivered" in first.run(f"vedette webhooks test {name}")
+        assert first.run(f"vedette webhooks test {name}").count(": delivered") == 4
     wait_until("a heartbeat arrives", lambda: received("/heartbeat"))
 
     wait_until("the scheduled drill passes", lambda: "passed" in first.attempt("vedette drill list").stdout)

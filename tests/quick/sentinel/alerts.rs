@@ -549,7 +549,7 @@ fn the_pause_of_a_stock_master_that_refuses_publish_alerts() {
 }
 
 #[test]
-fn differing_webhooks_are_a_notice_unless_a_sentinel_lacks_one_for_an_hour() {
+fn differing_webhooks_are_a_notice_while_two_sentinels_can_deliver() {
     const HALF_HOUR_MS: u64 = 1_800_000;
     let mut world = World::new(3, 2, true, "safe", 1, 0);
     world.add_webhook(&webhook("generic"));
@@ -570,8 +570,7 @@ fn differing_webhooks_are_a_notice_unless_a_sentinel_lacks_one_for_an_hour() {
     assert_eq!(failing_after(&mut world, 2 * HALF_HOUR_MS), [""; 0]);
 
     world.report_webhooks(3, &[]);
-    assert_eq!(failing_after(&mut world, HALF_HOUR_MS), [""; 0]);
-    assert_eq!(failing_after(&mut world, HALF_HOUR_MS), ["sentinels-differ/3"]);
+    assert_eq!(failing_after(&mut world, 2 * HALF_HOUR_MS), [""; 0]);
     world.report_webhooks(3, &["generic"]);
     assert_eq!(failing_after(&mut world, 0), [""; 0]);
 }

@@ -13,6 +13,7 @@ mod node;
 mod old_master;
 mod overload;
 mod problems;
+mod senders;
 mod server_faults;
 mod shutdown;
 mod silence;

@@ -1,6 +1,6 @@
 //! Webhook delivery across leader changes, with receivers that are offline or reject events.
 
-use super::receiver::Receiver;
+use super::receiver::{ReceivedRequest, Receiver};
 use super::tools::{PATIENCE, eventually};
 use crate::support::fleet::{Fleet, GROUP, PATIENT_RAFT};
 use crate::support::{Wire, vedette};
@@ -167,4 +167,46 @@ fn no_event_is_lost_when_receiver_is_offline_and_leader_dies() {
     eventually("the 503 is recorded", &report, || webhook_of(&fleet, "gone")["last_error"].is_string());
     gone.set_status(200);
     eventually("it is tried at once", &report, || command(any, &["test", "gone"]).0);
+}
+
+/// The leader's URL leads to a port that refuses connections, and a follower's to a receiver that answers 403.
+#[test]
+fn another_sentinel_delivers_when_the_leader_cannot() {
+    let (dir, mut receivers) = (tempfile::tempdir().unwrap(), [(); 3].map(|()| Receiver::start()));
+    let mut fleet = Fleet::builder().nodes(2).extra(PATIENT_RAFT.to_owned()).start();
+    for (index, receiver) in receivers.iter().enumerate() {
+        let url = dir.path().join(index.to_string());
+        std::fs::write(&url, format!("http://127.0.0.1:{}/hook", receiver.port)).unwrap();
+        let file = fleet.dir.path().join(format!("sentinel-{}.yaml", index + 1));
+        let webhook = format!("\nwebhooks: [{{ name: ops, url-file: {}, events: [+set] }}]\n", url.display());
+        std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + &webhook).unwrap();
+        fleet.sentinels[index].kill();
+        fleet.sentinels[index].start();
+    }
+    fleet.wait("every sentinel reports its path", PATIENCE, || {
+        status(&fleet)
+            .is_some_and(|status| status["webhook_paths"].as_array().is_some_and(|all| all.len() == 3))
+    });
+    let leader = fleet.leader();
+    let (refused, admitted) = ((leader + 1) % 3, (leader + 2) % 3);
+    receivers[leader].stop_listening();
+    receivers[refused].set_status(403);
+    let port = fleet.sentinels[leader].port;
+    fleet.sentinel_command(port, &["SENTINEL", "SET", GROUP, "parallel-syncs", "7"]);
+    let is_change = |got: &&ReceivedRequest| got.event["payload"].to_string().contains("parallel-syncs 7");
+    fleet.wait("the event arrives, and the leader has committed that", PATIENCE, || {
+        let id =
+            receivers[admitted].requests().iter().find(is_change).and_then(|got| got.event["id"].as_u64());
+        id.is_some() && webhook_of(&fleet, "ops")["delivered_up_to"].as_u64() >= id
+    });
+
+    let (success, text) = command(port, &["test", "ops"]);
+    assert!(success && text.starts_with("ops: delivered"), "{text}");
+    for (index, result) in [
+        (leader, "FAILED: cannot connect"),
+        (refused, "FAILED: the receiver answered 403"),
+        (admitted, "delivered"),
+    ] {
+        assert!(text.contains(&format!("sentinel {}: {result}", index + 1)), "{text}");
+    }
 }

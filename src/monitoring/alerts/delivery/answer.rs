@@ -69,7 +69,8 @@ impl Webhook {
                     self.resolves.done.insert(resolved);
                     return;
                 }
-                let opens_incident = event.kind == EventKind::WebhookTest && self.target.vendor() == Vendor::PagerDuty;
+                let opens_incident =
+                    event.kind == EventKind::WebhookTest && self.target.vendor() == Vendor::PagerDuty;
                 if opens_incident && self.resolves.triggered_test.replace(event.id) != Some(event.id) {
                     return;
                 }

@@ -93,7 +93,8 @@ impl Webhook {
             self.path.request_error = Some(shorten(&why));
         }
         if let Some(event) = test {
-            self.path.test = Some(TestResult { event, error: (verdict != Verdict::Taken).then(|| shorten(&why)) });
+            self.path.test =
+                Some(TestResult { event, error: (verdict != Verdict::Taken).then(|| shorten(&why)) });
         }
     }
 

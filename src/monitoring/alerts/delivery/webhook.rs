@@ -149,7 +149,7 @@ impl Webhook {
         self.catch_up = CatchUp::taking_over(problems, buffered.map_or(0, |(_, last)| last));
         self.catch_up.history = buffered.filter(|_| committed == 0);
         // The sentinels take turns while a receiver is down, which must not restart the backoff or the time limit.
-        if assignment.wake || committed != self.cursor || self.failures_in_a_row == 0 {
+        if assignment.wake || committed > self.cursor || self.failures_in_a_row == 0 {
             (self.trying_since, self.retry_at, self.failures_in_a_row) = (now.mono, None, 0);
         }
         self.cursor = committed;
@@ -298,7 +298,9 @@ fn next_request(
             return Ok(None);
         }
         Vendor::Alertmanager => alertmanager::body_at(context, &further_ends(), problems, at),
-        Vendor::PagerDuty if event.kind == EventKind::WebhookTest && resolves.triggered_test == Some(event.id) => {
+        Vendor::PagerDuty
+            if event.kind == EventKind::WebhookTest && resolves.triggered_test == Some(event.id) =>
+        {
             pagerduty::resolve_test_body(context)?
         }
         Vendor::PagerDuty => {

@@ -83,9 +83,11 @@ fn row(status: &Status, id: u64, role: &str, address: String, tone: &str, text: 
 }
 
 fn webhooks(status: &Status, problems: &[Problem]) -> Element {
-    // Only the leader delivers webhooks, so only it knows their errors.
-    let deliverer = status.raft_leader.filter(|leader| *leader != status.node);
-    let rows = status.webhooks.iter().map(|hook| webhook(hook, deliverer, problems));
+    let rows = status.webhooks.iter().map(|hook| {
+        let sender = status.webhook_paths.iter().find(|path| path.is_sender && path.webhook == hook.name);
+        let deliverer = sender.map(|path| path.sentinel).or(status.raft_leader);
+        webhook(hook, deliverer.filter(|id| *id != status.node), problems)
+    });
     el("section", "card").child(el("h3", "").text("Webhooks")).child(el("ul", "rows").children(rows))
 }
 

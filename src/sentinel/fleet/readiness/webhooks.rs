@@ -148,9 +148,9 @@ impl Readiness {
             faults.entry(name).or_default().entry(why).or_default().push(*id);
         }
         let unreachable = faults.into_iter().map(|(name, by_reason)| {
-            let clauses = by_reason
-                .iter()
-                .map(|(why, ids)| format!("{} cannot deliver to the webhook {name}: {why}", names(ledger, ids)));
+            let clauses = by_reason.iter().map(|(why, ids)| {
+                format!("{} cannot deliver to the webhook {name}: {why}", names(ledger, ids))
+            });
             let is_at_risk = self.webhooks.at_risk.confirmed().contains_key(name);
             let severity = if is_at_risk { Severity::Warning } else { Severity::Notice };
             let finding = Finding::new(Vec::from_iter(clauses).join("; "));
@@ -164,5 +164,61 @@ impl Readiness {
             problems::of_finding(ProblemKind::SentinelsDiffer, name, Severity::Warning, &finding)
         });
         unreachable.chain(missing).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::model::webhook_path::TestResult;
+    use crate::base::stdx::Rng;
+    use crate::sentinel::fleet::peer::{PeerMessage, codec};
+    use crate::sentinel::fleet::readiness::report::Report;
+
+    const REPORT: &[u8] = include_bytes!("../../../../tests/released/level-10/readiness-webhooks.json");
+    const PROGRESS: &[u8] = include_bytes!("../../../../tests/released/level-10/webhook-progress.json");
+
+    fn frame(kind: u8, json: &[u8]) -> Vec<u8> {
+        use crate::base::stdx::cursor::Put;
+        let mut frame = vec![kind];
+        frame.put_bytes(json.trim_ascii_end());
+        frame
+    }
+
+    #[test]
+    fn the_messages_of_level_10_are_read_and_written_unchanged() {
+        let path = WebhookPath {
+            format: "slack".into(),
+            activity: Activity::Failing,
+            connect_error: Some("no answer".into()),
+            request_error: Some("403".into()),
+            is_refused: true,
+            failures: 2,
+            test: Some(TestResult { event: 7, error: None }),
+        };
+        let senders = [("ops".to_owned(), Sender { id: 2, after: Some(6) })].into();
+        let webhooks =
+            WebhookReport { paths: [("ops".to_owned(), path)].into(), is_stale: true, term: 3, senders };
+        assert_eq!(Report::decode(REPORT), Some(Report { webhooks, ..Report::default() }));
+        let Ok(PeerMessage::WebhookProgress(progress)) = codec::decode(&frame(44, PROGRESS)) else {
+            panic!()
+        };
+        assert_eq!((progress.up_to, progress.lost, progress.dead[0].event.id), (9, 1, 8));
+        for frame in [frame(43, REPORT), frame(44, PROGRESS)] {
+            assert_eq!(codec::encode(&codec::decode(&frame).unwrap()), frame);
+        }
+    }
+
+    #[test]
+    fn a_mutated_message_is_refused_or_round_trips() {
+        for seed in 0..3000 {
+            let mut rng = Rng::with_seed(seed);
+            let mut bytes = if rng.bool() { frame(43, REPORT) } else { frame(44, PROGRESS) };
+            let at = rng.usize(1..bytes.len());
+            bytes[at] = rng.u8(..);
+            if let Ok(message) = codec::decode(&bytes) {
+                assert_eq!(codec::decode(&codec::encode(&message)).ok(), Some(message), "seed {seed}");
+            }
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Message, World};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::config::webhook::WebhookConfig;
 use vedette::base::stdx::Rng;
 use vedette::monitoring::alerts::delivery::{Action, Answer, Delivery, Input};
@@ -12,16 +12,25 @@ use vedette::sentinel::PeerMessage;
 #[derive(Default)]
 pub struct Webhooks {
     senders: BTreeMap<u64, Delivery>,
+    paths_due: BTreeMap<u64, u64>,
     /// The accepted bodies, by the name of the webhook.
     pub received: BTreeMap<String, Vec<Value>>,
     /// The status with which all receivers refuse requests.
     pub failure: Option<u16>,
+    /// The sentinels to which all receivers answer 403.
+    pub refused: BTreeSet<u64>,
+    /// The number of requests that were not accepted.
+    pub failed: usize,
 }
 
 impl World {
     /// Effective at the next start of each sentinel.
     pub fn add_webhook(&mut self, webhook: &WebhookConfig) {
-        self.configs.values_mut().for_each(|config| config.webhooks.push(webhook.clone()));
+        self.add_webhook_on(&Vec::from_iter(self.configs.keys().copied()), webhook);
+    }
+
+    pub fn add_webhook_on(&mut self, ids: &[u64], webhook: &WebhookConfig) {
+        ids.iter().for_each(|id| self.configs.get_mut(id).unwrap().webhooks.push(webhook.clone()));
         self.webhooks.received.entry(webhook.name.clone()).or_default();
     }
 
@@ -40,6 +49,36 @@ impl World {
             config.peers.iter_mut().for_each(|peer| peer.address.host = host(peer.id));
         }
         self.disks.clear();
+    }
+
+    /// Gives a sentinel the result of a connection check.
+    pub fn set_connect_error(&mut self, id: u64, webhook: &str, error: Option<&str>) {
+        self.webhooks.senders.get_mut(&id).unwrap().note_connection(webhook, error.map(str::to_owned));
+    }
+
+    /// Transfers the leadership of a fleet of three, while the third sentinel is briefly cut off.
+    pub fn make_leader(&mut self, id: u64) {
+        for _ in 0..10 {
+            let leader = self.leader();
+            if leader == id {
+                return;
+            }
+            if leader != 0 {
+                self.isolate(6 - leader - id);
+                // A new entry leaves only one follower with the whole log.
+                let value = (self.now % 100 + 2).to_string();
+                let words: [&[u8]; 5] = [b"SENTINEL", b"SET", b"m", b"parallel-syncs", value.as_bytes()];
+                self.command(&vedette::sentinel::Command::from_client(&words).unwrap());
+                self.run(50);
+                let (now, mut actions) = (self.current_time(), Vec::new());
+                self.sentinels.get_mut(&leader).unwrap().hand_over(now, &mut actions);
+                self.execute_all(leader, actions);
+                self.run(50);
+                self.heal_partitions();
+            }
+            self.run(1001);
+        }
+        panic!("sentinel {id} does not become the leader");
     }
 
     /// Tells the other sentinels that this one has these webhooks, as its daemon does when a link comes up.
@@ -96,12 +135,14 @@ impl World {
         while !out.is_empty() {
             match out.remove(0) {
                 Action::Send { webhook, request } => {
-                    if self.webhooks.failure.is_none() {
+                    let failure =
+                        self.webhooks.refused.contains(&id).then_some(403).or(self.webhooks.failure);
+                    if failure.is_none() {
                         let body = serde_json::from_slice(&request.body).unwrap();
                         self.webhooks.received.get_mut(&webhook).unwrap().push(body);
                     }
-                    let answer =
-                        Answer::Status { code: self.webhooks.failure.unwrap_or(200), retry_after: None };
+                    self.webhooks.failed += usize::from(failure.is_some());
+                    let answer = Answer::Status { code: failure.unwrap_or(200), retry_after: None };
                     delivery.handle(now, Input::Answered { webhook, answer }, &mut out);
                 }
                 Action::Progress(progress) => {
@@ -111,6 +152,13 @@ impl World {
             }
         }
         assert!(delivery.next_wakeup().is_none_or(|at| at > now.mono), "the delivery task would spin");
+        // Not after every input, which would slow down all tests with webhooks.
+        if let Some(sentinel) = self.sentinels.get_mut(&id)
+            && self.webhooks.paths_due.get(&id).is_none_or(|due| *due <= self.now)
+        {
+            sentinel.note_webhook_paths(delivery.paths());
+            self.webhooks.paths_due.insert(id, self.now + 50);
+        }
         self.webhooks.senders.insert(id, delivery);
     }
 }

@@ -1,4 +1,5 @@
-//! Runs the production delivery core beside each sentinel, and models a PagerDuty service that all of them reach.
+//! Runs the production delivery core beside each sentinel, and models a PagerDuty service. In half of the worlds
+//! it refuses one sentinel, whenever another could deliver instead.
 
 use crate::simulation::combined::health::Alert;
 use crate::simulation::combined::{Count, Defect};
@@ -12,6 +13,7 @@ use vedette::sentinel;
 
 const WEBHOOKS: &str =
     ", webhooks: [{ name: pager, format: pagerduty, url: \"https://pager.invalid/\", key-file: /nowhere }]";
+const ANY_SENDER_LEVEL: u16 = 10;
 /// Begins the key of an alert about a past event, which only a person resolves.
 const EVENT_KEY_PREFIX: &str = "evt_";
 
@@ -93,18 +95,39 @@ impl World {
             for action in actions {
                 match action {
                     Action::Send { webhook, request } => {
-                        self.receive_alert(
-                            index,
-                            &serde_json::from_slice(&request.body).expect("the body is JSON"),
-                        );
-                        let answer = Answer::Status { code: 202, retry_after: None };
+                        let body = serde_json::from_slice(&request.body).expect("the body is JSON");
+                        let is_refused = self.is_refused(index, &body);
+                        if is_refused {
+                            self.note(format!("pager: refuses s{}", index + 1));
+                        } else {
+                            self.receive_alert(index, &body);
+                        }
+                        let answer =
+                            Answer::Status { code: if is_refused { 403 } else { 202 }, retry_after: None };
                         self.sender(index).inputs.push(Input::Answered { webhook, answer });
                     }
                     Action::Progress(progress) => self.input(index, sentinel::Input::Webhook(progress)),
                     Action::Notice { text, .. } => self.note(format!("s{}: {text}", index + 1)),
                 }
             }
+            let paths = self.sender(index).delivery.paths();
+            if let Some(core) = &mut self.sentinels[index].core {
+                core.note_webhook_paths(paths);
+            }
         }
+    }
+
+    /// Nobody can take over the alert of a sentinel without a majority.
+    fn is_refused(&self, index: usize, body: &Value) -> bool {
+        let can_take_over = |other: &usize| {
+            self.sentinels[*other].core.as_ref().is_some_and(|core| {
+                core.is_fresh(self.sentinel_now(*other).mono)
+                    && core.ledger().feature_level() >= ANY_SENDER_LEVEL
+            })
+        };
+        self.plan.seed % (2 * self.sentinels.len() as u64) == index as u64
+            && !body["dedup_key"].as_str().is_some_and(|key| key.contains("no-majority"))
+            && self.running_sentinels().iter().filter(|other| **other != index).any(can_take_over)
     }
 
     fn receive_alert(&mut self, from: usize, body: &Value) {
