@@ -187,16 +187,24 @@ def power_cycle(host, step):
 
 
 def reboot(fleet, application, host, has_spare_replica=True):
-    steps = (step.replace("10.0.0.1", host.address) for step in blocks(PAGE, "Reboot or patch a host"))
-    forecast, failover, pause, restart, catch_up, resume, check = steps
-    host.run(forecast)
-    if master_host(fleet) is host:
-        switch_over(application, host, failover)
-    host.run(pause)
+    forecast, failover, pause, restart, catch_up, resume, check = blocks(PAGE, "Reboot or patch a host")
+    groups = status(fleet)["groups"]
+    servers = [(group, it["address"]) for group in groups for it in (group["master"], *group["replicas"])]
+    servers = [(group, address) for group, address in servers if address.startswith(f"{host.address}:")]
+
+    def for_each_server(step):
+        for group, address in servers:
+            host.run(step.replace("10.0.0.1:6379", address).replace("mymaster", group["name"]))
+
+    host.run(forecast.replace("10.0.0.1", host.address))
+    for group, address in servers:
+        if group["master"]["address"] == address:
+            switch_over(application, host, failover.replace("mymaster", group["name"]))
+    for_each_server(pause)
     with contextlib.nullcontext() if has_spare_replica else application.outage():
         power_cycle(host, restart)
-        host.run(catch_up)
-    host.run(resume)
+        for_each_server(catch_up)
+    for_each_server(resume)
     assert "Healthy" in host.run(check)
     application.check()
 
@@ -218,7 +226,7 @@ def lose(fleet, receiver, application, host):
         time.sleep(DUE_SECONDS)
         host.power_on()
     receiver.assert_paged_once(f"Clients can write. Host {host.address} is down")
-    assert not status(fleet)["problems"]
+    fleet.wait_until_healthy()
 
 
 def three_hosts():
@@ -230,7 +238,8 @@ def three_hosts():
         rotate(fleet, application)
         receiver.assert_quiet("the rotations")
         with application.outage():
-            fleet.hosts[0].run("vedette drill planned mymaster --live --yes")
+            # The upgrade has just moved the master.
+            fleet.hosts[0].run("vedette drill planned mymaster --live --yes --cool-down 0")
         receiver.assert_quiet("a planned drill")
         for host in fleet.hosts:
             reboot(fleet, application, host)
@@ -266,6 +275,16 @@ def two_hosts_and_a_witness():
         wait_until("the alerts are resolved", lambda: not receiver.firing)
 
 
+def cluster_with_an_archive():
+    options = "--hosts 10.0.0.1,10.0.0.2,10.0.0.3 --shards 3 --archive file:///mnt/shared/archive"
+    with installed(options) as (fleet, receiver), Application(fleet, is_cluster=True) as application:
+        for host in fleet.hosts:
+            # The application's only seed address is on the first host.
+            reboot(fleet, application, host, has_spare_replica=host is not fleet.hosts[0])
+        receiver.assert_quiet("a reboot of each host")
+        lose(fleet, receiver, application, fleet.hosts[2])
+
+
 def alerts_of_the_last_release_are_resolved():
     with installed("--hosts 10.0.0.1,10.0.0.2,10.0.0.3", PREVIOUS) as (fleet, receiver):
         *others, lost = fleet.hosts
@@ -282,7 +301,10 @@ def alerts_of_the_last_release_are_resolved():
         assert len(receiver.opened) == 4, receiver.opened
 
 
-CASES = {case.__name__: case for case in (three_hosts, two_hosts_and_a_witness, alerts_of_the_last_release_are_resolved)}
+CASES = {
+    case.__name__: case
+    for case in (three_hosts, two_hosts_and_a_witness, cluster_with_an_archive, alerts_of_the_last_release_are_resolved)
+}
 # Built first, because a fleet has no network.
 PREVIOUS = previous_program()
 for name in os.environ.get("CASES", " ".join(CASES)).split():

@@ -91,9 +91,9 @@ fn server_of_host(number: u16) -> Address {
     Address::new(format!("10.0.0.{number}"), 6378 + number)
 }
 
-/// Each host has a sentinel and, unless it is a witness, a server.
+/// Each host has a sentinel and, unless it is a witness, a stock server, which needs no lease to take writes.
 fn three_hosts(replicas: u16) -> World {
-    let mut world = World::new(3, replicas, true, "safe", 1, 0);
+    let mut world = World::new(3, replicas, false, "safe", 1, 0);
     world.spread_over_hosts();
     world.add_webhook(&WebhookConfig {
         name: "of-m".to_owned(),
