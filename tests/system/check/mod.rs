@@ -189,3 +189,17 @@ fn verdicts_on_installed_files_agree_with_systemd() {
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(output.status.success() && text.contains("all verdicts agree"), "{text}");
 }
+
+#[test]
+fn check_and_import_report_the_dir_of_the_redis_sample() {
+    let dir = tempfile::tempdir().unwrap();
+    let text = "bind 127.0.0.1\ndir /tmp\nsentinel monitor m 127.0.0.1 6379 1\n";
+    assert_finds(dir.path(), text, 0, &["warning: ", "the system empties /tmp"]);
+    let file = write(dir.path(), "sentinel.conf", text);
+    let output = Command::new(env!("CARGO_BIN_EXE_vedette"))
+        .args(["import", &file, "--id", "1", "--peers", "1=127.0.0.1:26379"])
+        .output()
+        .unwrap();
+    let notes = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && notes.contains("note: dir: the system empties /tmp"), "{notes}");
+}
