@@ -25,7 +25,8 @@ mod teams;
 mod telegram;
 mod template;
 
-use crate::base::model::event::Event;
+use crate::base::model::event::{Event, EventKind};
+use crate::base::model::webhook_path::TEST_SENDER;
 use crate::base::stdx::time::Wall;
 #[doc(hidden)]
 #[allow(deprecated)]
@@ -116,6 +117,12 @@ impl fmt::Debug for HttpRequest {
 /// is identical for every attempt and on every node. An error, such as a failing template, is therefore
 /// permanent.
 pub fn request(event: &Event, target: &Target, cluster: &str, at: Wall) -> Result<HttpRequest, String> {
+    // A program may reject a known id that comes with another body, so only people see which sentinel sends a test.
+    let anonymous = (target.format.standard && event.kind == EventKind::WebhookTest).then(|| {
+        let details = event.details.iter().filter(|(name, _)| name != TEST_SENDER).cloned().collect();
+        Event { details, ..event.clone() }
+    });
+    let event = anonymous.as_ref().unwrap_or(event);
     let context = AlertContext { event, cluster, target };
     let body = match target.vendor() {
         Vendor::Alertmanager => alertmanager::body_at(&context, &BTreeSet::new(), &Problems::default(), at),

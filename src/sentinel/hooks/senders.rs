@@ -4,6 +4,7 @@
 //! Within a term, a sender starts only after the previous one has stopped or is no longer heard, so a handover repeats no
 //! event. Below the feature level of the table the leader sees only its own row, and therefore chooses itself.
 
+use crate::base::config::webhook::WebhookConfig;
 use crate::base::model::NodeId;
 use crate::base::model::webhook::WebhookAssignment;
 use crate::base::model::webhook_path::{Activity, WebhookPath};
@@ -33,6 +34,8 @@ struct Choice {
 pub(crate) struct Senders {
     /// What this sentinel's delivery has last reported.
     paths: BTreeMap<String, WebhookPath>,
+    /// The count of failures at the last refusal that came while no other sentinel could deliver either.
+    shared_failures: BTreeMap<String, u64>,
     /// This sentinel has applied its own `Lead` entry, so it has the cursors of all earlier leaders.
     leads: bool,
     term: u64,
@@ -82,12 +85,9 @@ impl Senders {
             self.tried.clear();
             self.follow(node, &BTreeMap::new(), actions);
         }
-        let paths = node.config.webhooks.iter().map(|webhook| {
-            let path = self.paths.get(&webhook.name).cloned().unwrap_or_default();
-            (webhook.name.clone(), WebhookPath { format: webhook.format.clone(), ..path })
-        });
-        let mut report = WebhookReport { paths: paths.collect(), ..WebhookReport::default() };
         let mut table = node.readiness.webhook_table(own);
+        let paths = node.config.webhooks.iter().map(|it| (it.name.clone(), self.own_path(own, it, &table)));
+        let mut report = WebhookReport { paths: paths.collect(), ..WebhookReport::default() };
         if self.leads && node.consensus.leader() == Some(own) {
             table.0.insert(own, &report);
             self.choose(now, own, &table);
@@ -100,6 +100,18 @@ impl Senders {
             self.follow(node, of_leader.map_or(&BTreeMap::new(), |it| &it.senders), actions);
         }
         Some(report)
+    }
+
+    /// A refusal says nothing about this host if the requests of all others fail too. It must not become a problem once
+    /// the receiver is back, because this sentinel may not send another request for a long time.
+    fn own_path(&mut self, own: NodeId, webhook: &WebhookConfig, table: &WebhookTable<'_>) -> WebhookPath {
+        let path = self.paths.get(&webhook.name).cloned().unwrap_or_default();
+        let mut others = table.paths(&webhook.name).filter(|(id, _)| *id != own).peekable();
+        if path.is_refused && others.peek().is_some() && others.all(|(_, other)| rank(other) != WORKS) {
+            self.shared_failures.insert(webhook.name.clone(), path.failures);
+        }
+        let is_refused = path.is_refused && self.shared_failures.get(&webhook.name) != Some(&path.failures);
+        WebhookPath { format: webhook.format.clone(), is_refused, ..path }
     }
 
     fn choose(&mut self, now: Instant, leader: NodeId, table: &WebhookTable<'_>) {

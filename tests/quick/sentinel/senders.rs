@@ -209,6 +209,24 @@ fn taking_turns_at_a_dead_receiver_keeps_the_backoff_and_finds_the_sentinel_that
 }
 
 #[test]
+fn a_refusal_is_a_problem_only_if_another_sentinel_could_deliver() {
+    let mut world = fleet(&[(webhook("ops", "generic"), &IDS)]);
+    world.webhooks.failure = Some(404);
+    test(&mut world, "ops");
+    world.webhooks.failure = None;
+    assert_eq!(problems_after(&mut world, MINUTE_MS), [""; 0]);
+    assert_eq!(problems_after(&mut world, 10 * MINUTE_MS), [""; 0]);
+
+    world.webhooks.received.values_mut().for_each(Vec::clear);
+    test(&mut world, "ops");
+    let bodies = &world.webhooks.received["ops"];
+    assert!(bodies.len() == 3 && bodies.iter().all(|body| *body == bodies[0]), "{bodies:#?}");
+    world.webhooks.refused = [1, 2].into();
+    test(&mut world, "ops");
+    assert_eq!(problems_after(&mut world, 10 * MINUTE_MS), ["webhook-unreachable/ops warning"]);
+}
+
+#[test]
 fn a_follower_delivers_a_webhook_that_the_leader_lacks() {
     let mut world = fleet(&[(webhook("chat", "slack"), &[2, 3])]);
     kill_replica(&mut world);
