@@ -166,14 +166,15 @@ impl<'a> Forecaster<'a> {
         lists.into_iter().flatten().collect()
     }
 
-    /// Tries only the places of the group's own servers, so that its cost does not grow with the fleet.
+    /// While all is well, it tries only the places of the group's own servers, which keeps it cheap.
     pub(crate) fn group_tolerance(&self, group: &Group, offsets: &OffsetHistory) -> GroupTolerance {
         if group.is_abandoned() || self.node.config.observe {
             return GroupTolerance::default();
         }
         let obstacle = |lost: &[Place]| self.predict(group, offsets, lost, false).obstacle;
+        let present = self.predict(group, offsets, &[], false);
         let mut tolerance = GroupTolerance {
-            is_down: obstacle(&[]).is_some(),
+            is_down: present.obstacle.is_some(),
             failed_checks: Servers { group, registry: self.registry }.problems(),
             reduced: self.shrinkage(group),
             ..GroupTolerance::default()
@@ -190,7 +191,8 @@ impl<'a> Forecaster<'a> {
                 zone,
             ]))
         });
-        for place in places_of(group) {
+        let places = places_of(group);
+        for place in places.iter().cloned() {
             let lost = std::slice::from_ref(&place);
             let Some(obstacle) = obstacle(lost) else { continue };
             // The sentinels and holds have problems of their own.
@@ -205,6 +207,15 @@ impl<'a> Forecaster<'a> {
                 });
             }
             tolerance.critical.push(place);
+        }
+        // A pending failover needs its quorum, and a flaw can make one sentinel the only useful leader.
+        if !tolerance.is_down && (present.successor.is_some() || self.node.readiness.affects_failovers()) {
+            let of_sentinels = self.sentinels.iter().flat_map(|it| Place::of(&it.address, it.zone.as_deref()));
+            let others = BTreeSet::from_iter(of_sentinels.filter(|place| !places.contains(place)));
+            // The summary of the fleet covers the majority.
+            let is_needed =
+                |place: &Place| obstacle(std::slice::from_ref(place)).is_some_and(|it| it != Obstacle::Majority);
+            tolerance.critical.extend(others.into_iter().filter(is_needed));
         }
         tolerance
     }

@@ -324,6 +324,14 @@ fn the_forecast_allows_for_a_leader_that_promotes_before_it_hands_over() {
     assert_eq!((flaw, groups[0].expected.at_risk), (Flaw::ServerCut, AtRisk::Confirmed));
 }
 
+/// The sentinel that is asked cannot use the master, and the quorum needs a sentinel on a host without servers.
+#[test]
+fn the_status_agrees_with_the_forecast_on_a_witness_host() {
+    let mut run = Run::new(200_163, flaws::draw_layout);
+    run.settle().unwrap();
+    assert_eq!(run.compare_with_flaw().unwrap().0, Flaw::Password);
+}
+
 /// Two sentinels survive no loss, like a fleet that was set up with two.
 #[test]
 fn a_shrunken_fleet_is_unhealthy_until_that_is_acknowledged() {
