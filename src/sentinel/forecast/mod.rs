@@ -210,11 +210,13 @@ impl<'a> Forecaster<'a> {
         }
         // A pending failover needs its quorum, and a flaw can make one sentinel the only useful leader.
         if !tolerance.is_down && (present.successor.is_some() || self.node.readiness.affects_failovers()) {
-            let of_sentinels = self.sentinels.iter().flat_map(|it| Place::of(&it.address, it.zone.as_deref()));
+            let of_sentinels =
+                self.sentinels.iter().flat_map(|it| Place::of(&it.address, it.zone.as_deref()));
             let others = BTreeSet::from_iter(of_sentinels.filter(|place| !places.contains(place)));
             // The summary of the fleet covers the majority.
-            let is_needed =
-                |place: &Place| obstacle(std::slice::from_ref(place)).is_some_and(|it| it != Obstacle::Majority);
+            let is_needed = |place: &Place| {
+                obstacle(std::slice::from_ref(place)).is_some_and(|it| it != Obstacle::Majority)
+            };
             tolerance.critical.extend(others.into_iter().filter(is_needed));
         }
         tolerance

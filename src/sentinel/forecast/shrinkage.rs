@@ -35,11 +35,16 @@ impl Forecaster<'_> {
             let votes = Votes::after(sentinels, lost);
             let obstacle = layout.survivors(lost).predict(layout.group(), votes, false).obstacle?;
             let case = Case { group, layout, sentinels, lost };
-            let lead = format!(
-                "the group has {} server(s) and {} sentinel(s) instead of {} and {}, and no longer survives the loss of {host}",
-                now.servers, now.sentinels, before.servers, before.sentinels
-            );
-            let accept = Step::new(Action::Configure, "If this is intended, run").command(&["acknowledge", &group.name]);
+            let size = match now.servers < before.servers || now.sentinels < before.sentinels {
+                true => format!(
+                    "{} server(s) and {} sentinel(s) instead of {} and {}",
+                    now.servers, now.sentinels, before.servers, before.sentinels
+                ),
+                false => format!("servers on {} host(s) instead of {}", now.hosts, before.hosts),
+            };
+            let lead = format!("the group has {size}, and no longer survives the loss of {host}");
+            let accept = Step::new(Action::Configure, "If this is intended, run")
+                .command(&["acknowledge", &group.name]);
             Some(Finding::new(case.reason(&obstacle)).after(&lead).step(case.remedy(&obstacle)).step(accept))
         })
     }
