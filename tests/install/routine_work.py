@@ -247,7 +247,8 @@ def three_hosts():
 
         master = master_host(fleet)
         lose(fleet, receiver, application, master)
-        failover, lost, back = receiver.chat
+        # The master was cut off before it stopped, so it may return with writes that need a look of their own.
+        failover, lost, back = (text for text in receiver.chat if "divergent writes" not in text)
         assert all(text.startswith("[mymaster@10.0.0.1] ") for text in receiver.chat), receiver.chat
         assert "took over" in failover and f"Host {master.address} is down" in lost, receiver.chat
         assert f"Host {master.address} is up" in back, receiver.chat
