@@ -124,7 +124,7 @@ def run_agent(host):
     """An agent needs a Redis server. This one has no sentinel, so the agent pauses it."""
     host.run("redis-server --port 6400 --save '' --daemonize yes")
     host.write("/etc/vedette/agent-6400.yaml", 'group: stock\nserver: 127.0.0.1:6400\nsentinels: ["127.0.0.1:26400"]\n')
-    host.run("systemctl start vedette-agent@6400")
+    host.run("cp /mnt/checkout/systemd/vedette-agent@.service /etc/systemd/system; systemctl start vedette-agent@6400")
     wait_until("the agent pauses writes", lambda: host.attempt("timeout 1 redis-cli -p 6400 SET a 1").returncode == 124)
 
 
