@@ -2,13 +2,14 @@
 
 import contextlib
 import json
+import re
 import socket
 import ssl
 import threading
 import time
 from dataclasses import dataclass, replace
 
-from harness import wait_until
+from harness import blocks, wait_until
 
 PAGE = "docs/rotation.md"
 TLS_PAGE = "docs/tls.md"
@@ -249,6 +250,17 @@ def change_data_password(fleet, application, halfway=None):
     # Failed logins are throttled, so the old password is tried only once the servers have dropped it.
     wait_until("no extra password is left", lambda: not has_extra_passwords(fleet))
     assert not any(old.works(*address) for address in servers)
+
+
+def change_cluster_secret(fleet, application):
+    heading = "Changing the cluster secret"
+    fleet.hosts[0].recipe(PAGE, heading, 0)
+    application.on_each_host(heading, 1)
+    # The test hosts run no SSH server.
+    remote = re.fullmatch(r'for host in [^;]+; do ssh \$host "(.*)"; done\n', blocks(PAGE, heading)[2])
+    for host in fleet.hosts:
+        host.run(remote[1])
+    fleet.wait_until_healthy()
 
 
 def has_extra_passwords(fleet):

@@ -169,12 +169,9 @@ def rotate(fleet, application):
         application.on_each_host(heading, 2)
         application.configure(**{f"{name}_password": first.read(f"{name}.new").strip()})
         application.on_each_host(heading, 3)
-    for heading, steps in (("Changing the cluster secret", (1, 2)), ("Renewing certificates", (1,))):
-        first.recipe(rotation.PAGE, heading, 0)
-        for step in steps:
-            for host in fleet.hosts:
-                host.recipe(rotation.PAGE, heading, step)
-        fleet.wait_until_healthy()
+    rotation.change_cluster_secret(fleet, application)
+    first.recipe(rotation.PAGE, "Renewing certificates", 0)
+    application.on_each_host("Renewing certificates", 1)
 
 
 def power_cycle(host, step):

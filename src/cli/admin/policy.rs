@@ -20,8 +20,8 @@ pub(in crate::cli) struct PauseOptions {
     name: Option<String>,
     #[command(flatten)]
     to: SentinelOptions,
-    /// Pause only this replica: it is never promoted, and neither it nor the sentinel on its host raises an alert when
-    /// it is down. For a host without a server, name its sentinel and add --for
+    /// Pause only this replica: it is never promoted, and raises no alert when it is down. With --for, nor does the
+    /// sentinel on its host. For a host without a server, name its sentinel
     #[arg(long, visible_alias = "server", value_name = "HOST:PORT")]
     instance: Option<Address>,
     /// End maintenance after this long, for example 90, 90s, 30m, 2h or 1d; by default it lasts until resumed

@@ -1,17 +1,19 @@
 //! Which sentinels the maintenance of servers and groups covers, and the maintenance of a sentinel itself.
 
 use super::features::SENTINEL_MAINTENANCE_LEVEL;
-use super::{Group, Ledger};
+use super::{Group, Ledger, Pause};
 use crate::base::model::Address;
 use crate::base::model::tolerance::host_of;
 
 impl Ledger {
-    /// Whether a process on the host of `address` is in maintenance, by itself or with its group.
+    /// Whether a process on the host of `address` is in maintenance, by itself or with its group. A pause without an end
+    /// does not count, because it would hide the loss of the host for ever.
     pub(crate) fn is_host_in_maintenance(&self, address: &Address) -> bool {
         let is_there = |other: &Address| host_of(other) == host_of(address);
+        let has_end = |pause: &Pause| pause.until_ms.is_some();
         let has_maintenance = |group: &Group| {
-            group.policy.instances.keys().any(is_there)
-                || (group.policy.pause.is_some() && group.instances().any(is_there))
+            group.policy.instances.iter().any(|(at, pause)| has_end(pause) && is_there(at))
+                || (group.policy.pause.as_ref().is_some_and(has_end) && group.instances().any(is_there))
         };
         self.groups.values().any(has_maintenance)
     }

@@ -7,6 +7,7 @@ from rotation import (
     SENTINEL_PORT,
     Application,
     assert_refused,
+    change_cluster_secret,
     change_data_password,
     has_extra_passwords,
 )
@@ -39,11 +40,7 @@ with Fleet() as fleet:
         # A stored password cannot be decrypted afterwards, so the sentinels fall back to their files.
         store = "vedette config set mymaster --auth-pass-file /etc/vedette/secrets/data.pass"
         first.run(store)
-        heading = "Changing the cluster secret"
-        first.recipe(PAGE, heading, 0)
-        application.on_each_host(heading, 1)
-        application.on_each_host(heading, 2)
-        fleet.wait_until_healthy()
+        change_cluster_secret(fleet, application)
         wait_until("the stored password is reported", lambda: "cannot be decrypted" in first.journal(lines=200))
         first.run(store)
         for host in fleet.hosts:

@@ -142,6 +142,32 @@ fn a_lost_host_is_one_alert_that_names_the_installation_the_effect_and_the_remed
 }
 
 #[test]
+fn a_server_that_does_not_return_with_its_host_gets_its_own_alert() {
+    const KEY: &str = "m/10.0.0.3:6381/sdown";
+    let mut world = three_hosts(2);
+    set_power(&mut world, 3, false);
+    world.run(DUE_MS);
+    world.start_sentinel(3);
+    world.run(DUE_MS);
+    let summary = incidents(&world).1["sentinel/3/sdown"]["summary"].to_string();
+    assert!(summary.contains("6381") && !summary.contains("Host 10.0.0.3"), "{summary}");
+    world.run(3 * DUE_MS);
+    assert_eq!(Vec::from_iter(incidents(&world).1.into_keys()), [KEY]);
+    command(&mut world, "PAUSE m INSTANCE 10.0.0.3:6381");
+    world.run(DUE_MS);
+    let messages = chat(&world);
+    let [_, host, server, _, paused] = messages[..] else { panic!("{messages:#?}") };
+    assert!(host.ends_with("is up again, but a server on its host is down."), "{host}");
+    assert!(server.contains("10.0.0.3:6381"), "{server}");
+    assert!(paused.ends_with("10.0.0.3:6381 is still down, but in maintenance."), "{paused}");
+
+    // This pause has no end, so it does not cover the sentinel.
+    world.sentinels.remove(&3);
+    world.run(DUE_MS);
+    assert_eq!(Vec::from_iter(incidents(&world).1.into_keys()), ["sentinel/3/sdown"]);
+}
+
+#[test]
 fn a_server_that_fails_long_after_its_sentinel_pages_again() {
     let mut world = three_hosts(2);
     world.sentinels.remove(&3);
@@ -175,7 +201,7 @@ fn maintenance_covers_the_sentinel_of_its_host_until_it_ends() {
 #[test]
 fn maintenance_covers_neither_another_host_nor_the_loss_of_the_majority() {
     let mut world = three_hosts(2);
-    command(&mut world, "PAUSE m INSTANCE 10.0.0.3:6381");
+    command(&mut world, "PAUSE m INSTANCE 10.0.0.3:6381 FOR 600");
     world.run(1000);
     world.sentinels.remove(&2);
     world.run(DUE_MS);

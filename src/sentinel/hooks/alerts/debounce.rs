@@ -1,5 +1,6 @@
 //! Decides when a problem has lasted long enough for an alert, and when it has been absent long enough to end.
 
+use super::lost_host::Host;
 use super::{Check, STARTUP_GRACE, wording};
 use crate::base::model::Address;
 use crate::base::model::alert::Alert;
@@ -69,6 +70,7 @@ impl Debounce {
         let needs_alert = |problem: &&&Problem| {
             let open = alerts.get(&problem.key).map(|open| &open.alert);
             open.is_none_or(|alert| alert.is_outdated_by(problem) || misstates_writes(alert))
+                || Host::of(check, problem).is_some_and(|host| host.has_outdated_alert(check, problem))
         };
         let waiting: BTreeMap<&str, &Problem> =
             problems.iter().filter(needs_alert).map(|problem| (problem.key.as_str(), *problem)).collect();
