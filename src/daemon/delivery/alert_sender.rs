@@ -287,7 +287,9 @@ pub fn merge_status(known: &mut [WebhookStatus], ours: &[WebhookStatus]) {
             let committed = std::mem::take(known);
             // The delivery position and the abandoned events are committed together, so keep them consistent.
             let WebhookStatus { dead, given_up, delivered_up_to, .. } = committed;
-            *known = WebhookStatus { dead, given_up, delivered_up_to, ..ours.clone() };
+            // The known count includes the failures of the other sentinels.
+            let failures = committed.failures.max(ours.failures);
+            *known = WebhookStatus { dead, given_up, delivered_up_to, failures, ..ours.clone() };
         }
     }
 }

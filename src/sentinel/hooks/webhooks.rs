@@ -137,7 +137,7 @@ impl Hooks {
     }
 }
 
-/// The committed delivery status, with the errors that a peer reports as the sender. If this sentinel is the sender, the
+/// The committed delivery status, with the failures of all sentinels and the error of the sender. If this sentinel is the sender, the
 /// daemon adds its own.
 pub(crate) fn statuses(node: &NodeView<'_>) -> Vec<WebhookStatus> {
     let (config, ledger, table) = (node.config, node.ledger, node.readiness.webhook_table(node.config.id));
@@ -148,15 +148,19 @@ pub(crate) fn statuses(node: &NodeView<'_>) -> Vec<WebhookStatus> {
         let waiting = ledger.events_after(delivered_up_to).filter(|event| filter.wants(event));
         let replay = state.map_or(0, |state| state.replay.iter().filter(|event| filter.wants(event)).count());
         let dead = state.map(|state| state.dead.iter().map(dead_letter).collect());
-        let mut of_peers = table.paths(&webhook.name).filter(|(id, _)| *id != config.id);
-        let sender = of_peers.find(|(_, path)| path.activity != Activity::Standby).map(|(_, path)| path);
+        let paths = || table.paths(&webhook.name);
+        // The sentinels take turns at a failing receiver, and its problem must last through each handover.
+        let last_error = match paths().find(|(_, path)| path.activity != Activity::Standby) {
+            Some((id, path)) => path.request_error.clone().filter(|_| id != config.id),
+            None => paths().find_map(|(_, path)| path.request_error.clone()),
+        };
         WebhookStatus {
             name: webhook.name.clone(),
             format: webhook.format.clone(),
             delivered_up_to,
             pending: (waiting.count() + replay) as u64,
-            failures: sender.map_or(0, |path| path.failures),
-            last_error: sender.and_then(|path| path.request_error.clone()),
+            failures: paths().fold(0, |sum, (_, path)| path.failures.saturating_add(sum)),
+            last_error,
             disabled: state.and_then(|state| state.disabled.clone()),
             dead: dead.unwrap_or_default(),
             given_up: state.map_or(0, |state| state.given_up),

@@ -257,7 +257,9 @@ impl Sentinel {
         status.proxies.extend(process.proxies.iter().filter(|proxy| !proxy.is_ok()).cloned());
         for webhook in &mut status.webhooks {
             if let Some(own) = process.webhooks.iter().find(|own| own.name == webhook.name) {
-                *webhook = WebhookStatus { dead: std::mem::take(&mut webhook.dead), ..own.clone() };
+                let (dead, failures) =
+                    (std::mem::take(&mut webhook.dead), webhook.failures.max(own.failures));
+                *webhook = WebhookStatus { dead, failures, ..own.clone() };
             }
         }
         let mut found = problems::of_fleet(&status);

@@ -150,6 +150,9 @@ fn the_only_sentinel_that_the_receiver_admits_delivers_once() {
     world.webhooks.refused = [1, 2].into();
     kill_replica(&mut world);
     assert_eq!((count(&world, "chat", "6381"), senders(&world)), (1, vec![3]));
+    world.run(DUE_MS);
+    let status = world.status(1);
+    assert!(status.problems.iter().all(|it| it.kind != "webhook-unreachable"), "one refusal proves nothing");
     world.make_leader(2);
     world.run(DUE_MS);
     assert_eq!((count(&world, "chat", "6381"), senders(&world)), (1, vec![3]));
@@ -195,7 +198,12 @@ fn taking_turns_at_a_dead_receiver_keeps_the_backoff_and_finds_the_sentinel_that
     let mut world = with_chat();
     (world.webhooks.failure, world.webhooks.refused) = (Some(500), [1, 2].into());
     kill_replica(&mut world);
-    world.run(MINUTE_MS);
+    for _ in 0..MINUTE_MS / 100 {
+        world.run(100);
+        // The sender's own error comes from its daemon, which this world lacks.
+        let fails = |id: &u64| world.status(*id).problems.iter().any(|it| it.kind == "webhook-failing");
+        assert!(IDS.iter().any(fails), "the problem lasts through each handover");
+    }
     // The delays of one sentinel add up to at least a minute after 6 attempts.
     assert!((3..=3 * 7).contains(&world.webhooks.failed), "{}", world.webhooks.failed);
     world.webhooks.failure = None;

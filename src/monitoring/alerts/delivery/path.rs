@@ -80,10 +80,11 @@ impl Webhook {
             Verdict::Later if !is_pause => Some(Activity::Failing),
             Verdict::Taken | Verdict::Gone | Verdict::Later => None,
         };
-        // A rejected event shows nothing about the path, but a test is always valid.
-        self.path.is_refused = matches!(code, Some(300..=407 | 409..=499))
-            && !is_pause
-            && (verdict != Verdict::Unfit || test.is_some());
+        // One refusal may come from one bad backend, and nothing would clear it. A rejected event shows nothing about the
+        // path, but a test is always valid.
+        let is_repeated = self.path.request_error.is_some() && verdict != Verdict::Unfit;
+        self.path.is_refused =
+            matches!(code, Some(300..=407 | 409..=499)) && !is_pause && (test.is_some() || is_repeated);
         if code.is_some() {
             self.path.connect_error = None;
         }
