@@ -32,6 +32,7 @@ use crate::io::process::systemd::Notifier;
 use crate::sentinel::consensus::Role;
 pub(crate) use crate::sentinel::forecast::{PlannedGroup, describe_layout};
 use crate::sentinel::{Action, Input, LinkError, Sentinel};
+pub(crate) use bootstrap::installation::has_state;
 use clients::Clients;
 use clients::accept::NewClient;
 use clients::http_commands::HttpCommands;

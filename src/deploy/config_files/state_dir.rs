@@ -5,8 +5,7 @@
 
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::config::sentinel_conf::LOG_DIR_PREFIX;
-use crate::io::disk::raft_log;
-use crate::sentinel::fleet::bootstrap;
+use crate::daemon::sentinel::has_state;
 use std::path::{Path, PathBuf};
 
 const SAMPLE_DIR: &str = "/tmp";
@@ -15,10 +14,6 @@ const TEMPORARY: [&str; 5] = [SAMPLE_DIR, "/var/tmp", "/run", "/var/run", "/dev/
 
 fn is_temporary(dir: &Path) -> bool {
     TEMPORARY.iter().any(|root| dir.starts_with(root))
-}
-
-fn has_state(dir: &Path) -> bool {
-    [raft_log::FILE, bootstrap::FILE].iter().any(|name| dir.join(name).exists())
 }
 
 fn folder_of(file: &Path) -> Option<PathBuf> {
@@ -77,7 +72,8 @@ mod tests {
 
     #[test]
     fn the_log_of_a_file_with_the_sample_dir_is_beside_it_unless_one_is_in_tmp() {
-        let lasting = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+        // A writable directory whose path does not begin with a temporary one.
+        let lasting = tempfile::tempdir_in("/proc/self/root/tmp").unwrap();
         let file = lasting.path().join("sentinel.conf");
         let in_tmp = tempfile::Builder::new().prefix(LOG_DIR_PREFIX).tempdir_in(SAMPLE_DIR).unwrap();
         let name = format!("{}-sentinel.conf", in_tmp.path().file_name().unwrap().display());
@@ -98,9 +94,9 @@ mod tests {
         assert_eq!(settled(&lasting.path().join("missing/sentinel.conf"), &with_id, false), in_tmp.path());
 
         std::fs::create_dir(&beside).unwrap();
-        std::fs::write(beside.join(bootstrap::FILE), "").unwrap();
+        std::fs::write(beside.join("founding.json"), "").unwrap();
         assert_eq!(settled(&file, &without_id, false), beside);
-        std::fs::write(in_tmp.path().join(raft_log::FILE), "").unwrap();
+        std::fs::write(in_tmp.path().join("raft.redb"), "").unwrap();
         assert_eq!(settled(&file, &with_id, true), in_tmp.path());
     }
 

@@ -15,6 +15,11 @@ use std::path::Path;
 const FILE: &str = "vedette.installation";
 const STATE_FILES: [&str; 2] = [raft_log::FILE, bootstrap::FILE];
 
+/// Whether a sentinel has stored its state in `dir`.
+pub(crate) fn has_state(dir: &Path) -> bool {
+    STATE_FILES.iter().any(|name| dir.join(name).exists())
+}
+
 pub(crate) fn verify(config: &SentinelConfig, logger: &Logger) -> Result<(), Fatal> {
     // Only a configured name leads to writes, which need the directory and its lock.
     let directory = config.installation.as_ref().map(|_| Directory::open(&config.dir));
@@ -37,8 +42,7 @@ fn verify_with(
     logger: &Logger,
     restore: impl FnOnce() -> Result<(), String>,
 ) -> Result<(), Fatal> {
-    let has_state = STATE_FILES.iter().any(|name| config.dir.join(name).exists());
-    InstallationFile { path: config.dir.join(FILE), has_state }
+    InstallationFile { path: config.dir.join(FILE), has_state: has_state(&config.dir) }
         .verify(config.installation.as_ref(), config.restore_from_installation.as_ref(), logger, |_| {
             restore()
         })
