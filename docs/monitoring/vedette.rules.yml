@@ -403,10 +403,10 @@ groups:
       # A proxy may be down while the sentinel on its host is down for maintenance.
       - alert: VedetteProxyDown
         expr: >-
-          max without (vedette_host) (
-            label_replace(up{job=~".*vedette.*-proxy(-metrics)?"} == 0, "vedette_host", "$1", "instance", "(.*):.*")
-            unless on (fleet, vedette_host)
-            label_replace(vedette:sentinel:down_for_maintenance, "vedette_host", "$1", "instance", "(.*):.*"))
+          max without (target_host) (
+            label_replace(up{job=~".*vedette.*-proxy(-metrics)?"} == 0, "target_host", "$1", "instance", "(.*):.*")
+            unless on (fleet, target_host)
+            label_replace(vedette:sentinel:down_for_maintenance, "target_host", "$1", "instance", "(.*):.*"))
         for: 1m
         labels: { severity: critical }
         annotations:

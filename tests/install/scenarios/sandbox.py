@@ -16,7 +16,7 @@ HOOK = "#!/bin/sh\ncd /var/lib/vedette/sentinel-*/ && cat > hook-ran\n"
 STRACE = "strace --follow-forks --failed-only --decode-pids=comm --quiet=all --signal=none --attach=1"
 CALL = re.compile(r"\d+<(?P<thread>.*?)> +(?P<call>.*) = -1 (?P<error>E\w+) .*")
 # The manager, its services, and its children before they execute a unit's program.
-SYSTEMD = re.compile(r"systemd.*|\(.*\)")
+SYSTEMD = re.compile(r"systemd.*|journalctl|\(.*\)")
 DENIALS = ("EPERM", "EACCES", "EROFS", "EAFNOSUPPORT", "ENOSYS")
 # RestrictNamespaces= cannot inspect this call. It reports it as missing, so that the C library uses clone.
 REPLACED_CALL = "clone3("

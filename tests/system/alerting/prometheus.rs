@@ -216,8 +216,8 @@ fn prometheus_scrapes_a_fleet_and_its_alert_fires_when_a_master_dies() {
         used.iter().flat_map(|expr| metrics(expr)).chain(metrics(&rules)).collect();
     // This fleet has no cluster. A unit test checks the names of the cluster metrics.
     names.retain(|name| !matches!(name.split('_').nth(1), Some("cluster" | "shard" | "move")));
-    // It has no TLS, memory limit, AOF or archive either. Other tests check these names.
-    let optional = ["certificate", "_tls_", "_memory_limit_", "_aof_last_", "_archive_"];
+    // It has no TLS, memory limit, AOF, archive or paused server either. Other tests check these names.
+    let optional = ["certificate", "_tls_", "_memory_limit_", "_aof_last_", "_archive_", "_instance_paused"];
     names.retain(|name| !optional.iter().any(|part| name.contains(part)));
     // Its group is asynchronous. A unit test checks the names of the durability metrics too.
     let synchronous = ["vedette_commit_", "_group_degraded", "_writes_refused", "_durability_in_force"];

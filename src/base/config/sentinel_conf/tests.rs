@@ -161,7 +161,10 @@ fn tls_only_sentinels_use_tls_between_peers() {
     assert!(!config.tls_peers && left_out[0].contains("plain text at port 26380"), "{left_out:?}");
     // Without a plaintext port or peer TLS, the fleet could never form.
     let errors = read(&text.replace("replication yes", "replication no"), &fleet(), None).unwrap_err();
-    assert!(errors[0].key == "tls-peers" && errors[0].message.contains("tls-peers: yes"), "{errors:?}");
+    assert!(
+        errors[0].key == "tls-replication" && errors[0].message.contains("tls-replication yes"),
+        "{errors:?}"
+    );
 }
 
 #[test]
@@ -252,7 +255,7 @@ fn errors_name_directives_and_flags_instead_of_yaml_keys() {
             "sentinel parallel-syncs m",
             "1 or",
         ),
-        ("sentinel announce-ip a,b\n", "sentinel announce-ip", "host name"),
+        ("sentinel announce-ip \"a b\"\n", "sentinel announce-ip", "host name"),
         (tls, "tls-auth-clients", "`tls-auth-clients no`"),
         (&format!("{tls}port 26380\n"), "tls-port", "`port 0`"),
         (&format!("{tls}port 0\n"), "tls-replication", "`tls-replication yes`"),

@@ -179,7 +179,10 @@ fn server_figures_have_series_only_while_they_are_known() {
 fn server_and_certificate_metrics_in_the_rules_and_the_dashboard_exist() {
     let rules = include_str!("../../../../docs/monitoring/vedette.rules.yml");
     let dashboard = include_str!("../../../../docs/monitoring/grafana.json");
-    let metrics = scrape(&sample::healthy());
+    let mut status = sample::healthy();
+    let pause = PauseStatus { owner: "ann".into(), reason: "disk".into(), since_ms: 1, until_ms: None };
+    status.groups[0].replicas[0].paused = Some(pause);
+    let metrics = scrape(&status);
     let words = [rules, dashboard].map(|text| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
     for name in words.into_iter().flatten() {
         if name.starts_with("vedette_instance_") || name.starts_with("vedette_certificate_") {
