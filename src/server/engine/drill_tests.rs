@@ -41,7 +41,7 @@ impl Master {
         batch.fill(&mut Parser::default(), request.as_bytes(), &Limits::AFTER_AUTH, usize::MAX).unwrap();
         let now = self.now;
         self.server.execute_batch(now, session, &batch, request.as_bytes(), &|| now.mono, &mut out);
-        String::from_utf8(out).unwrap()
+        String::from_utf8_lossy(&out).into_owned()
     }
 
     fn accepts_write(&mut self) -> bool {
