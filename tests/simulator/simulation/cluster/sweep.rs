@@ -1,9 +1,18 @@
 //! The seed sweep of cluster worlds.
 
+use super::checker::Exemption;
 use crate::simulation::schedule::{Plan, draw, read, write};
 use crate::simulation::seeds::seeds;
 use crate::simulation::sweep::{fail_with_schedule, sweep};
 use crate::simulation::{run, sweep::Totals};
+
+/// In percent of the confirmed writes. A single world can have 4% of those of the usual seeds.
+const EXEMPTION_LIMITS: [(Exemption, u64); 4] = [
+    (Exemption::ForcedFailover, 4),
+    (Exemption::RemovedReplica, 4),
+    (Exemption::Available, 4),
+    (Exemption::TooManyLosses, 2),
+];
 
 fn run_sweep(shape: fn(u64) -> Plan, usual: u64) {
     let (failure, totals) = sweep(seeds(1..1 + usual), shape);
@@ -18,6 +27,10 @@ fn run_sweep(shape: fn(u64) -> Plan, usual: u64) {
     assert!(counts.attempts_aborted > 0 && counts.shards_added > 0 && failovers > 0, "too calm: {summary}");
     assert!(counts.step_faults_injected > seeds, "too few faults hit a move: {summary}");
     assert!(counts.verified_writes * 2 > counts.confirmed_writes, "too many writes are exempt: {summary}");
+    for (reason, percent) in EXEMPTION_LIMITS {
+        let exempt = counts.exempt_writes[reason as usize];
+        assert!(exempt * 100 <= counts.confirmed_writes * percent, "{reason:?} exempts too much: {summary}");
+    }
     assert!(left_to_operator * 8 <= seeds, "convergence was waived too often: {summary}");
 }
 
