@@ -336,13 +336,24 @@ impl<'a> Drill<'a> {
         if self.plan.go_back {
             self.switch_back().await;
         }
-        outcome?;
         if self.plan.live {
-            let status = observer::fresh_status(self.target).await.ok_or("no sentinel has quorum contact")?;
-            let check = application::check(&status.incidents, &self.target.group, self.record.started_ms);
-            self.application_check = Some(check);
+            self.application_check = self.check_incidents().await;
         }
-        Ok(())
+        outcome
+    }
+
+    /// Incident records are committed, so a sentinel that has just lost quorum contact will do.
+    async fn check_incidents(&self) -> Option<Check> {
+        for sentinel in &self.target.sentinels {
+            if let Some(status) = observer::status(self.target, sentinel).await {
+                return Some(application::check(
+                    &status.incidents,
+                    &self.target.group,
+                    self.record.started_ms,
+                ));
+            }
+        }
+        None
     }
 
     async fn read_forecast(&mut self) -> Result<ZoneDrill, String> {
