@@ -147,7 +147,7 @@ fn maintenance(event: &Event) -> String {
     let until_ms = event.detail("until_ms").and_then(|ms| ms.parse::<u64>().ok());
     let length = match until_ms.map(|until_ms| until_ms.saturating_sub(event.at_ms) / 1000) {
         None => "until it is resumed".to_owned(),
-        Some(seconds) if seconds % 60 == 0 => format!("for {} min", seconds / 60),
+        Some(seconds) if seconds.is_multiple_of(60) => format!("for {} min", seconds / 60),
         Some(seconds) => format!("for {seconds} s"),
     };
     let effect = if instance.is_none() { ", without automatic failovers" } else { "" };
