@@ -62,7 +62,10 @@ fn problems_after(world: &mut World, ms: u64) -> Vec<String> {
     world.skip(ms);
     world.run(5000);
     let status = world.status(1);
-    problems::of(&status).iter().map(|it| format!("{} {}", it.key, it.severity.name())).collect()
+    let listed = problems::of(&status);
+    // `make_leader` changes a setting, which then differs from the file.
+    let others = listed.iter().filter(|it| it.kind != "config-file");
+    others.map(|it| format!("{} {}", it.key, it.severity.name())).collect()
 }
 
 /// Every kind with its usual severity. A notice comes also as a warning, because a rule may raise it.

@@ -215,7 +215,7 @@ impl Webhook {
             return;
         }
         let is_over = |id: &ProblemId| problems.open_as(id, filter).is_none();
-        if missed.is_some() {
+        if std::mem::take(&mut self.needs_full_comparison) || missed.is_some() {
             state.triggered.extend(covered().map(|(id, _)| id.alert()));
             state.triggered.retain(is_over);
         }

@@ -74,6 +74,9 @@ pub(super) struct Webhook {
     pub(super) heartbeat_at: Option<Instant>,
     pub(super) direct: Option<Direct>,
     pub(super) path: Path,
+    /// The ring overflowed while this pager was failing, so an end may be lost. Outlasts a change of sender, unlike
+    /// `catch_up`.
+    pub(super) needs_full_comparison: bool,
 }
 
 impl Webhook {
@@ -103,6 +106,7 @@ impl Webhook {
             heartbeat_at: None,
             direct: None,
             path: Path::default(),
+            needs_full_comparison: false,
         }
     }
 
