@@ -212,7 +212,7 @@ fn next_sender(
         able.iter().filter(|(id, _)| **id != sender).min_by_key(|(id, path)| (rank(path), **id < sender));
     let takes_over = |other: &WebhookPath| match path.activity {
         _ if path.connect_error.is_some() != other.connect_error.is_some() => path.connect_error.is_some(),
-        Activity::Standby | Activity::Sending => false,
+        Activity::Standby | Activity::Sending => rank(path) != WORKS && rank(other) == WORKS,
         // The last sender keeps a message that all reject, until it becomes a dead letter.
         Activity::Rejected => rank(other) == WORKS,
         Activity::Failing => rank(other) == WORKS || now.since(choice.since) >= TURN_MIN,

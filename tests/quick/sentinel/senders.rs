@@ -153,7 +153,7 @@ fn the_only_sentinel_that_the_receiver_admits_delivers_once() {
     world.webhooks.refused = [1, 2].into();
     kill_replica(&mut world);
     assert_eq!((count(&world, "chat", "6381"), senders(&world)), (1, vec![3]));
-    world.run(DUE_MS);
+    world.run(2 * DUE_MS);
     let status = world.status(1);
     assert!(status.problems.iter().all(|it| it.kind != "webhook-unreachable"), "one refusal proves nothing");
     world.make_leader(2);
@@ -210,9 +210,12 @@ fn taking_turns_at_a_dead_receiver_keeps_the_backoff_and_finds_the_sentinel_that
     // The delays of one sentinel add up to at least a minute after 6 attempts.
     assert!((3..=3 * 7).contains(&world.webhooks.failed), "{}", world.webhooks.failed);
     world.webhooks.failure = None;
-    for _ in 0..8 {
-        world.skip(MINUTE_MS);
-        world.run(3000);
+    // Each sentinel waits out its own delay, which is at most 5 minutes.
+    for _ in 0..3 * 300 {
+        if count(&world, "chat", "6381") > 0 {
+            break;
+        }
+        world.run(1000);
     }
     assert_eq!(senders(&world), [3]);
     let alerts = count(&world, "chat", "6381");
