@@ -277,6 +277,12 @@ def lose_both_copies(fleet: ZonedFleet) -> None:
     fleet.power_off((fleet["d1"], fleet["d3"]))
 
 
+def lose_replicas(fleet: ZonedFleet) -> None:
+    fleet.power_off((fleet["d2"], fleet["d3"]))
+    # The master counts them until min-replicas-max-lag has passed.
+    time.sleep(12)
+
+
 def switch_over_and_back(fleet: ZonedFleet) -> None:
     """Demotes d2 while clients write to it. A planned switchover must keep every acknowledged write."""
     stop = threading.Event()
@@ -357,7 +363,7 @@ add("permission-replica-slaveof", "stock", denied("d3", "sentinel", "+slaveof"),
 add("permission-replica-vedette", "sync", denied("d3", "sentinel", "+vedette"), "d3", users="full")
 add("permission-preferred-slaveof", "stock", denied("d2", "sentinel", "+slaveof"), "d2", users="full", second_candidate=True)
 # The sentinels can no longer lower the min-replicas-to-write that they have set.
-add("permission-master-config", "stock", denied("d1", "sentinel", "+config"), loss=Loss(("d2", "d3"), is_tolerated=False), users="full")
+add("permission-master-config", "stock", denied("d1", "sentinel", "+config"), loss=Loss(("d2", "d3"), lose_replicas, is_tolerated=False), users="full")
 add("permission-renamed-lpush", "stock", lacks_a_command, "d2")
 add("permission-renamed-slaveof", "stock", config_line("d2", 'rename-command SLAVEOF ""\nrename-command REPLICAOF ""'), "d2")
 add("permission-renamed-config", "stock", config_line("d2", 'rename-command CONFIG ""'))
