@@ -95,7 +95,6 @@ def restore(fleet, master):
     on_server(master, "FLUSHALL ASYNC")
     master.run("vedette restore mymaster backup.rdb --yes")
     assert on_server(master_host(fleet), "DBSIZE") == ["2000"]
-    fleet.wait_until_healthy()
 
 
 def scrape(host):
@@ -136,7 +135,14 @@ def keep_old_units(fleet):
             host.write(f"/etc/systemd/system/vedette-{daemon}@.service.d/old.conf", "[Service]\nProcSubset=pid\n")
         host.run("systemctl daemon-reload")
         host.power_on()
-    fleet.wait_until_healthy()
+
+    def has_recovered():
+        """All archivers were stopped, so the archive has a gap."""
+        reply = fleet.hosts[0].attempt("vedette status --json").stdout
+        status = json.loads(reply or "{}")
+        return "groups" in status and {problem["kind"] for problem in status.get("problems", [])} <= {"archive-gap"}
+
+    wait_until("the fleet has recovered", has_recovered)
 
 
 BEGAN = time.time()
@@ -148,6 +154,7 @@ with Fleet() as fleet:
     persist(master_host(fleet))
     sync_in_full(fleet, master_host(fleet))
     restore(fleet, master_host(fleet))
+    fleet.wait_until_healthy()
     first.run("vedette config set mymaster maxmemory 1gb")
     fail_over(fleet)
     assert on_server(first, "SET first1 changed", port=6378) == ["OK"]
