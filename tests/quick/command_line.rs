@@ -14,7 +14,7 @@ fn stderr_text(output: &Output) -> String {
 fn a_wrong_command_line_ends_with_status_2() {
     for args in [
         &["frobnicate"][..],
-        &["status", "--sentinel", "nonsense"],
+        &["status", "--sentinel", "127.0.0.1:nonsense"],
         &["up", "--sentinels", "0"],
         &["failover", "m", "--at", "tomorrow"],
         &["failover", "m", "--timeout", "0"],
