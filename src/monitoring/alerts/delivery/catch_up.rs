@@ -55,11 +55,12 @@ pub(super) struct CatchUp {
 }
 
 impl CatchUp {
-    /// The state of a new owner, which does not know how far the previous one got.
-    pub(super) fn taking_over(problems: &Problems, last_event: u64) -> CatchUp {
+    /// Starts afresh as a new owner, which does not know how far the previous one got.
+    pub(super) fn take_over(&mut self, problems: &Problems, last_event: u64) {
         let open = problems.iter().filter(|(_, problem)| problem.ended_ms.is_none());
         let opened = open.map(|(id, _)| id.alert()).collect();
-        CatchUp { opened, attempted_up_to: last_event, ..CatchUp::default() }
+        let missed_up_to = self.missed_up_to;
+        *self = CatchUp { opened, missed_up_to, attempted_up_to: last_event, ..CatchUp::default() };
     }
 
     pub(super) fn note_resolved(&mut self, alert: &ProblemId) {
@@ -101,13 +102,16 @@ impl Webhook {
         skips
     }
 
-    /// Whether the next event of the queue is sent.
-    pub(super) fn admit(&mut self, now: Instant, held: &BufferedEvent, problems: &Problems) -> bool {
-        let event = &held.event;
-        // This event is committed, so the next leader also learns of the drop.
+    /// Every sentinel notes a drop, because the sender can change before it has brought the receiver up to date.
+    pub(super) fn note_drop(&mut self, event: &Event) {
         if event.kind == EventKind::WebhookDropped && event.detail("webhook") == Some(&self.target.name) {
             self.catch_up.missed_up_to = Some(event.id);
         }
+    }
+
+    /// Whether the next event of the queue is sent.
+    pub(super) fn admit(&mut self, now: Instant, held: &BufferedEvent, problems: &Problems) -> bool {
+        let event = &held.event;
         // This sentinel may have sent a test before it became the sender. PagerDuty has then got no trigger.
         let is_repeated_test = self.has_passed_test(event) && self.target.vendor() != Vendor::PagerDuty;
         if !self.target.wants(event) || is_repeated_test {
@@ -215,7 +219,7 @@ impl Webhook {
             return;
         }
         let is_over = |id: &ProblemId| problems.open_as(id, filter).is_none();
-        if std::mem::take(&mut self.needs_full_comparison) || missed.is_some() {
+        if missed.is_some() {
             state.triggered.extend(covered().map(|(id, _)| id.alert()));
             state.triggered.retain(is_over);
         }

@@ -249,6 +249,7 @@ impl Delivery {
             return;
         }
         self.queue_test(now, &event);
+        self.webhooks.iter_mut().for_each(|webhook| webhook.note_drop(&event));
         let before = self.problems.listed_severity(&event);
         let ended = self.problems.apply(&event, now);
         let after = self.problems.listed_severity(&event);
@@ -265,11 +266,8 @@ impl Delivery {
         let keep_from = self.ring.keys().nth(self.ring.len() - RING / 2).copied().unwrap_or(0);
         let kept = self.ring.split_off(&keep_from);
         let lost = std::mem::replace(&mut self.ring, kept);
-        for webhook in &mut self.webhooks {
-            webhook.needs_full_comparison |= webhook.target.is_pager() && webhook.failures_in_a_row > 0;
-            if webhook.owned_since.is_some() {
-                webhook.overflowed(&lost, actions);
-            }
+        for webhook in self.webhooks.iter_mut().filter(|webhook| webhook.owned_since.is_some()) {
+            webhook.overflowed(&lost, actions);
         }
     }
 

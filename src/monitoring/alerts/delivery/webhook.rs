@@ -74,9 +74,6 @@ pub(super) struct Webhook {
     pub(super) heartbeat_at: Option<Instant>,
     pub(super) direct: Option<Direct>,
     pub(super) path: Path,
-    /// The ring overflowed while this pager was failing, so an end may be lost. Outlasts a change of sender, unlike
-    /// `catch_up`.
-    pub(super) needs_full_comparison: bool,
 }
 
 impl Webhook {
@@ -106,7 +103,6 @@ impl Webhook {
             heartbeat_at: None,
             direct: None,
             path: Path::default(),
-            needs_full_comparison: false,
         }
     }
 
@@ -150,7 +146,7 @@ impl Webhook {
         self.owned_since = Some(now.mono);
         self.renewal.due = now.mono + FIRST_AFTER;
         self.replayed.clear();
-        self.catch_up = CatchUp::taking_over(problems, buffered.map_or(0, |(_, last)| last));
+        self.catch_up.take_over(problems, buffered.map_or(0, |(_, last)| last));
         self.catch_up.history = buffered.filter(|_| committed == 0);
         // The sentinels take turns while a receiver is down, which must not restart the backoff or the time limit.
         if assignment.wake || committed > self.cursor || self.failures_in_a_row == 0 {
