@@ -298,6 +298,31 @@ fn a_lost_write_fails_a_live_drill() {
     });
 }
 
+/// The sentinels read a server's memory settings rarely, so the drill must not rely on the status for them.
+#[test]
+fn eviction_under_a_new_memory_limit_is_no_loss() {
+    let fleet = Fleet::start();
+    let live = LiveDrill::start(&fleet, &["planned", "--cool-down", "0", "--stay"]);
+    let mut has_evicted = false;
+    let output = live.follow(|| {
+        let Some(master) = fleet.master().filter(|_| !has_evicted) else { return };
+        let keys = Wire::once(master, &["KEYS", "vedette:drill:*canary"]);
+        if keys.is_none_or(|reply| reply.as_array().is_none_or(|keys| keys.is_empty())) {
+            return;
+        }
+        let set_limit = |port, bytes| {
+            Wire::once(port, &["CONFIG", "SET", "maxmemory-policy", "volatile-ttl", "maxmemory", bytes])
+        };
+        set_limit(master, "1");
+        Wire::once(master, &["SET", "page", "1"]);
+        has_evicted = fleet.data.iter().all(|server| set_limit(server.port, "1gb").is_some());
+    });
+    assert!(has_evicted, "nothing was evicted in time");
+    let card = &scorecards(&output)[0];
+    assert_eq!(card["verdict"], "passed", "{}", card["summary"]);
+    assert!(card["checks"].to_string().contains("the cache evicted"), "{}", card["checks"]);
+}
+
 /// The CLI must not keep waiting for a dead sentinel. An aborted drill exits with status 2.
 #[test]
 fn cli_follows_drill_after_its_sentinel_dies() {

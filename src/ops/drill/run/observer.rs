@@ -5,6 +5,8 @@ use super::keys::{Keys, shard_of};
 use super::{CALL_DEADLINE, CONNECT_DEADLINE, DrillTarget};
 use crate::base::model::Address;
 use crate::base::model::durability::Durability;
+use crate::base::model::info::Info;
+use crate::base::model::server_stats::ServerStats;
 use crate::base::model::status::{GroupStatus, Status};
 use crate::base::resp::Reply;
 use crate::ops::drill::scoring::Holding;
@@ -142,6 +144,15 @@ async fn read_keys_once(target: &DrillTarget, keys: &Keys, server: &Address, ind
         holding.baseline = u64::try_from(count).ok();
     }
     holding
+}
+
+/// Whether the server has a memory limit and an eviction policy. The figures in the status can be older than a change of
+/// these settings.
+pub(super) async fn may_evict(target: &DrillTarget, server: &Address) -> bool {
+    let Ok(mut client) = target.to_server(server, CALL_DEADLINE).await else { return false };
+    let Ok(reply) = client.call(&["INFO", "memory"], READ_DEADLINE).await else { return false };
+    let memory = ServerStats::read(&Info::from_bytes(reply.as_bytes().unwrap_or_default())).memory;
+    memory.limit_bytes.is_some() && memory.policy.is_some_and(|policy| policy != "noeviction")
 }
 
 /// Writes the keys that every server must still have after the drill, and waits for `replicas`. The keys

@@ -156,13 +156,6 @@ async fn wait_for_abort(abort: &mut watch::Receiver<Option<String>>) -> String {
     }
 }
 
-fn may_evict(group: &GroupStatus) -> bool {
-    group.servers().filter_map(|server| server.stats.as_ref()).any(|stats| {
-        stats.memory.limit_bytes.is_some_and(|bytes| bytes > 0)
-            && stats.memory.policy.as_deref().is_some_and(|policy| policy != "noeviction")
-    })
-}
-
 struct Drill<'a> {
     target: &'a DrillTarget,
     plan: &'a DrillPlan,
@@ -246,7 +239,7 @@ impl<'a> Drill<'a> {
             cluster: None,
             forecast_check: None,
             application_check: None,
-            may_evict: may_evict(group),
+            may_evict: false,
             proxy_score: None,
         }
     }
@@ -476,7 +469,6 @@ impl<'a> Drill<'a> {
     async fn read_server_data(&mut self) -> Result<(), String> {
         if let Some(status) = observer::fresh_status(self.target).await {
             self.collect_events(&status);
-            self.may_evict |= observer::group(self.target, &status).is_some_and(may_evict);
             self.keys.check_owner(&status, &self.target.group)?;
             // Plain writes that were acknowledged after such a change may be lost legitimately.
             let is_turned_off =
@@ -499,6 +491,9 @@ impl<'a> Drill<'a> {
                 break;
             }
             tokio::time::sleep(POLL).await;
+        }
+        for server in &self.servers {
+            self.may_evict = self.may_evict || observer::may_evict(self.target, server).await;
         }
         self.report("every server's data was read and compared");
         Ok(())
