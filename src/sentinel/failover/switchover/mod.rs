@@ -96,7 +96,7 @@ pub(super) struct SwitchoverAttempt {
     stream: StreamWatch,
     /// This leader chose the standby, so no earlier leader acted in this epoch.
     began_here: bool,
-    /// The stock master was told to follow the standby, so the end of its pause no longer lets it write.
+    /// The stock master was ordered to follow the standby, so the end of its pause no longer lets it write.
     is_master_demoted: bool,
 }
 

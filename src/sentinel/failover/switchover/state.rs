@@ -30,9 +30,9 @@ pub(super) enum State {
     Pausing { since: Instant },
     /// The standby lacks writes, or the master still owes replies to its clients.
     CatchingUp(Stop),
-    /// The master was told to give up its role: a bundled one is fenced, and a stock one that refuses the pause is frozen.
+    /// The master was ordered to give up its role: a bundled one is fenced, and a stock one that refuses the pause is frozen.
     Fencing(Stop),
-    /// The standby was told to become master.
+    /// The standby was ordered to become master.
     Promoting { stop: Stop, ordered_at: Instant },
     /// Writes resume before the abort is committed, so this is final even if the standby then answers.
     RollingBack { kind: AbortKind, reason: String, master_keeps_role: bool },
