@@ -24,6 +24,9 @@ pub struct WebhookPath {
     /// The receiver refused that request in a way that does not pass by itself, as with status 403.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_refused: bool,
+    /// Why the sender's events are waiting. Unlike `request_error`, this includes a receiver that asks for a pause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) sender_error: Option<String>,
     pub(crate) failures: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) test: Option<TestResult>,

@@ -151,7 +151,8 @@ pub(crate) fn statuses(node: &NodeView<'_>) -> Vec<WebhookStatus> {
         let paths = || table.paths(&webhook.name);
         // The sentinels take turns at a failing receiver, and its problem must last through each handover.
         let last_error = match paths().find(|(_, path)| path.activity != Activity::Standby) {
-            Some((id, path)) => path.request_error.clone().filter(|_| id != config.id),
+            Some((id, _)) if id == config.id => None,
+            Some((_, path)) => path.sender_error.clone().or_else(|| path.request_error.clone()),
             None => paths().find_map(|(_, path)| path.request_error.clone()),
         };
         WebhookStatus {

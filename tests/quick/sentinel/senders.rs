@@ -223,6 +223,19 @@ fn taking_turns_at_a_dead_receiver_keeps_the_backoff_and_finds_the_sentinel_that
 }
 
 #[test]
+fn the_leader_reports_a_receiver_that_keeps_asking_a_follower_to_wait() {
+    let mut world = with_chat();
+    world.set_connect_error(1, "chat", Some("no answer"));
+    world.webhooks.failure = Some(429);
+    kill_replica(&mut world);
+    world.run(DUE_MS);
+    assert_eq!(senders(&world), [2]);
+    let status = world.status(1);
+    assert_eq!(status.webhooks[0].last_error.as_deref(), Some("the receiver answered 429"));
+    assert!(status.problems.iter().any(|it| it.kind == "webhook-failing"), "{:#?}", status.problems);
+}
+
+#[test]
 fn a_refusal_is_a_problem_only_if_another_sentinel_could_deliver() {
     let mut world = fleet(&[(webhook("ops", "generic"), &IDS)]);
     world.webhooks.failure = Some(404);

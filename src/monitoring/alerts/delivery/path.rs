@@ -120,6 +120,7 @@ impl Webhook {
             connect_error: self.path.connect_error.as_deref().map(shorten),
             request_error: self.path.request_error.clone(),
             is_refused: self.path.is_refused,
+            sender_error: self.owned_since.and(self.last_error.as_deref()).map(shorten),
             failures: self.failures,
             test: self.path.test.clone(),
         }

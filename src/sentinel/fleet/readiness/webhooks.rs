@@ -193,6 +193,7 @@ mod tests {
             connect_error: Some("no answer".into()),
             request_error: Some("403".into()),
             is_refused: true,
+            sender_error: Some("429".into()),
             failures: 2,
             test: Some(TestResult { event: 7, error: None }),
         };
