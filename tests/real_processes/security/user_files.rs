@@ -485,8 +485,13 @@ fn a_full_state_refuses_new_users_and_accepts_revocations() {
     for change in ["u0 off", "u1 resetpass >b", "filed >secret", "filed -flushall", "filed off"] {
         assert_eq!(commit(&fleet, master, &format!("ACL SETUSER {change}")), "OK", "{change}");
     }
-    assert_eq!(commit(&fleet, master, "ACL DELUSER filed unknown"), "1");
-    ok(fleet.sentinels[0].port, &format!("SENTINEL SHARED SET {GROUP} maxmemory 1gb"));
+    // The count is 0 if an attempt that ended with TRYAGAIN has taken effect.
+    let deleted = commit(&fleet, master, "ACL DELUSER filed unknown");
+    assert!(["0", "1"].contains(&deleted.as_str()), "{deleted}");
+    assert!(!ask(master, "ACL USERS").contains("filed"));
+    // A server that is still applying the large state may validate the setting too late.
+    let set = format!("SENTINEL SHARED SET {GROUP} maxmemory 1gb");
+    assert_eq!(commit(&fleet, fleet.sentinels[0].port, &set), "OK");
 }
 
 #[test]
