@@ -41,6 +41,10 @@ impl ProxyStatus {
         name
     }
 
+    pub(crate) fn is_client_name(name: &str) -> bool {
+        name.starts_with(NAME_PREFIX)
+    }
+
     /// Any client of a sentinel can set such a name, so control characters are removed.
     pub fn from_client_name(name: &str) -> Option<Self> {
         let json = name.strip_prefix(NAME_PREFIX).filter(|json| json.len() <= NAME_BYTES_MAX)?;

@@ -10,6 +10,7 @@ use super::{Outcome, instance};
 use crate::base::config::sentinel::Mode;
 use crate::base::model::Address;
 use crate::base::resp::Writer;
+use crate::sentinel::ledger::{Group, Phase};
 use std::borrow::Cow;
 
 /// redis-py tries the next sentinel after a LOADING error, but passes other errors on to the application.
@@ -41,6 +42,13 @@ impl Call<'_, '_> {
 /// (P7).
 fn withheld(facts: &ApiSnapshot, group: &GroupFacts) -> bool {
     facts.left || (!facts.fresh && group.mode == Mode::Safe)
+}
+
+/// Whether the committed master may already be a replica. A switchover demotes a stock master, and disconnects its
+/// clients, before every sentinel has applied the switch.
+pub(crate) fn is_handing_over(group: &Group) -> bool {
+    let switchover = group.failover.as_ref().filter(|it| it.cause.planned() && group.failing_over());
+    !group.bundled && switchover.is_some_and(|it| it.standby.is_some() || it.phase == Phase::Promoted)
 }
 
 /// The group as it may appear in a list. Client libraries skip servers flagged `s_down` or `disconnected`.

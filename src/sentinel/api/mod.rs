@@ -40,7 +40,7 @@ mod zones;
 
 pub use cluster::ClusterQuery;
 pub use facts::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ProcessFacts, ReplicaFacts, ScriptFacts};
-pub(crate) use groups::master_for_proxy;
+pub(crate) use groups::{is_handing_over, master_for_proxy};
 pub use groups::write_address;
 
 #[doc(hidden)]

@@ -74,7 +74,7 @@ impl GroupRuntime {
                 leader.min_replicas.answered(now, address, generation, reply);
             }
             Request::ReadCommandStats => leader.wait_usage.on_reply(address, generation, reply),
-            Request::ListClientOutput => leader.roles.on_client_list(address, reply),
+            Request::ListClientOutput => leader.roles.demotions.on_client_list(address, reply),
             // The effect is verified through INFO.
             _ => {}
         }

@@ -58,12 +58,20 @@ pub(super) struct ProblemInputs {
 }
 
 impl ProblemInputs {
+    pub(super) fn has_transparent_proxy(&self, group: &str) -> bool {
+        self.process.proxies.iter().any(|proxy| proxy.name == group && proxy.mode == "transparent")
+    }
+
     fn of_peers(&self) -> impl Iterator<Item = Problem> {
         self.peer_client_limits.iter().map(|(id, (limit, _))| problems::client_limit(*id, *limit))
     }
 }
 
 impl Sentinel {
+    pub(crate) fn note_proxies(&mut self, proxies: Vec<ProxyStatus>) {
+        self.problem_inputs.process.proxies = proxies;
+    }
+
     #[doc(hidden)]
     pub fn open_problems(&self) -> impl Iterator<Item = &Problem> {
         self.problems.open()

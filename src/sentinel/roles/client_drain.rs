@@ -1,4 +1,4 @@
-//! Disconnects the clients of a stock master after a planned switchover. `CLIENT KILL` discards unsent replies, so a
+//! Disconnects the clients of a stock master in a planned switchover. `CLIENT KILL` discards unsent replies, so a
 //! client that is still reading is spared for a while. The others are disconnected at once, by ID.
 
 use crate::base::model::Address;
@@ -19,7 +19,7 @@ pub(super) struct ClientDrain {
     next_list: Instant,
     /// `None` until the first list has arrived.
     has_slow_readers: Option<bool>,
-    /// Listed clients that have all their replies.
+    /// Listed clients that have all their replies. They are disconnected from the end.
     finished: Vec<u64>,
 }
 
@@ -40,6 +40,7 @@ impl ClientDrain {
     /// clients of both kinds.
     pub(super) fn on_client_list(&mut self, reply: &Reply) {
         let mut has_slow_readers = false;
+        let mut blocked = Vec::new();
         self.finished.clear();
         for line in reply.as_str().unwrap_or_default().lines() {
             let field =
@@ -47,11 +48,23 @@ impl ClientDrain {
             // The server waits for a socket to become writable only when its output did not fit.
             if field("events=").contains('w') {
                 has_slow_readers = true;
+            } else if field("flags=").contains('b') {
+                blocked.extend(field("id=").parse::<u64>());
             } else if !field("name=").starts_with("sentinel-") {
                 self.finished.extend(field("id=").parse::<u64>());
             }
         }
+        // Time may run out, and an idle client gets an error only if it writes before the next close.
+        self.finished.extend(blocked);
         self.has_slow_readers = Some(has_slow_readers);
+    }
+
+    pub(super) fn has_slow_readers(&self) -> bool {
+        self.has_slow_readers == Some(true)
+    }
+
+    pub(super) fn has_finished_clients(&self) -> bool {
+        !self.finished.is_empty()
     }
 
     pub(super) fn has_list(&self) -> bool {
@@ -64,6 +77,15 @@ impl ClientDrain {
             return true;
         }
         out.check_again_at(view.now + LIST_INTERVAL);
+        if self.disconnect_finished(view, out, address) && view.now >= self.next_list {
+            self.next_list = view.now + LIST_INTERVAL;
+            out.send(view, address, Request::ListClientOutput);
+        }
+        false
+    }
+
+    /// Sends the next batch, once the previous one is answered. Returns whether the list is used up.
+    pub(super) fn disconnect_finished(&mut self, view: &GroupView, out: &mut Output, address: &Address) -> bool {
         let is_own =
             |request: &Request| matches!(request, Request::ListClientOutput | Request::KillClient { .. });
         if view.registry.get(address).is_none_or(|server| server.awaits(is_own)) {
@@ -72,10 +94,6 @@ impl ClientDrain {
         for id in self.finished.drain(self.finished.len().saturating_sub(KILLS_AT_ONCE)..) {
             out.send(view, address, Request::KillClient { id });
         }
-        if self.finished.is_empty() && view.now >= self.next_list {
-            self.next_list = view.now + LIST_INTERVAL;
-            out.send(view, address, Request::ListClientOutput);
-        }
-        false
+        self.finished.is_empty()
     }
 }

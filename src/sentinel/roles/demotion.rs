@@ -1,61 +1,121 @@
-//! Completes the demotion of a stock master: disconnects its clients, which would otherwise keep getting READONLY, and
-//! rewrites its configuration file.
+//! What a stock master needs before and after the commands that demote it and disconnect its clients.
+//!
+//! Before a planned demotion, the leader looks for slow readers, whose replies `CLIENT KILL TYPE normal` would discard.
+//! After any demotion it rewrites the configuration file, and disconnects the clients that are left. Those were spared,
+//! or have connected while a sentinel still named the old master, and would get READONLY forever.
 
 use super::client_drain::ClientDrain;
 use super::persist_role::persist_role;
-use crate::base::model::Address;
+use super::wanted::proxy_needs_errors;
+use crate::base::model::{Address, Epoch};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::Instant;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
 
+/// The paused master of a switchover.
+#[derive(Debug)]
+struct Planned {
+    epoch: Epoch,
+    master: Address,
+    clients: ClientDrain,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Demoted {
+    at: Instant,
+    has_clients: bool,
+}
+
 #[derive(Debug, Default)]
-pub(super) struct Demotions {
-    /// Demoted masters whose clients are still connected, with the time of demotion.
-    demoted: BTreeMap<Address, Instant>,
+pub(crate) struct Demotions {
+    planned: Option<Planned>,
+    demoted: BTreeMap<Address, Demoted>,
     /// Old masters of planned switchovers, whose clients may still be reading replies.
     drains: BTreeMap<Address, ClientDrain>,
 }
 
+/// Before a planned demotion.
 impl Demotions {
-    pub(super) fn begin(&mut self, view: &GroupView, address: &Address) {
-        self.demoted.insert(address.clone(), view.now);
+    /// Lists the clients of a stock master once in each switchover. Call it after the pause, when no write adds a reply.
+    pub(crate) fn look_for_slow_readers(&mut self, view: &GroupView, out: &mut Output, epoch: Epoch) {
+        let master = &view.group.master;
+        if !view.group.bundled && self.listed_clients(view, master).is_none() && !proxy_needs_errors(view, master) {
+            let clients = ClientDrain::begin(view, out, master);
+            self.planned = clients.map(|clients| Planned { epoch, master: master.clone(), clients });
+        }
+    }
+
+    /// Whether clients must be disconnected one by one before the demotion, because it has to spare a slow reader.
+    pub(crate) fn has_clients_to_disconnect(&self, view: &GroupView) -> bool {
+        self.listed_clients(view, &view.group.master).is_some_and(|it| it.has_slow_readers() && it.has_finished_clients())
+    }
+
+    pub(crate) fn disconnect_listed_clients(&mut self, view: &GroupView, out: &mut Output) {
+        if self.has_clients_to_disconnect(view)
+            && let Some(Planned { master, clients, .. }) = &mut self.planned
+        {
+            clients.disconnect_finished(view, out, master);
+        }
+    }
+
+    pub(super) fn has_slow_readers(&self, view: &GroupView, address: &Address) -> bool {
+        self.listed_clients(view, address).is_some_and(ClientDrain::has_slow_readers)
+    }
+
+    fn listed_clients(&self, view: &GroupView, address: &Address) -> Option<&ClientDrain> {
+        let (planned, failover) = (self.planned.as_ref()?, view.group.failover.as_ref()?);
+        (planned.epoch == failover.epoch && planned.master == *address).then_some(&planned.clients)
+    }
+
+    pub(crate) fn on_client_list(&mut self, address: &Address, reply: &Reply) {
+        let planned = self.planned.as_mut().filter(|it| it.master == *address && !it.clients.has_list());
+        for drain in planned.map(|it| &mut it.clients).into_iter().chain(self.drains.get_mut(address)) {
+            drain.on_client_list(reply);
+        }
+    }
+}
+
+/// After a demotion.
+impl Demotions {
+    pub(super) fn begin(&mut self, view: &GroupView, address: &Address, has_clients: bool) {
+        self.demoted.insert(address.clone(), Demoted { at: view.now, has_clients });
     }
 
     /// After a planned switchover, a client may first read its outstanding replies.
     pub(super) fn begin_with_drain(&mut self, view: &GroupView, out: &mut Output, address: &Address) {
-        self.begin(view, address);
+        self.begin(view, address, true);
         self.drains.extend(ClientDrain::begin(view, out, address).map(|drain| (address.clone(), drain)));
-    }
-
-    pub(super) fn on_client_list(&mut self, address: &Address, reply: &Reply) {
-        if let Some(drain) = self.drains.get_mut(address) {
-            drain.on_client_list(reply);
-        }
     }
 
     /// Waits until the server reports the replica role, so that it has answered the clients blocked by the pause. The
     /// file rewrite can wait too, because a server that restarts as an unelected master is demoted again.
     pub(super) fn advance(&mut self, view: &GroupView, out: &mut Output, address: &Address) {
-        let demoted_at = self.demoted.get(address).copied();
-        let shows_role =
-            |since| view.registry.get(address).and_then(|i| i.since(since)).is_some_and(|f| !f.is_master());
-        if !demoted_at.map_or_else(|| self.drains.contains_key(address), shows_role) {
+        let demoted = self.demoted.get(address).copied();
+        let shows_role = |demoted: Demoted| {
+            view.registry.get(address).and_then(|it| it.since(demoted.at)).is_some_and(|it| !it.is_master())
+        };
+        if view.switch_propagating || !demoted.map_or_else(|| self.drains.contains_key(address), shows_role) {
             return;
         }
-        if self.drains.get_mut(address).is_none_or(|drain| drain.advance(view, out, address)) {
+        let has_clients = demoted.is_none_or(|it| it.has_clients);
+        if has_clients && self.drains.get_mut(address).is_none_or(|drain| drain.advance(view, out, address)) {
             if !out.send(view, address, Request::Disconnect { subscribers: false }) {
                 return;
             }
             self.drains.remove(address);
         }
-        if demoted_at.is_some()
-            && self.drains.get(address).is_none_or(ClientDrain::has_list)
-            && out.send(view, address, Request::Disconnect { subscribers: true })
+        if demoted.is_some()
+            && (!has_clients || self.disconnect_subscribers(view, out, address))
             && persist_role(view, out, address)
         {
             self.demoted.remove(address);
         }
+    }
+
+    fn disconnect_subscribers(&self, view: &GroupView, out: &mut Output, address: &Address) -> bool {
+        self.drains.get(address).is_none_or(ClientDrain::has_list)
+            && out.send(view, address, Request::Disconnect { subscribers: true })
     }
 }

@@ -14,7 +14,7 @@
 //! | `sender` | sends and repeats the commands |
 //! | `repoint` | lets replicas follow the master, `parallel-syncs` at a time, and ends the failover |
 //! | `pause` | the write pause of a switchover |
-//! | `demotion`, `client_drain` | disconnects the clients of a demoted stock master |
+//! | `demotion`, `client_drain` | spares the slow readers of a demoted stock master, and disconnects the clients that are left |
 //! | `persist_role`, `min_replicas` | a stock server's configuration file and its `min-replicas-to-write` |
 //! | `retired` | old masters that run again after they have left the group |
 //! | `release` | ends the supervision of a removed group's servers |

@@ -1,5 +1,4 @@
-//! Completes a role change on a stock server: rewrites its configuration file, and disconnects the clients of
-//! a demoted master. Redis Sentinel sends the same commands with every SLAVEOF.
+//! Completes a role change on a stock server by rewriting its configuration file, as Redis Sentinel does.
 //!
 //! A server starts in the role that its file gives. With a stale role there, a power cut after a failover
 //! would make every server sync from the old master and lose the writes since. Invariant: no file records a

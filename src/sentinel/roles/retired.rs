@@ -3,6 +3,7 @@
 //! Invariants: a server at a retired address is never pointed at the master, so it keeps its data. One that is not
 //! recognized as the old server gets only probes (guarantee P10).
 
+use super::wanted::disconnect_clients;
 use crate::base::model::{Address, RunId};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::Duration;
@@ -140,7 +141,11 @@ impl RetiredWatcher {
             Step::Done(RetiredState::Frozen) => return None,
             Step::Done(state) => return Some(state),
         };
+        let is_demotion = request == Request::Freeze;
         if !instance.awaits(|sent| *sent == request) && out.send(view, address, request) {
+            if is_demotion {
+                disconnect_clients(view).for_each(|request| _ = out.send(view, address, request));
+            }
             out.request_info(view, address);
         }
         None

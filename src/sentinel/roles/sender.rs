@@ -5,10 +5,9 @@
 
 use super::demotion::Demotions;
 use super::persist_role::persist_role;
-use super::table::{RoleTable, has_handed_over, switched_failover};
-use super::wanted::Wanted;
+use super::table::{RoleTable, has_handed_over};
+use super::wanted::{Wanted, was_failed_over};
 use crate::base::model::Address;
-use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::request::Request;
@@ -40,7 +39,7 @@ pub(crate) struct RoleSender {
     corrected_at: BTreeMap<Address, Instant>,
     /// Those of the current phase of the open attempt.
     orders: BTreeMap<Address, OrderTimes>,
-    pub(super) demotions: Demotions,
+    pub(crate) demotions: Demotions,
 }
 
 /// Corrections, which bring a server into the state that the ledger implies.
@@ -65,14 +64,14 @@ impl RoleSender {
         let Some(info) = view.info(address).filter(|info| !wanted.is_shown_by(view, info)) else {
             return false;
         };
-        let is_sent = self.send_correction(view, out, address, wanted.commands(view, address));
+        let is_sent = self.send_correction(view, out, address, self.commands(view, address, wanted));
         if is_sent {
             self.complete_role_change(view, out, address, info, wanted);
         }
         is_sent
     }
 
-    /// A stock server neither records its new role nor closes its clients by itself.
+    /// A stock server does not record its new role by itself.
     fn complete_role_change(
         &mut self,
         view: &GroupView,
@@ -81,26 +80,29 @@ impl RoleSender {
         before: &InstanceInfo,
         wanted: &Wanted,
     ) {
-        let is_stock = before.bundled.is_none();
-        // Clients were sent to a frozen master until the switch.
-        let was_named =
-            switched_failover(view).is_some_and(|it| !it.cause.planned() && it.old_master == *address);
+        if before.bundled.is_some() {
+            return;
+        }
         match wanted {
-            // Its clients ask for the master again only when they reconnect.
-            Wanted::Frozen if before.is_master() => {
-                out.send(view, address, Request::Disconnect { subscribers: false });
-            }
-            Wanted::Replica if is_stock && before.is_master() && has_handed_over(view, address) => {
+            Wanted::Replica if before.is_master() && has_handed_over(view, address) => {
                 self.demotions.begin_with_drain(view, out, address);
             }
-            Wanted::Replica if is_stock && (before.is_master() || was_named) => {
-                self.demotions.begin(view, address);
+            Wanted::Replica if before.is_master() || was_failed_over(view, address) => {
+                let has_clients = view.switch_propagating || !wanted.disconnects(view, address, before);
+                self.demotions.begin(view, address, has_clients);
             }
-            Wanted::Replica | Wanted::Master { .. } if is_stock => {
-                persist_role(view, out, address);
-            }
+            Wanted::Replica | Wanted::Master { .. } => _ = persist_role(view, out, address),
             _ => {}
         }
+    }
+
+    /// [`Wanted::commands`], without a `CLIENT KILL` that would discard replies (guarantee P18).
+    fn commands(&self, view: &GroupView, address: &Address, wanted: &Wanted) -> Vec<Request> {
+        let mut commands = wanted.commands(view, address);
+        if self.demotions.has_slow_readers(view, address) {
+            commands.retain(|request| *request != Request::Disconnect { subscribers: false });
+        }
+        commands
     }
 
     /// Freezes a stock [`Wanted::SyncSource`] again, and then ends its pause.
@@ -141,10 +143,6 @@ impl RoleSender {
     pub(super) fn corrected_at(&self, address: &Address) -> Option<Instant> {
         self.corrected_at.get(address).copied()
     }
-
-    pub(crate) fn on_client_list(&mut self, address: &Address, reply: &Reply) {
-        self.demotions.on_client_list(address, reply);
-    }
 }
 
 /// Orders, with which a step of the open attempt asks for a state.
@@ -164,7 +162,7 @@ impl RoleSender {
         }
         let first = known.map_or(view.now, |times| times.first);
         self.orders.insert(address.clone(), OrderTimes { first, last: view.now });
-        match send_all(view, out, address, wanted.commands(view, address)) {
+        match send_all(view, out, address, self.commands(view, address, wanted)) {
             true => Delivery::Queued,
             false => Delivery::Rejected,
         }
@@ -203,11 +201,15 @@ impl RoleSender {
 }
 
 /// Stops at the first command that the link does not accept, because a later one may be unsafe without it.
+/// Returns whether the server will change its state, which does not depend on its clients being disconnected.
 pub(super) fn send_all(
     view: &GroupView,
     out: &mut Output,
     address: &Address,
     commands: Vec<Request>,
 ) -> bool {
-    commands.into_iter().all(|request| out.send(view, address, request))
+    commands.into_iter().all(|request| {
+        let is_optional = matches!(request, Request::Disconnect { .. });
+        out.send(view, address, request) || is_optional
+    })
 }

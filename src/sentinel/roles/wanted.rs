@@ -2,12 +2,18 @@
 //!
 //! A bundled server gets `VEDETTE` commands, and refuses those of an earlier epoch. A stock server knows no epochs, and
 //! gets `SLAVEOF` and `CLIENT PAUSE`.
+//!
+//! A stock master that becomes a replica answers its clients with `UNBLOCKED` and `READONLY`. Job workers exit on an error
+//! but reconnect after a close, so `CLIENT KILL` follows in the same pipeline. The server runs both commands before it
+//! writes any reply. MULTI would add nothing, and a denied or renamed `CLIENT` would abort the demotion with it.
 
+use super::table::switched_failover;
 use crate::base::model::{Address, Epoch};
 use crate::base::stdx::time::Duration;
 use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::request::Request;
+use crate::sentinel::replicas::refusals::servers_refusing;
 use crate::sentinel::rule::GroupView;
 
 /// The write pause of a stock sync source. Every repetition renews it, so it expires if the leader fails.
@@ -65,9 +71,13 @@ impl Wanted {
     pub(super) fn commands(&self, view: &GroupView, address: &Address) -> Vec<Request> {
         let group = || view.group.name.clone();
         let info = view.info(address);
+        let demote = |command| match info.is_some_and(|info| self.disconnects(view, address, info)) {
+            true => std::iter::once(command).chain(disconnect_clients(view)).collect(),
+            false => vec![command],
+        };
         match (self, info, info.and_then(|info| info.bundled.as_ref())) {
             (&Wanted::Fenced { epoch }, ..) => vec![Request::Fence { group: group(), epoch }],
-            (Wanted::Frozen, ..) => vec![Request::Freeze],
+            (Wanted::Frozen, ..) => demote(Request::Freeze),
             (Wanted::Paused { length }, ..) => vec![Request::PauseWrites { ms: length.as_millis() as u64 }],
             (_, None, _) => Vec::new(),
             (Wanted::TemporaryReplica { of, .. }, Some(info), _) if info.follows(of) => Vec::new(),
@@ -98,8 +108,8 @@ impl Wanted {
 
             // Stock servers.
             (Wanted::Master { .. }, _, None) => vec![Request::ReplicaOfNoOne],
-            (Wanted::Replica, _, None) => vec![Request::ReplicaOf { master: view.group.master.clone() }],
-            (Wanted::TemporaryReplica { of, .. }, _, None) => vec![Request::ReplicaOf { master: of.clone() }],
+            (Wanted::Replica, _, None) => demote(Request::ReplicaOf { master: view.group.master.clone() }),
+            (Wanted::TemporaryReplica { of, .. }, _, None) => demote(Request::ReplicaOf { master: of.clone() }),
             // A frozen server serves no sync, so it is a master for that time.
             (Wanted::SyncSource { .. }, Some(info), None) => {
                 let pause = Request::PauseWrites { ms: SOURCE_PAUSE_MS };
@@ -107,6 +117,32 @@ impl Wanted {
             }
         }
     }
+
+    /// Whether the `SLAVEOF` that leads to this state also disconnects the server's clients.
+    pub(super) fn disconnects(&self, view: &GroupView, address: &Address, info: &InstanceInfo) -> bool {
+        let has_clients = info.is_master() || (*self == Wanted::Replica && was_failed_over(view, address));
+        // A refused command is repeated, and would disconnect the clients every time.
+        let may_refuse = info.loading || servers_refusing(view.group, "slaveof").any(|it| it == address);
+        has_clients && !may_refuse && !proxy_needs_errors(view, address)
+    }
+}
+
+/// Until the switch is committed, subscribers stay: they get no error, and no sentinel can name another master yet.
+pub(super) fn disconnect_clients(view: &GroupView) -> impl Iterator<Item = Request> + use<> {
+    let subscribers = (!view.group.failing_over()).then_some(Request::Disconnect { subscribers: true });
+    std::iter::once(Request::Disconnect { subscribers: false }).chain(subscribers)
+}
+
+/// Whether this is the old master of an unplanned failover. Clients were sent to it until the switch, even if it is frozen.
+pub(super) fn was_failed_over(view: &GroupView, address: &Address) -> bool {
+    switched_failover(view).is_some_and(|it| !it.cause.planned() && it.old_master == *address)
+}
+
+/// A transparent proxy hides a switchover by repeating the writes that the old master refuses. A close would leave their
+/// outcome unknown, and `CLIENT KILL` cannot tell the proxy's connections from others.
+pub(super) fn proxy_needs_errors(view: &GroupView, address: &Address) -> bool {
+    view.has_transparent_proxy
+        && view.group.failover.as_ref().is_some_and(|it| it.cause.planned() && it.old_master == *address)
 }
 
 /// Whether this server is a replica of the committed master, in the committed epoch.

@@ -66,6 +66,8 @@ pub(crate) struct GroupView<'a> {
     pub fleet_round_trip: Duration,
     /// A connected sentinel may still name the previous master.
     pub switch_propagating: bool,
+    /// A transparent proxy of this group is connected to this sentinel. Set only while a failover is open.
+    pub has_transparent_proxy: bool,
     /// Upper bound on the PING interval of a healthy instance.
     pub ping_period: Duration,
     /// Set only during a failover.

@@ -8,6 +8,7 @@ mod configuration_errors;
 mod conventions;
 mod copies;
 mod data_settings;
+mod demotions;
 mod discovery;
 mod dropin;
 mod failover;

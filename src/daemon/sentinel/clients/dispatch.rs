@@ -49,9 +49,15 @@ impl Shell {
         (answers, &mut self.clients)
     }
 
-    /// Runs the requests that were held during an election. Master queries wait because some clients treat "no
-    /// master" as final.
+    /// Runs the requests that were held during a switchover or an election. In an election, master queries wait
+    /// because some clients treat "no master" as final.
     pub(crate) fn release_held_clients(&mut self, now: Now) -> Result<(), Fatal> {
+        if self.clients.next_switch_deadline().is_some() {
+            let mut requests = Vec::new();
+            let (mut source, clients) = self.source_and_clients(now);
+            clients.answer_after_switch(now, &mut source, &mut requests);
+            self.execute_client_requests(now, requests)?;
+        }
         let has_quorum = self.core.is_fresh(now.mono);
         if has_quorum {
             self.cache.last_quorum_contact = now.mono;
@@ -121,6 +127,8 @@ impl Shell {
                 self.answer_client(now, session, &answer)?;
             }
             ClientRequest::Settings { session, query } => self.request_settings(session, query)?,
+            // A switchover may begin before the next periodic report, and treats a proxy's connections differently.
+            ClientRequest::ReportProxies => self.core.note_proxies(self.clients.proxies(now.mono, &self.served)),
             ClientRequest::Takeover => {
                 self.restart.get_or_insert(Restart::Takeover);
             }

@@ -12,6 +12,7 @@ mod proxies;
 pub(super) mod reply_cache;
 mod request;
 mod save;
+mod switch_wait;
 mod users;
 
 use crate::base::config::Secret;
@@ -21,7 +22,7 @@ use crate::base::model::rotation::RotationInfo;
 use crate::base::resp::{Limits, Parser, Protocol, Writer};
 use crate::base::session::acl::Order;
 use crate::base::session::{self, Close, Hub, HubSettings, Outbox, PortCallbacks, SessionId};
-use crate::base::stdx::time::{Duration, Now};
+use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::api::ClusterQuery;
 use crate::sentinel::api::{self, ApiSnapshot, DrillQuery, ProcessFacts};
 use crate::sentinel::fleet::command::Command;
@@ -32,6 +33,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use switch_wait::{SWITCH_WAIT_MAX, SwitchWait};
 
 /// An action that a client request needs from the core or the process.
 #[derive(Debug)]
@@ -43,6 +45,8 @@ pub(super) enum ClientRequest {
     Settings { session: SessionId, query: crate::sentinel::api::SettingsQuery },
     Simulate { flags: u8 },
     LogLevel(String),
+    /// A client has identified itself as a proxy.
+    ReportProxies,
     Takeover,
 }
 
@@ -57,6 +61,8 @@ pub(super) trait Source {
     /// soon.
     fn awaits_majority(&self, group: Option<&[u8]>) -> bool;
     fn awaits_first_leader(&self) -> bool;
+    /// Whether the master of this group (`None`: of any group) is about to change in a switchover.
+    fn awaits_switch(&self, group: Option<&[u8]>) -> bool;
     /// The reply to SENTINEL STATUS, for a client that has been sent the events up to `last_sent`.
     fn status_json(&mut self, last_sent: Option<u64>) -> Vec<u8>;
     /// `INFO rotation`, without the fields that describe the sentinel port.
@@ -103,6 +109,7 @@ pub(super) struct Clients {
     waiting: usize,
     /// The waiting clients that are blocked until quorum contact returns.
     held: Vec<SessionId>,
+    switch_wait: SwitchWait,
     /// The log level of the start, once a command has set another.
     configured_log_level: Option<&'static str>,
     /// The requests that the shell has yet to execute. `Some` only while it executes one.
@@ -114,6 +121,8 @@ struct Client {
     input: Vec<u8>,
     parser: Parser,
     waiting: Option<Waiting>,
+    /// When the current request stops waiting for a switch.
+    switch_deadline: Option<Instant>,
     /// The newest event at the last SENTINEL STATUS.
     last_event_sent: Option<u64>,
 }
@@ -147,6 +156,7 @@ impl Clients {
             errors_total: 0,
             waiting: 0,
             held: Vec::new(),
+            switch_wait: SwitchWait::default(),
             configured_log_level: None,
             pending: None,
         }
@@ -262,7 +272,7 @@ impl Clients {
                 }
                 None
             }
-            Some(Waiting::Majority) | None => return,
+            Some(Waiting::Majority | Waiting::Switch) | None => return,
         };
         client.waiting = None;
         self.waiting -= 1;
@@ -337,13 +347,20 @@ impl Clients {
             if !argv.is_empty() {
                 let mark = out.len();
                 let last_event_sent = &mut client.last_event_sent;
+                let deadline = client.switch_deadline.take().unwrap_or(now.mono + SWITCH_WAIT_MAX);
+                let may_await_switch = now.mono < deadline;
                 let mut request =
-                    Request { hub: &mut self.hub, session: &mut session, last_event_sent, now, requests };
+                    Request { hub: &mut self.hub, session: &mut session, last_event_sent, may_await_switch, now, requests };
                 client.waiting = request.run(&argv, &mut out, source);
                 self.waiting += usize::from(client.waiting.is_some());
                 if matches!(client.waiting, Some(Waiting::Majority)) {
                     // The request stays in the input and runs again when the wait is over.
                     self.held.push(id);
+                    break;
+                }
+                if matches!(client.waiting, Some(Waiting::Switch)) {
+                    client.switch_deadline = Some(deadline);
+                    self.switch_wait.hold(id, deadline);
                     break;
                 }
                 self.commands_total += 1;

@@ -26,6 +26,8 @@ pub(super) enum Waiting {
     Sequence { rest: std::vec::IntoIter<Command>, log_level: Option<String> },
     /// Contact with the majority, after a start or during an election.
     Majority,
+    /// The outcome of a switchover.
+    Switch,
 }
 
 /// One request of one session.
@@ -33,6 +35,7 @@ pub(super) struct Request<'a> {
     pub(super) hub: &'a mut Hub,
     pub(super) session: &'a mut Session,
     pub(super) last_event_sent: &'a mut Option<u64>,
+    pub(super) may_await_switch: bool,
     pub(super) now: Now,
     pub(super) requests: &'a mut Vec<ClientRequest>,
 }
@@ -69,10 +72,13 @@ impl Request<'_> {
                 reply.error(&format!("ERR wrong number of arguments for '{}' command", row.spec.name));
                 return None;
             }
-            let mark = reply.len();
+            let (mark, was_proxy) = (reply.len(), ProxyStatus::is_client_name(&self.session.name));
             if let Err(error) = (row.handler)(self.hub, self.session, self.now, argv, &mut reply) {
                 reply.truncate(mark);
                 reply.error(&error.to_string());
+            }
+            if !was_proxy && ProxyStatus::is_client_name(&self.session.name) {
+                self.requests.push(ClientRequest::ReportProxies);
             }
             let order = self.hub.auth.acl.order.take()?;
             self.requests.push(ClientRequest::AclFile { session: self.session.id, order });
@@ -82,6 +88,9 @@ impl Request<'_> {
         if (source.awaits_first_leader() && api::family::needs_leader(argv)) || awaits_majority(argv, source)
         {
             return Some(Waiting::Majority);
+        }
+        if self.may_await_switch && awaits_switch(argv, source) {
+            return Some(Waiting::Switch);
         }
         if answer_frequent(argv, source, &mut reply) {
             return None;
@@ -249,6 +258,18 @@ fn awaits_majority(argv: &[&[u8]], source: &dyn Source) -> bool {
             [arg, _, ..] if is(arg, &["FORECAST"]) => source.awaits_majority(None),
             [arg, group] => {
                 (is(arg, MASTER_ADDRESS) || is(arg, GROUP_STATE)) && source.awaits_majority(Some(group))
+            }
+            _ => false,
+        }
+}
+
+/// Whether the request asks for the address of a master that is about to change.
+fn awaits_switch(argv: &[&[u8]], source: &dyn Source) -> bool {
+    is(argv[0], &["SENTINEL"])
+        && match argv[1..] {
+            [arg] => is(arg, MASTERS) && source.awaits_switch(None),
+            [arg, group] => {
+                (is(arg, MASTER_ADDRESS) || is(arg, &["MASTER", "PRIMARY"])) && source.awaits_switch(Some(group))
             }
             _ => false,
         }

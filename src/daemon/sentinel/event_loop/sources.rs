@@ -131,6 +131,7 @@ impl Shell {
             self.publisher.next_wakeup(),
             watchdog,
             held,
+            self.clients.next_switch_deadline(),
             transfer,
         ]
         .into_iter()

@@ -4,18 +4,19 @@ use super::state::{Facts, Fence, Master, Standby, State};
 use super::{Context, SwitchoverAttempt};
 use crate::base::model::safeguard::Safeguard;
 use crate::base::model::{Address, Offset};
+use crate::sentinel::failover::attempt::Dependencies;
 use crate::sentinel::ledger::StandBy;
 use crate::sentinel::ledger::decision::Cause;
 use crate::sentinel::monitor::admission;
 use crate::sentinel::monitor::info::InstanceInfo;
-use crate::sentinel::replicas::refusals::Refusals;
+use crate::sentinel::roles::RoleSender;
 use crate::sentinel::rule::GroupView;
 
 impl SwitchoverAttempt {
     pub(super) fn facts(
         &self,
         cx: &Context,
-        refusals: &Refusals,
+        deps: &Dependencies,
         is_promoted: bool,
         is_paused_entirely: bool,
     ) -> Facts {
@@ -29,7 +30,7 @@ impl SwitchoverAttempt {
             is_paused_entirely,
             cannot_be_stopped: self.pause.refusal().is_some() && may_write_when_frozen(view),
             final_offset: self.final_offset(view),
-            owes_replies: self.master_owes_replies(cx),
+            owes_replies: self.master_owes_replies(cx, deps.roles),
             fence: self.fence(cx),
         };
         let standby = cx.failover.standby.as_ref().map(|standby| Standby {
@@ -37,7 +38,7 @@ impl SwitchoverAttempt {
             has_restarted: view
                 .info(&standby.address)
                 .is_some_and(|it| it.run_id.as_ref() != Some(&standby.run_id)),
-            refuses_role_changes: refusals.replicaof_refusal(&standby.address).is_some(),
+            refuses_role_changes: deps.refusals.replicaof_refusal(&standby.address).is_some(),
             has_caught_up: self.has_caught_up(cx, standby),
             is_promoted,
         });
@@ -59,8 +60,11 @@ impl SwitchoverAttempt {
         (info.run_id == view.group.run_id && is_master_or_frozen(info)).then_some(info.offset)
     }
 
-    fn master_owes_replies(&self, cx: &Context) -> bool {
+    fn master_owes_replies(&self, cx: &Context, roles: &RoleSender) -> bool {
         let State::CatchingUp(stop) = self.state else { return false };
+        if roles.demotions.has_clients_to_disconnect(cx.view) {
+            return cx.view.now.since(stop.since) <= cx.limits().pause / 2;
+        }
         let Some(master) = cx.view.master_info().and_then(|info| info.bundled.as_ref()) else { return false };
         // These cannot be rolled back, and an unplanned failover would lose the same replies and take longer.
         let must_proceed = (master.stopping || cx.failover.cause == Cause::Forced)

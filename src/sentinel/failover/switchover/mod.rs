@@ -109,7 +109,7 @@ impl SwitchoverAttempt {
             && self.state.master_keeps_role()
             && self.stream.is_paused_entirely(view, cx.began_at);
         let (facts, step) = loop {
-            let facts = self.facts(cx, deps.refusals, promoted.is_some(), is_paused_entirely);
+            let facts = self.facts(cx, deps, promoted.is_some(), is_paused_entirely);
             match next_step(&self.state, &facts) {
                 Step::Enter(state) => self.state = state,
                 step => break (facts, step),
@@ -122,13 +122,13 @@ impl SwitchoverAttempt {
         match step {
             Step::Enter(_) | Step::Wait => {}
             Step::SearchStandby => return self.search_standby(cx, out, deps, &facts),
-            Step::HoldWrites => self.hold_writes(cx, out, &facts),
+            Step::HoldWrites => self.hold_writes(cx, out, deps.roles, &facts),
             Step::Fence(stop) => {
-                self.hold_writes(cx, out, &facts);
+                self.hold_writes(cx, out, deps.roles, &facts);
                 self.fence_master(cx, out, deps.roles, stop);
             }
             Step::Promote(stop) => {
-                self.hold_writes(cx, out, &facts);
+                self.hold_writes(cx, out, deps.roles, &facts);
                 if promote_standby(cx, out, deps) {
                     self.state = State::Promoting { stop, ordered_at: view.now };
                 }
@@ -205,13 +205,16 @@ impl SwitchoverAttempt {
     }
 
     /// Keeps the master paused, and asks for the offsets that the next state needs.
-    fn hold_writes(&mut self, cx: &Context, out: &mut Output, facts: &Facts) {
+    fn hold_writes(&mut self, cx: &Context, out: &mut Output, roles: &mut RoleSender, facts: &Facts) {
         let (view, master) = (cx.view, &cx.view.group.master);
         // A pause blocks PUBLISH like a write, and every command behind it on that connection.
         if view.master().is_some_and(|it| it.awaits(|request| matches!(request, Request::Hello { .. }))) {
             unblock_master_link(view, out);
         } else if self.state.master_keeps_role() {
             self.pause.renew(view, out, facts.limits.pause + facts.limits.promotion + PAUSE_SPARE);
+        }
+        if self.pause.answered_at().is_some() {
+            roles.demotions.look_for_slow_readers(view, out, cx.failover.epoch);
         }
         let Some(stop) = self.state.stop() else {
             if let Some(paused_at) = self.pause.answered_at() {
@@ -224,6 +227,9 @@ impl SwitchoverAttempt {
             out.ensure_info_requested(view, master);
         }
         let is_behind = facts.standby.is_some_and(|standby| !standby.has_caught_up);
+        if facts.master.owes_replies && !is_behind {
+            roles.demotions.disconnect_listed_clients(view, out);
+        }
         let lagging = cx.failover.standby.as_ref().filter(|_| is_behind).map(|standby| &standby.address);
         // Read the other replicas too: those that are equally up to date count for WAIT immediately.
         for address in &view.group.replicas {

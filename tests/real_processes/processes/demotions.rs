@@ -1,0 +1,129 @@
+//! A stock master that is demoted closes its clients without an error reply, whatever they are doing.
+
+use crate::support::fleet::{Data, Fleet, GROUP, PATIENT_RAFT, info_field};
+use crate::support::{DEADLINE, Wire};
+use std::thread::JoinHandle;
+use vedette::base::resp::Reply;
+
+/// The states of a client: its command, and whether that is answered at once.
+const STATES: [(&str, bool); 5] = [
+    ("PING", true),
+    ("MULTI", true),
+    ("SUBSCRIBE news", true),
+    ("BRPOP jobs 0", false),
+    ("XREAD BLOCK 0 STREAMS stream $", false),
+];
+
+fn start(down_after_ms: u64) -> Fleet {
+    Fleet::builder().data(Data::Stock).sentinels(1).down_after_ms(down_after_ms).extra(PATIENT_RAFT).start()
+}
+
+fn deny(fleet: &Fleet, rules: &str) {
+    for server in &fleet.data {
+        assert!(Wire::connect(server.port).line(&format!("ACL SETUSER default {rules}")).is_ok());
+    }
+}
+
+/// One client in each state.
+fn connect_clients(fleet: &Fleet, port: u16) -> [Wire; 5] {
+    let clients = STATES.map(|(command, is_answered)| {
+        let mut client = Wire::with_timeout(port, DEADLINE).unwrap();
+        client.send_raw(format!("{command}\r\n").as_bytes());
+        if is_answered {
+            assert_eq!(client.next().unwrap().error(), None);
+        }
+        client
+    });
+    fleet.wait("the clients block", DEADLINE, || info_field(port, "blocked_clients").as_deref() == Some("2"));
+    clients
+}
+
+#[track_caller]
+fn assert_closed_without_error(clients: [Wire; 5]) {
+    for (mut client, (command, _)) in clients.into_iter().zip(STATES) {
+        assert_eq!(String::from_utf8_lossy(&client.rest()), "", "after {command}");
+    }
+}
+
+/// Writes until its connection is closed, and asks the sentinel for the master at once. Returns that master's port.
+fn start_writer(fleet: &Fleet, port: u16) -> JoinHandle<Option<i64>> {
+    let [mut master, mut sentinel] = [port, fleet.sentinels[0].port].map(|it| Wire::with_timeout(it, DEADLINE).unwrap());
+    std::thread::spawn(move || {
+        while let Some(reply) = master.try_ask(&["INCR", "count"]) {
+            assert_eq!(reply.error(), None);
+            std::thread::sleep(std::time::Duration::from_micros(200));
+        }
+        sentinel.ask(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP]).as_array()?.get(1)?.as_integer()
+    })
+}
+
+fn switch_over(fleet: &Fleet, old: u16) -> u16 {
+    fleet.sentinel_command(fleet.sentinels[0].port, &["SENTINEL", "FAILOVER", GROUP]);
+    fleet.await_switch(old, DEADLINE).0
+}
+
+fn check_switchover(fleet: &Fleet) {
+    let old = fleet.master().unwrap();
+    let clients = connect_clients(fleet, old);
+    let writer = start_writer(fleet, old);
+    let new = switch_over(fleet, old);
+    assert_closed_without_error(clients);
+    assert_eq!(writer.join().unwrap(), Some(new.into()), "{}", fleet.logs());
+}
+
+#[test]
+fn a_switchover_closes_clients_without_an_error() {
+    check_switchover(&start(20_000));
+}
+
+/// The rules of Redis Sentinel allow neither command, so the master is frozen instead of paused.
+#[test]
+fn a_freeze_closes_clients_without_an_error() {
+    let fleet = start(20_000);
+    deny(&fleet, "-client|pause -client|unpause -client|list");
+    check_switchover(&fleet);
+}
+
+#[test]
+fn a_slow_reader_causes_no_error_for_other_clients() {
+    // More than the socket buffers hold.
+    const VALUE_BYTES: usize = 20_000_000;
+    let fleet = start(20_000);
+    let port = fleet.master().unwrap();
+    let mut reader = Wire::with_timeout(port, DEADLINE).unwrap();
+    assert_eq!(reader.line(&format!("SETRANGE large {} x", VALUE_BYTES - 1)).error(), None);
+    reader.send(&["GETDEL", "large"]);
+    fleet.wait("the value is taken", DEADLINE, || Wire::once(port, &["EXISTS", "large"]) == Some(Reply::Integer(0)));
+    check_switchover(&fleet);
+    assert_eq!(reader.next().unwrap().as_bytes().map(<[u8]>::len), Some(VALUE_BYTES));
+}
+
+#[test]
+fn a_replaced_master_that_returns_closes_clients_without_an_error() {
+    let fleet = start(1000);
+    let old = fleet.master().unwrap();
+    let clients = connect_clients(&fleet, old);
+    fleet.data[fleet.index_of(old)].stop();
+    fleet.await_switch(old, DEADLINE);
+    fleet.data[fleet.index_of(old)].resume();
+    assert_closed_without_error(clients);
+}
+
+#[test]
+fn a_second_master_closes_clients_without_an_error() {
+    let fleet = start(20_000);
+    let second = fleet.data[2].port;
+    fleet.sentinels[0].stop();
+    assert!(Wire::connect(second).line("REPLICAOF NO ONE").is_ok());
+    let clients = connect_clients(&fleet, second);
+    fleet.sentinels[0].resume();
+    assert_closed_without_error(clients);
+}
+
+#[test]
+fn a_demotion_needs_neither_client_nor_multi() {
+    let fleet = start(20_000);
+    deny(&fleet, "-client -@transaction");
+    let new = switch_over(&fleet, fleet.master().unwrap());
+    fleet.await_replicas(new);
+}
