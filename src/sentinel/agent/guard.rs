@@ -39,6 +39,9 @@ impl Agent {
         // The lease must expire before the sentinels declare the master down. Both sides see a partition for
         // the same time.
         self.lease = self.plan.lease.min(Duration::from_millis(down_after_ms) / 2);
+        if verdict == "other" {
+            self.promoted_at.take_if(|promoted_at| asked_at >= *promoted_at);
+        }
         match verdict {
             "master" => {
                 self.lease_until = self.lease_until.max(asked_at + self.lease);
@@ -75,9 +78,17 @@ impl Agent {
         }
     }
 
+    /// The sentinels promote a server before they commit it as master, so its first lease may take two more polls.
+    pub(super) fn promotion_grace_end(&self) -> Option<Instant> {
+        self.promoted_at.map(|at| at + self.poll_interval() * 5 / 2)
+    }
+
     /// Fences a master that has no lease. Lifts the fence when the lease is renewed or the server becomes a
-    /// replica, so that its clients get READONLY instead of blocking.
+    /// replica, which refuses writes by itself.
     pub(super) fn guard(&mut self, now: Instant, actions: &mut Vec<Action>) {
+        if self.is_vouched(now) || self.promotion_grace_end().is_some_and(|end| end <= now) {
+            self.promoted_at = None;
+        }
         let needs_no_fence = self.replica || self.is_vouched(now);
         if needs_no_fence {
             let is_unheard = self.epoch == 0 && !self.is_vouched(now);
@@ -99,6 +110,9 @@ impl Agent {
                 }
                 (self.fenced, self.inherited) = (false, false);
             }
+            return;
+        }
+        if self.promoted_at.is_some() {
             return;
         }
         if self.is_misconfigured() {

@@ -112,6 +112,10 @@ pub struct Agent {
     epoch: Epoch,
     /// The server reports the replica role, so it rejects writes without a fence.
     replica: bool,
+    /// The server has reported the replica role on this connection, so a master role is not the result of a restart.
+    was_replica: bool,
+    /// When the server became master, until the sentinels' verdict on that is due.
+    promoted_at: Option<Instant>,
     fenced: bool,
     next_fence: Instant,
     /// End of the write pause that the server has confirmed.
@@ -152,6 +156,8 @@ impl Agent {
             plan,
             epoch: 0,
             replica: false,
+            was_replica: false,
+            promoted_at: None,
             fenced: false,
             next_fence: now,
             held_until: None,
@@ -174,6 +180,8 @@ impl Agent {
             "the server has no lease and does not respond"
         } else if self.is_vouched(now) {
             "the server has a valid lease"
+        } else if self.promoted_at.is_some() {
+            "the server has become master, and awaits its first lease"
         } else {
             "the server is a replica"
         }
@@ -205,6 +213,7 @@ impl Agent {
                     (link.error, link.last_logged) = (None, None);
                     // The server may have restarted and lost the pause.
                     self.next_fence = now;
+                    (self.was_replica, self.promoted_at) = (false, None);
                 }
             }
             Input::Down { whom, why } => {
@@ -231,7 +240,7 @@ impl Agent {
             link.pending.first().map_or(next, |asked| next.min(asked.at + timeout))
         };
         let earliest = lines.map(link).min().unwrap_or(self.next_fence);
-        let own = if self.fenced { Some(self.next_fence) } else { self.lease_expiry };
+        let own = if self.fenced { Some(self.next_fence) } else { self.lease_expiry.or(self.promotion_grace_end()) };
         own.map_or(earliest, |own| earliest.min(own))
     }
 

@@ -102,6 +102,10 @@ impl Agent {
             RequestKind::Role => {
                 let role = reply.as_array().and_then(|items| items.first()?.as_str());
                 self.replica = role.is_some_and(|role| role == "slave" || role == "replica");
+                if std::mem::replace(&mut self.was_replica, self.replica) && !self.replica {
+                    self.promoted_at = Some(now);
+                    self.sentinels.iter_mut().for_each(|link| link.next_poll = now);
+                }
             }
             RequestKind::Fence | RequestKind::Release => {
                 let fences = asked.kind == RequestKind::Fence;

@@ -163,6 +163,37 @@ fn newer_epoch_revokes_lease_and_older_epoch_is_ignored() {
     assert!(harness.accepts_writes());
 }
 
+/// A replica that has just become master, while the sentinels answer with `verdict`.
+fn promoted(verdict: Option<&'static str>, restarts: bool) -> Harness {
+    let mut harness = Harness::new();
+    (harness.role, harness.sentinel_replies) = ("slave", vec![Some(("other", 5)); 3]);
+    harness.run(3000);
+    harness.logged.clear();
+    (harness.role, harness.sentinel_replies) = ("master", vec![verdict.map(|it| (it, 5)); 3]);
+    if restarts {
+        harness.handle(down(Peer::Server));
+    }
+    harness.run(300);
+    harness
+}
+
+#[test]
+fn a_new_master_is_not_paused_while_its_promotion_is_committed() {
+    let mut harness = promoted(Some("undecided"), false);
+    harness.sentinel_replies = vec![Some(("master", 6)); 3];
+    harness.run(3000);
+    assert!(harness.accepts_writes() && harness.logged.is_empty(), "{:?}", harness.logged);
+}
+
+#[test]
+fn a_master_that_the_sentinels_did_not_promote_is_fenced() {
+    assert!(!promoted(Some("other"), false).accepts_writes());
+    assert!(!promoted(None, true).accepts_writes(), "it has restarted as master");
+    let mut isolated = promoted(None, false);
+    isolated.run(500);
+    assert!(!isolated.accepts_writes());
+}
+
 #[test]
 fn a_server_that_restarts_while_it_is_fenced_is_fenced_again() {
     let mut harness = Harness::new();
