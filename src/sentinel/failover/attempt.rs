@@ -50,7 +50,9 @@ pub(crate) struct FailoverRunner {
 impl FailoverRunner {
     pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output, deps: &mut Dependencies) {
         let Some(failover) = &view.group.failover else {
-            self.attempt = None;
+            if let Some(aborted) = self.attempt.take().filter(|attempt| attempt.phase != Phase::Switched) {
+                aborted.switchover.pause.repair_file(view, out);
+            }
             return forced::begin_retry(view, out);
         };
         self.attempt.take_if(|attempt| attempt.epoch != failover.epoch);

@@ -2,6 +2,7 @@
 //!
 //! INFO may not show a pause, so a leader that has inherited a switchover assumes that one is in force.
 
+use super::persist_role::persist_role;
 use super::sender::{RoleSender, send_all};
 use super::wanted::Wanted;
 use crate::base::model::Address;
@@ -64,6 +65,14 @@ impl WritePause {
     /// Lets the master of an aborted attempt take writes again.
     pub(crate) fn roll_back(&self, view: &GroupView, out: &mut Output) {
         out.send(view, &view.group.master, Request::ResumeWrites);
+    }
+
+    /// Called once a rollback is committed. A CONFIG REWRITE by an operator may have stored the suspended ping period.
+    /// After a switch, the demotion rewrites the file.
+    pub(crate) fn repair_file(&self, view: &GroupView, out: &mut Output) {
+        if self.pings_suspended && view.master_matches_ledger() {
+            persist_role(view, out, &view.group.master);
+        }
     }
 
     /// Ends the pause of the old master once the switch is committed, so that its clients ask for the new one.

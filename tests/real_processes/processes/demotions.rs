@@ -121,6 +121,26 @@ fn a_second_master_closes_clients_without_an_error() {
 }
 
 #[test]
+fn a_rollback_removes_the_suspended_ping_period_from_the_file() {
+    let fleet = Fleet::builder().data(Data::StockWithFile).nodes(2).sentinels(1).down_after_ms(20_000).start();
+    let (master, standby) = (fleet.data[0].port, fleet.data[1].port);
+    let has_setting = |name, value| {
+        Wire::once(master, &["CONFIG", "GET", name]).unwrap().as_array().unwrap()[1].as_str() == Some(value)
+    };
+    let file = || std::fs::read_to_string(info_field(master, "config_file").unwrap()).unwrap();
+    fleet.wait("the master is managed", DEADLINE, || has_setting("min-replicas-to-write", "1"));
+    // A paused replica applies nothing, so it cannot catch up.
+    assert!(Wire::connect(standby).line("CLIENT PAUSE 600000 WRITE").is_ok());
+    fleet.write(master, &["SET", "missed", "1"]);
+    let sentinel = fleet.sentinels[0].port;
+    fleet.sentinel_command(sentinel, &["SENTINEL", "FAILOVER", GROUP, "TIMEOUT", "3000"]);
+    fleet.wait("the pings are suspended", DEADLINE, || has_setting("repl-ping-replica-period", "3600"));
+    assert!(Wire::connect(master).line("CONFIG REWRITE").is_ok());
+    fleet.wait("the file is repaired", DEADLINE, || file().contains("repl-ping-replica-period 1\n"));
+    assert_eq!(fleet.master(), Some(master));
+}
+
+#[test]
 fn a_demotion_needs_neither_client_nor_multi() {
     let fleet = start(20_000);
     deny(&fleet, "-client -@transaction");
