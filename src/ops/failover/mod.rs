@@ -187,9 +187,13 @@ fn execute(session: &mut FleetClient, name: Option<&str>, options: &Request) -> 
                 }
             }
             if let Some((_, reason)) = aborted.as_ref().filter(|(at, _)| *at <= Instant::now()) {
-                return Err(Failure::new(format!(
-                    "the failover was aborted: {reason}; {old_master} is still the master"
-                )));
+                // The reason may be that the master is down, and a later failover may have replaced it already.
+                let master = &find_group(&status, name)?.master.address;
+                let result = match *master == old_master {
+                    true => "the master has not changed".to_owned(),
+                    false => format!("a later failover has made {master} the master"),
+                };
+                return Err(Failure::new(format!("the failover was aborted: {reason}; {result}")));
             }
             let group = find_group(&status, name)?;
             // The status holds only the newest events, so a large group can displace `+switch-master`.

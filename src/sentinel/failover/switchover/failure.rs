@@ -72,13 +72,22 @@ impl SwitchoverAttempt {
             return format!("{master} did not report within {limit} ms that writes are paused");
         };
         let had = cx.view.info(standby).map(|info| info.offset);
-        if had >= Some(goal) && facts.master.owes_replies {
+        let has_caught_up = facts.standby.is_some_and(|standby| standby.has_caught_up);
+        if has_caught_up && facts.master.owes_replies {
             return format!(
                 "{master} could not acknowledge its last writes within {limit} ms; check its replicas and its disk, or \
                  use FORCE to discard their replies"
             );
         }
-        let had = had.map_or_else(|| "not answered".to_owned(), |had| had.to_string());
-        format!("{standby} did not catch up with offset {goal} within {limit} ms (it has {had})")
+        if has_caught_up {
+            return format!("{standby} had caught up, but {master} did not hand over its role within {limit} ms");
+        }
+        let goal = cx.stopped_master.as_ref().map_or(goal, |stopped| stopped.offset.max(goal));
+        let state = match had {
+            None => "it does not answer".to_owned(),
+            Some(had) if had < goal => format!("it has {had}"),
+            Some(_) => "it has restarted, or follows another master".to_owned(),
+        };
+        format!("{standby} did not catch up with offset {goal} within {limit} ms ({state})")
     }
 }
