@@ -24,7 +24,9 @@ impl DataNode {
             [name, ..] if name == "INFO" => Reply::Bulk(self.info(now_us).into_bytes()),
             [name, ..] if name == "PUBLISH" => Reply::Integer(0),
             [name, pause, ms, ..] if name == "CLIENT" && pause == "PAUSE" => {
-                self.paused_until_us = now_us + ms.parse::<u64>().unwrap_or(0) * 1000;
+                // Redis keeps the later of two deadlines.
+                let until_us = now_us + ms.parse::<u64>().unwrap_or(0) * 1000;
+                self.paused_until_us = self.paused_until_us.max(until_us);
                 Reply::Simple("OK".into())
             }
             [name, unpause] if name == "CLIENT" && unpause == "UNPAUSE" => {
