@@ -46,7 +46,7 @@ pub(crate) fn summarize(incident: &Incident, context: SummaryContext<'_>) -> Opt
             let reason = incident.reason.as_deref().unwrap_or("no reason was recorded");
             match master_failure(incident) {
                 Some(failure) => format!("{old} {failure}, but the failover was aborted: {reason}"),
-                None => format!("the switchover was aborted: {reason}; {old} is still the master"),
+                None => format!("the switchover was aborted: {reason}; the master did not change"),
             }
         }
         Outcome::Kept => {

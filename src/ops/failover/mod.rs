@@ -190,7 +190,7 @@ fn execute(session: &mut FleetClient, name: Option<&str>, options: &Request) -> 
                 // The reason may be that the master is down, and a later failover may have replaced it already.
                 let master = &find_group(&status, name)?.master.address;
                 let result = match *master == old_master {
-                    true => "the master has not changed".to_owned(),
+                    true => "the master did not change".to_owned(),
                     false => format!("a later failover has made {master} the master"),
                 };
                 return Err(Failure::new(format!("the failover was aborted: {reason}; {result}")));

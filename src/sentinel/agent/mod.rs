@@ -240,7 +240,11 @@ impl Agent {
             link.pending.first().map_or(next, |asked| next.min(asked.at + timeout))
         };
         let earliest = lines.map(link).min().unwrap_or(self.next_fence);
-        let own = if self.fenced { Some(self.next_fence) } else { self.lease_expiry.or(self.promotion_grace_end()) };
+        let own = if self.fenced {
+            Some(self.next_fence)
+        } else {
+            self.lease_expiry.or(self.promotion_grace_end())
+        };
         own.map_or(earliest, |own| earliest.min(own))
     }
 

@@ -40,8 +40,8 @@ mod zones;
 
 pub use cluster::ClusterQuery;
 pub use facts::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ProcessFacts, ReplicaFacts, ScriptFacts};
-pub(crate) use groups::{is_handing_over, master_for_proxy};
 pub use groups::write_address;
+pub(crate) use groups::{is_handing_over, master_for_proxy};
 
 #[doc(hidden)]
 pub use crate::sentinel::compat::in_api::*;

@@ -62,7 +62,8 @@ impl Sentinel {
             is_standby_sentinel: self.ledger.admissions.standby.contains(&self.config.id),
             fleet_round_trip,
             switch_propagating,
-            has_transparent_proxy: group.failover.is_some() && self.problem_inputs.has_transparent_proxy(name),
+            has_transparent_proxy: group.failover.is_some()
+                && self.problem_inputs.has_transparent_proxy(name),
             ping_period: self.ledger.fleet.ping_period(),
             pre_failover_hook: hook.as_ref(),
             bugs: self.bugs,

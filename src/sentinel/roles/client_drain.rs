@@ -85,7 +85,12 @@ impl ClientDrain {
     }
 
     /// Sends the next batch, once the previous one is answered. Returns whether the list is used up.
-    pub(super) fn disconnect_finished(&mut self, view: &GroupView, out: &mut Output, address: &Address) -> bool {
+    pub(super) fn disconnect_finished(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        address: &Address,
+    ) -> bool {
         let is_own =
             |request: &Request| matches!(request, Request::ListClientOutput | Request::KillClient { .. });
         if view.registry.get(address).is_none_or(|server| server.awaits(is_own)) {

@@ -41,7 +41,10 @@ impl Demotions {
     /// Lists the clients of a stock master once in each switchover. Call it after the pause, when no write adds a reply.
     pub(crate) fn look_for_slow_readers(&mut self, view: &GroupView, out: &mut Output, epoch: Epoch) {
         let master = &view.group.master;
-        if !view.group.bundled && self.listed_clients(view, master).is_none() && !proxy_needs_errors(view, master) {
+        if !view.group.bundled
+            && self.listed_clients(view, master).is_none()
+            && !proxy_needs_errors(view, master)
+        {
             let clients = ClientDrain::begin(view, out, master);
             self.planned = clients.map(|clients| Planned { epoch, master: master.clone(), clients });
         }
@@ -49,7 +52,8 @@ impl Demotions {
 
     /// Whether clients must be disconnected one by one before the demotion, because it has to spare a slow reader.
     pub(crate) fn has_clients_to_disconnect(&self, view: &GroupView) -> bool {
-        self.listed_clients(view, &view.group.master).is_some_and(|it| it.has_slow_readers() && it.has_finished_clients())
+        self.listed_clients(view, &view.group.master)
+            .is_some_and(|it| it.has_slow_readers() && it.has_finished_clients())
     }
 
     pub(crate) fn disconnect_listed_clients(&mut self, view: &GroupView, out: &mut Output) {

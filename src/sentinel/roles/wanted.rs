@@ -109,7 +109,9 @@ impl Wanted {
             // Stock servers.
             (Wanted::Master { .. }, _, None) => vec![Request::ReplicaOfNoOne],
             (Wanted::Replica, _, None) => demote(Request::ReplicaOf { master: view.group.master.clone() }),
-            (Wanted::TemporaryReplica { of, .. }, _, None) => demote(Request::ReplicaOf { master: of.clone() }),
+            (Wanted::TemporaryReplica { of, .. }, _, None) => {
+                demote(Request::ReplicaOf { master: of.clone() })
+            }
             // A frozen server serves no sync, so it is a master for that time.
             (Wanted::SyncSource { .. }, Some(info), None) => {
                 let pause = Request::PauseWrites { ms: SOURCE_PAUSE_MS };

@@ -47,7 +47,8 @@ fn assert_closed_without_error(clients: [Wire; 5]) {
 
 /// Writes until its connection is closed, and asks the sentinel for the master at once. Returns that master's port.
 fn start_writer(fleet: &Fleet, port: u16) -> JoinHandle<Option<i64>> {
-    let [mut master, mut sentinel] = [port, fleet.sentinels[0].port].map(|it| Wire::with_timeout(it, DEADLINE).unwrap());
+    let [mut master, mut sentinel] =
+        [port, fleet.sentinels[0].port].map(|it| Wire::with_timeout(it, DEADLINE).unwrap());
     std::thread::spawn(move || {
         while let Some(reply) = master.try_ask(&["INCR", "count"]) {
             assert_eq!(reply.error(), None);
@@ -93,7 +94,9 @@ fn a_slow_reader_causes_no_error_for_other_clients() {
     let mut reader = Wire::with_timeout(port, DEADLINE).unwrap();
     assert_eq!(reader.line(&format!("SETRANGE large {} x", VALUE_BYTES - 1)).error(), None);
     reader.send(&["GETDEL", "large"]);
-    fleet.wait("the value is taken", DEADLINE, || Wire::once(port, &["EXISTS", "large"]) == Some(Reply::Integer(0)));
+    fleet.wait("the value is taken", DEADLINE, || {
+        Wire::once(port, &["EXISTS", "large"]) == Some(Reply::Integer(0))
+    });
     check_switchover(&fleet);
     assert_eq!(reader.next().unwrap().as_bytes().map(<[u8]>::len), Some(VALUE_BYTES));
 }
@@ -122,7 +125,8 @@ fn a_second_master_closes_clients_without_an_error() {
 
 #[test]
 fn a_rollback_removes_the_suspended_ping_period_from_the_file() {
-    let fleet = Fleet::builder().data(Data::StockWithFile).nodes(2).sentinels(1).down_after_ms(20_000).start();
+    let fleet =
+        Fleet::builder().data(Data::StockWithFile).nodes(2).sentinels(1).down_after_ms(20_000).start();
     let (master, standby) = (fleet.data[0].port, fleet.data[1].port);
     let has_setting = |name, value| {
         Wire::once(master, &["CONFIG", "GET", name]).unwrap().as_array().unwrap()[1].as_str() == Some(value)

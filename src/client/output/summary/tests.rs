@@ -144,7 +144,7 @@ fn aborted_attempt_gives_its_reason() {
     assert_eq!(line(&abort(crash()), &healthy()), "6379 died, but the failover was aborted: not before noon");
     assert_eq!(
         line(&abort(switchover()), &healthy()),
-        "the switchover was aborted: not before noon; 6379 is still the master"
+        "the switchover was aborted: not before noon; the master did not change"
     );
 }
 

@@ -128,7 +128,9 @@ impl Shell {
             }
             ClientRequest::Settings { session, query } => self.request_settings(session, query)?,
             // A switchover may begin before the next periodic report, and treats a proxy's connections differently.
-            ClientRequest::ReportProxies => self.core.note_proxies(self.clients.proxies(now.mono, &self.served)),
+            ClientRequest::ReportProxies => {
+                self.core.note_proxies(self.clients.proxies(now.mono, &self.served))
+            }
             ClientRequest::Takeover => {
                 self.restart.get_or_insert(Restart::Takeover);
             }

@@ -38,12 +38,27 @@ use switch_wait::{SWITCH_WAIT_MAX, SwitchWait};
 /// An action that a client request needs from the core or the process.
 #[derive(Debug)]
 pub(super) enum ClientRequest {
-    Submit { session: SessionId, command: Command },
-    Shutdown { session: SessionId },
-    AclFile { session: SessionId, order: Order },
-    FlushConfig { session: SessionId },
-    Settings { session: SessionId, query: crate::sentinel::api::SettingsQuery },
-    Simulate { flags: u8 },
+    Submit {
+        session: SessionId,
+        command: Command,
+    },
+    Shutdown {
+        session: SessionId,
+    },
+    AclFile {
+        session: SessionId,
+        order: Order,
+    },
+    FlushConfig {
+        session: SessionId,
+    },
+    Settings {
+        session: SessionId,
+        query: crate::sentinel::api::SettingsQuery,
+    },
+    Simulate {
+        flags: u8,
+    },
     LogLevel(String),
     /// A client has identified itself as a proxy.
     ReportProxies,
@@ -349,8 +364,14 @@ impl Clients {
                 let last_event_sent = &mut client.last_event_sent;
                 let deadline = client.switch_deadline.take().unwrap_or(now.mono + SWITCH_WAIT_MAX);
                 let may_await_switch = now.mono < deadline;
-                let mut request =
-                    Request { hub: &mut self.hub, session: &mut session, last_event_sent, may_await_switch, now, requests };
+                let mut request = Request {
+                    hub: &mut self.hub,
+                    session: &mut session,
+                    last_event_sent,
+                    may_await_switch,
+                    now,
+                    requests,
+                };
                 client.waiting = request.run(&argv, &mut out, source);
                 self.waiting += usize::from(client.waiting.is_some());
                 if matches!(client.waiting, Some(Waiting::Majority)) {

@@ -150,7 +150,10 @@ impl Source for ReplySource<'_> {
     fn awaits_switch(&self, group: Option<&[u8]>) -> bool {
         let ledger = self.core.ledger();
         let is_handing_over = match group {
-            Some(name) => std::str::from_utf8(name).ok().and_then(|it| ledger.group(it)).is_some_and(api::is_handing_over),
+            Some(name) => std::str::from_utf8(name)
+                .ok()
+                .and_then(|it| ledger.group(it))
+                .is_some_and(api::is_handing_over),
             None => ledger.groups.values().any(api::is_handing_over),
         };
         is_handing_over && self.core.is_fresh(self.now.mono)

@@ -269,7 +269,8 @@ fn awaits_switch(argv: &[&[u8]], source: &dyn Source) -> bool {
         && match argv[1..] {
             [arg] => is(arg, MASTERS) && source.awaits_switch(None),
             [arg, group] => {
-                (is(arg, MASTER_ADDRESS) || is(arg, &["MASTER", "PRIMARY"])) && source.awaits_switch(Some(group))
+                (is(arg, MASTER_ADDRESS) || is(arg, &["MASTER", "PRIMARY"]))
+                    && source.awaits_switch(Some(group))
             }
             _ => false,
         }

@@ -30,7 +30,12 @@ impl Clients {
     }
 
     /// Reruns the queries whose wait may be over.
-    pub(super) fn answer_after_switch(&mut self, now: Now, source: &mut dyn Source, requests: &mut Vec<ClientRequest>) {
+    pub(super) fn answer_after_switch(
+        &mut self,
+        now: Now,
+        source: &mut dyn Source,
+        requests: &mut Vec<ClientRequest>,
+    ) {
         let (wait, event_id) = (&mut self.switch_wait, source.ledger().last_event_id);
         let has_news = std::mem::replace(&mut wait.last_event_id, event_id) != event_id;
         let due = wait.clients.iter().take_while(|(deadline, _)| has_news || *deadline <= now.mono).count();

@@ -80,7 +80,9 @@ impl SwitchoverAttempt {
             );
         }
         if has_caught_up {
-            return format!("{standby} had caught up, but {master} did not hand over its role within {limit} ms");
+            return format!(
+                "{standby} had caught up, but {master} did not hand over its role within {limit} ms"
+            );
         }
         let goal = cx.stopped_master.as_ref().map_or(goal, |stopped| stopped.offset.max(goal));
         let state = match had {
