@@ -62,9 +62,9 @@ class Fleet:
     """One master, two replicas, three sentinels of one system. `bundled`: our data servers;
     `vedette`: our sentinels; otherwise Redis' own."""
 
-    def __init__(self, vedette, bundled, down_after_ms, durability="async"):
+    def __init__(self, vedette, bundled, down_after_ms, durability="async", program=VEDETTE):
         self.vedette, self.bundled, self.down_after_ms = vedette, bundled, down_after_ms
-        self.durability = durability
+        self.durability, self.program = durability, program
         self.dir = tempfile.mkdtemp(prefix="fleet-")
         self.processes = {}
         ports = free_ports(6)
@@ -92,7 +92,7 @@ class Fleet:
         for index, port in enumerate(self.data):
             home = os.path.join(self.dir, "data-%d" % port)
             os.mkdir(home)
-            argv = [VEDETTE, "server"] if self.bundled else ["redis-server"]
+            argv = [self.program, "server"] if self.bundled else ["redis-server"]
             argv += ["--port", str(port), "--bind", "127.0.0.1", "--dir", home, "--save", ""]
             argv += ["--appendonly", "yes" if self.durability == "sync-disk" else "no"]
             if not self.bundled:
@@ -123,7 +123,7 @@ class Fleet:
             )
             if self.durability != "async":
                 file.write("    durability: %s\n" % self.durability)
-        self.spawn("sentinel-%d" % number, [VEDETTE, "sentinel", "--config", path])
+        self.spawn("sentinel-%d" % number, [self.program, "sentinel", "--config", path])
 
     def redis_sentinel(self, number, port):
         path = os.path.join(self.dir, "sentinel-%d.conf" % number)
