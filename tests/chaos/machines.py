@@ -107,7 +107,7 @@ class Machine:
     def small_disk(self, megabytes):
         command("mount", "-t", "tmpfs", "-o", "size=%dm" % megabytes, "none", self.dir)
 
-    def spawn(self, name, argv, own_clock=False):
+    def spawn(self, name, argv, own_clock=False, own_group=False):
         """`own_clock`: it started to count when a machine of its own was switched on, as real ones do."""
         if self.lab.real and own_clock:
             since = str(self.number * 86_400)
@@ -119,7 +119,8 @@ class Machine:
             environment.update(LD_PRELOAD=self.lab.between, CHAOS_DISK=self.disk_orders(), CHAOS_CLOCK=self.clock_file(),
                                CHAOS_SYNCED=self.synced_file())
         with open(os.path.join(self.lab.dir, "%s.log" % name), "ab") as log:
-            process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=log, stderr=log, cwd=self.dir, env=environment)
+            process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=log, stderr=log, cwd=self.dir, env=environment,
+                                       process_group=0 if own_group else None)
         self.processes[name] = process
         return process
 

@@ -9,6 +9,10 @@ once the file PROOF_STOP exists. The lines of a journal are:
     error TEXT            a call failed
     closed                an established connection was lost
     stopped               the last write has returned
+
+The applications in ../recipes are Sentinel clients if PROOF_GROUP is set. PROOF_HOST then lists the sentinels, separated by commas.
+They use the database PROOF_DATABASE, and a job takes PROOF_JOB_MS. In the role `producer`, they enqueue a job for each line
+`QUEUE ID` on standard input, and record `ack ID` or `error ID TEXT`.
 """
 
 import collections
@@ -40,19 +44,32 @@ class Counts:
     wrong_replies: int
 
 
+class Journal:
+    def __init__(self, path: Path) -> None:
+        path.touch()
+        self.path, self.position = path, 0
+        self.lines: dict[str, list[list[str]]] = collections.defaultdict(list)
+
+    def read_new_lines(self) -> None:
+        with self.path.open("rb") as file:
+            file.seek(self.position)
+            for line in file.read().split(b"\n")[:-1]:
+                self.position += len(line) + 1
+                kind, *fields = line.decode().split()
+                self.lines[kind].append(fields)
+
+
 class Application:
     def __init__(self, deployment: Deployment, name: str, commands: list[list[str]]) -> None:
         self.name, self.commands, self.machine = name, commands, deployment.proxy
-        self.journal, self.stop_file = (Path(deployment.lab.dir, f"{name}.{suffix}") for suffix in ("journal", "stop"))
-        self.journal.touch()
-        self.position = 0
-        self.lines: dict[str, list[list[str]]] = collections.defaultdict(list)
+        self.journal, self.stop_file = Journal(Path(deployment.lab.dir, f"{name}.journal")), Path(deployment.lab.dir, f"{name}.stop")
+        self.lines = self.journal.lines
 
     def supervise(self) -> None:
         """Starts the processes, restarts them as a process manager does, and reads the journal's new lines."""
         environment = [
             *("env", f"PROOF_HOST={self.machine.ip}", f"PROOF_PORT={PROXY_PORT}", f"PROOF_PASSWORD={PASSWORD}"),
-            *(f"PROOF_JOURNAL={self.journal}", f"PROOF_STOP={self.stop_file}", f"NODE_PATH={ROOT}/target/node/node_modules"),
+            *(f"PROOF_JOURNAL={self.journal.path}", f"PROOF_STOP={self.stop_file}", f"NODE_PATH={ROOT}/target/node/node_modules"),
         ]
         for number, command in enumerate(self.commands):
             name = f"{self.name}-{number}"
@@ -60,13 +77,8 @@ class Application:
             if process is None or process.poll() is not None:
                 if process:
                     self.lines["error"].append([name, "has exited"])
-                self.machine.spawn(name, environment + command)
-        with self.journal.open("rb") as file:
-            file.seek(self.position)
-            for line in file.read().split(b"\n")[:-1]:
-                self.position += len(line) + 1
-                kind, *fields = line.decode().split()
-                self.lines[kind].append(fields)
+                self.machine.spawn(name, environment + command, own_group=True)
+        self.journal.read_new_lines()
 
     def is_drained(self) -> bool:
         return self.name in PLAIN or {ack[0] for ack in self.lines["ack"]} <= {got[0] for got in self.lines["got"]}

@@ -2,11 +2,12 @@
 
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
-const { FlowProducer, QueueEvents, Worker } = require("bullmq");
+const { setTimeout: sleep } = require("node:timers/promises");
+const { FlowProducer, Queue, QueueEvents, Worker } = require("bullmq");
+const { connection, jobMs, produce, record } = require("./journal");
 
-const { PROOF_HOST: host, PROOF_PORT: port, PROOF_PASSWORD: password, PROOF_JOURNAL, PROOF_STOP, PREFIX } = process.env;
-const record = (...fields) => fs.appendFileSync(PROOF_JOURNAL, fields.join(" ") + "\n");
-const options = { connection: { host, port, password }, ...(PREFIX && { prefix: PREFIX }) };
+const { PROOF_STOP, PREFIX } = process.env;
+const options = { connection, ...(PREFIX && { prefix: PREFIX }) };
 
 function fail(error) {
   console.error(error);
@@ -15,6 +16,7 @@ function fail(error) {
 
 async function square({ data: { number } }) {
   record("got", number);
+  await sleep(jobMs);
   return number * number;
 }
 
@@ -32,4 +34,12 @@ async function main() {
   record("stopped");
 }
 
-main().catch(fail);
+const [role, queueName] = process.argv.slice(2);
+if (role === "worker") {
+  new Worker(queueName, square, options).on("error", console.error);
+} else if (role === "producer") {
+  const queues = {};
+  produce((name, number) => (queues[name] ??= new Queue(name, options).on("error", console.error)).add("square", { number }));
+} else {
+  main().catch(fail);
+}

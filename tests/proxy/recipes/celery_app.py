@@ -1,11 +1,15 @@
 """Celery as broker and result backend: a task, a chord and a broadcast to the workers."""
 
 import os
+import sys
 
 import journal
 from celery import Celery, chord, exceptions
 
 app = Celery("recipe", broker=journal.URL, backend=journal.URL)
+if journal.GROUP:
+    app.conf.broker_transport_options = {"master_name": journal.GROUP}
+    app.conf.result_backend_transport_options = {"master_name": journal.GROUP}
 if prefix := os.environ.get("BROKER_PREFIX"):
     app.conf.broker_transport_options = {"global_keyprefix": prefix}
 if prefix := os.environ.get("RESULT_PREFIX"):
@@ -47,4 +51,7 @@ def check(number):
 
 
 if __name__ == "__main__":
-    journal.repeat(check)
+    if sys.argv[1:] == ["producer"]:
+        journal.produce(lambda queue, number: square.apply_async([number], queue=queue))
+    else:
+        journal.repeat(check)

@@ -3,9 +3,14 @@
 import itertools
 import os
 import signal
+import sys
 import time
 
-URL = "redis://:{PROOF_PASSWORD}@{PROOF_HOST}:{PROOF_PORT}/0".format_map(os.environ)
+PASSWORD, PORT, GROUP = os.environ["PROOF_PASSWORD"], int(os.environ["PROOF_PORT"]), os.environ.get("PROOF_GROUP")
+HOSTS = os.environ["PROOF_HOST"].split(",")
+DATABASE = int(os.environ.get("PROOF_DATABASE", "0"))
+URL = ";".join(f"{'sentinel' if GROUP else 'redis'}://:{PASSWORD}@{host}:{PORT}/{DATABASE}" for host in HOSTS)
+JOB_SECONDS = int(os.environ.get("PROOF_JOB_MS", "0")) / 1000
 
 
 def record(*fields):
@@ -20,7 +25,19 @@ def expect(actual, expected):
 
 def square(number):
     record("got", number)
+    time.sleep(JOB_SECONDS)
     return number * number
+
+
+def produce(enqueue):
+    for queue, number in map(str.split, sys.stdin):
+        try:
+            enqueue(queue, int(number))
+        # The libraries have no common base class, and an application survives a request that fails.
+        except Exception as error:  # noqa: BLE001
+            record("error", number, repr(error))
+        else:
+            record("ack", number)
 
 
 def repeat(check):

@@ -6,7 +6,13 @@ import journal
 import redis
 import rq
 
-queue = rq.Queue(connection=redis.Redis.from_url(journal.URL, socket_timeout=None))
+if journal.GROUP:
+    # As `rq worker` connects to sentinels.
+    sentinels = redis.Sentinel([(host, journal.PORT) for host in journal.HOSTS], sentinel_kwargs={})
+    connection = sentinels.master_for(journal.GROUP, password=journal.PASSWORD, db=journal.DATABASE, socket_timeout=None)
+else:
+    connection = redis.Redis.from_url(journal.URL, socket_timeout=None)
+queue = rq.Queue(connection=connection)
 
 
 def check(number):
@@ -17,6 +23,8 @@ def check(number):
 
 if __name__ == "__main__":
     if sys.argv[1] == "worker":
-        rq.Worker([queue], connection=queue.connection).work()
+        rq.Worker(sys.argv[2:] or [queue], connection=connection).work()
+    elif sys.argv[1] == "producer":
+        journal.produce(lambda name, number: rq.Queue(name, connection=connection).enqueue(journal.square, number))
     else:
         journal.repeat(check)

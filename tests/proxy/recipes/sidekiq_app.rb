@@ -3,7 +3,10 @@ require "sidekiq"
 require "sidekiq/api"
 require "timeout"
 
-options = { url: "redis://:#{ENV["PROOF_PASSWORD"]}@#{ENV["PROOF_HOST"]}:#{ENV["PROOF_PORT"]}/0", namespace: ENV["NAMESPACE"] }.compact
+host, port, group = ENV.values_at("PROOF_HOST", "PROOF_PORT", "PROOF_GROUP")
+url = "redis://:#{ENV["PROOF_PASSWORD"]}@#{group || "#{host}:#{port}"}/#{ENV.fetch("PROOF_DATABASE", 0)}"
+sentinels = group && host.split(",").map { |name| { host: name, port: port.to_i } }
+options = { url: url, sentinels: sentinels, namespace: ENV["NAMESPACE"] }.compact
 Sidekiq.configure_client { |config| config.redis = options }
 Sidekiq.configure_server { |config| config.redis = options }
 # Sidekiq 6.4 would fill the log with them.
@@ -16,12 +19,21 @@ class Square
 
   def perform(number)
     record "got #{number}"
+    sleep ENV["PROOF_JOB_MS"].to_f / 1000
     # Sidekiq stores no results.
     Sidekiq.redis { |redis| redis.rpush("results", number * number) }
   end
 end
 
-unless Sidekiq.server?
+if ARGV == ["producer"]
+  $stdin.each_line do |line|
+    queue, number = line.split
+    Square.set(queue: queue).perform_async(number.to_i)
+    record "ack #{number}"
+  rescue StandardError => e
+    record "error #{number} #{e.inspect}"
+  end
+elsif !Sidekiq.server?
   (0..).each do |number|
     break if File.exist?(ENV["PROOF_STOP"])
 

@@ -1,0 +1,171 @@
+"""Takes one fleet and its workers through a series of events."""
+
+import signal
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from fleets import SENTINEL_PORT, Fleet
+from machines import Lab, Machine
+from wire import GROUP, PASSWORD, ask
+from workload import LIBRARIES, PRODUCER, Workload
+
+STEP_TIMEOUT_S = 180
+# A burst of jobs starts this long before an event, and ends this long after its start.
+BURST_S = 0.3
+# The time that a crash or a partition lasts after the new master is published.
+FAULT_TAIL_S = 1
+# BullMQ needs up to a minute to recover a stalled job.
+DRAIN_S = 65
+
+
+@dataclass(frozen=True)
+class Deployment:
+    # A system of tests/chaos.
+    system: str
+    server_arguments: tuple[str, ...] = ()
+    # The number of fleets that share the rounds.
+    fleets: int = 1
+
+    def connect(self, fleet: Fleet) -> list[str]:
+        """Returns the variables with which the applications find the master."""
+        hosts = ",".join(sentinel.ip for sentinel in fleet.sentinels)
+        return [f"PROOF_HOST={hosts}", f"PROOF_PORT={SENTINEL_PORT}", f"PROOF_GROUP={GROUP}", f"PROOF_PASSWORD={PASSWORD}"]
+
+
+BASELINE = "redis-sentinel"
+DEPLOYMENTS = {
+    "bundled": Deployment("vedette"),
+    "stock": Deployment("vedette+redis"),
+    # Redis' default, because workers exit on NOREPLICAS, which would make the comparison easier to pass.
+    # Redis Sentinel takes 10 s to demote a former master, so one fleet would double the duration of the run.
+    BASELINE: Deployment("redis-sentinel", ("--min-replicas-to-write", "0"), fleets=2),
+}
+
+
+class Trial:
+    def __init__(self, lab: Lab, title: str, deployment: Deployment) -> None:
+        self.lab, self.title, self.deployment = lab, title, deployment
+        # The default threshold of 64 MB is larger than the disks of these machines.
+        self.fleet = Fleet(lab, deployment.system, directives=["auto-aof-rewrite-min-size 8mb"])
+        self.fleet.data_arguments = deployment.server_arguments
+        self.workloads: list[Workload] = []
+        # Guards the workloads, whose jobs another thread sends so that the rate does not depend on the steps of an event.
+        self.lock, self.ended = threading.Lock(), threading.Event()
+        self.round, self.burst_ends_at = 0, 0.0
+
+    def wait_for(self, what: str, condition: Callable[[], object]) -> None:
+        deadline = time.monotonic() + STEP_TIMEOUT_S
+        while not condition():
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"not within {STEP_TIMEOUT_S} s: {what}")
+            time.sleep(0.5)
+
+    def send_jobs(self) -> None:
+        while not self.ended.is_set():
+            in_burst = time.monotonic() < self.burst_ends_at
+            with self.lock:
+                for workload in self.workloads:
+                    workload.send_due_jobs(in_burst)
+            time.sleep(0.005 if in_burst else 0.1)
+
+    def begin_burst(self) -> None:
+        self.burst_ends_at = time.monotonic() + 2 * BURST_S
+        time.sleep(BURST_S)
+
+    def is_replaced(self, master: Machine) -> bool:
+        return sum(not address.startswith(f"{master.ip}:") for _, address, _ in self.fleet.published()) >= 2
+
+    def wait_for_failover(self, master: Machine) -> None:
+        self.wait_for("two sentinels publish a new master", lambda: self.is_replaced(master))
+        time.sleep(FAULT_TAIL_S)
+
+    def switchover(self, master: Machine) -> None:
+        def attempt() -> bool:
+            self.begin_burst()
+            accepted = ask(self.fleet.address(self.fleet.sentinels[0]), "SENTINEL", "FAILOVER", GROUP, timeout=10) == "OK"
+            # A switchover can be refused or rolled back.
+            deadline = time.monotonic() + (15 if accepted else 2)
+            self.wait_for("the switchover ends", lambda: self.is_replaced(master) or time.monotonic() > deadline)
+            return self.is_replaced(master)
+
+        self.wait_for("a switchover succeeds", attempt)
+
+    def restart(self, master: Machine) -> None:
+        self.begin_burst()
+        master.signal(signal.SIGTERM)
+        master.processes[master.name].wait(STEP_TIMEOUT_S)
+        self.fleet.start_data(master)
+
+    def crash(self, master: Machine) -> None:
+        self.begin_burst()
+        master.signal(signal.SIGKILL)
+        self.wait_for_failover(master)
+        self.fleet.start_data(master)
+
+    def partition(self, master: Machine) -> None:
+        others = [machine for machine in self.fleet.data + self.fleet.sentinels if machine is not master]
+        self.begin_burst()
+        self.lab.cut([master], others if self.round % 2 else others + self.fleet.clients)
+        self.wait_for_failover(master)
+        self.lab.heal()
+
+    def recover(self) -> None:
+        """Processes are replaced only on a healthy group, because one that starts during an outage may exit again at once."""
+
+        def workers_run() -> bool:
+            with self.lock:
+                waiting = [workload for workload in self.workloads if not workload.has_recovered()]
+            return not waiting
+
+        self.wait_for("the group has a master and two replicas", lambda: self.fleet.converged() and self.fleet.settled())
+        with self.lock:
+            for workload in self.workloads:
+                workload.begin_probe()
+        self.wait_for("every worker runs a new job", workers_run)
+
+    def play(self, number: int, event: str) -> None:
+        began = time.monotonic()
+        for workload in self.workloads:
+            workload.event = number
+        EVENTS[event](self, self.fleet.master())
+        self.recover()
+        failures = "".join(
+            f"; {workload.name} {role} {measure}" for workload in self.workloads for at, role, measure in workload.failures if at == number
+        )
+        took = time.monotonic() - began
+        print(f"{time.strftime('%T')} {self.title}: event {number} ({event}, round {self.round}), {took:.0f} s{failures}", flush=True)
+
+    def run(self, libraries: list[str], schedule: list[tuple[int, str]]) -> list[dict]:
+        """`schedule` lists rounds and events. Returns the counts of each library in each event."""
+        self.fleet.start()
+        environment = self.deployment.connect(self.fleet)
+        threading.Thread(target=self.send_jobs, daemon=True).start()
+        try:
+            # One library after the other, because the load of starting them all could cause a failover.
+            for name in libraries:
+                with self.lock:
+                    self.workloads.append(Workload(name, self.fleet.clients[0], environment))
+                    for role in (PRODUCER, *LIBRARIES[name].queues):
+                        self.workloads[-1].start(role)
+                self.recover()
+            for number, (self.round, event) in enumerate(schedule, 1):
+                self.play(number, event)
+            self.ended.set()
+            deadline = time.monotonic() + DRAIN_S
+            while time.monotonic() < deadline and not all(all(workload.runs().values()) for workload in self.workloads):
+                time.sleep(1)
+        finally:
+            self.ended.set()
+            for workload in self.workloads:
+                workload.stop()
+        counts = {workload.name: workload.counts() for workload in self.workloads}
+        return [
+            {"library": library, "event": event, "counts": counts[library][number]}
+            for library in libraries
+            for number, (_, event) in enumerate(schedule, 1)
+        ]
+
+
+EVENTS = {"switchover": Trial.switchover, "restart": Trial.restart, "crash": Trial.crash, "partition": Trial.partition}

@@ -1,0 +1,152 @@
+"""One producer, a busy worker and an idle worker of each library, and what became of them and of their jobs."""
+
+import collections
+import contextlib
+import subprocess
+import time
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from applications import Journal
+from libraries import HERE, LAUNCHER, PYTHON, PYTHON_CELERY_5_5, kill
+from machines import Machine
+
+PRODUCER, BUSY, IDLE = "producer", "busy", "idle"
+# A process counts as hung after this long without progress on a healthy group.
+HANG_S = 40
+# The same for a process that has just started.
+START_S = 120
+
+
+@dataclass(frozen=True)
+class Library:
+    producer: list[str]
+    # `{}` stands for the queue.
+    worker: list[str]
+    # The duration of a job, and the interval between jobs in a burst, which therefore leaves the worker no pause.
+    job_ms: int = 50
+    # The interval between jobs at other times.
+    interval_ms: int = 1000
+    # Each has one worker, whose role has the same name.
+    queues: tuple[str, ...] = (BUSY, IDLE)
+
+
+def celery(python: str) -> Library:
+    worker = ["-m", "celery", "--app=celery_app", "worker", "--concurrency=1", "--queues={}", "--hostname={}@workers"]
+    return Library([python, "-m", "celery_app", PRODUCER], [python, *worker], job_ms=25)
+
+
+def node(file: str) -> Library:
+    return Library(["node", f"{HERE}/{file}", PRODUCER], ["node", f"{HERE}/{file}", "worker", "{}"])
+
+
+LIBRARIES = {
+    "celery": celery(PYTHON),
+    # An idle worker of this version exits on error replies that later versions survive.
+    "celery-5.5": replace(celery(PYTHON_CELERY_5_5), queues=(IDLE,)),
+    # RQ forks for each job, so it gets fewer.
+    "rq": Library([PYTHON, "-m", "rq_app", PRODUCER], [PYTHON, "-m", "rq_app", "worker", "{}"], job_ms=200, interval_ms=2000),
+    "sidekiq": Library(
+        ["ruby", f"{HERE}/sidekiq_app.rb", PRODUCER], ["sidekiq", "--concurrency=1", "--queue={}", f"--require={HERE}/sidekiq_app.rb"]
+    ),
+    "bullmq": node("bullmq_app.js"),
+    "socket.io": node("socketio_app.js"),
+}
+
+
+class Workload:
+    """The processes of one library. Everything is counted for the event during which it happened, or its job was sent."""
+
+    def __init__(self, name: str, machine: Machine, environment: list[str]) -> None:
+        self.name, self.library, self.machine = name, LIBRARIES[name], machine
+        self.journal = Journal(Path(machine.lab.dir, f"{name}.journal"))
+        variables = {"JOURNAL": self.journal.path, "DATABASE": list(LIBRARIES).index(name), "JOB_MS": self.library.job_ms}
+        self.launcher = [*LAUNCHER, *environment, *(f"PROOF_{key}={value}" for key, value in variables.items())]
+        self.processes: dict[str, subprocess.Popen] = {}
+        # The number of the current event, from 1.
+        self.event = 0
+        # The event and the queue of each job, by its number.
+        self.jobs: list[tuple[int, str]] = []
+        # The event, the role and `exits` or `hangs`.
+        self.failures: list[tuple[int, str, str]] = []
+        self.sent_at = dict.fromkeys(self.library.queues, 0.0)
+        # The queues that have yet to run a job from number `first_probe` on.
+        self.unproven: set[str] = set()
+        self.first_probe, self.hangs_at = 0, 0.0
+
+    def start(self, role: str) -> None:
+        command = self.library.producer if role == PRODUCER else [word.replace("{}", role) for word in self.library.worker]
+        self.processes[role] = self.machine.spawn(f"{self.name}-{role}", self.launcher + command, own_group=True)
+        self.hangs_at = time.monotonic() + START_S
+
+    def stop(self) -> None:
+        for process in self.processes.values():
+            kill(process)
+
+    def send_due_jobs(self, in_burst: bool) -> None:
+        now = time.monotonic()
+        for queue in {BUSY, *self.unproven}.intersection(self.library.queues):
+            interval_ms = self.library.job_ms if in_burst and queue == BUSY else self.library.interval_ms
+            if now >= self.sent_at[queue] + interval_ms / 1000:
+                self.sent_at[queue] = now
+                # A producer that has exited is replaced after the event.
+                with contextlib.suppress(BrokenPipeError):
+                    self.processes[PRODUCER].stdin.raw.write(f"{queue} {len(self.jobs)}\n".encode())
+                self.jobs.append((self.event, queue))
+
+    def begin_probe(self) -> None:
+        self.unproven, self.first_probe = set(self.library.queues), len(self.jobs)
+        self.postpone_hang()
+
+    def postpone_hang(self) -> None:
+        self.hangs_at = max(self.hangs_at, time.monotonic() + HANG_S)
+
+    def probed_queues(self, kind: str) -> set[str]:
+        numbers = (int(fields[0]) for fields in self.journal.lines[kind])
+        return {self.jobs[number][1] for number in numbers if number >= self.first_probe}
+
+    def has_recovered(self) -> bool:
+        """Whether every worker has run a new job. Replaces the processes that have exited or hang."""
+        runs = self.journal.lines["got"]
+        known = len(runs)
+        self.journal.read_new_lines()
+        # A worker that is still running older jobs does not hang.
+        if any(self.jobs[int(fields[0])][1] in self.unproven for fields in runs[known:]):
+            self.postpone_hang()
+        self.unproven -= self.probed_queues("got")
+        failed = {role: "exits" for role, process in self.processes.items() if process.poll() is not None}
+        if not failed and self.unproven and time.monotonic() > self.hangs_at:
+            failed = dict.fromkeys(self.unproven if self.probed_queues("ack") else [PRODUCER], "hangs")
+        for role, measure in failed.items():
+            self.failures.append((self.event, role, measure))
+            kill(self.processes[role])
+            with Path(self.machine.lab.dir, f"{self.name}-{role}.log").open("a") as log:
+                print(f"== {time.strftime('%T')} event {self.event}: the process above {measure}", file=log)
+            self.start(role)
+            self.begin_probe()
+        if self.unproven:
+            return False
+        self.hangs_at = 0.0
+        return self.is_idle_queue_empty()
+
+    def is_idle_queue_empty(self) -> bool:
+        last = max(number for number, (_, queue) in enumerate(self.jobs) if queue == IDLE)
+        # The limit is for a job that was lost.
+        return [str(last)] in self.journal.lines["got"] or time.monotonic() > self.sent_at[IDLE] + 10
+
+    def runs(self) -> dict[int, int]:
+        """How often each job has run that was acknowledged or has run."""
+        self.journal.read_new_lines()
+        lines = self.journal.lines
+        return {int(fields[0]): 0 for fields in lines["ack"]} | collections.Counter(int(fields[0]) for fields in lines["got"])
+
+    def counts(self) -> dict[int, collections.Counter[str]]:
+        """The measures of each event."""
+        counts = collections.defaultdict(collections.Counter)
+        for event, _, measure in self.failures:
+            counts[event][measure] += 1
+        for number, runs in self.runs().items():
+            counts[self.jobs[number][0]].update(jobs=1, lost=int(runs == 0), repeated=int(runs > 1))
+        for number, *_ in self.journal.lines["error"]:
+            counts[self.jobs[int(number)][0]]["refused"] += 1
+        return counts
