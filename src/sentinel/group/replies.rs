@@ -73,6 +73,7 @@ impl GroupRuntime {
             Request::ReadMinReplicas | Request::SetMinReplicas { .. } | Request::SetMinReplicasLag { .. } => {
                 leader.min_replicas.answered(now, address, generation, reply);
             }
+            Request::CountReplicas => return leader.min_replicas.replica_count.on_reply(now, reply),
             Request::ReadCommandStats => leader.wait_usage.on_reply(address, generation, reply),
             Request::ListClientOutput => leader.roles.demotions.on_client_list(address, reply),
             // The effect is verified through INFO.

@@ -195,6 +195,8 @@ pub enum Request {
     TestPermission {
         words: &'static [&'static str],
     },
+    /// Stock: lists the master's replicas.
+    CountReplicas,
 }
 
 impl Request {
@@ -292,6 +294,7 @@ impl Request {
             Request::SampleClock => vec!["INFO".into(), "server".into()],
             Request::Info => vec!["INFO".into()],
             Request::ReadCommandStats => vec!["INFO".into(), "commandstats".into()],
+            Request::CountReplicas => vec!["INFO".into(), "replication".into()],
             Request::Hello { payload } => {
                 vec!["PUBLISH".into(), "__sentinel__:hello".into(), payload.clone()]
             }

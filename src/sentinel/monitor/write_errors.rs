@@ -15,6 +15,8 @@ use crate::base::stdx::time::{Duration, Instant};
 const ERRORS_LAST_MIN: Duration = Duration::from_millis(1500);
 /// Errors that are further apart are unrelated.
 const ERROR_GAP_MAX: Duration = Duration::from_secs(15);
+/// A master without a write for this long is idle.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// One hello can time out because a stall or a partition began just then.
 const HELD_HELLOS_MIN: u8 = 2;
 /// Idle workers can look like a pause for hours, and the cost of CLIENT LIST grows with the clients.
@@ -30,6 +32,8 @@ pub struct WriteErrors {
     out_of_memory: ErrorCounter,
     no_replicas: ErrorCounter,
     changes: Option<u64>,
+    /// When INFO last showed a new write.
+    written_at: Option<Instant>,
     evicted_keys: Option<u64>,
     /// Redis does not stop `current_eviction_exceeded_time` when the limit is removed.
     is_eviction_time_stale: bool,
@@ -53,6 +57,10 @@ impl WriteErrors {
 
     pub(crate) fn is_paused(&self) -> bool {
         self.held_hellos >= HELD_HELLOS_MIN
+    }
+
+    pub(crate) fn has_recent_write(&self, now: Instant) -> bool {
+        self.written_at.is_some_and(|at| now.since(at) < IDLE_AFTER)
     }
 
     /// Clients are blocked and nothing is written. A hello tells a pause from idle workers in BRPOP.
@@ -97,6 +105,10 @@ impl WriteErrors {
             return;
         }
         let (changes, evicted) = (info.offset("rdb_changes_since_last_save"), info.offset("evicted_keys"));
+        // A save resets the counter, so a lower value also shows a write, unless it is 0.
+        if self.changes.zip(changes).is_some_and(|(before, after)| after != before && after > 0) {
+            self.written_at = Some(now);
+        }
         let has_written = std::mem::replace(&mut self.changes, changes) < changes;
         self.may_be_paused = !has_written && info.offset("blocked_clients") > Some(0);
         self.reports_pause = info.get("paused_actions").map(|actions| actions != "none" && !has_written);

@@ -5,6 +5,7 @@
 //! | `lease/` | grants the write lease of a bundled master |
 //! | `sync_set`, `master_sample` | which replicas count for WAIT and promotion; when one has caught up |
 //! | `acknowledgements` | connected replicas that do not acknowledge writes |
+//! | `replica_count` | whether a stock master still has the replicas that it needs to take writes |
 //! | `wait_usage` | whether clients call WAIT on a stock master |
 //! | `durability`, `durability_replies` | the mode of the next sync set; the reply to a change of mode |
 //! | `discovery`, `expiry`, `reset` | adds replicas; removes them; protects them from SENTINEL RESET |
@@ -22,6 +23,7 @@ pub(crate) mod foreign_data;
 pub(crate) mod lease;
 pub(crate) mod master_sample;
 pub(crate) mod refusals;
+pub(crate) mod replica_count;
 pub(crate) mod reset;
 pub(crate) mod rogue_master;
 pub(crate) mod script_kill;

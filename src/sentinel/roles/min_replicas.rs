@@ -16,6 +16,7 @@ use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::monitor::servers::acknowledgers;
+use crate::sentinel::replicas::replica_count::ReplicaCount;
 use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
 
@@ -43,6 +44,7 @@ pub(crate) struct MinReplicasManager {
     /// When each server's original values were last restored. Avoids repeating it while the commit is
     /// pending.
     restored_at: BTreeMap<Address, Instant>,
+    pub(crate) replica_count: ReplicaCount,
 }
 
 impl MinReplicasManager {
@@ -154,6 +156,9 @@ impl MinReplicasManager {
             });
         } else if shown == value {
             self.verified = Some(value);
+            if value.count > 0 && value != own {
+                self.replica_count.tick(view, out, value);
+            }
         } else if set_min_replicas(view, out, &master, value) {
             // Read back at once: OK is trusted only when the server shows the value.
             self.observed = None;

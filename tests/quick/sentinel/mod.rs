@@ -19,6 +19,7 @@ mod shutdown;
 mod silence;
 mod slow_master;
 mod slowdown;
+mod stock_service;
 mod storm;
 mod unreachable_replicas;
 mod world;

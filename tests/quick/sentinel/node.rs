@@ -38,6 +38,8 @@ pub struct Node {
     pub replid2: u64,
     pub offset2: u64,
     pub keys: u64,
+    /// Reported as `rdb_changes_since_last_save`, if set.
+    pub changes: Option<u64>,
     /// Loads from an AOF, so a restart loses the replication ID.
     pub append_only: bool,
     /// Time in ms at which it started empty, if all its data was written since. May precede the simulation.
@@ -115,6 +117,7 @@ impl Node {
             replid2: 0,
             offset2: 0,
             keys: 100,
+            changes: None,
             append_only: false,
             began_empty: None,
             synced: true,
@@ -437,6 +440,9 @@ impl Node {
         info.field("loading", u8::from(self.fault == ServerFault::Loading));
         if self.append_only && self.fault == ServerFault::CannotPersist {
             info.field("aof_last_write_status", "err");
+        }
+        if let Some(changes) = self.changes {
+            info.field("rdb_changes_since_last_save", changes);
         }
         if !self.blocked.is_empty() {
             info.field("blocked_clients", self.blocked.len());
