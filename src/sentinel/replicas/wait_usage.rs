@@ -1,5 +1,6 @@
 //! Finds out whether clients call `WAIT` on a stock master. If none does, a replica that the sentinels cannot reach
-//! confirms no write, and a failover need not wait for it. The master is asked only while it has such a replica.
+//! confirms no write, and a failover need not wait for it. The master is asked only while it has such a replica, or
+//! one in a standby site, whose link may fail together with the master.
 
 use crate::base::model::Address;
 use crate::base::model::info::Info;
@@ -29,14 +30,13 @@ impl WaitUsage {
 
     pub(crate) fn tick(&mut self, view: &GroupView, out: &mut Output) {
         let group = view.group;
+        let non_members = || group.replicas.iter().filter(|at| group.may_be_connected_non_member(at));
+        let is_silent = |at: &Address| view.info(at).is_none();
         let is_needed = !self.has_seen_call
             && !group.bundled
             && view.feature_level >= IGNORED_REPLICAS_LEVEL
             && view.master_matches_ledger()
-            && group
-                .replicas
-                .iter()
-                .any(|at| view.info(at).is_none() && group.may_be_connected_non_member(at));
+            && non_members().any(|at| is_silent(at) || group.is_standby(at));
         let Some(master) = view.master().filter(|_| is_needed) else {
             (self.asked, self.is_unused) = (None, None);
             return;
@@ -47,6 +47,11 @@ impl WaitUsage {
         }
         if !self.has_asked(&group.master, master.generation) {
             (self.asked, self.is_unused) = (None, None);
+        }
+        // An idle master has no new write to confirm, so a healthy group needs no further reading.
+        let is_idle = !master.write_errors.has_recent_write(view.now);
+        if is_idle && self.is_unused.is_some() && !non_members().any(is_silent) {
+            return;
         }
         let due = self.asked.as_ref().map_or(view.now, |(_, _, at)| *at + READ_EVERY);
         if due > view.now {

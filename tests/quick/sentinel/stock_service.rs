@@ -1,11 +1,13 @@
 //! A stock group keeps serving without an operator where it would under Redis Sentinel.
 
-use super::node::Node;
+use super::node::{CommandStats, Node};
 use super::server_faults::ServerFault;
 use super::world::World;
 use vedette::base::model::Address;
+use vedette::sentinel::Command;
 
 const MASTER: u16 = 6379;
+const STANDBY: u16 = 6382;
 
 fn at(port: u16) -> Address {
     Address::new("127.0.0.1", port)
@@ -36,5 +38,36 @@ fn a_master_that_drops_its_replicas_takes_writes_again_at_once() {
         }
         world.run(150);
         assert_eq!(node(&mut world, MASTER).min_replicas.0, "0", "{delay_ms}");
+    }
+}
+
+/// Two replicas in the main site, and one in the standby site. No client has called WAIT.
+fn with_standby() -> World {
+    let mut world = World::new(3, 3, false, "safe", 1, 0);
+    for node in world.nodes.values_mut() {
+        (node.command_stats, node.append_only, node.changes) = (CommandStats::WithoutWait, true, Some(0));
+    }
+    world.run(3000);
+    let options = [("zones", "127.0.0.1:6382=dr"), ("standby-zone", "dr")];
+    let options = options.map(|(name, value)| (name.into(), value.into())).into();
+    world.command(&Command::Set { name: "m".into(), options });
+    world.run(5000);
+    assert_eq!(world.group_status().sync_set, [at(6380), at(6381)]);
+    world
+}
+
+#[test]
+fn a_standby_that_is_lost_with_the_master_is_awaited_only_if_wait_is_used() {
+    for stats in [CommandStats::WithoutWait, CommandStats::WithWait] {
+        let mut world = with_standby();
+        node(&mut world, MASTER).command_stats = stats;
+        write_for(&mut world, 3000);
+        let is_unused = stats == CommandStats::WithoutWait;
+        // The standby alone must not keep a replaced master writable.
+        assert_eq!(node(&mut world, MASTER).min_replicas.0, if is_unused { "2" } else { "1" });
+        node(&mut world, STANDBY).hidden = true;
+        world.kill(&at(MASTER));
+        world.run(6000);
+        assert_eq!(world.group_status().master.address != at(MASTER), is_unused, "{stats:?}");
     }
 }

@@ -35,7 +35,9 @@ pub(crate) fn changed(
         }
         match (master, instance.current()) {
             (Some(_), Some(facts)) => {
-                (record.absence, record.chained, record.wait_unused) = (None, false, false);
+                (record.absence, record.chained) = (None, false);
+                record.wait_unused = group.is_standby(address)
+                    && is_wait_unused(group, address, &committed, &record, wait_unused);
                 note_identity(group, registry, address, facts, &mut record);
             }
             (Some(master), None) => {
@@ -59,9 +61,7 @@ pub(crate) fn changed(
                     record.run_id = record.run_id.or(last_seen);
                     record.was_master = false;
                 }
-                record.wait_unused = !group.bundled
-                    && !group.in_open_set(address)
-                    && is_wait_unused(&committed, &record, wait_unused);
+                record.wait_unused = is_wait_unused(group, address, &committed, &record, wait_unused);
             }
             // It may have returned and synced just before the master was lost.
             (None, Some(facts)) => {
@@ -93,8 +93,17 @@ pub(crate) fn changed(
     changed
 }
 
-/// The new `wait_unused` of a replica that does not answer and is in no open sync set.
-fn is_wait_unused(committed: &ServerRecord, record: &ServerRecord, reading: Option<bool>) -> bool {
+/// The new `wait_unused` of a replica that does not answer, or is in the standby site.
+fn is_wait_unused(
+    group: &Group,
+    address: &Address,
+    committed: &ServerRecord,
+    record: &ServerRecord,
+    reading: Option<bool>,
+) -> bool {
+    if group.bundled || group.in_open_set(address) {
+        return false;
+    }
     if !record.may_be_connected() {
         // The current counters say nothing about what it confirmed under an earlier master.
         return committed.wait_unused && reading != Some(false);
