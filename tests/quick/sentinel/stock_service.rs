@@ -71,3 +71,31 @@ fn a_standby_that_is_lost_with_the_master_is_awaited_only_if_wait_is_used() {
         assert_eq!(world.group_status().master.address != at(MASTER), is_unused, "{stats:?}");
     }
 }
+
+#[test]
+fn the_site_that_a_takeover_gave_up_is_resynced_whatever_its_key_count() {
+    const OLD_KEYS: u64 = 5000;
+    let mut world = with_standby();
+    // A takeover is a recovery and a failover, which leave the old site as the standby.
+    world.kill(&at(MASTER));
+    world.run(6000);
+    world.kill(&at(STANDBY));
+    world.run(3000);
+    world.recover(false);
+    world.run(5000);
+    for port in [MASTER, STANDBY] {
+        let server = node(&mut world, port);
+        server.restart_alone(true);
+        server.keys = OLD_KEYS;
+    }
+    world.run(6000);
+    let master = world.group_status().master.address;
+    assert_eq!(node(&mut world, STANDBY).follows, Some(master));
+    assert_eq!(node(&mut world, MASTER).keys, OLD_KEYS, "the main site keeps the comparison");
+
+    world.kill(&at(STANDBY));
+    node(&mut world, STANDBY).restart_alone(true);
+    node(&mut world, STANDBY).keys = OLD_KEYS;
+    world.run(6000);
+    assert_eq!(node(&mut world, STANDBY).follows, None, "it is compared again once it was seen");
+}

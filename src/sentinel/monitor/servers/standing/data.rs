@@ -78,7 +78,14 @@ fn matches_master_data(standing: Standing<'_>, instance: &Instance, master: Opti
     let grew = instance.own.as_ref().is_some_and(|own| {
         standing.now.since(own.at) < RECENT && own.keys <= info.keys && info.keys <= master.keys
     });
-    shared || (was_ours && info.forgets_history && (grew || similar_key_count(info.keys, master.keys)))
+    let fits = grew || similar_key_count(info.keys, master.keys) || is_of_old_site(standing, instance);
+    shared || (was_ours && info.forgets_history && fits)
+}
+
+/// Whether the server is in the site that a takeover gave up, and this sentinel has not seen it since. The takeover
+/// restarted the sentinels, so its last key count is unknown, and the master's may have changed by any amount.
+fn is_of_old_site(standing: Standing<'_>, instance: &Instance) -> bool {
+    standing.group.recovered.is_some() && standing.group.is_standby(standing.address) && instance.own.is_none()
 }
 
 /// Whether this replica has resynced from an unrelated server that took over one of the group's addresses.
