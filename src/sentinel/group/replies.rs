@@ -74,6 +74,7 @@ impl GroupRuntime {
                 leader.min_replicas.answered(now, address, generation, reply);
             }
             Request::CountReplicas => return leader.min_replicas.replica_count.on_reply(now, reply),
+            Request::KillScript => self.script_killer.on_reply(address, reply),
             Request::ReadCommandStats => leader.wait_usage.on_reply(address, generation, reply),
             Request::ListClientOutput => leader.roles.demotions.on_client_list(address, reply),
             // The effect is verified through INFO.

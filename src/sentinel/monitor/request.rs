@@ -197,6 +197,8 @@ pub enum Request {
     },
     /// Stock: lists the master's replicas.
     CountReplicas,
+    /// Like `KillScript`, for a function.
+    KillFunction,
 }
 
 impl Request {
@@ -215,6 +217,7 @@ impl Request {
             Request::PauseWrites { .. } => "client|pause",
             Request::ResumeWrites => "client|unpause",
             Request::KillScript => "script|kill",
+            Request::KillFunction => "function|kill",
             Request::ReadMinReplicas => "config|get",
             Request::SetMinReplicas { .. }
             | Request::SetMinReplicasLag { .. }
@@ -391,6 +394,7 @@ impl Request {
             }
             Request::ResumeWrites => vec!["CLIENT".into(), "UNPAUSE".into()],
             Request::KillScript => vec!["SCRIPT".into(), "KILL".into()],
+            Request::KillFunction => vec!["FUNCTION".into(), "KILL".into()],
             Request::ReplicaOfNoOne => vec!["SLAVEOF".into(), "NO".into(), "ONE".into()],
             Request::ReplicaOf { master } => {
                 vec!["SLAVEOF".into(), master.host.clone(), master.port.to_string()]

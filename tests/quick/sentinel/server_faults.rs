@@ -9,6 +9,8 @@ pub enum ServerFault {
     Busy,
     /// The same, and the script has written: only SHUTDOWN NOSAVE would end it.
     BusyWriting,
+    /// A function has exceeded its time limit. Only FUNCTION KILL and SHUTDOWN NOSAVE are accepted.
+    BusyFunction,
     /// The last snapshot could not be written: writes, and PING, are refused.
     CannotPersist,
     /// Out of file descriptors: new connections fail, and open ones keep working.
@@ -37,7 +39,7 @@ impl ServerFault {
 
     /// Whether the fault blocks the server, including replication.
     pub fn blocks(self) -> bool {
-        matches!(self, ServerFault::Loading | ServerFault::Busy | ServerFault::BusyWriting)
+        matches!(self, ServerFault::Loading | ServerFault::Busy | ServerFault::BusyWriting | ServerFault::BusyFunction)
     }
 
     /// The error that this command gets, if it gets one.
@@ -52,6 +54,9 @@ impl ServerFault {
             ),
             ServerFault::Busy | ServerFault::BusyWriting => Some(
                 "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",
+            ),
+            ServerFault::BusyFunction => Some(
+                "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.",
             ),
             ServerFault::CannotPersist => (command == "PING").then_some(
                 "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk.",

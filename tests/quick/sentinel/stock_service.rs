@@ -99,3 +99,15 @@ fn the_site_that_a_takeover_gave_up_is_resynced_whatever_its_key_count() {
     world.run(6000);
     assert_eq!(node(&mut world, STANDBY).follows, None, "it is compared again once it was seen");
 }
+
+#[test]
+fn a_looping_function_is_killed_and_the_master_is_kept() {
+    for (bundled, port) in [(false, MASTER), (false, 6380), (true, MASTER)] {
+        let mut world = World::new(3, 2, bundled, "safe", 1, 0);
+        world.run(3000);
+        node(&mut world, port).fault = ServerFault::BusyFunction;
+        world.run(3000);
+        assert_eq!(node(&mut world, port).fault, ServerFault::None, "{bundled} {port}");
+        assert_eq!(world.group_status().master.address, at(MASTER));
+    }
+}

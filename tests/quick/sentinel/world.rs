@@ -343,7 +343,10 @@ impl World {
                 if server.paused {
                     return self.push(20, to, Message::Request { node, life, request, words });
                 }
-                if server.fault == ServerFault::Busy && words[0] == "SCRIPT" {
+                if matches!(
+                    (server.fault, words[0].as_str()),
+                    (ServerFault::Busy, "SCRIPT") | (ServerFault::BusyFunction, "FUNCTION")
+                ) {
                     server.fault = ServerFault::None;
                 }
                 let mut reply = match server.fault.refusal(&words[0]) {

@@ -165,7 +165,7 @@ kinds! {
         [Inspect "To see what blocks it, run" ("explain" "{}")];
     MasterLoading "master-loading" Critical [Wait "Wait; INFO persistence shows the progress"];
     MasterBusy "master-busy" Critical
-        [Other "Send it SCRIPT KILL"]
+        [Other "Send it SCRIPT KILL, or FUNCTION KILL if it runs a function"]
         [Stop "If the script has written, only SHUTDOWN NOSAVE ends it" loses "the writes that only this server holds in memory"];
     MasterCannotPersist "master-cannot-persist" Critical
         [RepairDisk "Free space on its disk, or repair the disk"]

@@ -21,6 +21,7 @@ const RIGHTS: &[&str] = &[
     "client|pause",
     "client|unpause",
     "script|kill",
+    "function|kill",
 ];
 /// Maximum number of characters quoted from a server's error message.
 const QUOTED_MAX: usize = 160;
@@ -92,8 +93,9 @@ pub(super) fn permission_check_request(right: &'static str) -> Option<Request> {
         "config|set" => (right, &["CONFIG", "SET", "min-replicas-to-write", "acl-check"]),
         "client|kill" => (right, &["CLIENT", "KILL", "TYPE", "acl-check"]),
         "client|pause" | "client|unpause" => ("client|pause", &["CLIENT", "PAUSE", "acl-check"]),
-        // It is sent only to a server that is not busy with a script.
+        // These are sent only to a server that is not busy with a script.
         "script|kill" => (right, &["SCRIPT", "KILL"]),
+        "function|kill" => (right, &["FUNCTION", "KILL"]),
         _ => return None,
     };
     Some(Request::CheckRight { right, words })
