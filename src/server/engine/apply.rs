@@ -53,6 +53,10 @@ impl Server {
             failed.extend(progress.failed.take().unwrap_or_default());
         }
         let wrote = self.propagation.writes != writes || progress.is_restore_marker;
+        if result.is_ok() && wrote {
+            let end = self.replication.stream().offset() + progress.data_bytes(&batch, buffer) as Offset;
+            self.persistence.aof_mut().end_commands_at(end);
+        }
         let applied = self.replication.end_apply(&mut self.cx, upstream, &batch, buffer, &progress, wrote);
         if progress.durability != durability {
             self.log_policy_changed();

@@ -95,6 +95,17 @@ impl Progress {
         Ok(())
     }
 
+    /// The length of the applied commands, without the PINGs and GETACKs that end them.
+    pub(crate) fn data_bytes(&self, batch: &Batch, buffer: &[u8]) -> usize {
+        let is_control = |index| {
+            let name = batch.word(index, 0, buffer).unwrap_or_default();
+            // A PING with an argument carries a record.
+            name.eq_ignore_ascii_case(b"replconf")
+                || (name.eq_ignore_ascii_case(b"ping") && batch.word(index, 1, buffer).is_none())
+        };
+        (0..self.done).rfind(|index| !is_control(*index)).map_or(0, |last| batch.bytes_of(last + 1))
+    }
+
     pub(crate) fn note_replconf(&mut self, argv: &[&[u8]]) {
         if argv.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"getack")) {
             let mode = argv.get(2).and_then(|word| std::str::from_utf8(word).ok()?.parse().ok());
@@ -147,9 +158,13 @@ impl Replicator {
         self.replica.master_durability = progress.durability;
         let consumed = batch.bytes_of(progress.done);
         cx.metrics.stats.replication_input_bytes += consumed as u64;
-        self.state.stream.repeat(&buffer[..consumed]);
+        let (data, control) = buffer[..consumed].split_at(progress.data_bytes(batch, buffer));
+        self.state.stream.repeat(data);
         if wrote {
             self.state.stream.has_written();
+        }
+        if !control.is_empty() {
+            self.state.stream.repeat(control);
         }
         // A synchronous master waits for every write, and a GETACK after each would double the stream.
         let is_awaited = progress.acknowledge || (consumed > 0 && !progress.durability.is_async());

@@ -142,8 +142,15 @@ impl Aof {
         }
     }
 
+    /// Keeps the control commands that arrived behind this turn's writes out of its offset. The master's file lacks
+    /// them, so after a crash this one would appear to have more data.
+    pub(crate) fn end_commands_at(&mut self, offset: Offset) {
+        self.commands_end = Some(offset);
+    }
+
     /// Hands this turn's bytes to the AOF writer.
     pub(crate) fn flush(&mut self, cx: &Context, replication: &Replicator, now: Now, is_script_busy: bool) {
+        let commands_end = self.commands_end.take();
         // No offset describes a transaction that waits for a busy script, so the turn is flushed after EXEC.
         if self.state == State::Off || (self.multi_written && is_script_busy) {
             return;
@@ -176,7 +183,8 @@ impl Aof {
                     self.line(format_args!("#H:{}", stream.replid()));
                 }
                 let db = replication.stream_db();
-                let (offset, checksum) = (stream.offset(), self.checksum.at(stream.offset()));
+                let offset = commands_end.filter(|_| !is_position_due).unwrap_or(stream.offset());
+                let checksum = self.checksum.at(offset);
                 self.line(format_args!("#C:{checksum:x}\r\n#P:{offset}:{db}"));
                 self.offset = offset;
                 // A replica may hold the last copy of a write before the sentinels have found it.

@@ -87,6 +87,8 @@ pub struct Aof {
     replid: Option<ReplId>,
     /// The replication offset last written.
     offset: Offset,
+    /// The replication offset after this turn's commands, if they came from a master.
+    commands_end: Option<Offset>,
     /// The next flush writes the position even without a command.
     pub(super) is_position_due: bool,
     /// Covers everything that was loaded or queued.
@@ -123,6 +125,7 @@ impl Default for Aof {
             multi_written: false,
             replid: None,
             offset: 0,
+            commands_end: None,
             is_position_due: false,
             checksum: Checksum::default(),
             next_seed: None,
