@@ -169,6 +169,8 @@ fn data_directory_survives_sigint_and_sigkill() {
     let line = up.wait_for("the master is now");
     let port = line.split([':', ' ']).filter_map(|word| word.parse().ok()).next().unwrap();
     written(port, "second");
+    // A second signal must not kill the servers before they have saved their data.
+    up.process.signal(Signal::TERM);
     up.stop(Signal::INT);
 
     let (mut up, fleet, port, _) = start();

@@ -146,7 +146,7 @@ pub(crate) fn run(options: &UpOptions) -> Result<(), Failure> {
 }
 
 async fn fleet(options: &UpOptions, fleet_dir: &mut FleetDir) -> Result<(), Failure> {
-    let shutdown = Shutdown::on_signals_and_hangup()?;
+    let shutdown = Shutdown::on_first_signal()?;
     let dir = &fleet_dir.dir.clone();
     let previous = Plan::load(dir)?;
     let is_restart = previous.is_some();

@@ -17,16 +17,21 @@ pub struct Shutdown {
 impl Shutdown {
     /// Listens for SIGTERM and SIGINT. SIGHUP does not stop the process; `reload` handles it.
     pub fn on_signals() -> io::Result<Self> {
-        Self::listen(false)
+        Self::listen(false, true)
     }
 
     /// Like `on_signals`, but also stops on SIGHUP unless the process was started with nohup.
     pub fn on_signals_and_hangup() -> io::Result<Self> {
-        let status = std::fs::read_to_string("/proc/self/status")?;
-        Self::listen(!ignores_hangup(&status))
+        Self::listen(stops_on_hangup()?, true)
     }
 
-    fn listen(stop_on_hangup: bool) -> io::Result<Self> {
+    /// Like `on_signals_and_hangup`, but ignores further signals. For a process whose shutdown has its own time limit,
+    /// and whose children would be killed by its exit.
+    pub(crate) fn on_first_signal() -> io::Result<Self> {
+        Self::listen(stops_on_hangup()?, false)
+    }
+
+    fn listen(stop_on_hangup: bool, exit_on_repeat: bool) -> io::Result<Self> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut hangup = signal(SignalKind::hangup())?;
@@ -34,6 +39,10 @@ impl Shutdown {
         tokio::spawn(async move {
             let name = next_signal(&mut terminate, &mut interrupt, &mut hangup, stop_on_hangup).await;
             let _ = sender.send(Some(name));
+            if !exit_on_repeat {
+                // The handlers stay installed after their listeners are dropped.
+                return;
+            }
             // A closing terminal may send SIGHUP twice, which must not force an exit.
             let again = next_signal(&mut terminate, &mut interrupt, &mut hangup, false).await;
             // By convention, the exit status is 128 plus the signal number.
@@ -93,6 +102,10 @@ impl Signals {
             }
         }
     }
+}
+
+fn stops_on_hangup() -> io::Result<bool> {
+    Ok(!ignores_hangup(&std::fs::read_to_string("/proc/self/status")?))
 }
 
 /// Whether the process was started with SIGHUP ignored. `status` is the text of `/proc/self/status`.
