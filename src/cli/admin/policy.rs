@@ -1,6 +1,7 @@
 //! `vedette pause`, `resume` and `acknowledge`: maintenance and failover holds, committed through Raft.
 
 use crate::base::model::Address;
+use crate::base::model::status::GroupStatus;
 use crate::cli::inspect::explain;
 use crate::client::dataset::Selection;
 use crate::client::fleet::{FleetClient, with_note};
@@ -96,10 +97,20 @@ pub(in crate::cli) fn pause(options: &PauseOptions) -> Result<(), Failure> {
 pub(in crate::cli) fn resume(options: &ResumeOptions) -> Result<(), Failure> {
     let (mut session, selection) = open(&options.to, options.name.as_deref(), options.instance.as_ref())?;
     if let Some(instance) = &options.instance {
+        let status = session.status_if_permitted()?.filter(|status| status.fresh);
         commit(&mut session, &selection, "RESUME", &["INSTANCE", &instance.to_string()])?;
         let result = json!({ "group": selection.name, "instance": instance, "paused": false });
-        let effect = if selection.is_about_sentinel { "" } else { ", it can be promoted again" };
-        let text = format!("{instance} of {}: maintenance is over{effect}\n", selection.name);
+        let group =
+            status.iter().flat_map(|it| &it.groups).find(|group| selection.groups.contains(&group.name));
+        let mut text = format!(
+            "{instance} of {}: {}\n",
+            selection.name,
+            describe_resume(group, instance, selection.is_about_sentinel)
+        );
+        if let Some(group) = group.filter(|group| group.policy.paused.is_some()) {
+            let command = session.command(&["resume", &group.name]);
+            text.push_str(&format!("{} is in maintenance until you run: {command}\n", group.name));
+        }
         return print_result(options.json, &result, text);
     }
     commit(&mut session, &selection, "RESUME", &[])?;
@@ -111,6 +122,19 @@ pub(in crate::cli) fn resume(options: &ResumeOptions) -> Result<(), Failure> {
         text.push_str(&format!("{group}: maintenance is over{blockers}\n"));
     }
     selection.print(options.json, &results, &text)
+}
+
+/// `group` is the status from before the command, if the user may read it.
+fn describe_resume(group: Option<&GroupStatus>, instance: &Address, is_sentinel: bool) -> &'static str {
+    let server =
+        group.map(|group| group.replicas.iter().chain([&group.master]).find(|it| it.address == *instance));
+    match server {
+        // The status does not show the maintenance of a sentinel that is up.
+        _ if is_sentinel => "maintenance is over",
+        Some(None) => "nothing changed, the group has no such server",
+        Some(Some(server)) if server.paused.is_none() => "nothing changed, it was not in maintenance",
+        _ => "maintenance is over, it can be promoted again",
+    }
 }
 
 pub(in crate::cli) fn acknowledge(options: &AcknowledgeOptions) -> Result<(), Failure> {

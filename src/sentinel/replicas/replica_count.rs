@@ -48,9 +48,9 @@ impl ReplicaCount {
     /// Returns whether the master has too few replicas.
     pub(crate) fn on_reply(&mut self, now: Instant, reply: &Reply) -> bool {
         let info = reply.as_str().and_then(|text| InstanceInfo::read(text, now, 0));
-        self.is_short = info
-            .zip(self.asked)
-            .is_some_and(|(info, (_, required))| info.replicas_with_lag_up_to(required.lag_s) < required.count);
+        self.is_short = info.zip(self.asked).is_some_and(|(info, (_, required))| {
+            info.replicas_with_lag_up_to(required.lag_s) < required.count
+        });
         self.is_short
     }
 }

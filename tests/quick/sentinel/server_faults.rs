@@ -39,7 +39,10 @@ impl ServerFault {
 
     /// Whether the fault blocks the server, including replication.
     pub fn blocks(self) -> bool {
-        matches!(self, ServerFault::Loading | ServerFault::Busy | ServerFault::BusyWriting | ServerFault::BusyFunction)
+        matches!(
+            self,
+            ServerFault::Loading | ServerFault::Busy | ServerFault::BusyWriting | ServerFault::BusyFunction
+        )
     }
 
     /// The error that this command gets, if it gets one.

@@ -48,6 +48,10 @@ fn a_printed_command_can_be_pasted() {
     let (_, command) = paused.stdout.split_once("run: vedette ").unwrap();
     let resumed = Ended::of(spawn_vedette(command.split_whitespace()));
     assert!(resumed.stdout.contains(&format!("{replica} of {GROUP}: maintenance is over")), "{resumed:?}");
+    let resume =
+        |server: &str| expect(fleet.sentinels[0].port, &format!("resume --server {server}"), 0).stdout;
+    assert!(resume(&format!("127.0.0.1:{}", fleet.data[2].port)).contains("was not in maintenance"));
+    assert!(resume("127.0.0.1:1").contains("has no such server"));
 }
 
 #[test]

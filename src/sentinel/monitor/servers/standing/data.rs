@@ -85,7 +85,9 @@ fn matches_master_data(standing: Standing<'_>, instance: &Instance, master: Opti
 /// Whether the server is in the site that a takeover gave up, and this sentinel has not seen it since. The takeover
 /// restarted the sentinels, so its last key count is unknown, and the master's may have changed by any amount.
 fn is_of_old_site(standing: Standing<'_>, instance: &Instance) -> bool {
-    standing.group.recovered.is_some() && standing.group.is_standby(standing.address) && instance.own.is_none()
+    standing.group.recovered.is_some()
+        && standing.group.is_standby(standing.address)
+        && instance.own.is_none()
 }
 
 /// Whether this replica has resynced from an unrelated server that took over one of the group's addresses.
