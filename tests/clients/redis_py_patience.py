@@ -32,7 +32,7 @@ while True:
     try:
         assert client.set("client:key", "before")
         break
-    except redis.ReadOnlyError as error:
+    except redis.ConnectionError as error:
         # Its lease may be late on a busy machine.
         assert time.monotonic() < deadline, error
         time.sleep(0.02)

@@ -47,6 +47,13 @@ impl Wire {
         self.try_ask(args).unwrap_or_else(|| panic!("no reply to {args:?}"))
     }
 
+    /// Sends a command line, and expects the server to close the connection instead of replying.
+    #[track_caller]
+    pub fn assert_closed_by(&mut self, line: &str) {
+        self.send(&line.split_whitespace().collect::<Vec<_>>());
+        assert_eq!(self.rest().escape_ascii().to_string(), "", "{line}");
+    }
+
     /// Sends a command line, split at spaces.
     #[track_caller]
     pub fn line(&mut self, line: &str) -> Reply {

@@ -141,7 +141,7 @@ pub struct Session {
     pub over_soft_since: Option<Instant>,
     /// The connection ends after the replies of this batch.
     pub close: bool,
-    /// The connection ends after the next request that is answered.
+    /// The connection ends after the next request that is answered or refused.
     pub leaves: bool,
     /// The client read data while this server was a replica, and has written nothing since.
     pub reads_replica: bool,

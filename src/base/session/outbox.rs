@@ -20,7 +20,7 @@ use std::task::Waker;
 const DRAIN_BYTES: usize = CHUNK_BYTES_MAX;
 /// Capacity for message holds that an empty outbox retains.
 const HOLDS_KEPT: usize = 16;
-/// How long a client may take to receive its last replies after a planned switchover.
+/// How long a client may take to receive its last replies after a change of role.
 pub(crate) const GRACEFUL_CLOSE_MAX: Duration = Duration::from_secs(10);
 
 /// The generation of the reply gate under which a reply was produced.
@@ -65,7 +65,7 @@ impl Hold {
 pub struct Outbox {
     /// Set while there is anything to drain, so that the hot path can check without locking.
     pending: AtomicBool,
-    /// See [`Outbox::begin_graceful_close`].
+    /// See [`Outbox::close_gracefully`].
     closes_gracefully: AtomicBool,
     is_replica: AtomicBool,
     /// See [`Outbox::note_activity`].
@@ -222,12 +222,8 @@ impl Outbox {
 
     /// Tells the connection that the session is about to end, and that the client must first receive all replies,
     /// even if it reads slowly or keeps sending.
-    pub(crate) fn begin_graceful_close(&self) {
-        self.change(|_| self.closes_gracefully.store(true, Ordering::Release));
-    }
-
     pub(crate) fn close_gracefully(&self) {
-        self.begin_graceful_close();
+        self.change(|_| self.closes_gracefully.store(true, Ordering::Release));
         self.close(Close::AfterFlush);
     }
 

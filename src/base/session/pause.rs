@@ -27,7 +27,7 @@ pub struct Pause {
     ends: BTreeMap<PauseReason, Instant>,
     /// Sessions with a paused request.
     waiting: BTreeSet<SessionId>,
-    /// Disconnect clients when the pause ends: those with a paused request after their reply, the others
+    /// Disconnect clients when the pause ends: those with a paused request after that request, the others
     /// immediately.
     disconnects: bool,
 }
@@ -108,28 +108,17 @@ impl Hub {
         self.pause.as_ref().is_some_and(|pause| pause.waiting.contains(&id))
     }
 
-    /// Closes the sessions that match `which`. During a pause the new master is not known yet, so closing is
-    /// deferred until the pause ends, at `until` at the latest; see [`Hub::takes_leave`]. A client with a
-    /// paused request gets a reply first, because its write is known not to have run.
+    /// Closes the sessions that match `which`, after their outstanding replies. During a pause the new master is not
+    /// known yet, so closing is deferred until the pause ends, at `until` at the latest; see [`Hub::takes_leave`]. A
+    /// session with a resumed request closes after that request.
     pub fn send_away(&mut self, until: Instant, which: impl Fn(&Session) -> bool) {
         if let Some(pause) = &mut self.pause {
             pause.disconnects = true;
             pause.until = pause.until.min(until);
             return;
         }
-        self.close_where(|session| which(session) && !session.leaves);
-    }
-
-    /// Like [`Hub::send_away`], but each client first receives the replies to its executed requests.
-    pub(crate) fn disconnect_gracefully(&mut self, until: Instant, which: impl Fn(&Session) -> bool) {
-        if self.pause.is_some() {
-            return self.send_away(until, which);
-        }
-        for session in self.others().filter(|session| which(session)) {
-            match session.leaves {
-                true => session.outbox.begin_graceful_close(),
-                false => session.outbox.close_gracefully(),
-            }
+        for session in self.others().filter(|session| which(session) && !session.leaves) {
+            session.outbox.close_gracefully();
         }
     }
 

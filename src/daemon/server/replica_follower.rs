@@ -155,6 +155,14 @@ impl Follower for Engine {
         self.with(|server, now| server.link_shared_state(now, state));
     }
 
+    fn asks_for_fork(&self) -> bool {
+        self.with(|server, _| server.link_asks_for_fork())
+    }
+
+    fn accept_fork_offset(&self, generation: u64, offset: Offset) -> Result<(), LinkFault> {
+        self.with(|server, now| server.link_fork_offset(now, generation, offset))
+    }
+
     fn presence_peers(&self, generation: u64) -> Vec<Address> {
         self.with(|server, _| server.presence_peers(generation))
     }

@@ -17,7 +17,7 @@ use crate::base::model::info::InfoWriter;
 use crate::base::resp::{Protocol, Writer};
 use crate::base::session::acl::catalogue;
 use crate::base::session::memory::watch_bytes;
-use crate::base::session::{Close, Session, SessionId};
+use crate::base::session::{Session, SessionId};
 use crate::base::stdx::time::{Instant, Now};
 use crate::data::commands::CommandError;
 #[doc(hidden)]
@@ -145,23 +145,19 @@ impl Blocking {
         &mut self,
         cx: &mut Context,
         others: impl Iterator<Item = SessionId>,
-        is_planned: bool,
         cut_off: bool,
     ) {
         let ids: Vec<_> = self.waits.keys().copied().chain(others).collect();
         for id in ids {
             let Some(session) = cx.hub.session_mut(id) else { continue };
             let outbox = session.outbox.clone();
-            if is_planned {
-                outbox.begin_graceful_close();
-            }
             if cut_off && !session.is_attached {
                 // Closed before it resumes, or the next request's reply would be taken for this one's.
                 session.answers_nobody = true;
-                outbox.close(if is_planned { Close::AfterFlush } else { Close::Now });
+                outbox.close_gracefully();
             }
             self.refuse_wait(cx, id, DEMOTED);
-            outbox.close(Close::AfterFlush);
+            outbox.close_gracefully();
         }
     }
 

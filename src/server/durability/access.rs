@@ -285,7 +285,7 @@ impl Access<'_> {
     pub(crate) fn refuse_unsafe_read(
         &self,
         now: Now,
-        session: &mut Session,
+        session: &Session,
         id: CommandId,
         argv: &[&[u8]],
     ) -> Option<ReadRefusal> {
@@ -342,12 +342,11 @@ impl Access<'_> {
     /// Clients may still take a restarted, fenced or just demoted master for the master.
     fn refuse_read_on_former_master(
         &self,
-        session: &mut Session,
+        session: &Session,
         id: CommandId,
         argv: &[&[u8]],
     ) -> Option<CommandError> {
-        let is_sought = self.replication.is_awaiting_role() && self.replication.supervision().is_sought;
-        if !(is_sought || self.replication.is_misdirected(&self.cx.config, session))
+        if !self.replication.is_taken_for_master(&self.cx.config, session)
             || !self.needs_lease(session, id, argv)
         {
             return None;
@@ -356,7 +355,6 @@ impl Access<'_> {
             // Routing has held or redirected every request with keys. Any server of a cluster may publish.
             return (shows(self.cx.table.entry(id), session, argv) != Shows::Message).then(|| NO_ROLE.into());
         }
-        session.leaves = true;
         Some(NOT_MASTER.into())
     }
 }

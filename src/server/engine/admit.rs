@@ -98,6 +98,9 @@ impl Server {
             self.check_persistence(candidate).map_err(Rejection::Unavailable)?;
             self.check_writable(now, candidate).map_err(Rejection::Unavailable)?;
             if is_client {
+                if self.replication.is_replica() {
+                    self.check_message_reaches_group(now.mono, session, candidate)?;
+                }
                 admit::check_not_stale(&self.replication, candidate)?;
                 refuse_with(self.refuse_unsafe_read(now, session, id, argv))
                     .map_err(Rejection::Unavailable)?;

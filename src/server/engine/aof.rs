@@ -2,6 +2,7 @@
 
 use super::Server;
 use super::persistence::{Done, state_records};
+use super::role_loss::UNCONFIRMED_WAITAOF;
 use crate::base::model::Offset;
 use crate::base::model::RunId;
 use crate::base::resp::Writer;
@@ -20,8 +21,8 @@ pub(crate) const REWRITE_ROWS: &[ServerRow] =
 
 pub(crate) const WAIT_ROWS: &[ServerRow] = &[WAITAOF.run(|s, session, now, argv, out| {
     let request = WaitRequest::parse(now, argv)?;
-    if s.predates_demotion(session) {
-        out.raw(b"*2\r\n:0\r\n:0\r\n");
+    if s.waits_on_former_master(now.mono, session) {
+        out.raw(UNCONFIRMED_WAITAOF);
         return Ok(());
     }
     let in_exec = s.propagation.in_exec;

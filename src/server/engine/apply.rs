@@ -404,6 +404,19 @@ LinkFault::Stale })?;
         self.replication.link_membership(&self.cx)
     }
 
+    #[doc(hidden)]
+    pub fn link_asks_for_fork(&self) -> bool {
+        self.replication.asks_for_fork()
+    }
+
+    /// Saves the writes after the fork point that the master has named, before a full sync replaces them.
+    #[doc(hidden)]
+    pub fn link_fork_offset(&mut self, now: Now, generation: u64, offset: Offset) -> Result<(), LinkFault> {
+        self.replication.check_generation(generation)?;
+        self.replication.keep_writes_after(&mut self.cx, now, offset, self.persistence.aof().is_on());
+        self.replication.check_generation(generation)
+    }
+
     pub fn link_terms(&mut self, generation: u64) -> Option<HandshakeParams> {
         self.replication.link_terms(&self.cx.config, generation)
     }

@@ -3,7 +3,7 @@
 use super::Server;
 use crate::base::model::cluster::key_slot;
 use crate::base::resp::Writer;
-use crate::base::session::{Session, SessionId};
+use crate::base::session::Session;
 use crate::base::stdx::time::{Instant, Now};
 use crate::data::commands::CommandError;
 use crate::server::blocking::{BlockedCommand, Kind, ReadyKey, Request, commands};
@@ -169,29 +169,14 @@ impl Server {
         self.cluster.set_blocked_deadline(is_waiting.then_some(deadline));
     }
 
-    /// Disconnects the clients that are blocked on keys, in WAIT or in WAITAOF, after a demotion.
-    pub(crate) fn unblock_all(&mut self, cut_off: bool) {
-        let others =
-            self.replication.take_waits().into_iter().chain(self.persistence.aof_mut().waits.take_all());
-        let is_planned = self.replication.was_switchover_planned();
-        self.blocking.disconnect_all(&mut self.cx, others, is_planned, cut_off);
-    }
-
-    /// Answers WAIT and WAITAOF on a demoted master with no acknowledgements, which is always a safe answer. An
-    /// error would reach the application, because cluster clients cannot redirect a command without keys.
+    /// Answers WAIT and WAITAOF on a demoted master of a cluster. An error would reach the application, because
+    /// cluster clients cannot redirect a command without keys.
     pub(crate) fn end_acknowledgement_waits(&mut self) {
-        for id in self.replication.take_waits() {
-            self.end_acknowledgement_wait(id, b":0\r\n");
-        }
-        for id in self.persistence.aof_mut().waits.take_all() {
-            self.end_acknowledgement_wait(id, b"*2\r\n:0\r\n:0\r\n");
-        }
-    }
-
-    /// A proxy repeats the wait on the successor.
-    fn end_acknowledgement_wait(&mut self, id: SessionId, reply: &'static [u8]) {
-        if !link::refuse_blocked(&mut self.cx, id, link::NOT_MASTER) {
-            self.cx.unblock(id, Bytes::from_static(reply), None);
+        for (id, reply) in self.take_acknowledgement_waits() {
+            // A proxy repeats the wait on the successor.
+            if !link::refuse_blocked(&mut self.cx, id, link::NOT_MASTER) {
+                self.cx.unblock(id, Bytes::from_static(reply), None);
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! The hot path: a batch of requests of one session, run in one call under the engine's lock.
 
 use super::proxy::ProxyOutcome;
+use super::role_loss::is_role_error;
 use crate::base::resp::spec::{MAY_REPLICATE, READONLY, SUPERVISOR, WRITE};
 use crate::base::resp::{Batch, Writer, proxy};
 use crate::base::session::open_batch::BatchNumber;
@@ -145,6 +146,7 @@ impl Server {
             let room_bytes = self.reply_bytes_max(session.class);
             let mut writer = Writer::with_room(out, session.protocol, room_bytes);
             writer.set_latest_forms(self.cx.config.compatibility.has_latest_forms());
+            let mut is_role_refusal = false;
             let ran = match admission {
                 Some(Ok(command)) => self.request::<IS_ATTACHED>(now, session, command, &argv, &mut writer),
                 // VPROXY is not in the command table.
@@ -161,7 +163,7 @@ impl Server {
                     RequestOutcome::Refused
                 }
                 Some(Err(Rejection::Error(refusal))) => {
-                    self.refuse(session, &argv, &refusal, &mut writer);
+                    is_role_refusal = self.refuse(session, &argv, &refusal, &mut writer);
                     RequestOutcome::Refused
                 }
                 Some(Err(Rejection::Held)) => RequestOutcome::Held,
@@ -202,8 +204,14 @@ impl Server {
                     break;
                 }
             }
+            if is_role_refusal || matches!(ran, RequestOutcome::Done { is_refused: true, .. }) {
+                self.close_instead_of_refusing(now.mono, session, out, mark);
+            }
             // After a rolled-back switchover a pop can block here, and a closed session would lose its element.
-            session.close |= session.leaves && !session.blocked;
+            if session.leaves && !session.blocked {
+                session.close = true;
+                session.outbox.close_gracefully();
+            }
             apply_reply_mode(session, out, mark);
             if is_replica {
                 // A reply to a replica would corrupt the RDB transfer or count as replication stream bytes.
@@ -322,9 +330,10 @@ impl Server {
         self.commits.begin_request();
         let (mark, wrote_before) = (out.len(), self.propagation.writes);
         self.call(now, session, id, argv, out);
-        // Scripts pass admission and hit READONLY only when they write.
-        session.leaves |= out.since(mark).starts_with(b"-READONLY")
-            && self.replication.is_misdirected(&self.cx.config, session);
+        // Scripts and some subcommands pass admission, and are refused only when they write.
+        let is_refused = !session.blocked
+            && (self.scripting.take_role_refusal(session.id) || out.since(mark).starts_with(b"-READONLY "))
+            && self.propagation.writes == wrote_before;
         if session.tracks && session.multi.is_none() && spec.name != "client" {
             self.cx.hub.tracking.command_ended(session.id);
         }
@@ -343,20 +352,19 @@ impl Server {
         } else if self.replication.is_replica() && spec.has(READONLY) {
             session.reads_replica = true;
         }
-        RequestOutcome::Done { command: id, wrote, needs_record: changed && is_recorded, batch }
+        RequestOutcome::Done { command: id, wrote, needs_record: changed && is_recorded, batch, is_refused }
     }
 
+    /// Returns whether the server's role or lease is the reason.
     fn refuse(
         &mut self,
         session: &mut Session,
         argv: &[&[u8]],
         refusal: &CommandError,
         out: &mut Writer<'_>,
-    ) {
+    ) -> bool {
         let text = refusal.to_string();
         self.cx.metrics.stats.error(&text);
-        session.leaves |=
-            text.starts_with("READONLY") && self.replication.is_misdirected(&self.cx.config, session);
         let is_exec = argv[0].eq_ignore_ascii_case(b"exec");
         if session.multi.is_some() {
             if is_exec {
@@ -373,6 +381,7 @@ impl Server {
         } else {
             out.error(&text);
         }
+        is_role_error(text.as_bytes())
     }
 }
 
@@ -409,6 +418,8 @@ enum RequestOutcome {
         needs_record: bool,
         /// On a synchronous master, the newest batch that the reply shows.
         batch: Option<BatchNumber>,
+        /// The request wrote nothing, because the server lacks the role or the lease.
+        is_refused: bool,
     },
     Refused,
     /// Queued in MULTI; EXEC will run it.

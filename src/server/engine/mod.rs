@@ -22,6 +22,7 @@ mod propagate;
 mod proxy;
 mod replay;
 pub(super) mod replication;
+mod role_loss;
 mod roles;
 mod schedule;
 pub(super) mod scripts;

@@ -2,6 +2,7 @@
 
 use super::Server;
 use super::persistence::state_records;
+use super::role_loss::UNCONFIRMED_WAIT;
 use super::roles::stays_connected;
 use crate::base::model::shared_state;
 use crate::base::resp::Writer;
@@ -124,13 +125,9 @@ impl Server {
     pub(crate) fn tick_write_hold(&mut self, now: Instant) {
         let (awaits_commits, reads_need_lease) =
             (self.commits.holds_writes(), self.access().reads_need_lease());
-        self.replication.tick_write_hold(
-            &mut self.cx,
-            now,
-            awaits_commits,
-            reads_need_lease,
-            stays_connected(&self.shutdown, &self.cluster),
-        );
+        if self.replication.tick_write_hold(&mut self.cx, now, awaits_commits, reads_need_lease) {
+            self.close_passive_clients();
+        }
     }
 
     pub(crate) fn isolation_error(&self, session: &mut Session) -> CommandError {
@@ -228,8 +225,8 @@ fn wait(
     argv: &[&[u8]],
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    if server.predates_demotion(session) {
-        out.integer(0);
+    if server.waits_on_former_master(now.mono, session) {
+        out.raw(UNCONFIRMED_WAIT);
         return Ok(());
     }
     server.replication.wait(&mut server.cx, session, now, argv, server.propagation.in_exec, out)

@@ -3,7 +3,7 @@
 //! A master gives up its role in these steps:
 //! 1. Replication decides whether the switchover is planned, while the pause and the lease still show it.
 //! 2. The open transaction is closed and the stream is flushed, so that every executed write is in it.
-//! 3. Blocked and held clients are answered. In a cluster, routing redirects them instead.
+//! 3. Blocked and held clients are disconnected, as [`super::role_loss`] describes. In a cluster, routing redirects them instead.
 //! 4. Replicas get the end of the stream.
 //! 5. Under supervision, the reply gate closes and clients are disconnected.
 //! 6. Replication enters the new epoch and role. Only then does a link to the new master start.
@@ -68,7 +68,7 @@ impl Server {
     }
 
     /// Stops all master-only activity. Clients of a supervised master are disconnected so that they ask a
-    /// sentinel again, and unsent replies are discarded unless the switchover is planned.
+    /// sentinel again. Replies that wait at the gate are discarded unless the switchover is planned.
     fn leave_master_role(&mut self, now: Now, should_disconnect: bool) {
         if self.replication.is_replica() {
             return;
@@ -85,7 +85,7 @@ impl Server {
                 self.cx.hub.end_pause(None);
             }
         } else {
-            self.unblock_all(should_disconnect);
+            self.close_blocked_clients(should_disconnect);
             self.replication.resume_held_writes(&mut self.cx, should_disconnect);
         }
         self.cx.hub.resume_attached_links();
@@ -117,18 +117,6 @@ impl Server {
         self.cx.hub.unpause(PauseReason::Failover);
     }
 
-    /// Disconnects ordinary clients. In a planned switchover, where writes are paused, they stay until the
-    /// new master is known. Cluster clients stay connected, because MOVED tells them more than a disconnect.
-    pub(crate) fn disconnect_clients(&mut self, now: Now) {
-        if !self.cx.config.cluster.enabled {
-            self.replication.close_client_connections(
-                &mut self.cx,
-                now.mono,
-                stays_connected(&self.shutdown, &self.cluster),
-            );
-        }
-    }
-
     /// Whether the command accesses data and so must wait while the new master is being chosen.
     pub(crate) fn must_wait_for_master(&self, session: &Session, argv: &[&[u8]]) -> bool {
         if session.is_attached || self.replication.is_replica_or_sentinel(session) {
@@ -136,11 +124,6 @@ impl Server {
         }
         let flags = self.cx.table.find(argv[0]).map_or(0, |id| self.cx.table.entry(id).spec.flags);
         (flags | self.transactions.flags(session.id)) & (READONLY | WRITE | MAY_REPLICATE) != 0
-    }
-
-    /// Whether a cluster client may have written here before this server was demoted. Its WAIT gets no error.
-    pub(crate) fn predates_demotion(&self, session: &Session) -> bool {
-        self.replication.is_replica() && self.cluster.demoted_at().is_some_and(|at| session.created <= at)
     }
 
     /// Executes a sentinel's order, which is on disk if it has to be.
@@ -176,6 +159,7 @@ impl Server {
                 self.replication.enter_epoch(request);
                 self.become_replica(now, master.clone(), *stock);
                 if self.replication.end_demotion(now) {
+                    self.replication.set_asks_for_fork(fork.is_none());
                     self.cx.hub.end_pause(None);
                     self.disconnect_clients(now);
                 }

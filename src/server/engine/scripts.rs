@@ -1,6 +1,7 @@
 //! Runs scripts and the commands that they call.
 
 use super::Server;
+use super::role_loss::is_role_error;
 use crate::base::model::carrier::StateRecord;
 use crate::base::resp::spec::{CommandSpec, DENYOOM, Flags, MAY_REPLICATE, READONLY, STALE, WRITE};
 use crate::base::resp::{Argv, Protocol, Writer};
@@ -315,8 +316,13 @@ impl Server {
     ) -> Result<(), Cow<'static, str>> {
         let id = script::find_command(&self.cx.table, &self.renames, argv)?;
         let spec = self.cx.table.entry(id).spec;
-        self.check_admission(run.origin(), run.now, &mut run.speaker, id, argv)
-            .map_err(|refusal| refusal.to_string())?;
+        if let Err(refusal) = self.check_admission(run.origin(), run.now, &mut run.speaker, id, argv) {
+            let text = refusal.to_string();
+            if is_role_error(text.as_bytes()) {
+                self.scripting.note_role_refusal(run.caller);
+            }
+            return Err(text.into());
+        }
         if self.cx.config.cluster.enabled && !run.obeys {
             let slot = self.route_script_call(run.now, &run.speaker, id, argv, run.wrote);
             run.check_slot(slot.map_err(|refusal| refusal.to_string())?)?;
@@ -429,6 +435,13 @@ impl Server {
         self.cx.completions.end_request();
         self.apply_loaded_records(true);
         self.serve_ready(now);
+        if self.scripting.take_role_refusal(caller)
+            && let Some(session) =
+                self.cx.hub.session(caller).filter(|it| self.must_find_master(now.mono, it))
+        {
+            session.outbox.close_gracefully();
+            reply.clear();
+        }
         let gated = (wrote || self.commits.is_active()).then(|| self.persistence.hold(&self.cx));
         self.cx.unblock(caller, Bytes::from(reply), gated);
         false

@@ -1,6 +1,6 @@
 //! REPLCONF, PSYNC, SYNC, REPLICAOF, ROLE, WAIT.
 
-use super::handshake::{CLUSTER_NODE_CAPABILITY, RDB_VERSION_CAPABILITY};
+use super::handshake::{CLUSTER_NODE_CAPABILITY, FORK_OPTION, RDB_VERSION_CAPABILITY};
 use super::replica::{Phase, Replica, WithoutKeys};
 use super::snapshot_channel::ChannelProtocol;
 use super::stream::Resume;
@@ -135,6 +135,12 @@ impl Replicator {
                     return Ok(true);
                 }
                 b"getack" => return Ok(false),
+                option if option == FORK_OPTION.as_bytes() => {
+                    out.integer(
+                        self.fork_offset(value).and_then(|offset| offset.try_into().ok()).unwrap_or(-1),
+                    );
+                    return Ok(false);
+                }
                 b"capa" if value == PSYNC_CHECK_CAPABILITY.as_bytes() => {
                     if !cx.hub.auth.acl.allows(&session.user, "psync") {
                         return Err("NOPERM this user has no permissions to run the 'psync' command".into());

@@ -1,13 +1,17 @@
 //! Saves divergent writes. Before a former master is resynchronized, the writes it made after the fork point
 //! go to a separate file, and their size is reported.
 //!
-//! The file is requested before the new master is followed, and the daemon runs these actions in order.
+//! A sentinel's order may name the fork point, also across several failovers. Otherwise the server asks its new master
+//! before PSYNC, because the order may rest on an INFO from before the data was loaded.
+//!
+//! The file is requested before the full sync begins, and the daemon runs these actions in order.
 //! Control commands (PING, GETACK) are not counted as writes. If the writes have left the backlog, the AOF or
 //! an up-to-date snapshot is kept instead; otherwise they are reported as lost. This module does no file I/O.
 
 use super::Replicator;
 use crate::base::model::{Offset, ReplId};
 use crate::base::resp::{Batch, Limits, Parser, encode};
+use crate::base::stdx::time::Now;
 pub use crate::server::common::master::Fork;
 use crate::server::context::Context;
 use crate::server::{Action, Level};
@@ -69,7 +73,33 @@ fn file_name(fork: &Fork, to: Offset, extension: &str) -> String {
 }
 
 impl Replicator {
-    /// Saves the writes after `fork` to a file. Called before a new master is followed.
+    pub(crate) fn asks_for_fork(&self) -> bool {
+        self.replica.asks_for_fork
+    }
+
+    pub(crate) fn set_asks_for_fork(&mut self, asks: bool) {
+        self.replica.asks_for_fork = asks;
+    }
+
+    /// The offset up to which this master's data has the stream with that replication ID, if it knows the ID.
+    pub(super) fn fork_offset(&self, replid: &[u8]) -> Option<Offset> {
+        let stream = &self.state.stream;
+        let previous = stream.replid2().map(|(id, up_to)| (id, *up_to));
+        let mut known = [(stream.replid(), stream.offset())].into_iter().chain(previous);
+        known.find(|(id, _)| self.is_master() && id.as_str().as_bytes() == replid).map(|(_, offset)| offset)
+    }
+
+    /// Takes the master's answer to `REPLCONF vedette-fork`.
+    pub(crate) fn keep_writes_after(&mut self, cx: &mut Context, now: Now, offset: Offset, has_aof: bool) {
+        if std::mem::take(&mut self.replica.asks_for_fork) && self.state.stream.offset() > offset {
+            let fork = Fork { history: self.state.stream.replid().clone(), offset };
+            self.keep_divergent(cx, &fork, has_aof);
+            // The new link starts only once the file is on disk.
+            self.reconnect_to_master(cx, now, "comparing the writes after the fork before the full sync");
+        }
+    }
+
+    /// Saves the writes after `fork` to a file.
     pub(crate) fn keep_divergent(&mut self, cx: &mut Context, fork: &Fork, has_aof: bool) {
         let stream = &self.state.stream;
         let to = stream.offset();

@@ -302,6 +302,7 @@ impl Replicator {
         self.state.current(generation)?;
         self.replica.recovery.link_up(now.mono);
         self.replica.follows_configured_master &= !self.is_supervised();
+        self.replica.asks_for_fork = false;
         self.end_failover(cx);
         let upstream = self.state.current(generation)?;
         upstream.phase = LinkPhase::Up;

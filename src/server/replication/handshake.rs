@@ -17,6 +17,8 @@ use std::net::IpAddr;
 pub(super) const CLUSTER_NODE_CAPABILITY: &str = "vedette-node:";
 /// Followed by the newest RDB version of Redis that the replica reads.
 pub(super) const RDB_VERSION_CAPABILITY: &str = "vedette-rdb:";
+/// Followed by a replication ID. Asks the master up to which offset it has that stream.
+pub(super) const FORK_OPTION: &str = "vedette-fork";
 /// Valkey chooses the RDB version of a full sync by the replica's `REPLCONF version`. This is the first release
 /// with the newest Valkey format that this server reads. Other masters ignore the option.
 const VALKEY_VERSION: &str = "9.0.0";
@@ -102,6 +104,7 @@ enum Step {
     Epoch,
     SharedState,
     Presence,
+    Fork,
     Psync,
     /// These three run on the second connection.
     ChannelAuth,
@@ -125,6 +128,8 @@ pub struct Handshake {
     is_master_bundled: bool,
     shared_revision: Option<Revision>,
     shared_state: Option<Vec<u8>>,
+    asks_for_fork: bool,
+    fork_offset: Option<Offset>,
     channel_protocols: Vec<ChannelProtocol>,
     /// The master's ID of the main connection, in Redis' protocol.
     main_client_id: Option<u64>,
@@ -144,6 +149,8 @@ impl Handshake {
             is_master_bundled: false,
             shared_revision: None,
             shared_state: None,
+            asks_for_fork: false,
+            fork_offset: None,
             channel_protocols: Vec::new(),
             main_client_id: None,
             snapshot_position: None,
@@ -179,6 +186,20 @@ impl Handshake {
     #[doc(hidden)]
     pub fn take_shared_state(&mut self) -> Option<Vec<u8>> {
         self.shared_state.take()
+    }
+
+    /// Asks a bundled master where its data forked from this server's. The caller must then follow
+    /// [`Self::take_fork_offset`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_fork_query(self, asks_for_fork: bool) -> Self {
+        Handshake { asks_for_fork, ..self }
+    }
+
+    /// The fork point that the last reply has named.
+    #[doc(hidden)]
+    pub fn take_fork_offset(&mut self) -> Option<Offset> {
+        self.fork_offset.take()
     }
 
     /// Offers to take the snapshot on a second connection. The caller must then follow
@@ -269,6 +290,11 @@ impl Handshake {
                 Some(why) => Outcome::Failed(Fault::Presence(why.to_owned())),
                 None => Outcome::Listed,
             },
+            // An earlier release answers with an error, and a master that does not know the ID with -1.
+            Step::Fork => {
+                self.fork_offset = text.strip_prefix(':').and_then(|offset| offset.parse().ok());
+                self.psync(self.master_epoch)
+            }
             Step::Psync => match self.open_channel(&text).unwrap_or_else(|| psync_answer(&text)) {
                 // Reinstalled sentinels start their epochs again, so an empty master can pass the epoch check.
                 Outcome::Full { .. } | Outcome::Send(_) if self.master_lacks_group_id => {
@@ -414,6 +440,13 @@ impl Handshake {
         let own = self.terms.epoch;
         if own > 0 && !self.terms.stock_master && shown.is_none_or(|epoch| epoch < own) {
             return Outcome::Failed(Fault::Epoch { shown, own });
+        }
+        if std::mem::take(&mut self.asks_for_fork)
+            && self.is_master_bundled
+            && let Some((replid, _)) = &self.terms.position
+        {
+            self.step = Step::Fork;
+            return send_command(&["REPLCONF", FORK_OPTION, replid.as_str()]);
         }
         self.step = Step::Psync;
         match &self.terms.position {

@@ -10,7 +10,7 @@
 use super::Replicator;
 use crate::base::config::server::ServerConfig;
 use crate::base::model::Address;
-use crate::base::session::{Class, Session, SessionId};
+use crate::base::session::{Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::data::commands::CommandError;
 use crate::server::Level;
@@ -36,13 +36,8 @@ impl Replicator {
         self.master.write_hold.isolation == Isolation::Confirmed && self.lacks_lease(now)
     }
 
-    /// Called while the write hold has timed out.
-    pub(super) fn tick_isolation(
-        &mut self,
-        cx: &mut Context,
-        now: Instant,
-        stays_connected: impl Fn(SessionId) -> bool,
-    ) {
+    /// Called while the write hold has timed out. Returns whether the isolation is confirmed at this tick.
+    pub(super) fn tick_isolation(&mut self, cx: &mut Context, now: Instant) -> bool {
         let state = self.master.write_hold.isolation;
         self.master.write_hold.isolation = match (self.possible_successor(now), state) {
             (None, _) => Isolation::None,
@@ -53,13 +48,11 @@ impl Replicator {
                      clients until the lease is renewed"
                 );
                 cx.log(Level::Warning, message);
-                cx.hub.close_where(|session| {
-                    self.is_application(session, &stays_connected) && waits_for_changes(&cx.config, session)
-                });
                 Isolation::Confirmed
             }
             (Some(_), state) => state,
         };
+        state != Isolation::Confirmed && self.master.write_hold.isolation == Isolation::Confirmed
     }
 
     /// A replica that this master had at its last lease and that no longer follows it.
@@ -74,7 +67,7 @@ impl Replicator {
     }
 
     /// Whether a role change disconnects this session.
-    pub(super) fn is_application(
+    pub(crate) fn is_application(
         &self,
         session: &Session,
         stays_connected: impl Fn(SessionId) -> bool,
@@ -82,7 +75,7 @@ impl Replicator {
         !self.is_replica_or_sentinel(session) && !stays_connected(session.id)
     }
 
-    /// Also closes the connection after the reply, because many clients look for the master only then.
+    /// Also closes a cluster client or an attached link after the reply, because many look for the master only then.
     pub(crate) fn isolation_error(
         &self,
         config: &ServerConfig,
@@ -92,9 +85,4 @@ impl Replicator {
         session.leaves |= self.is_application(session, &stays_connected);
         if config.cluster.enabled { CLUSTER_ERROR.into() } else { self.lease_error() }
     }
-}
-
-/// Such a client sends no request that could be refused. A tracking client reads from its own cache.
-fn waits_for_changes(config: &ServerConfig, session: &Session) -> bool {
-    session.blocked || session.class == Class::PubSub || (session.tracks && !config.allow_reads_when_down)
 }

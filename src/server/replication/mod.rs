@@ -131,6 +131,8 @@ struct ReplicaSide {
     deferred_master: Option<Address>,
     /// It follows the master in its configuration, and has not synced under supervision yet.
     follows_configured_master: bool,
+    /// It was demoted or restarted, and nothing has compared its data with the master's yet.
+    asks_for_fork: bool,
 }
 
 impl Replicator {

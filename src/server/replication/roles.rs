@@ -144,16 +144,17 @@ impl Replicator {
         now: Instant,
         stays_connected: impl Fn(SessionId) -> bool,
     ) {
-        let until = now + DISCONNECT_DELAY_MAX;
-        let is_client = |session: &Session| self.is_application(session, &stays_connected);
-        match self.master.switched_over_at {
-            Some(_) => cx.hub.disconnect_gracefully(until, is_client),
-            None => cx.hub.send_away(until, is_client),
-        }
+        cx.hub
+            .send_away(now + DISCONNECT_DELAY_MAX, |session| self.is_application(session, &stays_connected));
     }
 
     pub(crate) fn is_replica_or_sentinel(&self, session: &Session) -> bool {
         session.class == Class::Replica || self.state.supervision.supervisors.contains(&session.id)
+    }
+
+    /// Whether a client of this restarted, fenced or just demoted server may still take it for the master.
+    pub(crate) fn is_taken_for_master(&self, config: &ServerConfig, session: &Session) -> bool {
+        (self.is_awaiting_role() && self.state.supervision.is_sought) || self.is_misdirected(config, session)
     }
 
     /// Whether the client was probably sent here by a sentinel that did not yet know the new master. It would

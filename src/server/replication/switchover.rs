@@ -4,8 +4,7 @@
 //! then keeps the replies that clients have not received yet, and their connections close only after them.
 //!
 //! Sending those replies after the fence is safe, because the master could have sent them before it, and clients
-//! cannot tell the difference from a network delay. Blocked clients are disconnected without an error reply,
-//! because some job queues exit on the first error.
+//! cannot tell the difference from a network delay.
 
 use super::Replicator;
 use crate::base::model::safeguard::Safeguard;

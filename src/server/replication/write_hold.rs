@@ -116,45 +116,47 @@ impl Replicator {
         waits && self.state.is_retry_due
     }
 
+    /// Returns whether this master has just found that it is isolated.
     pub(crate) fn tick_write_hold(
         &mut self,
         cx: &mut Context,
         now: Instant,
         awaits_commits: bool,
         reads_need_lease: bool,
-        stays_connected: impl Fn(SessionId) -> bool,
-    ) {
+    ) -> bool {
         self.state.is_retry_due = false;
         if !self.lacks_lease(now) {
             let hold = &mut self.master.write_hold;
             hold.reset_timer();
             // A resumed write would be held again, and its batch can ask for the next tick at once.
             if awaits_commits && !hold.awaits_lease && hold.scripts_resume_at.is_none_or(|at| now < at) {
-                return;
+                return false;
             }
             let due = hold.take_due(now);
-            return resume_sessions(cx, due, false);
+            resume_sessions(cx, due, false);
+            return false;
         }
         let limit = self.state.supervision.down_after;
         if self.master.write_hold.count_tick(now, limit) {
             let message = format!(
-                "no write lease for {} ms: writes are refused until it is renewed",
-                limit.as_millis()
+                "no write lease for {} ms: writes are refused until it is renewed, and outside cluster mode their \
+                 clients are disconnected. {}",
+                limit.as_millis(),
+                self.state.supervision.release_hint()
             );
             cx.log(Level::Warning, message);
             self.resume_held_writes(cx, false);
         }
-        if self.master.write_hold.timed_out {
-            self.tick_isolation(cx, now, stays_connected);
-        }
+        let became_isolated = self.master.write_hold.timed_out && self.tick_isolation(cx, now);
         if self.master.write_hold.timed_out && reads_need_lease {
             // Reads, timeouts of blocking commands and messages wait for the lease too. Closing their connections
             // makes the clients look for the master.
             self.silence();
         }
+        became_isolated
     }
 
-    /// Runs held requests again. With `then_close`, each connection is closed after its reply, so that the
+    /// Runs held requests again. With `then_close`, each connection is closed after that request, so that the
     /// client looks for the new master.
     pub(crate) fn resume_held_writes(&mut self, cx: &mut Context, then_close: bool) {
         let held = std::mem::take(&mut self.master.write_hold.sessions);

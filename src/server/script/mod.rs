@@ -41,7 +41,7 @@ pub use shebang::Flags;
 use super::pipeline::capture;
 use super::pipeline::transaction::PendingExec;
 use crate::base::config::server::compatibility::Compatibility;
-use crate::base::session::{Outbox, Session};
+use crate::base::session::{Outbox, Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::data::commands::CommandError;
 #[doc(hidden)]
@@ -61,6 +61,8 @@ pub struct Scripting {
     clock: Option<fn() -> Instant>,
     /// The last script called a command that reads.
     pub has_read: bool,
+    /// The caller of a script in which a write was refused for the role or the lease. A script can catch the error.
+    refused_caller: Option<SessionId>,
     /// State of `math.random` when the cache was last flushed.
     random_state: u64,
     /// Allocations of the last run, which the next one reuses.
@@ -79,6 +81,7 @@ impl Default for Scripting {
             script_session: Some(script_session),
             clock: None,
             has_read: false,
+            refused_caller: None,
             random_state: random::START,
             spare_name: String::new(),
             spare_effects: Vec::new(),
@@ -97,6 +100,15 @@ fn detached_session() -> Box<Session> {
 }
 
 impl Scripting {
+    pub(crate) fn note_role_refusal(&mut self, caller: SessionId) {
+        self.refused_caller = Some(caller);
+    }
+
+    #[inline]
+    pub(crate) fn take_role_refusal(&mut self, caller: SessionId) -> bool {
+        self.refused_caller.take_if(|id| *id == caller).is_some()
+    }
+
     /// Whether a script is suspended, so that other clients get BUSY.
     pub fn is_busy(&self) -> bool {
         self.suspended.is_some()

@@ -108,7 +108,7 @@ fn supervised_server_keeps_replid_and_offset_after_crash() {
     let mut wire = master.connect();
     wire.line("SELECT 4");
     assert_eq!(wire.line("GET count").as_str(), Some("20"));
-    assert!(wire.line("INCR count").error().is_some(), "no role, no writes");
+    master.connect().assert_closed_by("INCR count");
     assert!(master.connect().line("VEDETTE PROMOTE g 4").is_ok());
     lease(&master, "4");
     assert_eq!(wire.line("INCR count"), Reply::Integer(21));

@@ -17,7 +17,8 @@ fn assert_closed(client: &mut Wire) {
     eventually("the connection is closed", || client.drain(Duration::from_millis(50)).1);
 }
 
-fn isolate(server: &Process, group: &str, error: &str) -> Wire {
+/// Only a cluster client gets an `error` before it is disconnected.
+fn isolate(server: &Process, group: &str, error: Option<&str>) -> Wire {
     let [mut sentinel, mut reader, mut blocked, mut subscriber, mut caching] =
         [(); 5].map(|()| server.connect());
     assert!(reader.line("SET k old").is_ok());
@@ -28,10 +29,16 @@ fn isolate(server: &Process, group: &str, error: &str) -> Wire {
     end_lease(&mut sentinel, group, "127.0.0.1:1");
     [&mut blocked, &mut subscriber, &mut caching].into_iter().for_each(assert_closed);
     assert_eq!(reader.line("PING").as_str(), Some("PONG"));
-    assert_error(&reader.line("DBSIZE"), error);
-    assert_closed(&mut reader);
-    for line in ["SUBSCRIBE news", "PUBLISH news 1"] {
-        assert_error(&server.connect().line(line), error);
+    for (mut client, line) in
+        [(reader, "DBSIZE"), (server.connect(), "SUBSCRIBE news"), (server.connect(), "PUBLISH news 1")]
+    {
+        match error {
+            Some(error) => {
+                assert_error(&client.line(line), error);
+                assert_closed(&mut client);
+            }
+            None => client.assert_closed_by(line),
+        }
     }
     sentinel
 }
@@ -40,8 +47,8 @@ fn isolate(server: &Process, group: &str, error: &str) -> Wire {
 fn an_isolated_master_sends_its_clients_away_until_it_has_a_lease() {
     let server = Process::vedette(&[]);
     grant(&mut server.connect(), "g", 1, "1 1 127.0.0.1:1");
-    let mut sentinel = isolate(&server, "g", "READONLY");
-    assert_error(&server.connect().line("GET k"), "READONLY");
+    let mut sentinel = isolate(&server, "g", None);
+    server.connect().assert_closed_by("GET k");
     assert!(sentinel.line("CONFIG SET cluster-allow-reads-when-down yes").is_ok());
     assert_eq!(server.connect().line("GET k").as_str(), Some("old"));
     assert!(sentinel.line("CONFIG SET cluster-allow-reads-when-down no").is_ok());
@@ -52,7 +59,7 @@ fn an_isolated_master_sends_its_clients_away_until_it_has_a_lease() {
 #[test]
 fn an_isolated_master_reports_the_cluster_as_down() {
     let cluster = MockCluster::start(1, 0);
-    let mut sentinel = isolate(cluster.master(0), "shard-0", "CLUSTERDOWN");
+    let mut sentinel = isolate(cluster.master(0), "shard-0", Some("CLUSTERDOWN"));
     assert!(sentinel.line("CLUSTER INFO").as_str().unwrap().contains("cluster_state:fail"));
     assert_error(&cluster.master(0).connect().line("GET k"), "CLUSTERDOWN");
     assert!(sentinel.line("CONFIG SET cluster-allow-reads-when-down yes").is_ok());
@@ -69,12 +76,12 @@ fn a_master_that_cannot_have_been_replaced_keeps_its_reads() {
         end_lease(&mut server.connect(), "g", members);
         eventually("writes are refused", || {
             replica.acknowledge(0);
-            server.connect().try_ask(&["SET", "k", "1"]).is_some_and(|reply| reply.error().is_some())
+            server.connect().try_ask(&["SET", "k", "1"]).is_none()
         });
     }
     eventually("the last server to lose its lease refuses reads", || {
         replica.acknowledge(0);
-        isolated.connect().line("GET k").error().is_some()
+        isolated.connect().try_ask(&["GET", "k"]).is_none()
     });
     for server in [&alone, &followed] {
         assert_eq!(server.connect().line("GET k").error(), None);

@@ -17,9 +17,7 @@ fn a_fence_closes_waiting_connections_and_a_second_promotion_still_waits_for_the
     master.execute(&mut writer, &["SET", "k", "1"]);
     assert_eq!(master.sentinel.line("VEDETTE FENCE g 2").error(), None);
     assert_eq!((writer.rest(), subscriber.rest()), (Vec::new(), Vec::new()));
-    let mut reader = master.connect();
-    assert_error(&reader.line("GET k"), "READONLY");
-    assert_eq!(reader.rest(), b"", "the client has to look for the master");
+    master.connect().assert_closed_by("GET k");
 
     assert!(master.sentinel.line("VEDETTE PROMOTE g 3 DURABILITY sync").is_ok());
     master.epoch = 3;
@@ -43,7 +41,7 @@ fn a_restarted_master_serves_no_reads_until_it_has_a_role_a_lease_and_a_replica(
     master.process.kill();
     master.process.restart();
     let mut sentinel = master.connect();
-    assert_error(&master.connect().line("GET k"), "READONLY");
+    master.connect().assert_closed_by("GET k");
     let mut operator = master.connect();
     assert!(operator.line("DURABILITY ASYNC").is_ok());
     assert_eq!(operator.line("GET k").as_str(), Some("1"));
@@ -136,8 +134,8 @@ fn reads_are_refused_after_down_after_without_a_lease() {
     let (mut sentinel, mut reader) = (master.connect(), master.connect());
     let reply = sentinel.line("VEDETTE LEASE g 1 0 0 1 1 127.0.0.1:1 DURABILITY sync ACKS 1 DOWNAFTER 100");
     assert_eq!(reply.error(), None);
-    assert_error(&reader.line("GET k"), "READONLY");
-    assert_eq!(reader.line("PING").as_str(), Some("PONG"));
+    reader.assert_closed_by("GET k");
+    assert_eq!(master.connect().line("PING").as_str(), Some("PONG"));
 }
 
 #[test]
@@ -148,7 +146,7 @@ fn a_blocked_client_is_disconnected_if_its_timeout_cannot_be_sent_without_a_leas
     await_blocked(&mut sentinel, 1);
     let reply = sentinel.line("VEDETTE LEASE g 1 0 0 1 1 127.0.0.1:1 DURABILITY sync ACKS 1 DOWNAFTER 100");
     assert_eq!(reply.error(), None);
-    assert_error(&master.connect().line("GET k"), "READONLY");
+    master.connect().assert_closed_by("GET k");
     let clients = sentinel.line("CLIENT LIST").as_str().unwrap().to_owned();
     let id =
         clients.lines().find(|line| line.contains("cmd=blpop")).unwrap().split([' ', '=']).nth(1).unwrap();

@@ -13,7 +13,7 @@ fn leased_reads_of_an_async_group_need_the_role_and_the_lease() {
     grant(&mut sentinel, "g", 1, "1 1 127.0.0.1:1");
     assert!(sentinel.line("SET k 1").is_ok());
     assert_eq!(sentinel.line("VEDETTE FENCE g 2").error(), None);
-    assert_error(&server.connect().line("GET k"), "READONLY");
+    server.connect().assert_closed_by("GET k");
     assert!(sentinel.line("VEDETTE PROMOTE g 3").is_ok());
     let mut reader = server.connect();
     assert_eq!(reader.line("PING").as_str(), Some("PONG"));
@@ -32,7 +32,7 @@ fn a_server_without_a_role_obeys_replica_serve_stale_data() {
     let mut operator = server.connect();
     assert_eq!(operator.line("GET k").as_str(), Some("1"));
     assert!(operator.line("CONFIG SET replica-serve-stale-data no").is_ok());
-    assert_error(&server.connect().line("GET k"), "READONLY");
+    server.connect().assert_closed_by("GET k");
     for line in ["PING", "SAVE", "DURABILITY ASYNC", "GET k"] {
         assert_eq!(operator.line(line).error(), None, "{line}");
     }

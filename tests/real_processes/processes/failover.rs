@@ -78,9 +78,9 @@ fn a_resumed_master_acknowledges_nothing() {
     let text = String::from_utf8_lossy(&bytes);
     assert!(!text.contains("+OK"), "the old master acknowledged: {text}");
     fleet.await_replicas(successor);
-    let mut late = Wire::with_timeout(old, DEADLINE).unwrap();
-    let reply = late.try_ask(&["SET", "late", "3"]);
-    assert!(reply.is_some_and(|reply| reply.error().is_some_and(|text| text.starts_with("READONLY"))));
+    // Just after its demotion, it closes the connection instead of answering.
+    let reply = Wire::once(old, &["SET", "late", "3"]);
+    assert!(reply.is_none_or(|reply| reply.error().is_some_and(|text| text.starts_with("READONLY"))));
     // The link is up before the sync completes. Writers get disconnected, so each check uses a new
     // connection.
     fleet.wait("the old master has the write made on the new master", DEADLINE, || {

@@ -68,8 +68,16 @@ fn check_old_master_is_demoted(use_bootstrap: bool) {
     fleet.data[0].start();
     fleet.wait("the old master is a replica", DEADLINE, || role(old).as_deref() == Some("slave"));
     fleet.await_replicas(new);
-    let refused = Wire::once(old, &["SET", "k", "v"]).unwrap();
-    assert!(refused.error().is_some_and(|error| error.starts_with("READONLY")), "{refused:?}");
+    // Just after its demotion, it closes the connection instead.
+    let mut refused = None;
+    fleet.wait("the old master answers a write", DEADLINE, || {
+        refused = Wire::once(old, &["SET", "k", "v"]);
+        refused.is_some()
+    });
+    assert!(
+        refused.as_ref().and_then(Reply::error).is_some_and(|it| it.starts_with("READONLY")),
+        "{refused:?}"
+    );
     assert_eq!(fleet.master(), Some(new));
 }
 

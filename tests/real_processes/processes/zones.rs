@@ -133,7 +133,8 @@ fn sites_switch_and_the_standby_takes_over() {
     await_states(&fleet, WEST_VOTES);
     fleet.await_replicas(new);
     await_result(&fleet, "status", 0, "Standby site: up to date");
-    assert!(Wire::connect(old).line("SET key old").error().is_some());
+    // Just after its demotion, it closes the connection instead of answering.
+    assert!(Wire::once(old, &["SET", "key", "old"]).is_none_or(|reply| reply.error().is_some()));
     // A demoted master refuses reads for a moment, because clients may still take it for the master.
     fleet.wait("the old master has the new write", DEADLINE, || fleet.cli(old, &["GET", "after"]) == "1");
     assert_eq!(fleet.cli(old, &["EXISTS", "only-in-east"]), "0");

@@ -56,14 +56,13 @@ fn a_stopped_master_whose_lease_ran_out_acknowledges_nothing_when_it_resumes() {
     client.send(&["SET", "a", "2"]);
     std::thread::sleep(std::time::Duration::from_millis(2100));
     signal(&master, "-CONT");
-    let reply = client.next().expect("an answer");
-    assert!(is_readonly(&reply), "{reply:?}");
+    assert_eq!(client.rest(), b"");
     // A grant that was delayed as long is invalid; one that echoes a new stamp is valid.
     let (stamp, has_lease) = lease(&mut sentinel, 1, 2000, stamp, 0, "");
     assert!(!has_lease);
-    assert!(is_readonly(&client.line("SET a 3")));
+    master.connect().assert_closed_by("SET a 3");
     assert!(lease(&mut sentinel, 1, 60_000, stamp, 0, "").1);
-    assert!(client.line("SET a 4").is_ok());
+    assert_eq!(master.connect().line("SET a 4 GET").as_str(), Some("1"));
 }
 
 /// A planned switchover pauses writes before it fences. A client disconnected at the fence would query a
@@ -91,20 +90,18 @@ fn switchover_keeps_clients_until_new_master_exists() {
     });
     assert_eq!(idle.line("PING").as_str(), Some("PONG"));
     assert!(sentinel.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", successor.port)).is_ok());
-    assert!(is_readonly(&writer.next().expect("a reply to the paused write")));
+    assert_eq!(writer.rest(), b"", "the paused write gets no error");
     assert!(reader.next().is_some());
     for wire in [&mut idle, &mut writer, &mut reader] {
         assert!(wire.next().is_none(), "every client is disconnected");
     }
     // A client sent here by a sentinel with stale information.
-    for write in [&["SET", "a", "3"][..], &["EVAL", "return redis.call('SET', 'a', '3')", "0"]] {
-        let mut stray = master.connect();
-        assert!(is_readonly(&stray.ask(write)));
-        assert!(stray.next().is_none(), "the client is disconnected instead of getting READONLY forever");
+    for write in ["SET a 3", "EVAL return(redis.call('SET','a','3')) 0"] {
+        master.connect().assert_closed_by(write);
     }
 }
 
-/// If the sentinels die after fencing, clients get an error long before the pause ends.
+/// If the sentinels die after fencing, clients are disconnected long before the pause ends.
 #[test]
 fn fenced_master_without_successor_releases_clients() {
     let master = Process::vedette(&[]);
@@ -116,8 +113,7 @@ fn fenced_master_without_successor_releases_clients() {
         sentinel.line("INFO clients").as_str().is_some_and(|text| text.contains("blocked_clients:1\r\n"))
     });
     assert!(sentinel.line("VEDETTE FENCE g 2").error().is_none());
-    let reply = writer.next().expect("an answer");
-    assert!(is_readonly(&reply), "{reply:?}");
+    assert_eq!(writer.rest(), b"");
 }
 
 #[test]
@@ -128,7 +124,7 @@ fn fenced_master_refuses_writes_and_stale_epochs() {
     assert!(client.line("SET a 1").is_ok());
     let report = sentinel.line("VEDETTE FENCE g 4");
     assert_eq!(report.as_array().map(<[Reply]>::len), Some(7), "{report:?}");
-    assert!(is_readonly(&master.connect().line("SET a 2")));
+    master.connect().assert_closed_by("SET a 2");
     let stale = sentinel.line("VEDETTE PROMOTE g 3");
     assert_eq!(stale.error(), Some("STALEEPOCH 4"));
     assert!(sentinel.line("VEDETTE LEASE g 4 500 0 0 1 -").error().is_some());
@@ -139,7 +135,7 @@ fn fenced_master_refuses_writes_and_stale_epochs() {
     assert_eq!(info(&mut sentinel, "vedette_role").as_deref(), Some("awaiting"));
     assert_eq!(info(&mut sentinel, "vedette_epoch").as_deref(), Some("4"));
     assert_eq!(info(&mut sentinel, "vedette_synced").as_deref(), Some("0"));
-    assert!(is_readonly(&sentinel.line("SET a 2")));
+    master.connect().assert_closed_by("SET a 2");
     assert_eq!(sentinel.line("VEDETTE PROMOTE g 3").error(), Some("STALEEPOCH 4"));
     assert!(sentinel.line("VEDETTE PROMOTE g 5").is_ok());
     assert!(is_readonly(&sentinel.line("SET a 2")), "promoted, but without a lease yet");
@@ -348,7 +344,7 @@ fn replica_restarted_from_snapshot_awaits_role_and_resyncs_partially() {
     assert_eq!(info(&mut to_replica, "vedette_synced").as_deref(), Some("1"));
     assert_eq!(info(&mut to_replica, "master_replid"), replid, "the replication ID is kept");
     assert!(offset(&replica) >= saved_at, "the offset is kept");
-    assert!(is_readonly(&to_replica.line("SET here 2")));
+    replica.connect().assert_closed_by("SET here 2");
     // Clients that connected meanwhile may take it for the master and would read stale data forever.
     let mut client = replica.connect();
     assert_eq!(client.line("GET here").as_str(), Some("1"));
@@ -375,6 +371,16 @@ fn unknown_replid_counts_as_failed_partial_sync() {
 
 #[test]
 fn returned_master_saves_divergent_writes_before_resync() {
+    check_divergent_writes_are_saved(true);
+}
+
+/// A sentinel names no fork point if it read INFO while the server was loading its data.
+#[test]
+fn returned_master_finds_its_divergent_writes_by_itself() {
+    check_divergent_writes_are_saved(false);
+}
+
+fn check_divergent_writes_are_saved(order_names_fork: bool) {
     let (old, new) = (Process::vedette(&[]), Process::vedette(&[]));
     let (mut to_old, mut to_new) = (old.connect(), new.connect());
     lease(&mut to_old, 1, 60_000, 0, 1, &new.address());
@@ -391,7 +397,8 @@ fn returned_master_saves_divergent_writes_before_resync() {
     let (stamp, _) = lease(&mut to_new, 2, 60_000, 0, 0, "");
     assert!(lease(&mut to_new, 2, 60_000, stamp, 0, "").1);
     assert!(to_new.line("SET elsewhere 1").is_ok());
-    let order = format!("VEDETTE FOLLOW g 2 127.0.0.1 {} FORK {replid} {fork}", new.port);
+    let option = if order_names_fork { format!("FORK {replid} {fork}") } else { String::new() };
+    let order = format!("VEDETTE FOLLOW g 2 127.0.0.1 {} {option}", new.port);
     assert!(to_old.line(&order).is_ok());
     let mut to_old = old.connect();
     eventually("INFO reports the divergent writes", || info(&mut to_old, "vedette_diverged").is_some());
@@ -521,7 +528,8 @@ fn lease_is_renewed_during_a_long_script() {
     let _second: Vec<Wire> = (0..60).map(|_| master.connect()).collect();
     let answer = client.next();
     assert_ne!(answer.as_ref().and_then(|reply| reply.as_str()), Some("over"), "{answer:?}");
-    eventually("the script is over", || is_readonly(&master.connect().line("SET key more")));
+    eventually("the script is over", || master.connect().line("PING").error().is_none());
+    master.connect().assert_closed_by("SET key more");
 }
 
 /// The old connection may be broken only on the replica's side and must not count as a second replica.

@@ -53,11 +53,12 @@ fn held_writes_are_refused_at_a_fence_and_after_down_after() {
         await_blocked(&mut sentinel, 1);
         if is_fenced {
             assert_accepted(&sentinel.line("VEDETTE FENCE g 2"));
-            assert_error(&client.next().expect("a reply"), &["READONLY"]);
-            assert!(client.next().is_none(), "the client has to look for the new master");
         } else {
             lease(&mut sentinel, 0, 0, 200);
-            assert_error(&client.next().expect("a reply"), &["READONLY", "VEDETTE RELEASE g"]);
+        }
+        assert_eq!(client.rest(), b"", "the client has to look for the new master");
+        if !is_fenced {
+            assert_error(&sentinel.line("SET k 1"), &["READONLY", "VEDETTE RELEASE g"]);
         }
         assert_eq!(sentinel.line("GET k"), Reply::Null);
     }

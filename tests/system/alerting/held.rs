@@ -21,7 +21,7 @@ fn held_group_gets_no_clients_until_manual_failover() {
     let died = Instant::now();
     let situation = || Some(get_json(http, "/api/v1/status")?["groups"][0]["situation"].as_str()?.to_owned());
     fleet.wait("the next failover is held", DEADLINE, || situation().as_deref() == Some("held"));
-    // The master restarts without a role and replies READONLY.
+    // The master restarts without a role and refuses writes.
     fleet.data[index].start();
     fleet.wait("the restarted server is up but gets no clients", DEADLINE, || {
         get(http, &path).is_some_and(|(code, text)| code == 503 && text.contains("does not have that role"))

@@ -40,6 +40,7 @@ impl<F: Follower> Link<'_, F> {
         let mut handshake = Handshake::new(terms.clone())
             .with_membership(self.follower.membership())
             .with_cluster_node_id(self.follower.cluster_node_id())
+            .with_fork_query(self.follower.asks_for_fork())
             .with_shared_revision(self.follower.shared_revision());
         if !self.channel_failed.take() {
             handshake = handshake.with_snapshot_channel(&self.follower.sync_options());
@@ -65,6 +66,9 @@ impl<F: Follower> Link<'_, F> {
                     outcome = handshake.answer(&line);
                     if let Some(state) = handshake.take_shared_state() {
                         self.follower.accept_shared_state(&state);
+                    }
+                    if let Some(offset) = handshake.take_fork_offset() {
+                        self.follower.accept_fork_offset(self.generation, offset)?;
                     }
                 }
                 Outcome::Continue { replid } => {

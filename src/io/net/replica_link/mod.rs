@@ -99,6 +99,13 @@ pub trait Follower: Send + Sync + 'static {
         None
     }
     fn accept_shared_state(&self, _state: &[u8]) {}
+    /// Whether the handshake should ask where the master's data forked from this server's.
+    fn asks_for_fork(&self) -> bool {
+        false
+    }
+    fn accept_fork_offset(&self, _generation: u64, _offset: Offset) -> Result<(), LinkFault> {
+        Ok(())
+    }
     /// The peers that should list this server while it waits for a role. Empty if the order is to follow a
     /// master.
     fn presence_peers(&self, _generation: u64) -> Vec<Address> {

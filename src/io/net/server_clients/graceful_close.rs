@@ -1,4 +1,4 @@
-//! Closes a connection after a planned switchover without losing replies.
+//! Closes a connection after a change of role without losing replies.
 //!
 //! Input is read and discarded meanwhile: many clients read only after they have sent a whole pipeline, and input
 //! that meets a closed socket makes the kernel discard the output that it still holds.

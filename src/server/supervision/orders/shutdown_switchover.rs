@@ -115,7 +115,8 @@ impl SwitchoverWait {
         }
         // A sentinel needs no last reply, and may be in a site that is cut off.
         cx.hub.others().any(|session| {
-            session.outbox.closes_gracefully() && !session.name.starts_with(SENTINEL_NAME_PREFIX)
+            (session.leaves || session.outbox.closes_gracefully())
+                && !session.name.starts_with(SENTINEL_NAME_PREFIX)
         })
     }
 

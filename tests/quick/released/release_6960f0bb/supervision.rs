@@ -45,13 +45,12 @@ fn state_files_restore_the_group_id_and_the_durability() {
         assert_eq!(["node", "group", "group_id", "epoch"].map(field), [node, "orders", GROUP_ID, "7"]);
         assert_eq!(["role", "was"].map(field), ["awaiting", role]);
         assert_eq!(field("last_peers"), format!("127.0.0.1:{}", peer.port));
-        let read = server.connect().line("GET key");
         if role == "master" {
             assert_eq!(field("last_history"), "0a9e3256ec518c2c313ef843b02f4144a56eb111");
             // A synchronous master may hold writes that were never committed.
-            assert!(read.error().is_some_and(|error| error.starts_with("READONLY")), "{read:?}");
+            server.connect().assert_closed_by("GET key");
         } else {
-            assert_eq!(to_json(&read), Value::Null);
+            assert_eq!(to_json(&server.connect().line("GET key")), Value::Null);
         }
     }
 }

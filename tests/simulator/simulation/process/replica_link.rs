@@ -178,6 +178,7 @@ impl ReplicaLink {
         self.master = Some(terms.master.clone());
         let mut handshake = Handshake::new(terms)
             .with_membership(server.link_membership())
+            .with_fork_query(server.link_asks_for_fork())
             .with_shared_revision(server.link_shared_revision(now));
         if self.has_large_syncs {
             handshake = handshake.with_snapshot_channel(&server.link_sync_options());
@@ -253,6 +254,9 @@ impl ReplicaLink {
                 let outcome = handshake.answer(&line);
                 if let Some(state) = handshake.take_shared_state() {
                     server.link_shared_state(now, &state);
+                }
+                if let Some(offset) = handshake.take_fork_offset() {
+                    server.link_fork_offset(now, generation, offset)?;
                 }
                 match outcome {
                     Outcome::Send(argv) => {
