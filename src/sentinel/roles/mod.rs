@@ -30,6 +30,8 @@ mod repoint;
 pub(crate) mod retired;
 mod sender;
 mod table;
+#[cfg(test)]
+mod tests;
 mod wanted;
 
 pub(crate) use outage::OutageWatch;

@@ -7,6 +7,8 @@
 //! | `output` | [`Output`]: decisions to propose, requests to send, and the time of the next check |
 //! | `hold` | the guards that hold back an automatic action |
 
+#[cfg(test)]
+pub(crate) mod fixture;
 pub(crate) mod hold;
 mod output;
 mod view;

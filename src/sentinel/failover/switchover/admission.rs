@@ -12,7 +12,7 @@ use crate::sentinel::rule::{GroupView, Output};
 /// Maximum age of replica INFO that counts as current.
 const INFO_AGE_MAX: Duration = Duration::from_secs(3);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Starter {
     Schedule,
     Shutdown,
@@ -131,4 +131,40 @@ pub(super) fn replica_obstacles<'a>(
     let replicas = view.group.replicas.iter().filter(move |address| target.is_none_or(|it| it == *address));
     replicas
         .map(move |address| (address, check_eligibility(view, address, since, is_named_by_operator).err()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sentinel::rule::fixture::{FROZEN, Fixture, MASTER, REPLICA, at, maintenance};
+
+    #[test]
+    fn each_situation_holds_back_the_starters_that_it_concerns() {
+        use Starter::*;
+        type Row = (fn(&mut Fixture), Verdict, &'static [Starter]);
+        const ALL: [Starter; 6] = [Schedule, Shutdown, SlowMaster, PreferredReplica, ZoneReturn, Restore];
+        // The last column has the starters that are admitted.
+        let rows: &[Row] = &[
+            (|_| {}, Verdict::Well, &ALL),
+            (Fixture::begin_switchover, Verdict::Well, &[]),
+            (|it| it.disconnect(MASTER), Verdict::Down { votes: 1 }, &[]),
+            (|_| {}, Verdict::Suspect, &[SlowMaster, Restore]),
+            (|it| it.group().confirm = true, Verdict::Well, &[Restore]),
+            (
+                |it| it.group().policy.pause = Some(maintenance()),
+                Verdict::Well,
+                &[Schedule, Shutdown, Restore],
+            ),
+            (|it| it.group().sets[0].members.clear(), Verdict::Well, &[Schedule, Shutdown, SlowMaster]),
+            (|it| it.show(REPLICA, FROZEN), Verdict::Well, &[Restore]),
+        ];
+        for (row, (change, verdict, expected)) in rows.iter().enumerate() {
+            let mut fixture = Fixture::new();
+            change(&mut fixture);
+            for starter in ALL {
+                let result = fixture.with_view(|view| admit(view, *verdict, starter, Some(&at(REPLICA))));
+                assert_eq!(result.is_ok(), expected.contains(&starter), "row {row}, {starter:?}: {result:?}");
+            }
+        }
+    }
 }

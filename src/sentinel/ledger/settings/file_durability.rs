@@ -24,7 +24,7 @@ impl WantedDurability {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct FileDurability {
     groups: BTreeMap<String, WantedDurability>,
     clusters: BTreeMap<String, WantedDurability>,
