@@ -20,6 +20,11 @@ impl Sentinel {
         self.monitor.set_credentials(&self.ledger, by_group, cluster, actions);
     }
 
+    /// Records a span in which the caller handled inputs and wrote requests, so that it is not taken for a server's delay.
+    pub(crate) fn note_own_work(&mut self, began: Instant, ended: Instant) {
+        self.monitor.note_own_work(began, ended);
+    }
+
     pub(super) fn probe_instance(&mut self, now: Instant, address: &Address, actions: &mut Vec<Action>) {
         let is_follower = self.consensus.leader().is_some_and(|leader| leader != self.config.id);
         let node = view!(self);

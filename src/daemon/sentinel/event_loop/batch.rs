@@ -65,6 +65,7 @@ impl Shell {
     /// iteration.
     pub(crate) async fn collect_batch(&mut self, now: Now) -> Result<(), Fatal> {
         let busy = clock::mono().since(now.mono);
+        self.core.note_own_work(now.mono, now.mono + busy);
         let mut next = Some(self.next_input(now).await);
         let deadline = clock::mono() + busy.clamp(TIME_MIN, TIME_MAX);
         // The runtime polls sockets and writes to peer links only while this task yields. After a long

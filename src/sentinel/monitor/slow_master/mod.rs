@@ -9,6 +9,7 @@
 
 mod delays;
 mod measurement;
+mod own_work;
 mod traffic;
 mod usage;
 
@@ -23,6 +24,7 @@ use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
 use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL, Ledger};
 use measurement::Measurement;
+use own_work::OwnWork;
 use std::collections::BTreeMap;
 pub(super) use traffic::PeakTraffic;
 
@@ -53,6 +55,7 @@ pub(crate) struct SlowMasters {
     received: BTreeMap<NodeId, (Instant, Vec<SlowReport>)>,
     /// When this process last resumed from a pause.
     resumed_at: Option<Instant>,
+    own_work: OwnWork,
 }
 
 impl SlowMasters {
@@ -112,6 +115,10 @@ impl Monitor {
         self.slow_masters.received.insert(from, (now, reports));
     }
 
+    pub(crate) fn note_own_work(&mut self, began: Instant, ended: Instant) {
+        self.slow_masters.own_work.record(began, ended);
+    }
+
     /// The count of slow fsyncs in the server's last INFO.
     pub(crate) fn slow_fsyncs(&self, address: &Address) -> Option<u64> {
         Some(self.registry.get(address)?.facts.as_ref()?.bundled.as_ref()?.slow_fsyncs)
@@ -125,7 +132,7 @@ impl Monitor {
         address: &Address,
         asked: &PendingRequest,
     ) {
-        let round_trip = now.since(asked.at);
+        let round_trip = self.slow_masters.own_work.wait(asked.at, now);
         let is_late = |server: &Instance| delays::is_late(round_trip, server.round_trip());
         let was_paused = self.slow_masters.resumed_at.is_some_and(|at| at > asked.at);
         if round_trip > delays::LATE_BY && !was_paused && self.registry.get(address).is_some_and(is_late) {
