@@ -123,7 +123,7 @@ impl Dialer {
         let _ = stream.set_nodelay(true);
         // Exponential backoff would stall a switchover over a lossy link for many seconds.
         let _ = socket2::SockRef::from(&stream).set_tcp_thin_linear_timeouts(true);
-        let peer = stream.peer_addr().ok().filter(|_| !target.is_ip());
+        let peer = if target.is_ip() { None } else { stream.peer_addr().ok() };
         Ok((stream, peer.map(|peer| self.names.watch(&target.host, peer.ip()))))
     }
 }

@@ -5,6 +5,8 @@ use crate::base::config::server::oom::OomConfig;
 use crate::io::net::listener;
 use crate::server::admin::ProcessInfo;
 use slog::{Logger, crit, error, warn};
+use std::fs::File;
+use std::io::Read;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
@@ -12,6 +14,15 @@ use std::sync::OnceLock;
 const OTHER_DESCRIPTORS: u64 = 61;
 /// Each I/O thread has an epoll instance, a wakeup descriptor and an `io_uring`.
 const IO_THREAD_DESCRIPTORS: usize = 3;
+
+/// Empty if the file cannot be read. These files report a size of 0, for which `fs::read_to_string` would need ten system
+/// calls, and an idle server reads three of them ten times a second.
+fn read_proc(path: &str) -> String {
+    let mut text = String::with_capacity(4096);
+    // `take` skips the query for the size.
+    let read = File::open(path).and_then(|file| file.take(u64::MAX).read_to_string(&mut text));
+    read.map(|_| text).unwrap_or_default()
+}
 
 /// User and system CPU time of this process and of its main thread.
 pub(crate) fn cpu_seconds() -> [[f64; 2]; 2] {
@@ -29,7 +40,7 @@ fn cpu_seconds_in(path: &str) -> [f64; 2] {
 pub(crate) fn cpu_ms(path: &str) -> [u64; 4] {
     /// The clock tick that the kernel reports to user space is always 10 ms.
     const TICK_MS: u64 = 10;
-    let stat = std::fs::read_to_string(path).unwrap_or_default();
+    let stat = read_proc(path);
     // The name in parentheses may contain spaces, so count the fields that follow it.
     let rest = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
     let ticks = |text: &str| text.parse::<u64>().unwrap_or(0);
@@ -45,7 +56,7 @@ pub(crate) fn machine_bytes() -> u64 {
 
 /// Resident set size of this process, or 0 if it is unavailable.
 pub(crate) fn resident_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let status = read_proc("/proc/self/status");
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kilobytes = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
     kilobytes.unwrap_or(0) * 1024

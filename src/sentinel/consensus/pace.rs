@@ -53,6 +53,10 @@ impl Pace {
 
     /// `ticks` scaled by the ratio of `timeout` to the configured minimum.
     pub(super) fn scale(&self, ticks: usize, timeout: Duration) -> usize {
+        // The usual case. It is computed for every input, and a 128-bit division is slow.
+        if timeout <= self.min_timeout() {
+            return ticks;
+        }
         let scaled = ticks as u128 * timeout.as_micros() / self.min_timeout().as_micros();
         usize::try_from(scaled).unwrap_or(usize::MAX).clamp(ticks, TICKS_MAX.max(ticks))
     }

@@ -135,18 +135,6 @@ impl Shell {
                 Input::LoginChecked { instance, result }
             }
         };
-        // Ignore events that were queued before the link was removed.
-        let (Input::LinkUp { instance }
-        | Input::LinkDown { instance, .. }
-        | Input::Replied { instance, .. }
-        | Input::Called { instance, .. }
-        | Input::LoginChecked { instance, .. }) = &input
-        else {
-            return Ok(());
-        };
-        if !self.links.has(instance) {
-            return Ok(());
-        }
         self.input(now, input)
     }
 

@@ -12,6 +12,7 @@ use crate::sentinel::monitor::shared_state::parse_report;
 
 /// Limits the length of an apply error, because it is copied into the log and into events.
 const ERROR_CHARS_MAX: usize = 300;
+const CAPABILITIES_TYPICAL: usize = 32;
 
 /// The section `# Vedette` of a bundled server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -150,9 +151,9 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         _ => BundledRole::Unsupervised,
     };
     let silence = info.number("vedette_link_silence_ms").and_then(|ms| u64::try_from(ms).ok());
-    let capable = |name: &str| {
-        info.get("vedette_capabilities").is_some_and(|all| all.split(',').any(|one| one == name))
-    };
+    let mut capabilities = Vec::with_capacity(CAPABILITIES_TYPICAL);
+    capabilities.extend(info.get("vedette_capabilities").unwrap_or_default().split(','));
+    let capable = |name: &str| capabilities.contains(&name);
     let peers = info.get("vedette_last_peers").into_iter().flat_map(|peers| peers.split(','));
     let (placeholders, last_peers): (Vec<Address>, Vec<Address>) =
         peers.filter_map(|peer| peer.parse().ok()).take(LISTED_MAX).partition(Address::is_placeholder);
