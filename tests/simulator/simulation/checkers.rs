@@ -42,6 +42,7 @@
 //!
 //! - Writes with no surviving copy. I3 ignores a write if more processes died without persistence than `WAIT` asked
 //!   for.
+//! - Writes whose loss is accepted. `accepted_loss.rs` decides that from the operator's choices and the injected faults.
 //! - Servers at epoch 0. I4 ignores a server that lost its directory, because it is unsupervised until the sentinels
 //!   find it.
 //! - Data on stock servers. A tenth of the worlds use stock servers, for which only combined worlds require the data
@@ -64,6 +65,7 @@
 //!   - Too few sync set members are left, and the master or a member has left its address and cannot be recognised by
 //!     its node UUID.
 
+use super::accepted_loss::{AcceptedLoss, Exemption};
 use super::schedule::Plan;
 use super::values::Values;
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,20 +96,19 @@ pub struct Checkers {
     acknowledged: Values,
     /// The epoch in which each recent value was acknowledged, for late replies.
     acknowledged_at: BTreeMap<u64, u64>,
-    /// The newest epoch whose promotion accepted data loss.
+    /// The newest epoch for which an operator accepted data loss.
     loss_epoch: u64,
+    /// Values that a master was allowed to lack because faults had destroyed their copies.
+    excused: Values,
     /// The first acknowledgement of each epoch.
     first_ack_us: BTreeMap<u64, u64>,
     events: BTreeMap<u64, Event>,
     last_event_id: u64,
-    /// Epochs of promotions that were forced or had a reported data loss risk.
-    risky: BTreeSet<u64>,
+    pub accepted_loss: AcceptedLoss,
     /// A loss was reported for a master that keeps its role, and it has not been reconfirmed yet.
-    kept_at_risk: bool,
+    kept_at_risk: Option<Exemption>,
     /// The members that the last `+sync-set` named.
     sync_set: String,
-    /// An operator accepted data loss for the latest attempt.
-    forced: bool,
     planned: BTreeSet<u64>,
     votes: BTreeMap<(usize, u64), u64>,
     leaders: BTreeMap<u64, usize>,
@@ -145,13 +146,13 @@ impl Checkers {
             acknowledged: Values::default(),
             acknowledged_at: BTreeMap::new(),
             loss_epoch: 0,
+            excused: Values::default(),
             first_ack_us: BTreeMap::new(),
             events: BTreeMap::new(),
             last_event_id: 0,
-            risky: BTreeSet::new(),
-            kept_at_risk: false,
+            accepted_loss: AcceptedLoss::new(plan.safe, plan.sync_quorum()),
+            kept_at_risk: None,
             sync_set: String::new(),
-            forced: false,
             planned: BTreeSet::new(),
             votes: BTreeMap::new(),
             leaders: BTreeMap::new(),
@@ -203,17 +204,20 @@ impl Checkers {
         // The first command may be lost and another attempt aborted meanwhile, so the master can see a later
         // epoch.
         let stays = self.masters.range(..epoch).next_back().is_some_and(|(_, last)| *last == node);
-        if std::mem::take(&mut self.kept_at_risk) && stays {
-            self.risky.insert(epoch);
+        if let Some(exemption) = self.kept_at_risk.take().filter(|_| stays) {
+            self.accepted_loss.exempt(epoch, exemption);
         }
         self.masters.insert(epoch, node);
         if !self.forgotten.is_empty() {
             self.promised.keep(held);
         }
-        if self.risky.contains(&epoch) {
-            // The loss was accepted and reported, by an operator or automatically in available mode.
-            self.promised.keep(&data.iter().copied().collect());
+        let on_master: Values = data.iter().copied().collect();
+        if self.accepted_loss.is_accepted_by_operator(epoch..=epoch) {
+            self.promised.keep(&on_master);
             self.loss_epoch = self.loss_epoch.max(epoch);
+        } else {
+            self.excused.extend(self.accepted_loss.destroyed_writes(epoch).without(&on_master));
+            self.promised = self.promised.without(&self.excused).collect();
         }
         // A paused server may get a late command from an aborted epoch. It never gets a write lease for it.
         if self.masters.range(epoch + 1..).next().is_none() {
@@ -232,7 +236,7 @@ impl Checkers {
         epoch: u64,
         reason: &str,
     ) {
-        if self.risky.range(old_epoch + 1..=epoch).next().is_none() {
+        if !self.accepted_loss.is_accepted_by_operator(old_epoch + 1..=epoch) {
             self.fail(format!(
                 "I4: node {successor} became master at epoch {epoch} while node {old} was vouched for ({reason})"
             ));
@@ -274,7 +278,7 @@ impl Checkers {
     /// In `available` mode, a master may be empty if it reports the risk and the servers with data were absent since
     /// `since_us`.
     pub fn give_up_absent(&mut self, epoch: u64, since_us: u64) {
-        if !self.safe && self.risky.contains(&epoch) {
+        if !self.safe && self.accepted_loss.is_accepted_by_operator(epoch..=epoch) {
             self.given_up
                 .extend(self.absent_at_us.iter().filter(|(_, at)| **at >= since_us).map(|(node, _)| *node));
         }
@@ -330,7 +334,7 @@ impl Checkers {
         let newer = self.first_ack_us.range(epoch + 1..).next().map(|(newer, _)| *newer);
         // An operator may force a promotion while the old master holds a lease. That master serves until it
         // is demoted.
-        let taken = |newer: u64| self.risky.range(epoch + 1..=newer).next().is_some();
+        let taken = |newer: u64| self.accepted_loss.is_accepted_by_operator(epoch + 1..=newer);
         if let Some(newer) = newer.filter(|newer| !taken(*newer)) {
             self.fail(format!(
                 "I4: node {node} acknowledged write {value} at epoch {epoch} after epoch {newer} had begun to ({reason})"
@@ -347,7 +351,7 @@ impl Checkers {
     pub fn client_got_ack(&mut self, value: u64, acks: usize) {
         // A reply that was in flight when the loss was accepted guarantees nothing.
         let lost = self.acknowledged_at.get(&value).is_some_and(|epoch| *epoch < self.loss_epoch);
-        if acks >= self.quorum && !lost {
+        if acks >= self.quorum && !lost && !self.excused.contains(value) {
             self.promised.insert(value);
         }
     }
@@ -500,11 +504,10 @@ impl Checkers {
         }
         if event.kind == EventKind::TryFailover {
             self.operator_requested = matches!(detail("cause"), Some("forced" | "manual"));
-            self.forced = detail("cause") == Some("forced");
-            match detail("cause") {
-                Some("forced") => drop(self.risky.insert(event.epoch.max(self.newest_attempt()))),
-                Some("manual") => drop(self.planned.insert(event.epoch.max(self.newest_attempt()))),
-                _ => {}
+            let attempt = event.epoch.max(self.newest_attempt());
+            self.accepted_loss.begin_attempt(attempt, detail("cause") == Some("forced"));
+            if detail("cause") == Some("manual") {
+                self.planned.insert(attempt);
             }
         }
         if event.kind == EventKind::ODown {
@@ -522,11 +525,12 @@ impl Checkers {
         let unread = detail("reason").and_then(|text| text.strip_suffix(" did not answer and may have more"));
         let given_up =
             unread.is_some_and(|names| names.split(", ").all(|name| !self.sync_set.contains(name)));
-        let is_accepted = detail("kept").is_none() || self.forced || !self.safe || given_up;
+        let exemption = self.accepted_loss.current_exemption();
+        let is_accepted = detail("kept").is_none() || exemption != Exemption::DestroyedCopies || given_up;
         if event.kind == EventKind::DataLossRisk && is_accepted {
             let attempt = event.epoch.max(self.newest_attempt());
-            self.risky.insert(attempt);
-            self.kept_at_risk = detail("kept").is_some();
+            self.accepted_loss.exempt(attempt, exemption);
+            self.kept_at_risk = detail("kept").map(|_| exemption);
         }
         let (first, last) = (self.events.keys().next(), self.events.keys().next_back());
         let span = last.zip(first).map_or(0, |(last, first)| last - first + 1);

@@ -5,6 +5,7 @@
 //! tests/run simulation::replay --ignored --nocapture` replays a seed with its trace, and
 //! `VEDETTE_SCHEDULE=<file>` replays a saved schedule. docs/internals/testing.md has the steps.
 
+mod accepted_loss;
 mod adapter;
 mod archive;
 mod archive_health;

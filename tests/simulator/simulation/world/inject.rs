@@ -175,6 +175,10 @@ impl World {
         }
         let fault = if size == 1 { ApplyFault::Partial } else { ApplyFault::Rejected };
         self.note(format!("{} cannot apply writes ({fault:?})", self.nodes[node].node.address));
+        if fault == ApplyFault::Partial {
+            // Its data will match no offset, so it is no usable copy of any write.
+            self.record_destroyed_writes(node, 0);
+        }
         self.nodes[node].node.apply_fault = Some(fault);
         self.schedule(self.now_us + for_us, Event::ApplyFaultEnd { node });
     }
@@ -225,6 +229,8 @@ impl World {
             let most = self.nodes[node].node.offset().min(40);
             let lost = self.rng.u64(0..=most);
             self.note(format!("{} loses the last {lost} entries", self.nodes[node].node.address));
+            let kept = self.nodes[node].node.data.len().saturating_sub(lost as usize);
+            self.record_destroyed_writes(node, kept);
             self.nodes[node].node.tear(lost, size == 4);
         }
         self.schedule(self.now_us + for_us, Event::Restart { host, keep_data, keep_dir });

@@ -64,6 +64,9 @@ impl World {
             }
             Kind::Switchover => {
                 let (coordinated, force) = (fault.size == 1, fault.size == 2);
+                if force {
+                    self.checkers.accepted_loss.record_force_command();
+                }
                 let how = Switchover { to: instance, coordinated, force, timeout_ms: 0 };
                 Command::Failover { name, wish: FailoverRequest::Now(how) }
             }

@@ -128,10 +128,20 @@ impl World {
         }
     }
 
+    /// Records that a fault destroys this server's copy of the entries from position `first` on.
+    pub(super) fn record_destroyed_writes(&mut self, index: usize, first: usize) {
+        // The entries of a cluster include their key, and `ClusterChecker` judges them.
+        if self.cluster.is_none() {
+            let writes = self.nodes[index].node.data.iter().skip(first).copied().collect();
+            self.checkers.accepted_loss.record_destroyed(index, &writes);
+        }
+    }
+
     pub fn kill_node(&mut self, index: usize, keep_data: bool) {
         // Also if the server is down already, because it then restarts without its data.
         if !keep_data {
             self.record_lost_copy(index);
+            self.record_destroyed_writes(index, 0);
         }
         if !self.nodes[index].node.alive {
             return;
