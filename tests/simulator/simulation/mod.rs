@@ -21,6 +21,7 @@ mod fault_kind;
 mod grid;
 mod latency;
 mod layout;
+mod limit;
 mod membership;
 mod network;
 mod newest_copy;

@@ -4,38 +4,44 @@
 use super::Exemption::{self, *};
 use super::Shape::{self, Cluster, Group, Stock};
 use super::{Count, Counts};
+use crate::simulation::limit::{Limit, Sample};
 
-/// In thousandths of the confirmed writes of that shape. Each is a little above the larger of two shares: that of the
-/// usual seeds, and that of many more, which a release runs.
-const LIMITS: &[(Shape, Exemption, u64)] = &[
-    (Stock, Environment, 150),
-    (Stock, StockResync, 85),
-    (Stock, StockUnreportedReplica, 80),
-    (Group, Environment, 180),
-    (Group, Deleted, 42),
-    (Cluster, Environment, 180),
-    (Cluster, Deleted, 22),
-    (Cluster, RemovedServer, 15),
+/// In thousandths of the confirmed writes of that shape. Each maximum is a little above the larger of two shares: that
+/// of the usual seeds, and the mean.
+const LIMITS: &[(Shape, Exemption, Limit)] = &[
+    (Stock, Environment, Limit { mean: 113, max: 150 }),
+    (Stock, StockResync, Limit { mean: 48, max: 85 }),
+    (Stock, StockUnreportedReplica, Limit { mean: 58, max: 80 }),
+    (Group, Environment, Limit { mean: 139, max: 180 }),
+    (Group, Deleted, Limit { mean: 34, max: 42 }),
+    (Cluster, Environment, Limit { mean: 144, max: 180 }),
+    (Cluster, Deleted, Limit { mean: 12, max: 22 }),
+    (Cluster, RemovedServer, Limit { mean: 7, max: 15 }),
 ];
 /// For an exemption without a row. It occurs in so few worlds that a single one decides its share.
-const RARE_LIMIT: u64 = 10;
+const RARE: Limit = Limit { mean: 3, max: 10 };
+/// For all exemptions together, in thousandths of all confirmed writes.
+const TOTAL: Limit = Limit { mean: 184, max: 333 };
+/// One fault can exempt most writes of its world.
+const DISPERSION: f64 = 230.0;
 
-fn exceeded_limits(counts: &Counts) -> Vec<String> {
-    let exceeded = |(count, exempt): (&Count, &u64)| {
-        let Count::ExemptIn(shape, exemption) = *count else { return None };
-        let row = LIMITS.iter().find(|row| (row.0, row.1) == (shape, exemption));
-        let (limit, confirmed) = (row.map_or(RARE_LIMIT, |row| row.2), counts.get(Count::ConfirmedIn(shape)));
-        (exempt * 1000 > confirmed * limit).then(|| {
-            format!(
-                "{shape:?}: {exemption:?} covers {exempt} of {confirmed} writes, more than {limit} in 1000"
-            )
-        })
+fn exceeded_limits(counts: &Counts, has_usual_seeds: bool) -> Vec<String> {
+    let exceeded = |name: String, limit: Limit, exempt: u64, confirmed: u64| {
+        let allowed = limit.allowed(confirmed, Sample { has_usual_seeds, dispersion: DISPERSION });
+        (exempt > allowed).then(|| format!("{name}: {exempt} of {confirmed} writes, more than {allowed}"))
     };
-    counts.0.iter().filter_map(exceeded).collect()
+    let each = counts.0.iter().filter_map(|(count, exempt)| {
+        let Count::ExemptIn(shape, exemption) = *count else { return None };
+        let limit = LIMITS.iter().find(|row| (row.0, row.1) == (shape, exemption)).map_or(RARE, |row| row.2);
+        exceeded(format!("{exemption:?} in {shape:?}"), limit, *exempt, counts.get(Count::ConfirmedIn(shape)))
+    });
+    let confirmed = counts.get(Count::Confirmed);
+    let total = exceeded("all exemptions".to_owned(), TOTAL, confirmed - counts.get(Count::Verified), confirmed);
+    each.chain(total).collect()
 }
 
-pub(super) fn assert_within_limits(counts: &Counts) {
-    let exceeded = exceeded_limits(counts);
+pub(super) fn assert_within_limits(counts: &Counts, has_usual_seeds: bool) {
+    let exceeded = exceeded_limits(counts, has_usual_seeds);
     assert!(exceeded.is_empty(), "too many writes are exempt:\n{}", exceeded.join("\n"));
 }
 
@@ -46,7 +52,7 @@ fn each_shape_and_exemption_has_its_own_limit() {
         counts.increase(Count::ConfirmedIn(Stock), 1_000);
         counts.increase(Count::ConfirmedIn(Group), 100_000);
         counts.increase(Count::ExemptIn(shape, exemption), exempt);
-        !exceeded_limits(&counts).is_empty()
+        !exceeded_limits(&counts, true).is_empty()
     };
     assert!(!exceeds(Stock, Environment, 50));
     assert!(exceeds(Stock, Environment, 500), "the writes of other shapes do not count");

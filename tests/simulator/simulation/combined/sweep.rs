@@ -80,12 +80,16 @@ fn problems_are_reported_and_remedies_work() {
 
 #[test]
 fn last_copy_is_never_destroyed() {
+    let has_usual_seeds = seeds(1..1 + USUAL_SEEDS) == (1..1 + USUAL_SEEDS);
     let Totals { seeds, failovers, switchovers, cluster, combined: counts, .. } =
         run_sweep(Plan::combined, USUAL_SEEDS);
+    super::exemption_limits::assert_within_limits(&counts, has_usual_seeds);
+    if seeds < USUAL_SEEDS {
+        println!("coverage is not checked: fewer than {USUAL_SEEDS} seeds can lack a feature by chance");
+        return;
+    }
     super::features::assert_coverage(&counts, seeds);
     let moves = cluster.moves_committed;
-    super::exemption_limits::assert_within_limits(&counts);
-    assert!(counts.get(Count::Verified) * 3 > counts.get(Count::Confirmed) * 2, "too many writes are exempt");
     assert!(counts.get(Count::Serving) * 4 > seeds * 3, "too many worlds end without a master");
     assert!(failovers.min(switchovers).min(moves) * 10 > seeds, "too few masters and slots have changed");
     let minimums = [

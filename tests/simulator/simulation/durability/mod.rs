@@ -18,9 +18,9 @@
 //! again. `durability/coverage.rs` decides that from the injected faults. It ignores `+data-loss-risk`, so that the
 //! sentinels cannot excuse a loss by reporting it.
 //!
-//! A sweep fails unless it has checked more than three quarters of the replies and two thirds of the failovers. Clients
-//! do not connect to a server that has lost its directory until the sentinels have found it; `tests/chaos/durability`
-//! covers that case.
+//! A sweep fails unless each exemption stays within its limit (`exemption_limits`), and it has checked more than three
+//! quarters of the replies and two thirds of the failovers. Clients do not connect to a server that has lost its
+//! directory until the sentinels have found it; `tests/chaos/durability` covers that case.
 //!
 //! | ID | Invariant |
 //! |---|---|
@@ -33,6 +33,7 @@
 
 pub mod coverage;
 pub mod draw;
+mod exemption_limits;
 pub mod history;
 mod history_tests;
 pub mod model;

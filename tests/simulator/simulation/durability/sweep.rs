@@ -1,13 +1,16 @@
 //! The seed sweeps of durability worlds.
 
 use super::Counts;
+use super::exemption_limits::{self, Limits};
 use crate::simulation::run;
 use crate::simulation::schedule::{Plan, draw, read, write};
 use crate::simulation::seeds::seeds;
 use crate::simulation::sweep::{Totals, fail_with_schedule, sweep};
 
-fn run_sweep(shape: fn(u64) -> Plan, usual: u64) -> Totals {
-    let (failure, totals) = sweep(seeds(1..1 + usual), shape);
+fn run_sweep(shape: fn(u64) -> Plan, usual: u64, limits: Limits) -> Totals {
+    let range = seeds(1..1 + usual);
+    let has_usual_seeds = range == (1..1 + usual);
+    let (failure, totals) = sweep(range, shape);
     let Totals { seeds, left_to_operator, durability: ref counts, .. } = totals;
     let moves = totals.cluster.moves_committed;
     let summary =
@@ -16,6 +19,8 @@ fn run_sweep(shape: fn(u64) -> Plan, usual: u64) -> Totals {
     if let Some((plan, outcome)) = failure {
         fail_with_schedule(&plan, &outcome);
     }
+    let exceeded = exemption_limits::exceeded(limits, counts, seeds, has_usual_seeds);
+    assert!(exceeded.is_empty(), "{}: {summary}", exceeded.join("; "));
     let Counts { replied, checked, checked_failovers, exempt_failovers, .. } = *counts;
     assert!(checked * 4 > replied * 3, "too many operations are exempt: {summary}");
     assert!(checked_failovers > 2 * exempt_failovers, "too many failovers are exempt: {summary}");
@@ -28,19 +33,19 @@ fn run_sweep(shape: fn(u64) -> Plan, usual: u64) -> Totals {
 
 #[test]
 fn sync_group_is_linearizable() {
-    let counts = run_sweep(Plan::sync, 24).durability;
+    let counts = run_sweep(Plan::sync, 24, exemption_limits::SYNC).durability;
     assert!(counts.degradations > 0 && counts.mode_changes > 0, "the terms never changed: {counts:?}");
 }
 
 #[test]
 fn sync_disk_group_is_linearizable_across_power_cuts() {
-    let Totals { seeds, durability: counts, .. } = run_sweep(Plan::sync_disk, 12);
+    let Totals { seeds, durability: counts, .. } = run_sweep(Plan::sync_disk, 12, exemption_limits::SYNC_DISK);
     assert!(counts.checked_power_cuts > seeds, "too few power cuts: {counts:?}");
 }
 
 #[test]
 fn sync_cluster_is_linearizable_while_slots_move() {
-    let Totals { seeds, cluster: counts, .. } = run_sweep(Plan::sync_cluster, 6);
+    let Totals { seeds, cluster: counts, .. } = run_sweep(Plan::sync_cluster, 6, exemption_limits::SYNC_CLUSTER);
     assert!(counts.moves_committed > seeds, "too few moves: {counts:?}");
 }
 
