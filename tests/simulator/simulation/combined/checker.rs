@@ -32,6 +32,8 @@ pub struct Copies {
     pub on_disk: Values,
     /// Held by servers that an operator removed, which the other two sets leave out.
     pub on_removed: Values,
+    /// In the staged file of a committed restore that is not done. The next master must load it.
+    pub staged: Values,
 }
 
 #[derive(Default)]
@@ -130,6 +132,9 @@ impl Checker {
                 );
             }
         }
+        for id in before.staged.without(&after.staged).filter(|id| !after.anywhere.contains(*id)) {
+            self.exempt(id, reason);
+        }
         for id in before.on_disk.without(&after.on_disk) {
             self.write(id).was_on_damaged_disk = true;
         }
@@ -185,7 +190,7 @@ impl Checker {
             write.was_saved |= held.on_disk.contains(id);
             let has_left_disks =
                 write.must_be_on_disk() && !copies.iter().any(|any| any.on_disk.contains(id));
-            if held.anywhere.contains(id) && !has_left_disks {
+            if (held.anywhere.contains(id) && !has_left_disks) || held.staged.contains(id) {
                 continue;
             }
             let is_left_in_old_shard = left_alone.contains(id) && !held.anywhere.contains(id);

@@ -9,14 +9,14 @@ use crate::simulation::limit::{Limit, Sample};
 /// In thousandths of the confirmed writes of that shape. Each maximum is a little above the larger of two shares: that
 /// of the usual seeds, and the mean.
 const LIMITS: &[(Shape, Exemption, Limit)] = &[
-    (Stock, Environment, Limit { mean: 113, max: 150 }),
-    (Stock, StockResync, Limit { mean: 48, max: 85 }),
-    (Stock, StockUnreportedReplica, Limit { mean: 58, max: 80 }),
-    (Group, Environment, Limit { mean: 139, max: 180 }),
+    (Stock, Environment, Limit { mean: 118, max: 150 }),
+    (Stock, StockResync, Limit { mean: 51, max: 85 }),
+    (Stock, StockUnreportedReplica, Limit { mean: 60, max: 80 }),
+    (Group, Environment, Limit { mean: 137, max: 180 }),
     (Group, Deleted, Limit { mean: 34, max: 42 }),
-    (Cluster, Environment, Limit { mean: 144, max: 180 }),
-    (Cluster, Deleted, Limit { mean: 12, max: 22 }),
-    (Cluster, RemovedServer, Limit { mean: 7, max: 15 }),
+    (Cluster, Environment, Limit { mean: 133, max: 180 }),
+    (Cluster, Deleted, Limit { mean: 17, max: 22 }),
+    (Cluster, RemovedServer, Limit { mean: 5, max: 15 }),
 ];
 /// For an exemption without a row. It occurs in so few worlds that a single one decides its share.
 const RARE: Limit = Limit { mean: 3, max: 10 };

@@ -69,6 +69,10 @@ impl Directory {
         self.loaded_writes.clone()
     }
 
+    pub fn has_staged_file(&self) -> bool {
+        self.staged.is_some()
+    }
+
     pub fn delete_writer_file(&mut self) {
         self.aof.writer = None;
     }

@@ -46,7 +46,7 @@ impl Gauges for Unlimited {
 
 impl Process {
     pub fn has_staged_file(&self) -> bool {
-        self.directory.staged.is_some()
+        self.directory.has_staged_file()
     }
 
     pub fn is_loading_restore(&self) -> bool {

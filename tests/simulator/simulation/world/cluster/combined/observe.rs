@@ -44,6 +44,7 @@ impl World {
             } else {
                 copies.anywhere.add(&held);
                 copies.on_disk.add(&on_disk);
+                copies.staged.add(&self.staged_writes(node));
             }
         }
         copies

@@ -138,6 +138,18 @@ impl World {
         parts
     }
 
+    /// The writes in this server's staged file, from the first switch to the end of the restore.
+    pub(in crate::simulation::world::cluster::combined) fn staged_writes(&self, node: usize) -> Values {
+        let is_open = |data: &&RestoredData| {
+            data.stage == Stage::Switching && data.outcome.is_none() && !data.is_interrupted
+        };
+        let host = &self.cluster().processes[node];
+        let directory = host.process.as_ref().map_or(&host.directory, |process| &process.directory);
+        let data = self.combined().features.restored_data.as_ref().filter(is_open);
+        let slots = data.filter(|_| directory.has_staged_file()).into_iter().flat_map(|data| &data.slots);
+        slots.filter(|slot| slot.group == Some(self.group_of(node))).flat_map(|slot| slot.in_backup.newest()).collect()
+    }
+
     /// Until a server begins to switch, and for good if none does, all writes stay protected.
     pub(super) fn on_restore_switch(&mut self) {
         let combined = self.combined_mut();
