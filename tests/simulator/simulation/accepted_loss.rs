@@ -79,7 +79,8 @@ impl AcceptedLoss {
         if self.by_epoch.contains_key(&epoch) {
             self.destroyed.values().for_each(|of_server| writes.add(of_server));
         }
-        let copies = |write: u64| self.destroyed.values().filter(|of_server| of_server.contains(write)).count();
+        let copies =
+            |write: u64| self.destroyed.values().filter(|of_server| of_server.contains(write)).count();
         writes.newest().filter(|write| copies(*write) > self.quorum).collect()
     }
 }
@@ -101,7 +102,8 @@ mod tests {
         for (id, kind) in [(1, EventKind::TryFailover), (2, EventKind::DataLossRisk)] {
             let (group, payload) = Default::default();
             let details = vec![("cause".to_owned(), cause.to_owned())];
-            checkers.event(0, &Event { id, at_ms: 0, kind, group, epoch: 2, instance: None, payload, details });
+            checkers
+                .event(0, &Event { id, at_ms: 0, kind, group, epoch: 2, instance: None, payload, details });
         }
         checkers
     }
@@ -128,8 +130,15 @@ mod tests {
         };
         assert!(!is_excused(true, "down", |_| ()));
         assert!(!is_excused(true, "forced", |_| ()), "no operator asked for it");
-        assert!(!is_excused(true, "down", |checkers| destroy(checkers, 0, WRITE)), "a replica confirmed it too");
-        assert!(!is_excused(true, "down", |checkers| (0..2).for_each(|node| destroy(checkers, node, WRITE - 1))));
+        assert!(
+            !is_excused(true, "down", |checkers| destroy(checkers, 0, WRITE)),
+            "a replica confirmed it too"
+        );
+        assert!(!is_excused(true, "down", |checkers| (0..2).for_each(|node| destroy(
+            checkers,
+            node,
+            WRITE - 1
+        ))));
         assert!(is_excused(true, "down", destroy_both_copies));
         assert!(is_excused(true, "forced", force));
         assert!(is_excused(false, "down", |_| ()));

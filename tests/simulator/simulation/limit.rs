@@ -43,6 +43,9 @@ fn only_small_samples_of_other_seeds_get_an_allowance() {
         Limit { mean: 100, max: 150 }.allowed(total, Sample { has_usual_seeds, dispersion: 200.0 })
     };
     assert_eq!(allowed(2_000, true), 300);
-    assert!((700..2_000).contains(&allowed(2_000, false)), "one large world may be exempt, but not all of them");
+    assert!(
+        (700..2_000).contains(&allowed(2_000, false)),
+        "one large world may be exempt, but not all of them"
+    );
     assert_eq!(allowed(200_000, false), 30_000);
 }

@@ -36,7 +36,8 @@ fn exceeded_limits(counts: &Counts, has_usual_seeds: bool) -> Vec<String> {
         exceeded(format!("{exemption:?} in {shape:?}"), limit, *exempt, counts.get(Count::ConfirmedIn(shape)))
     });
     let confirmed = counts.get(Count::Confirmed);
-    let total = exceeded("all exemptions".to_owned(), TOTAL, confirmed - counts.get(Count::Verified), confirmed);
+    let total =
+        exceeded("all exemptions".to_owned(), TOTAL, confirmed - counts.get(Count::Verified), confirmed);
     each.chain(total).collect()
 }
 

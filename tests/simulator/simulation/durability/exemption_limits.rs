@@ -20,10 +20,8 @@ pub(super) const SYNC_DISK: Limits = &[
     (ForcedFailover, Limit { mean: 250, max: 350 }),
     (Asynchronous, Limit { mean: 90, max: 170 }),
 ];
-pub(super) const SYNC_CLUSTER: Limits = &[
-    (TooManyLosses, Limit { mean: 3000, max: 3500 }),
-    (LossWhileDegraded, Limit { mean: 170, max: 340 }),
-];
+pub(super) const SYNC_CLUSTER: Limits =
+    &[(TooManyLosses, Limit { mean: 3000, max: 3500 }), (LossWhileDegraded, Limit { mean: 170, max: 340 })];
 const RARE: Limit = Limit { mean: 30, max: 40 };
 /// A power cut exempts every shard at once, and a world that draws a kind of fault draws it several times.
 const DISPERSION: f64 = 4.0;

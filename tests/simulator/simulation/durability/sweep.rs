@@ -39,13 +39,15 @@ fn sync_group_is_linearizable() {
 
 #[test]
 fn sync_disk_group_is_linearizable_across_power_cuts() {
-    let Totals { seeds, durability: counts, .. } = run_sweep(Plan::sync_disk, 12, exemption_limits::SYNC_DISK);
+    let Totals { seeds, durability: counts, .. } =
+        run_sweep(Plan::sync_disk, 12, exemption_limits::SYNC_DISK);
     assert!(counts.checked_power_cuts > seeds, "too few power cuts: {counts:?}");
 }
 
 #[test]
 fn sync_cluster_is_linearizable_while_slots_move() {
-    let Totals { seeds, cluster: counts, .. } = run_sweep(Plan::sync_cluster, 6, exemption_limits::SYNC_CLUSTER);
+    let Totals { seeds, cluster: counts, .. } =
+        run_sweep(Plan::sync_cluster, 6, exemption_limits::SYNC_CLUSTER);
     assert!(counts.moves_committed > seeds, "too few moves: {counts:?}");
 }
 

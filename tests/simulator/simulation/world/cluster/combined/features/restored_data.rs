@@ -147,7 +147,10 @@ impl World {
         let directory = host.process.as_ref().map_or(&host.directory, |process| &process.directory);
         let data = self.combined().features.restored_data.as_ref().filter(is_open);
         let slots = data.filter(|_| directory.has_staged_file()).into_iter().flat_map(|data| &data.slots);
-        slots.filter(|slot| slot.group == Some(self.group_of(node))).flat_map(|slot| slot.in_backup.newest()).collect()
+        slots
+            .filter(|slot| slot.group == Some(self.group_of(node)))
+            .flat_map(|slot| slot.in_backup.newest())
+            .collect()
     }
 
     /// Until a server begins to switch, and for good if none does, all writes stay protected.
