@@ -7,6 +7,7 @@
 use super::client_drain::ClientDrain;
 use super::persist_role::persist_role;
 use super::wanted::proxy_needs_errors;
+use crate::base::model::safeguard::Safeguard;
 use crate::base::model::{Address, Epoch};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::Instant;
@@ -41,31 +42,41 @@ impl Demotions {
     /// Lists the clients of a stock master once in each switchover. Call it after the pause, when no write adds a reply.
     pub(crate) fn look_for_slow_readers(&mut self, view: &GroupView, out: &mut Output, epoch: Epoch) {
         let master = &view.group.master;
-        if !view.group.bundled
-            && self.listed_clients(view, master).is_none()
-            && !proxy_needs_errors(view, master)
-        {
+        let is_asked =
+            view.master().is_some_and(|it| it.awaits(|request| *request == Request::ListClientOutput));
+        if self.lacks_list(view) && !is_asked {
             let clients = ClientDrain::begin(view, out, master);
             self.planned = clients.map(|clients| Planned { epoch, master: master.clone(), clients });
         }
     }
 
-    /// Whether clients must be disconnected one by one before the demotion, because it has to spare a slow reader.
-    pub(crate) fn has_clients_to_disconnect(&self, view: &GroupView) -> bool {
-        self.listed_clients(view, &view.group.master)
-            .is_some_and(|it| it.has_slow_readers() && it.has_finished_clients())
+    /// Whether the demotion should wait for the list, or for the clients that must be disconnected one by one.
+    pub(crate) fn is_preparing(&self, view: &GroupView) -> bool {
+        let clients = self.listed_clients(view, &view.group.master);
+        self.lacks_list(view) || clients.is_some_and(|it| it.has_slow_readers() && it.has_finished_clients())
     }
 
     pub(crate) fn disconnect_listed_clients(&mut self, view: &GroupView, out: &mut Output) {
-        if self.has_clients_to_disconnect(view)
+        if self.is_preparing(view)
+            && !self.lacks_list(view)
             && let Some(Planned { master, clients, .. }) = &mut self.planned
         {
             clients.disconnect_finished(view, out, master);
         }
     }
 
-    pub(super) fn has_slow_readers(&self, view: &GroupView, address: &Address) -> bool {
-        self.listed_clients(view, address).is_some_and(ClientDrain::has_slow_readers)
+    /// Without the list that was asked for, any client may be one.
+    pub(super) fn may_have_slow_readers(&self, view: &GroupView, address: &Address) -> bool {
+        self.listed_clients(view, address).is_some_and(|it| !it.has_list() || it.has_slow_readers())
+    }
+
+    fn lacks_list(&self, view: &GroupView) -> bool {
+        let master = &view.group.master;
+        !view.group.bundled
+            && view.master_info().is_some()
+            && !proxy_needs_errors(view, master)
+            && Safeguard::SwitchoverReplies.is_enabled()
+            && !self.listed_clients(view, master).is_some_and(ClientDrain::has_list)
     }
 
     fn listed_clients(&self, view: &GroupView, address: &Address) -> Option<&ClientDrain> {

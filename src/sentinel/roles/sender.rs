@@ -99,7 +99,7 @@ impl RoleSender {
     /// [`Wanted::commands`], without a `CLIENT KILL` that would discard replies (guarantee P18).
     fn commands(&self, view: &GroupView, address: &Address, wanted: &Wanted) -> Vec<Request> {
         let mut commands = wanted.commands(view, address);
-        if self.demotions.has_slow_readers(view, address) {
+        if self.demotions.may_have_slow_readers(view, address) {
             commands.retain(|request| *request != Request::Disconnect { subscribers: false });
         }
         commands

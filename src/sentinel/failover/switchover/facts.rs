@@ -62,7 +62,7 @@ impl SwitchoverAttempt {
 
     fn master_owes_replies(&self, cx: &Context, roles: &RoleSender) -> bool {
         let State::CatchingUp(stop) = self.state else { return false };
-        if roles.demotions.has_clients_to_disconnect(cx.view) {
+        if roles.demotions.is_preparing(cx.view) {
             return cx.view.now.since(stop.since) <= cx.limits().pause / 2;
         }
         let Some(master) = cx.view.master_info().and_then(|info| info.bundled.as_ref()) else { return false };

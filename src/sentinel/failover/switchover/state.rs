@@ -102,8 +102,8 @@ pub(super) struct Master {
     pub cannot_be_stopped: bool,
     /// Its offset, once it was read after the pause.
     pub final_offset: Option<Offset>,
-    /// A fence would discard replies to executed requests (guarantee P18). A stock master is awaited only until the
-    /// clients to which it owes nothing are disconnected.
+    /// A fence would discard replies to executed requests (guarantee P18). A stock master is awaited only until its
+    /// clients are listed, and those to which it owes nothing can be disconnected.
     pub owes_replies: bool,
     pub fence: Fence,
 }
