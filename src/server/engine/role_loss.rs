@@ -4,6 +4,7 @@
 //!
 //! The reply gate alone decides which outstanding replies may be sent. These clients still get an error:
 //! - a client that connects to a settled replica, because it chose that server;
+//! - a client that connects well into an outage, because some libraries resend a request after every close, forever;
 //! - a cluster client, because a redirection tells it more;
 //! - a link that a proxy has attached, because a marked refusal proves that the request did not run;
 //! - a sentinel, whose connection also carries its orders.
@@ -55,7 +56,13 @@ impl Server {
         out: &mut Vec<u8>,
         mark: usize,
     ) {
-        if self.must_find_master(now, session) {
+        if !self.must_find_master(now, session) {
+            return;
+        }
+        if self.replication.connected_during_outage(&self.cx, session) {
+            // It keeps the error, but must still leave a server that may have been replaced.
+            session.leaves |= self.replication.is_replica() || self.replication.is_isolated(now);
+        } else {
             out.truncate(mark);
             session.leaves = true;
         }

@@ -249,3 +249,26 @@ fn an_operator_can_ask_a_master_without_a_lease_for_its_state() {
     assert!(output.starts_with("*3\r\n$6\r\nmaster") && output.contains("vedette_vouched:no"), "{output}");
     assert!(!master.connections[operator].is_closed);
 }
+
+#[test]
+fn a_client_that_connects_well_into_an_outage_gets_the_error() {
+    for (change, members, is_closed) in [
+        (Change::Fence, "127.0.0.1:1", true),
+        (Change::Isolation, "127.0.0.1:1", true),
+        (Change::LostLease, "\"\"", false),
+    ] {
+        let mut master = Master::new(members, "");
+        let early = master.connect();
+        change.finish(&mut master);
+        master.pass(6000);
+        let late = master.connect();
+        [early, late].into_iter().for_each(|client| master.send(client, "SET k 1"));
+        assert_eq!(
+            (master.output(early).as_str(), master.connections[early].is_closed),
+            ("", true),
+            "{change:?}"
+        );
+        assert!(master.output(late).starts_with("-READONLY"), "{change:?}");
+        assert_eq!(master.connections[late].is_closed, is_closed, "{change:?}");
+    }
+}

@@ -115,6 +115,8 @@ struct MasterSide {
     sends_records: bool,
     /// When this server last gave up the master role, if that was a planned switchover.
     switched_over_at: Option<Instant>,
+    /// When this server last gave up the master role, or began to refuse writes for lack of a lease.
+    stopped_serving_at: Option<Instant>,
 }
 
 /// State for following a master. Unlike [`Upstream`], it outlasts a change of master.

@@ -15,6 +15,8 @@ use crate::server::{Action, Level};
 const DISCONNECT_DELAY_MAX: Duration = Duration::from_secs(1);
 /// For this long after a demotion, clients may still be sent here by a sentinel with stale information.
 const MISDIRECTED_CLIENT_WINDOW: Duration = Duration::from_secs(1);
+/// By this time after a master stops serving, the sentinels have normally named its successor.
+const SUCCESSOR_EXPECTED_WITHIN: Duration = Duration::from_secs(5);
 
 /// Time after a promotion by which sentinels list the other servers as replicas instead of this one.
 const READER_DISCONNECT_DELAY: Duration = Duration::from_millis(500);
@@ -100,6 +102,7 @@ impl Replicator {
     /// The first step of a demotion: decides whether it is a planned switchover.
     pub(crate) fn begin_demotion(&mut self, cx: &Context, now: Instant) {
         self.master.switched_over_at = self.is_planned_demotion(cx, now).then_some(now);
+        self.master.stopped_serving_at = Some(now);
     }
 
     /// A planned switchover waits until the standby has reached the offset that this master reported, so online
@@ -150,6 +153,13 @@ impl Replicator {
 
     pub(crate) fn is_replica_or_sentinel(&self, session: &Session) -> bool {
         session.class == Class::Replica || self.state.supervision.supervisors.contains(&session.id)
+    }
+
+    /// Whether the client connected so long after this server stopped serving that it probably has no other address.
+    pub(crate) fn connected_during_outage(&self, cx: &Context, session: &Session) -> bool {
+        let is_down = self.is_awaiting_role() || (self.is_master() && self.master.write_hold.has_timed_out());
+        let since = self.master.stopped_serving_at.unwrap_or(cx.started.mono);
+        is_down && session.created > since + SUCCESSOR_EXPECTED_WITHIN
     }
 
     /// Whether a client of this restarted, fenced or just demoted server may still take it for the master.

@@ -145,6 +145,7 @@ impl Replicator {
                 self.state.supervision.release_hint()
             );
             cx.log(Level::Warning, message);
+            self.master.stopped_serving_at = Some(now);
             self.resume_held_writes(cx, false);
         }
         let became_isolated = self.master.write_hold.timed_out && self.tick_isolation(cx, now);

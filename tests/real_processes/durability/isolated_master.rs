@@ -76,12 +76,12 @@ fn a_master_that_cannot_have_been_replaced_keeps_its_reads() {
         end_lease(&mut server.connect(), "g", members);
         eventually("writes are refused", || {
             replica.acknowledge(0);
-            server.connect().try_ask(&["SET", "k", "1"]).is_none()
+            server.connect().try_ask(&["SET", "k", "1"]).is_none_or(|reply| reply.error().is_some())
         });
     }
     eventually("the last server to lose its lease refuses reads", || {
         replica.acknowledge(0);
-        isolated.connect().try_ask(&["GET", "k"]).is_none()
+        isolated.connect().try_ask(&["GET", "k"]).is_none_or(|reply| reply.error().is_some())
     });
     for server in [&alone, &followed] {
         assert_eq!(server.connect().line("GET k").error(), None);
