@@ -54,6 +54,7 @@ class Trial:
         # Guards the workloads, whose jobs another thread sends so that the rate does not depend on the steps of an event.
         self.lock, self.ended = threading.Lock(), threading.Event()
         self.round, self.burst_ends_at = 0, 0.0
+        self.finished_events: list[str] = []
 
     def wait_for(self, what: str, condition: Callable[[], object]) -> None:
         deadline = time.monotonic() + STEP_TIMEOUT_S
@@ -128,17 +129,18 @@ class Trial:
     def play(self, number: int, event: str) -> None:
         began = time.monotonic()
         for workload in self.workloads:
-            workload.event = number
+            workload.begin_event(number)
         EVENTS[event](self, self.fleet.master())
         self.recover()
+        self.finished_events.append(event)
         failures = "".join(
             f"; {workload.name} {role} {measure}" for workload in self.workloads for at, role, measure in workload.failures if at == number
         )
         took = time.monotonic() - began
         print(f"{time.strftime('%T')} {self.title}: event {number} ({event}, round {self.round}), {took:.0f} s{failures}", flush=True)
 
-    def run(self, libraries: list[str], schedule: list[tuple[int, str]]) -> list[dict]:
-        """`schedule` lists rounds and events. Returns the counts of each library in each event."""
+    def run(self, libraries: list[str], schedule: list[tuple[int, str]]) -> None:
+        """`schedule` lists rounds and events."""
         self.fleet.start()
         environment = self.deployment.connect(self.fleet)
         threading.Thread(target=self.send_jobs, daemon=True).start()
@@ -160,11 +162,14 @@ class Trial:
             self.ended.set()
             for workload in self.workloads:
                 workload.stop()
+
+    def rows(self) -> list[dict]:
+        """The counts of each library in each finished event."""
         counts = {workload.name: workload.counts() for workload in self.workloads}
         return [
             {"library": library, "event": event, "counts": counts[library][number]}
-            for library in libraries
-            for number, (_, event) in enumerate(schedule, 1)
+            for library in counts
+            for number, event in enumerate(self.finished_events, 1)
         ]
 
 

@@ -65,6 +65,8 @@ class Workload:
         self.processes: dict[str, subprocess.Popen] = {}
         # The number of the current event, from 1.
         self.event = 0
+        # From the start of an event until the group is healthy again.
+        self.in_event = False
         # The event and the queue of each job, by its number.
         self.jobs: list[tuple[int, str]] = []
         # The event, the role and `exits` or `hangs`.
@@ -85,7 +87,7 @@ class Workload:
 
     def send_due_jobs(self, in_burst: bool) -> None:
         now = time.monotonic()
-        for queue in {BUSY, *self.unproven}.intersection(self.library.queues):
+        for queue in {BUSY}.intersection(self.library.queues) if self.in_event else self.unproven:
             interval_ms = self.library.job_ms if in_burst and queue == BUSY else self.library.interval_ms
             if now >= self.sent_at[queue] + interval_ms / 1000:
                 self.sent_at[queue] = now
@@ -94,7 +96,11 @@ class Workload:
                     self.processes[PRODUCER].stdin.raw.write(f"{queue} {len(self.jobs)}\n".encode())
                 self.jobs.append((self.event, queue))
 
+    def begin_event(self, number: int) -> None:
+        self.event, self.in_event = number, True
+
     def begin_probe(self) -> None:
+        self.in_event = False
         self.unproven, self.first_probe = set(self.library.queues), len(self.jobs)
         self.postpone_hang()
 
@@ -110,8 +116,9 @@ class Workload:
         runs = self.journal.lines["got"]
         known = len(runs)
         self.journal.read_new_lines()
-        # A worker that is still running older jobs does not hang.
-        if any(self.jobs[int(fields[0])][1] in self.unproven for fields in runs[known:]):
+        # A worker that is still running older jobs does not hang, and further jobs would only lengthen its queue.
+        for queue in self.unproven.intersection(self.jobs[int(fields[0])][1] for fields in runs[known:]):
+            self.sent_at[queue] = time.monotonic()
             self.postpone_hang()
         self.unproven -= self.probed_queues("got")
         failed = {role: "exits" for role, process in self.processes.items() if process.poll() is not None}
