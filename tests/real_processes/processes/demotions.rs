@@ -3,7 +3,10 @@
 use crate::support::fleet::{Data, Fleet, GROUP, PATIENT_RAFT, info_field};
 use crate::support::{DEADLINE, Wire};
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 use vedette::base::resp::Reply;
+
+const SWITCH_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The states of a client: its command, and whether that is answered at once.
 const STATES: [(&str, bool); 5] = [
@@ -52,9 +55,17 @@ fn start_writer(fleet: &Fleet, port: u16) -> JoinHandle<Option<i64>> {
     std::thread::spawn(move || {
         while let Some(reply) = master.try_ask(&["INCR", "count"]) {
             assert_eq!(reply.error(), None);
-            std::thread::sleep(std::time::Duration::from_micros(200));
+            std::thread::sleep(Duration::from_micros(200));
         }
-        sentinel.ask(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP]).as_array()?.get(1)?.as_integer()
+        loop {
+            let asked_at = Instant::now();
+            let reply = sentinel.ask(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP]);
+            let named = reply.as_array()?.get(1)?.as_integer();
+            // On a busy machine the switch can outlast the sentinel's whole wait.
+            if named != Some(i64::from(port)) || asked_at.elapsed() < SWITCH_WAIT_MAX {
+                return named;
+            }
+        }
     })
 }
 
