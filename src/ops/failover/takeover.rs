@@ -78,11 +78,11 @@ pub(crate) fn run(options: &TakeoverOptions) -> Result<(), Failure> {
             left.join("\n")
         )));
     }
-    print_result(
-        options.json,
-        &result,
-        text + "This site has taken over. When the old site returns, it becomes the standby.\n",
-    )
+    let mut text = text + "This site has taken over. When the old site returns, it becomes the standby.\n";
+    if with_sites(&before).any(|group| !group.master.bundled) {
+        text += "Its stock servers are then overwritten. To keep their last writes, copy their files before they start.\n";
+    }
+    print_result(options.json, &result, text)
 }
 
 fn stopped_groups(status: &Status) -> impl Iterator<Item = String> {
