@@ -33,7 +33,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use switch_wait::{SWITCH_WAIT_MAX, SwitchWait};
+use switch_wait::{SwitchWait, wait_max};
 
 /// An action that a client request needs from the core or the process.
 #[derive(Debug)]
@@ -362,7 +362,7 @@ impl Clients {
             if !argv.is_empty() {
                 let mark = out.len();
                 let last_event_sent = &mut client.last_event_sent;
-                let deadline = client.switch_deadline.take().unwrap_or(now.mono + SWITCH_WAIT_MAX);
+                let deadline = client.switch_deadline.take().unwrap_or_else(|| now.mono + wait_max(&argv, source));
                 let may_await_switch = now.mono < deadline;
                 let mut request = Request {
                     hub: &mut self.hub,

@@ -8,7 +8,14 @@ use crate::base::stdx::time::{Duration, Instant, Now};
 use std::collections::VecDeque;
 
 /// Long enough for a commit. A switchover that waits for its standby takes longer, and the old master serves reads then.
-pub(super) const SWITCH_WAIT_MAX: Duration = Duration::from_millis(500);
+const WAIT_MAX: Duration = Duration::from_millis(500);
+/// The clients of other groups wait too, and redis-py's examples give a sentinel 100 ms.
+const LIST_WAIT_MAX: Duration = Duration::from_millis(50);
+
+/// How long a request may wait. One without a group's name, as `SENTINEL MASTERS`, concerns every group.
+pub(super) fn wait_max(argv: &[&[u8]], source: &dyn Source) -> Duration {
+    if argv.len() <= 2 && source.ledger().groups.len() > 1 { LIST_WAIT_MAX } else { WAIT_MAX }
+}
 
 #[derive(Default)]
 pub(super) struct SwitchWait {
