@@ -58,8 +58,9 @@ pub(super) struct ProblemInputs {
 }
 
 impl ProblemInputs {
-    pub(super) fn has_transparent_proxy(&self, group: &str) -> bool {
-        self.process.proxies.iter().any(|proxy| proxy.name == group && proxy.mode == "transparent")
+    /// The groups whose transparent proxy is connected to this sentinel.
+    pub(super) fn proxied_groups(&self) -> impl Iterator<Item = &String> {
+        self.process.proxies.iter().filter(|proxy| proxy.mode == "transparent").map(|proxy| &proxy.name)
     }
 
     fn of_peers(&self) -> impl Iterator<Item = Problem> {
@@ -116,7 +117,8 @@ impl Sentinel {
     }
 
     pub(super) fn report_readiness(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        let (registry, checks) = (self.monitor.registry(), self.problem_inputs.process.checks.clone());
+        let (registry, mut checks) = (self.monitor.registry(), self.problem_inputs.process.checks.clone());
+        checks.proxied_groups = self.problem_inputs.proxied_groups().cloned().collect();
         let report = self.readiness.update(now, self.config.id, &self.ledger, &self.peers, registry, checks);
         for to in Readiness::recipients(&self.ledger, &self.peers) {
             actions.push(Action::SendPeer { to, message: PeerMessage::Readiness(report.clone()) });

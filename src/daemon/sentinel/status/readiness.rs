@@ -36,6 +36,7 @@ impl ReadinessChecks {
         ProcessChecks {
             dial_faults: self.dials.faults.clone(),
             disk_fault: hangs.then(|| "it does not finish".to_owned()).or_else(|| self.disk.faults.clone()),
+            ..ProcessChecks::default()
         }
     }
 }

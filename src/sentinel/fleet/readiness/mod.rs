@@ -39,6 +39,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 pub(crate) struct ProcessChecks {
     pub dial_faults: BTreeMap<NodeId, String>,
     pub disk_fault: Option<String>,
+    /// The groups whose transparent proxy is among its clients.
+    pub proxied_groups: BTreeSet<String>,
 }
 
 #[derive(Debug, Default)]
@@ -91,6 +93,11 @@ impl Readiness {
         self.overdue.on_process_pause(pause);
     }
 
+    /// A proxy may know only some of the sentinels.
+    pub(crate) fn has_transparent_proxy(&self, group: &str) -> bool {
+        self.reports.values().any(|(report, _)| report.proxied_groups.contains(group))
+    }
+
     /// The peers that exchange reports with this sentinel.
     pub(crate) fn recipients<'a>(
         ledger: &Ledger,
@@ -125,6 +132,7 @@ impl Readiness {
                 access => Some((at.clone(), access)),
             })
         });
+        let is_stock = |name: &String| ledger.groups.get(name).is_some_and(|group| !group.bundled);
         let report = Report {
             linked: linked.map(|(id, _)| *id).collect(),
             dial_faults: process.dial_faults,
@@ -132,6 +140,7 @@ impl Readiness {
             is_truncated: unproven.next().is_some(),
             disk_fault: process.disk_fault,
             webhooks: self.webhooks.own.clone(),
+            proxied_groups: process.proxied_groups.into_iter().filter(is_stock).collect(),
         };
         self.record(now, own, report.clone());
         let members = &ledger.membership.members;

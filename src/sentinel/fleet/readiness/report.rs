@@ -29,6 +29,9 @@ pub struct Report {
     pub(super) disk_fault: Option<String>,
     #[serde(skip_serializing_if = "WebhookReport::is_empty")]
     pub(super) webhooks: WebhookReport,
+    /// The stock groups whose transparent proxy is connected to it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) proxied_groups: BTreeSet<String>,
 }
 
 impl Report {

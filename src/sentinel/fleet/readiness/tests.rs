@@ -152,6 +152,19 @@ fn a_broken_disk_has_no_vote() {
 const LEVEL_10: &[u8] = include_bytes!("../../../../tests/released/level-10/readiness-report.json");
 
 #[test]
+fn a_proxy_counts_while_any_sentinel_reports_it() {
+    let reported_until = |last| {
+        table_after(10, move |second, id, report| {
+            report.proxied_groups.extend((id == 3 && second <= last).then(|| "cache".to_owned()));
+            true
+        })
+    };
+    assert!(reported_until(10).has_transparent_proxy("cache"));
+    assert!(!reported_until(10).has_transparent_proxy("jobs"));
+    assert!(!reported_until(9).has_transparent_proxy("cache"));
+}
+
+#[test]
 fn the_report_of_level_10_is_read_and_written_unchanged() {
     let servers = [
         (Address::new("a", 1), Proof::Unknown),
@@ -164,6 +177,7 @@ fn the_report_of_level_10_is_read_and_written_unchanged() {
         servers: servers.into(),
         is_truncated: true,
         disk_fault: Some("full".to_owned()),
+        proxied_groups: ["cache".to_owned()].into(),
         ..Report::default()
     };
     assert_eq!(Report::decode(LEVEL_10).as_ref(), Some(&report));
