@@ -362,7 +362,8 @@ impl Clients {
             if !argv.is_empty() {
                 let mark = out.len();
                 let last_event_sent = &mut client.last_event_sent;
-                let deadline = client.switch_deadline.take().unwrap_or_else(|| now.mono + wait_max(&argv, source));
+                let deadline =
+                    client.switch_deadline.take().unwrap_or_else(|| now.mono + wait_max(&argv, source));
                 let may_await_switch = now.mono < deadline;
                 let mut request = Request {
                     hub: &mut self.hub,
