@@ -25,9 +25,9 @@ const TOTAL: Limit = Limit { mean: 184, max: 333 };
 /// One fault can exempt most writes of its world.
 const DISPERSION: f64 = 230.0;
 
-fn exceeded_limits(counts: &Counts, has_usual_seeds: bool) -> Vec<String> {
+fn exceeded_limits(counts: &Counts, is_strict: bool) -> Vec<String> {
     let exceeded = |name: String, limit: Limit, exempt: u64, confirmed: u64| {
-        let allowed = limit.allowed(confirmed, Sample { has_usual_seeds, dispersion: DISPERSION });
+        let allowed = limit.allowed(confirmed, Sample { is_strict, dispersion: DISPERSION });
         (exempt > allowed).then(|| format!("{name}: {exempt} of {confirmed} writes, more than {allowed}"))
     };
     let each = counts.0.iter().filter_map(|(count, exempt)| {
@@ -41,8 +41,8 @@ fn exceeded_limits(counts: &Counts, has_usual_seeds: bool) -> Vec<String> {
     each.chain(total).collect()
 }
 
-pub(super) fn assert_within_limits(counts: &Counts, has_usual_seeds: bool) {
-    let exceeded = exceeded_limits(counts, has_usual_seeds);
+pub(super) fn assert_within_limits(counts: &Counts, is_strict: bool) {
+    let exceeded = exceeded_limits(counts, is_strict);
     assert!(exceeded.is_empty(), "too many writes are exempt:\n{}", exceeded.join("\n"));
 }
 

@@ -5,7 +5,7 @@ use super::{Count, Counts, Proof, Repair, Shape};
 use crate::simulation::schedule::{Plan, draw, read, write};
 use crate::simulation::seeds::seeds;
 use crate::simulation::sweep::{Totals, fail_with_schedule, number, sweep, sweep_all};
-use crate::simulation::{Outcome, run};
+use crate::simulation::{Outcome, limit, run};
 use std::collections::BTreeMap;
 
 const USUAL_SEEDS: u64 = 300;
@@ -80,10 +80,10 @@ fn problems_are_reported_and_remedies_work() {
 
 #[test]
 fn last_copy_is_never_destroyed() {
-    let has_usual_seeds = seeds(1..1 + USUAL_SEEDS) == (1..1 + USUAL_SEEDS);
+    let is_strict = limit::is_strict(&seeds(1..1 + USUAL_SEEDS), USUAL_SEEDS);
     let Totals { seeds, failovers, switchovers, cluster, combined: counts, .. } =
         run_sweep(Plan::combined, USUAL_SEEDS);
-    super::exemption_limits::assert_within_limits(&counts, has_usual_seeds);
+    super::exemption_limits::assert_within_limits(&counts, is_strict);
     if seeds < USUAL_SEEDS {
         println!("coverage is not checked: fewer than {USUAL_SEEDS} seeds can lack a feature by chance");
         return;

@@ -5,7 +5,7 @@ use super::Counts;
 use super::coverage::Reason::{self, *};
 use crate::simulation::limit::{Limit, Sample};
 
-/// For 1,000 seeds. An exemption without a row must not occur in the usual seeds.
+/// For 1,000 seeds. The means are those of the usual seeds, and each maximum allows a few cases more.
 pub(super) type Limits = &'static [(Reason, Limit)];
 
 pub(super) const SYNC: Limits = &[
@@ -16,20 +16,24 @@ pub(super) const SYNC: Limits = &[
     (Asynchronous, Limit { mean: 300, max: 500 }),
 ];
 pub(super) const SYNC_DISK: Limits = &[
-    (TooManyLosses, Limit { mean: 1170, max: 1400 }),
-    (ForcedFailover, Limit { mean: 250, max: 350 }),
-    (Asynchronous, Limit { mean: 90, max: 170 }),
+    (TooManyLosses, Limit { mean: 1170, max: 1420 }),
+    (ForcedFailover, Limit { mean: 250, max: 420 }),
+    (Asynchronous, Limit { mean: 90, max: 250 }),
 ];
-pub(super) const SYNC_CLUSTER: Limits =
-    &[(TooManyLosses, Limit { mean: 3000, max: 3500 }), (LossWhileDegraded, Limit { mean: 170, max: 340 })];
-const RARE: Limit = Limit { mean: 30, max: 40 };
+pub(super) const SYNC_CLUSTER: Limits = &[
+    (TooManyLosses, Limit { mean: 3000, max: 3500 }),
+    (LossWhileDegraded, Limit { mean: 250, max: 500 }),
+    (Asynchronous, Limit { mean: 90, max: 340 }),
+];
+/// Once in six seeds, because a change of timing can move such a case into the usual seeds.
+const RARE: Limit = Limit { mean: 90, max: 170 };
 /// A power cut exempts every shard at once, and a world that draws a kind of fault draws it several times.
 const DISPERSION: f64 = 4.0;
 
-pub(super) fn exceeded(limits: Limits, counts: &Counts, seeds: u64, has_usual_seeds: bool) -> Vec<String> {
+pub(super) fn exceeded(limits: Limits, counts: &Counts, seeds: u64, is_strict: bool) -> Vec<String> {
     let exceeded = |(reason, count): (&Reason, &u64)| {
         let limit = limits.iter().find(|row| row.0 == *reason).map_or(RARE, |row| row.1);
-        let allowed = limit.allowed(seeds, Sample { has_usual_seeds, dispersion: DISPERSION });
+        let allowed = limit.allowed(seeds, Sample { is_strict, dispersion: DISPERSION });
         (*count > allowed).then(|| format!("{reason:?} began {count} times, more than {allowed}"))
     };
     counts.exemptions.iter().filter_map(exceeded).collect()

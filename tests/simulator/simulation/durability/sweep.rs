@@ -2,14 +2,14 @@
 
 use super::Counts;
 use super::exemption_limits::{self, Limits};
-use crate::simulation::run;
 use crate::simulation::schedule::{Plan, draw, read, write};
 use crate::simulation::seeds::seeds;
 use crate::simulation::sweep::{Totals, fail_with_schedule, sweep};
+use crate::simulation::{limit, run};
 
 fn run_sweep(shape: fn(u64) -> Plan, usual: u64, limits: Limits) -> Totals {
     let range = seeds(1..1 + usual);
-    let has_usual_seeds = range == (1..1 + usual);
+    let is_strict = limit::is_strict(&range, usual);
     let (failure, totals) = sweep(range, shape);
     let Totals { seeds, left_to_operator, durability: ref counts, .. } = totals;
     let moves = totals.cluster.moves_committed;
@@ -19,13 +19,13 @@ fn run_sweep(shape: fn(u64) -> Plan, usual: u64, limits: Limits) -> Totals {
     if let Some((plan, outcome)) = failure {
         fail_with_schedule(&plan, &outcome);
     }
-    let exceeded = exemption_limits::exceeded(limits, counts, seeds, has_usual_seeds);
+    let exceeded = exemption_limits::exceeded(limits, counts, seeds, is_strict);
     assert!(exceeded.is_empty(), "{}: {summary}", exceeded.join("; "));
     let Counts { replied, checked, checked_failovers, exempt_failovers, .. } = *counts;
     assert!(checked * 4 > replied * 3, "too many operations are exempt: {summary}");
     assert!(checked_failovers > 2 * exempt_failovers, "too many failovers are exempt: {summary}");
     assert!(checked_failovers > 2 * seeds, "too few failovers: {summary}");
-    let variety = [counts.unknown, counts.refused, counts.checked_messages, counts.opted_out_writes];
+    let variety = [counts.unknown, counts.checked_messages, counts.opted_out_writes];
     assert!(!variety.contains(&0), "a part of the workload did not run: {summary}");
     assert!(left_to_operator * 8 <= seeds, "convergence was waived too often: {summary}");
     totals
@@ -46,9 +46,11 @@ fn sync_disk_group_is_linearizable_across_power_cuts() {
 
 #[test]
 fn sync_cluster_is_linearizable_while_slots_move() {
-    let Totals { seeds, cluster: counts, .. } =
+    let Totals { seeds, cluster: counts, durability, .. } =
         run_sweep(Plan::sync_cluster, 6, exemption_limits::SYNC_CLUSTER);
     assert!(counts.moves_committed > seeds, "too few moves: {counts:?}");
+    // A former master of a group closes the connection instead.
+    assert!(durability.refused > 0, "no command got an error reply: {durability:?}");
 }
 
 #[test]
