@@ -9,11 +9,9 @@ use crate::simulation::limit::{Limit, Sample};
 pub(super) type Limits = &'static [(Reason, Limit)];
 
 pub(super) const SYNC: Limits = &[
-    (TooManyLosses, Limit { mean: 1500, max: 2500 }),
-    (LossWhileDegraded, Limit { mean: 300, max: 500 }),
-    (ForcedFailover, Limit { mean: 300, max: 500 }),
-    (RemovedReplica, Limit { mean: 300, max: 500 }),
-    (Asynchronous, Limit { mean: 300, max: 500 }),
+    (TooManyLosses, Limit { mean: 1130, max: 1300 }),
+    (ForcedFailover, Limit { mean: 290, max: 420 }),
+    (Asynchronous, Limit { mean: 170, max: 250 }),
 ];
 pub(super) const SYNC_DISK: Limits = &[
     (TooManyLosses, Limit { mean: 1170, max: 1420 }),
