@@ -227,10 +227,16 @@ impl Side for Real {
         self.next_value += 1;
         let key = format!("key-{}", self.next_value);
         // A demoted server closes its client connections.
-        let answered = self.clients[node].try_ask(&["SET", &key, "x"]);
-        let reply = answered.unwrap_or_else(|| {
+        let set = ["SET", &key, "x"];
+        let answered = self.clients[node].try_ask(&set).or_else(|| {
             self.clients[node] = self.processes[node].connect();
-            self.clients[node].ask(&["SET", &key, "x"])
+            self.clients[node].try_ask(&set)
+        });
+        // The model has no connections. It returns the refusal that a sentinel gets instead of a close.
+        let reply = answered.unwrap_or_else(|| {
+            let mut sentinel = self.processes[node].connect();
+            assert!(sentinel.ask(&["CLIENT", "SETNAME", "sentinel-test-cmd"]).is_ok());
+            sentinel.ask(&set)
         });
         if let Some(error) = reply.error() {
             return error.split(' ').next().unwrap_or("").into();
