@@ -63,8 +63,8 @@ impl Sentinel {
             fleet_round_trip,
             switch_propagating,
             has_transparent_proxy: group.failover.is_some()
-                && (self.problem_inputs.proxied_groups().any(|it| it == name)
-                    || self.readiness.has_transparent_proxy(name)),
+                && (self.problem_inputs.proxied_groups().contains(name)
+                    || self.readiness.may_have_transparent_proxy(&self.ledger, name)),
             ping_period: self.ledger.fleet.ping_period(),
             pre_failover_hook: hook.as_ref(),
             bugs: self.bugs,

@@ -17,7 +17,7 @@ use crate::sentinel::monitor::configuration::shared_report;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::situation::Situation;
 use crate::sentinel::{Action, PeerMessage};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const FLEET_INTERVAL: Duration = Duration::from_secs(1);
 const GROUP_INTERVAL: Duration = Duration::from_millis(250);
@@ -59,8 +59,8 @@ pub(super) struct ProblemInputs {
 
 impl ProblemInputs {
     /// The groups whose transparent proxy is connected to this sentinel.
-    pub(super) fn proxied_groups(&self) -> impl Iterator<Item = &String> {
-        self.process.proxies.iter().filter(|proxy| proxy.mode == "transparent").map(|proxy| &proxy.name)
+    pub(super) fn proxied_groups(&self) -> &BTreeSet<String> {
+        &self.process.checks.proxied_groups
     }
 
     fn of_peers(&self) -> impl Iterator<Item = Problem> {
@@ -69,7 +69,8 @@ impl ProblemInputs {
 }
 
 impl Sentinel {
-    pub(crate) fn note_proxies(&mut self, proxies: Vec<ProxyStatus>) {
+    pub(crate) fn note_proxies(&mut self, proxies: Vec<ProxyStatus>, proxied_groups: BTreeSet<String>) {
+        self.problem_inputs.process.checks.proxied_groups = proxied_groups;
         self.problem_inputs.process.proxies = proxies;
     }
 
@@ -117,8 +118,7 @@ impl Sentinel {
     }
 
     pub(super) fn report_readiness(&mut self, now: Instant, actions: &mut Vec<Action>) {
-        let (registry, mut checks) = (self.monitor.registry(), self.problem_inputs.process.checks.clone());
-        checks.proxied_groups = self.problem_inputs.proxied_groups().cloned().collect();
+        let (registry, checks) = (self.monitor.registry(), self.problem_inputs.process.checks.clone());
         let report = self.readiness.update(now, self.config.id, &self.ledger, &self.peers, registry, checks);
         for to in Readiness::recipients(&self.ledger, &self.peers) {
             actions.push(Action::SendPeer { to, message: PeerMessage::Readiness(report.clone()) });

@@ -141,7 +141,8 @@ impl RetiredWatcher {
             Step::Done(RetiredState::Frozen) => return None,
             Step::Done(state) => return Some(state),
         };
-        let is_demotion = request == Request::Freeze;
+        // A node of an imported cluster refuses SLAVEOF. It is paused instead, and its clients wait.
+        let is_demotion = request == Request::Freeze && !info.is_in_cluster_mode;
         if !instance.awaits(|sent| *sent == request) && out.send(view, address, request) {
             if is_demotion {
                 disconnect_clients(view).for_each(|request| _ = out.send(view, address, request));

@@ -129,7 +129,8 @@ impl Shell {
             ClientRequest::Settings { session, query } => self.request_settings(session, query)?,
             // A switchover may begin before the next periodic report, and treats a proxy's connections differently.
             ClientRequest::ReportProxies => {
-                self.core.note_proxies(self.clients.proxies(now.mono, &self.served))
+                let proxies = self.clients.proxies(now.mono, &self.served);
+                self.core.note_proxies(proxies, self.clients.proxied_groups());
             }
             ClientRequest::Takeover => {
                 self.restart.get_or_insert(Restart::Takeover);

@@ -4,7 +4,7 @@ use super::Clients;
 use crate::base::model::proxy_status::ProxyStatus;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::io::net::sentinel_clients::Served;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A proxy polls twice per second.
 const LATE_AFTER: Duration = Duration::from_secs(1);
@@ -34,5 +34,13 @@ impl Clients {
         proxies.sort_by_key(ProxyStatus::is_ok);
         proxies.truncate(LISTED_MAX);
         proxies
+    }
+
+    /// The groups and clusters whose transparent proxy is among the clients.
+    pub(in crate::daemon::sentinel) fn proxied_groups(&self) -> BTreeSet<String> {
+        let named = self.hub.others().filter_map(|session| ProxyStatus::from_client_name(&session.name));
+        let named = named.filter(|proxy| proxy.mode == "transparent").map(|proxy| proxy.name);
+        let unnamed = self.clients.values().filter_map(|client| client.unnamed_proxy.group());
+        named.chain(unnamed.map(str::to_owned)).collect()
     }
 }

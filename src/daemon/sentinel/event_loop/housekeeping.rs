@@ -6,6 +6,7 @@ use crate::base::model::status::Status;
 use crate::base::stdx::time::{Duration, Now};
 use crate::daemon::sentinel::{Fatal, Shell, bootstrap};
 use crate::sentinel::ProcessReport;
+use crate::sentinel::fleet::readiness::ProcessChecks;
 use slog::{info, warn};
 
 /// Maximum age of the status page and metrics when nothing changes.
@@ -108,7 +109,10 @@ impl Shell {
             self.tls.certificates.check_next_server(now);
             self.core.note_client_limit(self.clients.reached_limit());
             self.core.note_process_report(ProcessReport {
-                checks: self.readiness_checks.tick(self.core.config(), &self.peers),
+                checks: ProcessChecks {
+                    proxied_groups: self.clients.proxied_groups(),
+                    ..self.readiness_checks.tick(self.core.config(), &self.peers)
+                },
                 certificate_files: self.tls.certificates.files(),
                 server_certificates: self.tls.certificates.with_problems(now.wall.as_millis()),
                 webhooks: self.alert_status.borrow().clone(),

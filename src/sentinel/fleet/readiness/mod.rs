@@ -93,8 +93,12 @@ impl Readiness {
         self.overdue.on_process_pause(pause);
     }
 
-    /// A proxy may know only some of the sentinels.
-    pub(crate) fn has_transparent_proxy(&self, group: &str) -> bool {
+    /// A proxy may know only some of the sentinels, and they exchange no reports until an upgrade is confirmed.
+    pub(crate) fn may_have_transparent_proxy(&self, ledger: &Ledger, group: &str) -> bool {
+        ledger.feature_level() < READINESS_LEVEL || self.has_transparent_proxy(group)
+    }
+
+    fn has_transparent_proxy(&self, group: &str) -> bool {
         self.reports.values().any(|(report, _)| report.proxied_groups.contains(group))
     }
 

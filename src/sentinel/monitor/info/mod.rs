@@ -85,7 +85,7 @@ pub struct InstanceInfo {
     pub(super) is_vedette: bool,
     /// Older than Redis 6.2.
     pub(super) is_too_old: bool,
-    pub(super) is_in_cluster_mode: bool,
+    pub(crate) is_in_cluster_mode: bool,
     /// For each replica that is listed as online.
     replica_acks: Vec<LastAck>,
     /// Accepts several sections in one INFO command. Servers before Redis 7 accept at most one.
