@@ -105,12 +105,18 @@ class Trial:
         self.wait_for_failover(master)
         self.fleet.start_data(master)
 
-    def partition(self, master: Machine) -> None:
+    def cut_off(self, master: Machine, clients: list[Machine]) -> None:
         others = [machine for machine in self.fleet.data + self.fleet.sentinels if machine is not master]
         self.begin_burst()
-        self.lab.cut([master], others if self.round % 2 else others + self.fleet.clients)
+        self.lab.cut([master], others + clients)
         self.wait_for_failover(master)
         self.lab.heal()
+
+    def partition(self, master: Machine) -> None:
+        self.cut_off(master, self.fleet.clients)
+
+    def split_brain(self, master: Machine) -> None:
+        self.cut_off(master, [])
 
     def recover(self) -> None:
         """Processes are replaced only on a healthy group, because one that starts during an outage may exit again at once."""
@@ -173,4 +179,10 @@ class Trial:
         ]
 
 
-EVENTS = {"switchover": Trial.switchover, "restart": Trial.restart, "crash": Trial.crash, "partition": Trial.partition}
+EVENTS = {
+    "switchover": Trial.switchover,
+    "restart": Trial.restart,
+    "crash": Trial.crash,
+    "partition": Trial.partition,
+    "split-brain": Trial.split_brain,
+}

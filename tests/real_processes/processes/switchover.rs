@@ -233,7 +233,9 @@ fn a_transparent_proxy_of_0_2_0_gets_the_refusals_of_an_old_stock_master() {
     let old = fleet.master().unwrap();
     let mut polls = Vec::from_iter(fleet.sentinels.iter().map(|sentinel| Wire::connect(sentinel.port)));
     for poll in &mut polls {
-        for request in [&format!("MASTER {GROUP}"), &format!("GET-MASTER-ADDR-BY-NAME {GROUP}"), "CLUSTER STATUS"] {
+        for request in
+            [&format!("MASTER {GROUP}"), &format!("GET-MASTER-ADDR-BY-NAME {GROUP}"), "CLUSTER STATUS"]
+        {
             assert_eq!(poll.line(&format!("SENTINEL {request}")).error(), None);
         }
     }

@@ -29,7 +29,9 @@ impl UnnamedProxy {
                 self.group.extend_from_slice(group);
                 Step::Details
             }
-            (Step::Details, [b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", group]) if *group == self.group => Step::Address,
+            (Step::Details, [b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", group]) if *group == self.group => {
+                Step::Address
+            }
             (Step::Address, [b"SENTINEL", b"CLUSTER", b"STATUS"]) => Step::Recognized,
             _ => Step::Other,
         };
