@@ -4,6 +4,7 @@ mod attach;
 mod cluster;
 mod comparison;
 mod daemon;
+mod every_command;
 mod group;
 mod pubsub;
 mod scripted;
