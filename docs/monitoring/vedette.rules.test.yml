@@ -593,7 +593,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: p1, job: vedette-proxy, severity: critical }
             exp_annotations:
-              summary: "proxy p1 answered requests with MASTERDOWN"
+              summary: "proxy p1 found no usable master for some requests"
       - { alertname: VedetteProxyClosedClients, eval_time: 1m, exp_alerts: [] }
       - alertname: VedetteProxyClosedClients
         eval_time: 4m

@@ -427,7 +427,7 @@ groups:
         expr: increase(vedette_proxy_wait_timeouts_total[5m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}proxy {{ $labels.instance }} answered requests with MASTERDOWN"
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}proxy {{ $labels.instance }} found no usable master for some requests"
       - alert: VedetteProxyClosedClients
         expr: >-
           increase(vedette_proxy_clients_closed_total{reason!~"client_left|drained|protocol_error|killed"}[5m]) > 0

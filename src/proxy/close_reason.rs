@@ -68,7 +68,7 @@ impl CloseReason {
             Self::WriteLost => "the master may lack a write that was acknowledged to the client",
             Self::ReplyLost => "a reply was interrupted and was too large to recover",
             Self::MessagesLost => "the subscriber may have missed messages",
-            Self::StateLost => "the connection's state could not be restored on the master",
+            Self::StateLost => "no master was usable in time, or it did not accept the connection's state",
             Self::BadReply => "the server sent a malformed or unexpected reply",
             Self::BufferLimit => "the client's requests or replies exceed the proxy's buffers",
             Self::RepeatLimit => {

@@ -5,7 +5,7 @@ use super::ordering::SendLimits;
 use super::replies::{ReplyQueue, Sequence};
 use super::request::{Generation, Request};
 use super::subscriptions::{LinkInfo, Pushes};
-use super::{Action, Counter, Shared, Topology};
+use super::{Action, CloseReason, Counter, Shared, Topology};
 use crate::base::resp::proxy::SessionToken;
 use crate::base::stdx::time::{Duration, Instant};
 use sha2::{Digest, Sha256};
@@ -44,6 +44,10 @@ pub(super) struct Context {
     pub(super) needs_another_pass: bool,
     /// For the link that is being polled.
     pub(super) send_limits: SendLimits,
+    /// The client has sent more than was handed to the links.
+    pub(super) has_undispatched_input: bool,
+    /// Why no master could serve the client, if it is closed for that.
+    pub(super) timeout_cause: Option<Box<str>>,
     seed: [u8; 16],
     last_id: u64,
 }
@@ -98,6 +102,8 @@ impl Context {
             actions: VecDeque::new(),
             needs_another_pass: false,
             send_limits: SendLimits::up_to(Sequence::MAX),
+            has_undispatched_input: false,
+            timeout_cause: None,
             seed,
             last_id: 0,
         }
@@ -161,6 +167,13 @@ impl Context {
             self.replies.unmute_next();
         }
         self.replies.complete(sequence, reply);
+    }
+
+    /// Returns the reason for closing a client whose request has waited for `--wait`.
+    pub(super) fn close_after_timeout(&mut self, cause: &str) -> CloseReason {
+        self.shared.add(Counter::WaitTimeouts, 1);
+        self.timeout_cause = Some(cause.into());
+        CloseReason::StateLost
     }
 
     /// The reply to a request that has waited for `--wait`.

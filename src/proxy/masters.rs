@@ -91,9 +91,15 @@ impl Masters {
         *first
     }
 
-    pub(super) fn refuses_writes(&self, master: Option<&Address>) -> bool {
-        self.has_refusals.load(Relaxed)
-            && self.refusals.lock().keys().any(|(address, _)| Some(address) == master)
+    /// Whether the master has refused a write within `wait`, and has accepted none since.
+    #[inline]
+    pub(super) fn refuses_writes(&self, master: Option<&Address>, now: Instant, wait: Duration) -> bool {
+        self.has_refusals.load(Relaxed) && {
+            let mut refusals = self.refusals.lock();
+            refusals.retain(|_, (_, last)| now < *last + wait);
+            self.has_refusals.store(!refusals.is_empty(), Relaxed);
+            refusals.keys().any(|(address, _)| Some(address) == master)
+        }
     }
 
     #[inline]

@@ -33,8 +33,6 @@ pub(super) struct Details {
     pub(super) prefix: Option<&'static [u8]>,
     /// Replaces the server's reply.
     pub(super) reply: Option<Vec<u8>>,
-    /// Replaces the error of a refused script that was tried again as a read-only one.
-    pub(super) fallback: Option<Vec<u8>>,
     /// The script that the server has if this request succeeds.
     pub(super) script: Option<commands::Digest>,
     /// The IDs at which an XREAD first blocked.
@@ -43,10 +41,8 @@ pub(super) struct Details {
     pub(super) must_stay_on_shard: bool,
     /// This part of a fan-out gets an empty reply if its master is down or refuses it for lack of replicas or disk.
     pub(super) is_optional: bool,
-    /// This FCALL has been sent as FCALL_RO.
+    /// A read-only master refused this script or function, which gets one attempt in its `_RO` form.
     pub(super) was_tried_as_read: bool,
-    /// A degraded plain master has stopped this script at its first write.
-    pub(super) needs_write_check: bool,
 }
 
 #[derive(Clone, PartialEq)]
@@ -119,13 +115,11 @@ impl Request {
             watch: None,
             prefix: None,
             reply: None,
-            fallback: None,
             script: None,
             stream_ids: Vec::new(),
             must_stay_on_shard: false,
             is_optional: false,
             was_tried_as_read: false,
-            needs_write_check: false,
         };
         self.details.as_deref().unwrap_or(&NONE)
     }
@@ -141,6 +135,20 @@ impl Request {
     /// Whether this is a PUBLISH or SPUBLISH outside a transaction.
     pub(super) fn is_message(&self) -> bool {
         self.step == Step::Outside && self.command.signal() == Some(Signal::Message)
+    }
+
+    /// Whether this script or function is sent in its `_RO` form.
+    #[inline]
+    pub(super) fn is_read_attempt(&self) -> bool {
+        self.details().was_tried_as_read && self.effect == Effect::None
+    }
+
+    /// Undoes what only suited a read-only master, because the next attempt may reach one that accepts writes.
+    pub(super) fn into_unsent(mut self) -> Self {
+        if self.is_message() || self.is_read_attempt() {
+            self.effect = Effect::Recorded;
+        }
+        self
     }
 
     /// Turns this into a request that only makes the open transaction fail.

@@ -165,7 +165,9 @@ impl Counter {
             Self::RepliesRecovered => "Replies recovered from completion records.",
             Self::RequestsRepeated => "Requests queued again because they had had no effect.",
             Self::Refusals => "Temporary refusals by servers that were hidden from clients.",
-            Self::WaitTimeouts => "Requests answered with MASTERDOWN after --wait.",
+            Self::WaitTimeouts => {
+                "Requests that found no usable master in time, and got MASTERDOWN or a closed connection."
+            }
             Self::PlainLinks => "Connections to servers that keep no completion records.",
             Self::WatchAborts => "Transactions aborted because their WATCH was lost.",
             Self::SubscriptionGaps => "Subscribers that were closed because they may have missed messages.",

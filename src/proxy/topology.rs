@@ -2,7 +2,7 @@
 
 use crate::base::model::Address;
 use crate::base::model::cluster::{ClusterMap, SLOT_COUNT, Slot, SlotSet};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The index of the shard that gets requests without keys.
@@ -19,15 +19,24 @@ pub struct Shard {
     pub slots: SlotSet,
 }
 
+/// How far the outage of a master that is objectively down has gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Downtime {
+    /// A failover may end it at any moment.
+    Recent,
+    /// The sentinels can promote no replica.
+    FailoverRefused,
+    /// It has lasted for all of `--wait`.
+    Overdue,
+}
+
 #[derive(Clone, PartialEq, Eq)]
 pub struct Topology {
     shards: Vec<Shard>,
     /// The shard of each slot. Empty for a group.
     owners: Vec<u16>,
     /// The shards whose master is objectively down.
-    down: BTreeSet<String>,
-    /// The shards whose master has been down for all of `--wait`.
-    overdue: BTreeSet<String>,
+    down: BTreeMap<String, Downtime>,
     /// The shards to whose master this proxy cannot connect. Their existing links may still work.
     unreachable: BTreeSet<String>,
 }
@@ -38,8 +47,7 @@ impl Topology {
         Topology {
             shards: Vec::new(),
             owners: Vec::new(),
-            down: BTreeSet::new(),
-            overdue: BTreeSet::new(),
+            down: BTreeMap::new(),
             unreachable: BTreeSet::new(),
         }
     }
@@ -70,15 +78,12 @@ impl Topology {
     }
 
     /// Marks the shards whose master a quorum of sentinels considers down.
-    pub fn with_down_masters(mut self, is_down: impl Fn(&Shard) -> bool) -> Self {
-        self.down =
-            self.shards.iter().filter(|shard| is_down(shard)).map(|shard| shard.name.clone()).collect();
-        self
+    pub fn with_down_masters(self, is_down: impl Fn(&Shard) -> bool) -> Self {
+        self.with_downtimes(|shard| is_down(shard).then_some(Downtime::Recent))
     }
 
-    /// Marks the shards for which new requests no longer wait.
-    pub(super) fn with_overdue_masters(mut self, is_overdue: impl Fn(&Shard) -> bool) -> Self {
-        self.overdue = self.shards.iter().filter(|it| is_overdue(it)).map(|it| it.name.clone()).collect();
+    pub(super) fn with_downtimes(mut self, downtime: impl Fn(&Shard) -> Option<Downtime>) -> Self {
+        self.down = self.shards.iter().filter_map(|it| Some((it.name.clone(), downtime(it)?))).collect();
         self
     }
 
@@ -88,15 +93,25 @@ impl Topology {
 
     /// Whether a request that can do without this shard should still go to it.
     pub(super) fn is_master_available(&self, shard: &str) -> bool {
-        !self.down.contains(shard) && !self.unreachable.contains(shard)
+        !self.is_master_down(shard) && !self.unreachable.contains(shard)
     }
 
-    pub(super) fn is_master_overdue(&self, shard: &str) -> bool {
-        self.overdue.contains(shard)
+    /// Whether a shard other than the one with this index has slots and an available master.
+    pub(super) fn serves_keys_without(&self, shard: usize) -> bool {
+        self.shards.iter().enumerate().any(|(index, other)| {
+            index != shard
+                && other.master.is_some()
+                && !other.slots.is_empty()
+                && self.is_master_available(&other.name)
+        })
+    }
+
+    pub(super) fn downtime(&self, shard: &str) -> Option<Downtime> {
+        self.down.get(shard).copied()
     }
 
     pub(super) fn is_master_down(&self, shard: &str) -> bool {
-        self.down.contains(shard)
+        self.down.contains_key(shard)
     }
 
     pub fn shards(&self) -> &[Shard] {

@@ -89,7 +89,7 @@ impl Dispatcher {
         }
         let (mut prefix, is_cluster) = (None, cx.topology.is_cluster());
         if !cx.topology.is_known() {
-            decision = Decision::Reply(cx.timeout_reply("no sentinel names a master"));
+            return Err(cx.close_after_timeout("no sentinel names a master"));
         } else if let Decision::Pushes = decision {
             cx.pushes.begin(&next.argv, &cx.topology);
         } else if !self.transaction.is_open() {
@@ -164,7 +164,7 @@ impl Dispatcher {
             }
             Decision::Reply(reply) => {
                 cx.replies.complete(request.sequence, &reply);
-                return if cx.topology.is_known() { Ok(()) } else { check_timeout(&request) };
+                return Ok(());
             }
             Decision::Fanout(plan) => {
                 self.fanout = Some(Box::new(RunningFanout::start(cx, links, plan, request)));

@@ -105,6 +105,11 @@ impl Client {
             && self.links.find(link).is_some_and(|link| link.is_cancelled() && link.output().is_empty())
     }
 
+    /// Why no master could serve the client, if it was closed for that. The client itself gets no error.
+    pub(super) fn timeout_cause(&self) -> Option<&str> {
+        self.cx.timeout_cause.as_deref()
+    }
+
     pub(super) fn is_subscribed(&self) -> bool {
         self.cx.pushes.is_subscribed()
     }
@@ -232,6 +237,7 @@ impl Client {
             if self.reader.is_incomplete() {
                 self.ensure_link();
             }
+            self.cx.has_undispatched_input = !self.reader.is_empty();
             self.links.poll(&mut self.cx)?;
             self.cx.needs_another_pass |= self.is_gone && self.cx.replies.output().len() > 0;
             if !self.inspect_reply()? && !self.cx.needs_another_pass {

@@ -35,10 +35,6 @@ pub(super) enum Stage {
     Opening(SessionToken),
     /// Asks a plain server what `$` means in the next XREAD.
     ResolvingIds(usize),
-    /// Runs the next request, an FCALL whose session was refused, as FCALL_RO. The request stays unsent meanwhile.
-    TryingRead(Sequence),
-    /// Asks a plain server whether it accepts writes, before this script is sent again.
-    CheckingWrites(Sequence),
     Ready,
 }
 
@@ -69,7 +65,7 @@ pub(super) struct Connection {
     pub(super) replaced_at: Option<Instant>,
     /// Large replies were arriving when the master was replaced.
     pub(super) has_backlog: bool,
-    /// The master has been down for `--wait`, and has not accepted this connection since.
+    /// No failover is expected for the master that is down, and it has not accepted this connection since.
     pub(super) is_suspect: bool,
     pub(super) is_loopback: bool,
     pub(super) is_attached: bool,

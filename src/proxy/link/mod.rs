@@ -5,12 +5,14 @@
 
 mod connection;
 mod handshake;
+mod impaired;
 mod outage;
 mod queue;
 mod receive;
 mod recovery;
 mod scans;
 mod send;
+mod table;
 mod timeouts;
 
 use super::commands::SettingCounts;
@@ -19,6 +21,7 @@ use super::masters::MasterId;
 use super::replies::Sequence;
 use super::request::{Effect, Request};
 use super::session::Session;
+use super::topology::Downtime;
 use super::{CloseReason, LinkId, Outcome, Topology};
 use crate::base::model::Address;
 use crate::base::resp::proxy::Request as Command;
@@ -38,10 +41,7 @@ pub(super) struct Link {
     epoch: u64,
     /// Since when the sentinels have reported the master as down.
     down_since: Option<Instant>,
-    /// The master has been down for all of `--wait`.
-    is_overdue: bool,
-    /// The master has refused a write for lack of replicas or disk, and has accepted none since.
-    is_degraded: bool,
+    downtime: Option<Downtime>,
     /// The shard has run a write of the client.
     has_written: bool,
     /// The command and reply of the last successful WAIT or WAITAOF, unless the client has written since.
@@ -88,8 +88,7 @@ impl Link {
             master: listed.master.clone(),
             epoch: listed.epoch,
             down_since: cx.topology.is_master_down(&listed.name).then_some(cx.now),
-            is_overdue: cx.topology.is_master_overdue(&listed.name),
-            is_degraded: false,
+            downtime: cx.topology.downtime(&listed.name),
             has_written: false,
             last_wait: None,
             session_epoch: listed.epoch,
@@ -153,7 +152,7 @@ impl Link {
 
     /// Whether the server can send only the short replies of a handshake.
     pub(super) fn is_in_handshake(&self) -> bool {
-        !matches!(self.connection.stage, Stage::Ready | Stage::Recovering(_) | Stage::TryingRead(_))
+        !matches!(self.connection.stage, Stage::Ready | Stage::Recovering(_))
             && !self.connection.pushes.is_used()
     }
 
@@ -228,8 +227,9 @@ impl Link {
             self.outage.retry_at_once();
         }
         self.down_since = topology.is_master_down(&self.name).then(|| self.down_since.unwrap_or(now));
-        let was_overdue = std::mem::replace(&mut self.is_overdue, topology.is_master_overdue(&self.name));
-        self.connection.is_suspect = self.is_overdue && (self.connection.is_suspect || !was_overdue);
+        let before = std::mem::replace(&mut self.downtime, topology.downtime(&self.name));
+        self.connection.is_suspect =
+            self.downtime > Some(Downtime::Recent) && (self.connection.is_suspect || self.downtime > before);
         if let (Some(master), Some(address)) = (&self.master, &self.connection.address) {
             // Only a resume shows whether a restarted master has lost writes, whose slots may move away.
             let must_resume = topology.is_cluster()

@@ -20,14 +20,22 @@ pub(super) enum Cause<'a> {
     Local(&'a str),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Failure {
+    /// The master lacks the replicas or the disk for writes.
+    WriteRefused,
+    /// A MOVED reply.
+    Redirected,
+    Other,
+}
+
 #[derive(Default)]
 pub(super) struct Outage {
     since: Option<Instant>,
     /// The first and last failure since the topology changed.
     failures: Option<(Instant, Instant)>,
-    cause: Option<String>,
-    /// The last failure was a MOVED reply.
-    is_redirected: bool,
+    /// The last failure, and its description for the client or the log.
+    last: Option<(Failure, String)>,
     /// The master refused the next request, and has been refusing writes since this time.
     pub(super) refusing_since: Option<Instant>,
     restarts: u8,
@@ -68,14 +76,18 @@ impl Outage {
     pub(super) fn note_failure(&mut self, now: Instant, cause: Cause<'_>) {
         self.begin(now);
         self.failures = Some((self.failures.map_or(now, |(first, _)| first), now));
-        let (text, is_reply) = match cause {
-            Cause::Reply(reply) => (reply.strip_prefix(b"-").unwrap_or(reply), true),
-            Cause::Local(text) => (text.as_bytes(), false),
+        let (failure, text) = match cause {
+            Cause::Reply(reply) => match reply.strip_prefix(b"-").unwrap_or(reply) {
+                text if text.starts_with(b"NOREPLICAS") || text.starts_with(b"MISCONF") => {
+                    (Failure::WriteRefused, text)
+                }
+                text if text.starts_with(b"MOVED") => (Failure::Redirected, text),
+                text => (Failure::Other, text),
+            },
+            Cause::Local(text) => (Failure::Other, text.as_bytes()),
         };
-        self.is_redirected = is_reply && text.starts_with(b"MOVED");
-        let text = text.iter().take(CAUSE_BYTES_MAX);
-        self.cause =
-            Some(text.take_while(|byte| matches!(byte, b' '..=b'~')).map(|&byte| char::from(byte)).collect());
+        let text = text.iter().take(CAUSE_BYTES_MAX).take_while(|byte| matches!(byte, b' '..=b'~'));
+        self.last = Some((failure, text.map(|&byte| char::from(byte)).collect()));
     }
 
     /// Returns whether the login or setting may be tried again.
@@ -116,16 +128,12 @@ impl Outage {
         self.since.is_some_and(|since| now >= since + duration)
     }
 
-    pub(super) fn is_redirected(&self) -> bool {
-        self.is_redirected
-    }
-
-    /// Whether the last failure came from a master that serves reads, but lacks the replicas or the disk for writes.
-    pub(super) fn is_degraded(&self) -> bool {
-        self.cause().is_some_and(|cause| cause.starts_with("NOREPLICAS") || cause.starts_with("MISCONF"))
+    #[inline]
+    pub(super) fn failure(&self) -> Option<Failure> {
+        self.last.as_ref().map(|(failure, _)| *failure)
     }
 
     pub(super) fn cause(&self) -> Option<&str> {
-        self.cause.as_deref()
+        self.last.as_ref().map(|(_, text)| text.as_str())
     }
 }

@@ -2,7 +2,7 @@
 //! server has refused, those that were sent, and those that were not.
 
 use crate::base::resp::Protocol;
-use crate::proxy::commands::{Class, rejects_read_only_script};
+use crate::proxy::commands::Class;
 use crate::proxy::context::{Context, InspectedReply, PartReply, Source};
 use crate::proxy::framing::is_error;
 use crate::proxy::request::{Delivery, Effect, Generation, Request, Step};
@@ -60,8 +60,10 @@ impl RequestQueue {
         self.refused.iter().chain(self.sent()).chain(&self.unsent)
     }
 
-    pub(super) fn is_write_last_sent(&self) -> bool {
-        matches!(self.sent.back(), Some(Some(last)) if last.effect == Effect::Recorded)
+    /// `None` if that is a request of the proxy's own.
+    #[inline]
+    pub(super) fn last_sent(&self) -> Option<&Request> {
+        self.sent.back()?.as_ref()
     }
 
     pub(super) fn refused(&self) -> &[Request] {
@@ -96,6 +98,11 @@ impl RequestQueue {
         self.unsent.push_back(request);
     }
 
+    /// Takes back the request that was answered last. No later one may have been sent.
+    pub(super) fn repeat(&mut self, request: Request) {
+        self.unsent.push_front(request.into_unsent());
+    }
+
     pub(super) fn pop_unsent(&mut self) -> Option<Request> {
         self.unsent.pop_front()
     }
@@ -126,12 +133,8 @@ impl RequestQueue {
     pub(super) fn take_back(&mut self, cx: &mut Context, kept: usize) {
         let before = self.unsent.len();
         let sent = self.sent.drain(kept.min(self.sent.len())..).flatten();
-        for mut request in self.refused.drain(..).chain(sent).rev() {
-            // The next attempt may reach a master that can record the message.
-            if request.is_message() {
-                request.effect = Effect::Recorded;
-            }
-            self.unsent.push_front(request);
+        for request in self.refused.drain(..).chain(sent).rev() {
+            self.unsent.push_front(request.into_unsent());
         }
         cx.shared.add(Counter::RequestsRepeated, (self.unsent.len() - before) as u64);
         cx.needs_another_pass = true;
@@ -181,8 +184,6 @@ impl RequestQueue {
         if request.step != Step::Outside {
             reply = self.track_transaction(cx, &mut request, reply, source)?;
         }
-        let fallback = request.details().fallback.as_deref();
-        let reply = fallback.filter(|_| rejects_read_only_script(reply)).unwrap_or(reply);
         let reply = request.details().reply.as_deref().unwrap_or(reply);
         match request.delivery {
             Delivery::Client => cx.replies.complete(request.sequence, reply),

@@ -2,13 +2,14 @@
 
 use super::connection::Stage;
 use super::outage::Cause;
+use super::table::Progress;
 use super::{Link, UnconfirmedWrites};
 use crate::base::resp::Protocol;
 use crate::base::resp::proxy::Notice;
 use crate::base::resp::proxy_extensions::{ACK_WANTED, TIMEOUT_CHANGED, UNRECORDED_ALLOWED};
 use crate::base::resp::spec::{ADMIN, WRITE};
 use crate::proxy::buffer::KEPT_BYTES;
-use crate::proxy::commands::{Class, is_refusal, rejects_read_only_script};
+use crate::proxy::commands::{Class, is_refusal, may_have_published, rejects_read_only_script};
 use crate::proxy::context::{Context, Source};
 use crate::proxy::framing::{FrameKind, ReplyFramer, elements, integer, with_argv};
 use crate::proxy::request::{Delivery, Effect, Request, Route, Step};
@@ -117,18 +118,6 @@ impl Link {
         match self.connection.stage {
             Stage::Ready => self.on_reply(cx, frame, kind == FrameKind::Error),
             Stage::Recovering(count) => self.on_stored_reply(cx, frame, count),
-            Stage::TryingRead(sequence) => {
-                self.connection.stage = Stage::Ready;
-                // The request may have timed out or moved to another shard.
-                if self.queue.next_unsent().is_some_and(|next| next.sequence == sequence)
-                    && !rejects_read_only_script(frame)
-                    && let Some(mut request) = self.queue.pop_unsent()
-                {
-                    request.effect = Effect::None;
-                    self.deliver(cx, request, frame, Source::Connection(self.connection.generation))?;
-                }
-                Ok(())
-            }
             _ => self.on_handshake_reply(cx, frame),
         }
     }
@@ -195,28 +184,23 @@ impl Link {
             // A server sends an error of its own accord only before it closes the connection.
             return if is_error { Ok(()) } else { Err(CloseReason::BadReply) };
         }
-        let Some(mut request) = self.pop_answered(cx, reply) else {
+        let Some(request) = self.pop_answered(cx, reply) else {
             // Without its CLIENT CACHING, the client would cache a value that the server does not track.
             let is_prefix = self.queue.awaited().is_some_and(|next| next.details().prefix.is_some());
             return if is_error && is_prefix { Err(CloseReason::StateLost) } else { Ok(()) };
         };
-        if !self.connection.is_attached && self.must_repeat(cx, &request, reply, is_error)? {
+        if is_error && request.is_read_attempt() && rejects_read_only_script(reply) {
+            self.queue.repeat(request);
+        } else if !self.connection.is_attached && self.must_repeat(cx, &request, reply, is_error)? {
             if self.queue.refused().is_empty() {
                 cx.shared.add(Counter::Refusals, 1);
                 self.note_failure(cx, Cause::Reply(reply));
                 self.refused_by.clone_from(&self.connection.address);
             }
-            if request.command.uses_scripts()
-                && request.step == Step::Outside
-                && reply.starts_with(b"-NOREPLICAS")
-            {
-                request.details_mut().needs_write_check = true;
-            }
             self.queue.push_refused(request);
+            let is_write_refused = self.progress() == Progress::Refused;
             let kept = &mut self.connection.refused_replies;
-            if self.outage.is_degraded()
-                && kept.len() < cx.shared.settings.client_bytes_max * HELD_REPLY_FACTOR
-            {
+            if is_write_refused && kept.len() < cx.shared.settings.client_bytes_max * HELD_REPLY_FACTOR {
                 kept.extend_from_slice(reply);
             }
         } else {
@@ -289,12 +273,13 @@ impl Link {
                 self.writes = self.writes.max(UnconfirmedWrites::OnMaster);
             }
         }
-        if request.effect == Effect::Recorded && request.step != Step::Queued {
-            self.is_degraded = false;
-            // A degraded master still runs scripts that only read, and a stock one also PUBLISH.
-            if request.command.has_flag(WRITE) && !reply.starts_with(b"-") {
-                cx.shared.masters.note_write(self.connection.address.as_ref(), cx.now, cx.wait());
-            }
+        // A read-only master still runs scripts that only read, and a stock one also PUBLISH.
+        if request.effect == Effect::Recorded
+            && request.step != Step::Queued
+            && request.command.has_flag(WRITE)
+            && !reply.starts_with(b"-")
+        {
+            cx.shared.masters.note_write(self.connection.address.as_ref(), cx.now, cx.wait());
         }
         self.queue.answer(cx, self.shard, request, reply, source)
     }
@@ -329,7 +314,9 @@ impl Link {
         reply: &[u8],
         is_error: bool,
     ) -> Outcome<bool> {
-        if is_error && with_argv(&request.bytes, |argv| is_refusal(argv, reply)) {
+        let has_not_run =
+            |argv: &[&[u8]]| is_refusal(argv, reply) && !may_have_published(argv, reply, &cx.shared.scripts);
+        if is_error && with_argv(&request.bytes, has_not_run) {
             return Ok(true);
         }
         let is_independent = |refused: &Request| {

@@ -1,11 +1,12 @@
 //! When a link connects and disconnects, and what each means for its requests.
 
 use super::connection::{Connection, Stage};
-use super::outage::Cause;
+use super::outage::{Cause, Failure};
+use super::table::Progress;
 use super::{Link, UnconfirmedWrites};
 use crate::base::resp::proxy::Request as Command;
 use crate::base::stdx::time::{Duration, Instant};
-use crate::proxy::context::{Context, Source, WAIT_MIN};
+use crate::proxy::context::{Context, WAIT_MIN};
 use crate::proxy::request::Effect;
 use crate::proxy::{Action, CloseReason, Counter, Outcome};
 
@@ -28,7 +29,7 @@ impl Link {
         if let Some(since) = self.down_since {
             self.check_down_master(cx, since, !may_send)?;
         }
-        self.skip_optional_part(cx)?;
+        self.treat_next_request(cx)?;
         let has_pushes = cx.pushes.wants_link(cx.link_info(self.shard));
         let is_idle = self.queue.is_empty() && !has_pushes;
         // A session is resumed even without a request, or it would expire.
@@ -57,6 +58,8 @@ impl Link {
         let is_serving = match self.connection.stage {
             Stage::Ready => pause.is_none(),
             Stage::Recovering(_) | Stage::ResolvingIds(_) => true,
+            // The master holds OPEN as it would hold the write, for example during CLIENT PAUSE.
+            Stage::Opening(_) => self.down_since.is_none() && cx.topology.is_master_available(&self.name),
             _ => false,
         };
         if !is_serving {
@@ -108,28 +111,12 @@ impl Link {
             || self.queue.oldest().is_some_and(|it| it.details().is_optional))
             && self.queue.effect_in_doubt() == Effect::None
             && self.check_recoverable().is_ok();
-        if blocks_other_shards || self.is_due(cx.now, since + cx.wait()) {
+        let wait = if self.stalls_other_shards(cx) { WAIT_MIN } else { cx.wait() };
+        if blocks_other_shards || self.is_due(cx.now, since + wait) {
             self.fail(cx, Cause::Local("the master is down"))?;
             // A working master does not answer a blocked command either, so that gets time to resume.
             self.outage.backdate(if blocked_at.is_some() { since + WAIT_MIN } else { since });
             cx.needs_another_pass = true;
-        }
-        Ok(())
-    }
-
-    #[inline]
-    fn skip_optional_part(&mut self, cx: &mut Context) -> Outcome {
-        if (self.down_since.is_some() || self.outage.is_degraded())
-            && self.queue.sent_count() == 0
-            && self.queue.next_unsent().is_some_and(|request| request.details().is_optional)
-            && let Some(request) = self.queue.pop_unsent()
-        {
-            cx.needs_another_pass = true;
-            // The refusal does not apply to the next request, which may be a read.
-            if self.down_since.is_none() {
-                self.outage.end();
-            }
-            self.queue.answer(cx, self.shard, request, &[], Source::Proxy)?;
         }
         Ok(())
     }
@@ -141,7 +128,7 @@ impl Link {
         self.connection.has_backlog |=
             waiting_bytes >= BACKLOG_BYTES && self.connection.stage == Stage::Ready;
         // An asynchronous successor cannot prove that a write did not run before its slot moved away.
-        let needs_refusal = (is_rerouting || self.outage.is_redirected())
+        let needs_refusal = (is_rerouting || self.outage.failure() == Some(Failure::Redirected))
             && self.connection.stage == Stage::Ready
             && self.session.as_ref().is_some_and(|session| !session.is_sync());
         self.check_recoverable().is_err()
@@ -158,9 +145,9 @@ impl Link {
     }
 
     fn resume(&mut self) {
+        // RESUME waits until the master takes writes, so that the next write is not in doubt meanwhile.
+        let awaits_writes = self.queue.first_unsent_write().is_some() && self.progress() != Progress::Refused;
         if let Some(session) = &mut self.session {
-            // RESUME waits until the master takes writes, so that the next write is not in doubt meanwhile.
-            let awaits_writes = self.queue.first_unsent_write().is_some() && !self.outage.is_degraded();
             if self.connection.has_extensions && self.queue.sent_count() == 0 && !awaits_writes {
                 session.write_rejoin(self.connection.output.tail());
             } else {
@@ -206,9 +193,9 @@ impl Link {
         }
         self.interrupted_at = Some(cx.now);
         self.outage.note_failure(cx.now, cause);
-        let master =
-            self.master_id().filter(|_| self.connection.stage == Stage::Ready && self.outage.is_degraded());
-        self.is_degraded |= master.is_some();
+        let master = self
+            .master_id()
+            .filter(|_| self.connection.stage == Stage::Ready && self.progress() == Progress::Refused);
         self.outage.refusing_since =
             master.map(|it| cx.shared.masters.note_refused_write(it, cx.now, cx.wait()));
         cx.actions.push_back(Action::RefreshTopology);
@@ -307,25 +294,10 @@ impl Link {
         Command::Continue.encode(self.connection.output.tail());
         self.connection.end_generation(cx);
         self.end_blocking(cx);
-        if !self.retry_messages_unrecorded() && !is_obsolete {
+        if !self.retry_unrecorded(cx) && !is_obsolete {
             self.note_failure(cx, Cause::Reply(error));
         }
         Ok(())
-    }
-
-    /// Returns whether a refused message is sent again at once without a record. That covers only the messages that
-    /// are queued now, so that later ones are recorded as soon as the master has recovered.
-    fn retry_messages_unrecorded(&mut self) -> bool {
-        let connection = &mut self.connection;
-        let retries = std::mem::take(&mut connection.allows_unrecorded)
-            && connection.stage == Stage::Ready
-            && self
-                .queue
-                .next_unsent()
-                .is_some_and(|next| next.is_message() && !connection.skips_record(next));
-        connection.last_unrecorded =
-            if retries { self.queue.iter().map(|request| request.sequence).max() } else { None };
-        retries
     }
 
     fn end_blocking(&mut self, cx: &Context) {

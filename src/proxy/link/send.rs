@@ -1,6 +1,7 @@
 //! Sends queued requests on a ready connection, with the proxy's own requests that must precede them.
 
 use super::connection::Stage;
+use super::table::ShardState;
 use super::{DISCARD, Link, UnconfirmedWrites};
 use crate::base::resp::proxy::Request as Command;
 use crate::base::resp::proxy_extensions::ExtensionRequest;
@@ -15,8 +16,6 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 const UNWATCH: &[u8] = b"*1\r\n$7\r\nUNWATCH\r\n";
-/// An empty script that declares that it may write. Redis 7 and later refuse it whenever they refuse writes.
-const WRITE_CHECK: &[u8] = b"*3\r\n$4\r\nEVAL\r\n$6\r\n#!lua\n\r\n$1\r\n0\r\n";
 /// A plain server keeps no messages, so publishers give subscribers this long to reconnect.
 const PUBLISH_DELAY: Duration = Duration::from_millis(200);
 
@@ -31,8 +30,8 @@ impl Link {
         }
         let failed_masters = self.outage.failed_masters(self.epoch);
         self.sent_epoch = self.epoch;
-        // After a refusal, everything behind the write has to be sent again.
-        while !(self.is_degraded && self.queue.is_write_last_sent())
+        let state = self.shard_state(cx);
+        while !self.awaits_lone_request(cx, state)
             && self.prepare_next(cx)
             && self.queue.next_unsent().is_some_and(|request| cx.send_limits.allow(request))
             && let Some(request) = self.queue.pop_unsent()
@@ -96,34 +95,10 @@ impl Link {
         {
             return true;
         }
-        if self.queue.sent_count() == 0 && !self.connection.awaits_spare && !self.try_function_as_read(cx) {
+        if self.queue.sent_count() == 0 && !self.connection.awaits_spare {
             self.start_session(cx);
         }
         self.session.is_some()
-    }
-
-    /// A function that is declared read-only needs no session, and FCALL_RO rejects any other before it starts. This
-    /// does not hold for EVAL_RO, whose script could catch the error of a write.
-    fn try_function_as_read(&mut self, cx: &Context) -> bool {
-        let Some(request) = self.queue.next_unsent_mut().filter(|_| self.outage.is_degraded()) else {
-            return false;
-        };
-        let details = request.details();
-        if request.command.name() != "fcall"
-            || request.step != Step::Outside
-            || details.was_tried_as_read
-            || details.must_stay_on_shard
-            || details.prefix.is_some()
-            || !cx.send_limits.allow(request)
-        {
-            return false;
-        }
-        request.details_mut().was_tried_as_read = true;
-        let name: &[u8] = b"FCALL_RO";
-        let call = with_argv(&request.bytes, |argv| encode_request(&[&[name], &argv[1..]].concat()));
-        self.connection.output.tail().extend_from_slice(&call);
-        self.connection.stage = Stage::TryingRead(request.sequence);
-        true
     }
 
     /// Writes can follow the REJOIN of a spare session at once, because the next master knows that session too.
@@ -143,14 +118,6 @@ impl Link {
     }
 
     fn prepare_next_on_plain_link(&mut self, cx: &Context) -> bool {
-        // A script can publish before its first write, so each refused attempt could repeat a message.
-        if let Some(script) = self.queue.next_unsent().filter(|next| next.details().needs_write_check) {
-            if self.queue.sent_count() == 0 {
-                self.connection.output.tail().extend_from_slice(WRITE_CHECK);
-                self.connection.stage = Stage::CheckingWrites(script.sequence);
-            }
-            return false;
-        }
         let Some(request) = self.queue.next_unsent_mut() else { return false };
         match request.command.name() {
             "publish" | "spublish" if self.connection_count > 1 => {
@@ -194,8 +161,11 @@ impl Link {
             }
             self.check_watch(cx, &mut request);
         }
-        let replacement =
+        let mut replacement =
             if request.command.uses_scripts() { self.preload_script(cx, &mut request) } else { None };
+        if request.is_read_attempt() {
+            replacement = Some(read_only_form(replacement.as_ref().unwrap_or(&request.bytes)));
+        }
         if let Some(prefix) = request.details().prefix {
             self.send_own(prefix);
         }
@@ -256,11 +226,10 @@ impl Link {
         }
         // A plain master can restart within its epoch.
         let server = (is_replicated || self.connection_count == 1).then_some(server);
+        // SCRIPT LOAD would show in the reply of EXEC, and a read-only bundled master may refuse it.
+        let may_load = request.step != Step::Queued
+            && !(self.connection.is_attached && self.shard_state(cx) == ShardState::ReadOnly);
         let connection = &mut self.connection;
-        // SCRIPT LOAD would show in the reply of EXEC, and a degraded bundled master may refuse it.
-        let is_degraded =
-            connection.is_attached && cx.shared.masters.refuses_writes(connection.address.as_ref());
-        let may_load = request.step != Step::Queued && !is_degraded;
         let preload = with_argv(&request.bytes, |argv| {
             connection.scripts.prepare(&cx.shared.scripts, argv, server, may_load)
         })?;
@@ -300,6 +269,14 @@ impl Link {
         self.connection.output.tail().extend_from_slice(request);
         self.queue.push_sent(None);
     }
+}
+
+/// Takes an EVAL, EVALSHA or FCALL.
+fn read_only_form(request: &Bytes) -> Bytes {
+    with_argv(request, |argv| {
+        let name = [argv[0], b"_RO"].concat();
+        encode_request(&[&[&name[..]], &argv[1..]].concat()).into()
+    })
 }
 
 /// Bundled servers replicate scripts within a group, but do not get them from a plain master.

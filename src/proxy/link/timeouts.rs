@@ -3,22 +3,25 @@
 //! Once an outage has lasted that long, new requests fail at once. Each would otherwise hold its connection, and the
 //! replies behind it, for another `--wait`.
 //!
+//! The same holds earlier for a shard whose failover was refused, if requests for other shards wait behind it.
+//!
 //! The outage is measured across all clients, because a client with a short timeout disconnects before `--wait` has
 //! passed.
 
 use super::Link;
 use super::connection::Stage;
+use super::table::{Progress, RequestKind, Treatment, treatment};
 use crate::base::resp::spec::WRITE;
 use crate::base::stdx::time::Instant;
-use crate::proxy::commands::encode_request;
 use crate::proxy::context::{Context, Source, WAIT_MIN};
-use crate::proxy::framing::with_argv;
-use crate::proxy::request::{Delivery, Effect, Step};
+use crate::proxy::request::{Delivery, Step};
+use crate::proxy::topology::Downtime;
 use crate::proxy::{CloseReason, Outcome};
 
 impl Link {
     pub(super) fn enforce_wait(&mut self, cx: &mut Context, has_pushes: bool) -> Outcome {
         let (since, wait) = (self.outage.begin(cx.now), cx.wait());
+        let (is_overdue, stalls) = (self.downtime == Some(Downtime::Overdue), self.stalls_other_shards(cx));
         if self.queue.sent_count() == 0
             && let Some(received_at) = self.next_received_at()
         {
@@ -26,11 +29,15 @@ impl Link {
                 return self.expire_refused(cx, refusing_since.min(since.max(received_at)) + wait);
             }
             // The proxy may reach a master that the sentinels do not, so it still makes an attempt.
-            if self.is_overdue && self.is_due(cx.now, since + WAIT_MIN) {
+            if (is_overdue || stalls) && self.is_due(cx.now, since + WAIT_MIN) {
                 while self.expire_next(cx)?.is_some() {}
             }
         }
-        let wait = if self.is_overdue && cx.push_request.is_some() { WAIT_MIN } else { wait };
+        let wait = if (is_overdue && cx.push_request.is_some()) || (stalls && !self.queue.is_empty()) {
+            WAIT_MIN
+        } else {
+            wait
+        };
         if !self.is_due(cx.now, since + wait) {
             return Ok(());
         }
@@ -47,13 +54,23 @@ impl Link {
         if has_pushes && self.is_due(cx.now, cx.pushes_wait_from + wait) {
             (cx.pushes_wait_from, cx.needs_another_pass) = (cx.now, true);
             if cx.pushes.on_wait_expired()? {
-                cx.answer_push_request(&self.timeout_reply(cx));
+                self.close_unless_error_is_due(cx, RequestKind::Read)?;
+                cx.answer_push_request(&cx.timeout_reply(self.cause()));
             }
         }
         while self.next_received_at().is_some_and(|at| self.is_due(cx.now, at + wait)) {
             self.expire_next(cx)?;
         }
         Ok(())
+    }
+
+    /// Whether requests wait for a shard whose failover was refused, and the client has others that wait with them.
+    /// A client that has none loses nothing by waiting for the master to come back.
+    pub(super) fn stalls_other_shards(&self, cx: &Context) -> bool {
+        self.downtime >= Some(Downtime::FailoverRefused) && cx.topology.serves_keys_without(self.shard) && {
+            let own = self.queue.iter().count();
+            own > 0 && (cx.replies.len() > own || cx.has_undispatched_input)
+        }
     }
 
     fn next_received_at(&self) -> Option<Instant> {
@@ -65,7 +82,9 @@ impl Link {
         if !self.is_due(cx.now, deadline) {
             return Ok(());
         }
-        if !self.retry_script_as_read(cx) {
+        if self.next_treatment(cx, Progress::Expired) == Some(Treatment::SendAsRead) {
+            self.try_next_as_read(cx);
+        } else {
             while self.expire_next(cx)? == Some(Delivery::Dropped) {}
             while self.queue.next_unsent().is_some_and(|request| request.command.has_flag(WRITE)) {
                 self.expire_next(cx)?;
@@ -75,39 +94,17 @@ impl Link {
         Ok(())
     }
 
-    /// A bundled server refuses a script, or the session for it, before it can know whether the script writes.
-    fn retry_script_as_read(&mut self, cx: &mut Context) -> bool {
-        let next = self
-            .queue
-            .next_unsent()
-            .filter(|it| it.step == Step::Outside && !it.details().must_stay_on_shard);
-        let name: &[u8] = match next.filter(|_| self.connection.is_attached).map(|it| it.command.name()) {
-            Some("eval") => b"EVAL_RO",
-            Some("evalsha") => b"EVALSHA_RO",
-            Some("fcall") => b"FCALL_RO",
-            _ => return false,
-        };
-        let fallback = self.timeout_reply(cx);
-        let Some(request) = self.queue.next_unsent_mut() else { return false };
-        (request.bytes, request.command) = with_argv(&request.bytes, |argv| {
-            let argv = [&[name], &argv[1..]].concat();
-            (encode_request(&argv).into(), cx.shared.commands.classify(&argv))
-        });
-        (request.effect, request.details_mut().fallback) = (Effect::None, Some(fallback));
-        cx.needs_another_pass = true;
-        true
-    }
-
     /// Answers the next unsent request, and returns where its reply went.
     fn expire_next(&mut self, cx: &mut Context) -> Outcome<Option<Delivery>> {
         let Some(request) = self.queue.pop_unsent() else { return Ok(None) };
+        self.close_unless_error_is_due(cx, RequestKind::of(&request, self.connection.is_attached))?;
         let delivery = request.delivery;
         let reply = match request.step {
             // If MULTI failed, the rest of a pipelined transaction could run outside of it.
             Step::Multi | Step::Discard | Step::AbortedExec => b"+OK\r\n".to_vec(),
             _ if delivery == Delivery::Dropped => b"+QUEUED\r\n".to_vec(),
             _ if request.details().must_stay_on_shard => return Err(CloseReason::OutcomeUnknown),
-            _ => self.timeout_reply(cx),
+            _ => cx.timeout_reply(self.cause()),
         };
         // The server's copy of the transaction would lack this request, and EXEC would run the others.
         if self.queue.is_in_multi(self.connection.generation) {
@@ -119,10 +116,54 @@ impl Link {
         Ok(Some(delivery))
     }
 
-    fn timeout_reply(&self, cx: &Context) -> Vec<u8> {
-        cx.timeout_reply(match self.master {
+    fn close_unless_error_is_due(&self, cx: &mut Context, kind: RequestKind) -> Outcome {
+        let has_other_shards = cx.topology.serves_keys_without(self.shard);
+        match treatment(kind, self.shard_state(cx), Progress::Expired, has_other_shards) {
+            Treatment::Close => Err(cx.close_after_timeout(self.cause())),
+            _ => Ok(()),
+        }
+    }
+
+    fn cause(&self) -> &str {
+        match self.master {
             Some(_) => self.outage.cause().unwrap_or("the master does not answer"),
             None => "no sentinel names a master",
-        })
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::model::Address;
+    use crate::base::stdx::time::Duration;
+    use crate::proxy::{Client, Input, Settings, Shard, Shared, Socket, Topology};
+    use std::sync::Arc;
+
+    #[test]
+    fn a_lost_shard_fails_early_only_if_other_requests_wait_behind_it() {
+        let shards = [("lost", "8192-16383"), ("healthy", "0-8191")].map(|(name, slots)| Shard {
+            name: name.into(),
+            master: Some(Address::new(name, 1)),
+            epoch: 1,
+            slots: slots.parse().unwrap(),
+        });
+        // The key `a` is on the lost shard, and `b` on the healthy one.
+        for (downtime, requests, fails) in [
+            (Downtime::FailoverRefused, "GET a\nGET b\n", true),
+            (Downtime::FailoverRefused, "SET a 1\nMGET b c\n", true),
+            (Downtime::FailoverRefused, "GET a\nGET a\n", false),
+            (Downtime::Recent, "GET a\nGET b\n", false),
+            (Downtime::Overdue, "GET a\n", true),
+        ] {
+            let topology = Topology::cluster(shards.to_vec())
+                .with_downtimes(|shard| (shard.name == "lost").then_some(downtime));
+            let (shared, peer) = (Arc::new(Shared::new(Settings::default())), "127.0.0.1:9".parse().unwrap());
+            let mut client = Client::new(shared, peer, [7; 16], Arc::new(topology), Instant::ZERO);
+            client.handle(Instant::ZERO, Input::Received(Socket::Client, requests.as_bytes()));
+            client.handle(Instant::ZERO + Duration::from_secs(1), Input::Timer);
+            let has_failed = client.output(Socket::Client).starts_with(b"-MASTERDOWN ");
+            assert_eq!(has_failed, fails, "{downtime:?}: {requests}");
+        }
     }
 }

@@ -5,7 +5,9 @@ use vedette::base::model::Address;
 use vedette::base::model::cluster::SlotSet;
 use vedette::base::stdx::sha1;
 use vedette::base::stdx::time::{Duration, Instant};
-use vedette::proxy::{Action, Client, CloseReason, Input, LinkId, Settings, Shard, Shared, Socket, Topology};
+use vedette::proxy::{
+    Action, Client, CloseReason, Counter, Input, LinkId, Settings, Shard, Shared, Socket, Topology,
+};
 
 const ATTACHED: &str = "+OK id=1 address=trusted login=0 bulk-max=536870912\r\n";
 
@@ -37,6 +39,13 @@ impl Script {
 
     fn group() -> Self {
         Script::new(&small_buffers(), "127.0.0.1:9", Topology::group(master(), 1))
+    }
+
+    /// The keys that the tests use are on the home shard. The other shard stays healthy.
+    fn cluster() -> Self {
+        let shard = |name: &str, slots| Shard { name: name.into(), master: master(), epoch: 1, slots };
+        let shards = vec![shard("home", SlotSet::range(1, 16383)), shard("other", SlotSet::range(0, 0))];
+        Script::new(&small_buffers(), "127.0.0.1:9", Topology::cluster(shards))
     }
 
     fn attached(shared: &Arc<Shared>) -> Self {
@@ -109,26 +118,58 @@ impl Script {
 
 #[test]
 fn transaction_that_timed_out_in_part_never_runs() {
-    let mut script = Script::group();
+    let mut script = Script::cluster();
     script.request("MULTI\nINCR a\n");
     script.sleep(11);
     assert!(script.take(Socket::Client).starts_with("+OK\r\n-MASTERDOWN "));
-    script.request("INCR b\nEXEC\n");
+    script.request("INCR {a}b\nEXEC\n");
     assert_eq!(script.accept(&[ATTACHED, "+OK sync\r\n"]), "MULTI\n");
     let sent = script.reply("+OK\r\n");
-    assert!(sent.starts_with("*1\r\n$4\r\nECHO\r\n") && sent.ends_with("INCR b\nEXEC\n"), "{sent}");
+    assert!(sent.starts_with("*1\r\n$4\r\nECHO\r\n") && sent.ends_with("INCR {a}b\nEXEC\n"), "{sent}");
     script.reply("-ERR arity\r\n+QUEUED\r\n-EXECABORT\r\n");
     assert_eq!((&*script.take(Socket::Client), script.closed), ("+QUEUED\r\n-EXECABORT\r\n", None));
 }
 
 #[test]
-fn nothing_runs_after_a_select_that_timed_out() {
-    for topology in [Topology::unknown(), Topology::group(None, 0)] {
-        let mut script = Script::new(&small_buffers(), "127.0.0.1:9", topology);
-        script.request("SELECT 1\nFLUSHDB\n");
-        script.sleep(11);
-        assert_eq!(script.take(Socket::Client).matches("-MASTERDOWN ").count(), 1);
-        assert_eq!(script.closed, Some(CloseReason::StateLost));
+fn nothing_runs_after_a_setting_that_timed_out() {
+    let mut script = Script::cluster();
+    script.request("AUTH reader secret\nFLUSHDB\n");
+    script.sleep(11);
+    assert_eq!(script.take(Socket::Client).matches("-MASTERDOWN ").count(), 1);
+    assert_eq!(script.closed, Some(CloseReason::StateLost));
+}
+
+#[test]
+fn a_client_that_no_master_can_serve_is_closed_without_an_error() {
+    let shard = |name: &str, slots| Shard { name: name.into(), master: master(), epoch: 1, slots };
+    let shards = vec![shard("a", SlotSet::range(8192, 16383)), shard("b", SlotSet::range(0, 8191))];
+    let cluster = Topology::cluster(shards).with_down_masters(|_| true);
+    for topology in [Topology::unknown(), Topology::group(None, 0), Topology::group(master(), 1), cluster] {
+        for request in ["AUTH a b\nFLUSHDB\n", "BLPOP a 1\n", "MULTI\nINCR a\nEXEC\n", "SUBSCRIBE a\n"] {
+            let shared = small_buffers();
+            let mut script = Script::new(&shared, "127.0.0.1:9", topology.clone());
+            script.request(request);
+            script.sleep(9);
+            assert_eq!(script.closed, None, "{topology:?}: {request}");
+            script.sleep(2);
+            let end = (script.take(Socket::Client), script.closed, shared.count(Counter::WaitTimeouts));
+            assert_eq!(end, (String::new(), Some(CloseReason::StateLost), 1), "{topology:?}: {request}");
+        }
+    }
+}
+
+#[test]
+fn a_first_write_outlasts_a_pause_of_a_healthy_master() {
+    for is_down in [false, true] {
+        let mut script = Script::attached(&small_buffers());
+        script.request("INCR a\n");
+        let topology = Topology::group(master(), 1).with_down_masters(|_| is_down);
+        script.handle(Input::Topology(Arc::new(topology)));
+        script.sleep(60);
+        assert_eq!(script.closed, is_down.then_some(CloseReason::StateLost));
+        if !is_down {
+            assert_eq!(script.reply("+OK sync\r\n"), "INCR a\n");
+        }
     }
 }
 
@@ -164,7 +205,8 @@ fn request_that_masters_leave_unanswered_is_not_repeated_forever() {
 
 #[test]
 fn wait_applies_to_a_slow_request_only_while_its_master_is_down() {
-    for (request, closed) in [("GET a\n", None), ("INCR a\n", Some(CloseReason::OutcomeUnknown))] {
+    for (request, closed) in [("GET a\n", CloseReason::StateLost), ("INCR a\n", CloseReason::OutcomeUnknown)]
+    {
         let mut script = Script::group();
         script.accept_plain();
         script.request(request);
@@ -173,8 +215,7 @@ fn wait_applies_to_a_slow_request_only_while_its_master_is_down() {
         script.sleep(9);
         assert_eq!((&*script.take(Socket::Client), script.closed), ("", None));
         script.sleep(1);
-        assert_eq!(script.take(Socket::Client).starts_with("-MASTERDOWN "), closed.is_none());
-        assert_eq!(script.closed, closed);
+        assert_eq!((&*script.take(Socket::Client), script.closed), ("", Some(closed)));
     }
 }
 
@@ -520,22 +561,44 @@ fn a_degraded_master_serves_functions_that_only_read_and_stays_degraded() {
     for (request, reply) in [("FCALL read 0\n", ":7\r\n"), ("FCALL write 0\n", "-ERR using *_ro command\r\n")]
     {
         new.request(request);
-        new.reply("@R NOREPLICAS\r\n");
-        new.sleep(1);
-        assert!(new.take(new.server()).contains("FCALL_RO"));
+        assert!(new.reply("@R NOREPLICAS\r\n").contains("FCALL_RO"));
         assert_eq!(new.reply(reply).contains("OPEN"), request.contains("write"));
     }
     assert_eq!(new.take(Socket::Client), ":7\r\n");
-    for _ in 0..8 {
+    for _ in 0..10 {
         new.reply("@R NOREPLICAS\r\n");
         new.sleep(1);
     }
-    assert!(new.reply("@R NOREPLICAS\r\n").contains("FCALL_RO"));
+    new.reply("@R NOREPLICAS\r\n");
+    assert!(new.take(Socket::Client).starts_with("-MASTERDOWN "));
     old.sleep(10);
     old.reply(":1\r\n");
     old.request("INCR a\n");
     old.reply("@R NOREPLICAS\r\n");
     assert!(old.take(Socket::Client).starts_with(":1\r\n-MASTERDOWN "));
+}
+
+#[test]
+fn a_refused_script_is_tried_alone_as_a_read_after_the_wait() {
+    let (refusal, rejection) =
+        ("@R NOREPLICAS\r\n", "-ERR Write commands are not allowed from read-only scripts\r\n");
+    for (replies, expected) in [
+        (vec![":7\r\n"], ":7\r\n"),
+        (vec![rejection, refusal], "-MASTERDOWN "),
+        (vec![refusal], "-MASTERDOWN "),
+    ] {
+        let mut script = Script::attached(&small_buffers());
+        script.request("EVAL x 0\nGET a\n");
+        script.reply("+OK sync\r\n");
+        for _ in 0..10 {
+            script.reply(refusal);
+            script.sleep(1);
+        }
+        assert!(script.reply(refusal).ends_with("EVAL_RO\r\n$1\r\nx\r\n$1\r\n0\r\n"));
+        let sent = replies.iter().fold(String::new(), |_, reply| script.reply(reply));
+        assert!(sent.ends_with("GET a\n"), "{sent}");
+        assert!(script.take(Socket::Client).starts_with(expected), "{replies:?}");
+    }
 }
 
 #[test]
@@ -657,19 +720,30 @@ fn a_split_write_that_misses_a_shard_is_answered() {
 }
 
 #[test]
-fn a_refused_script_runs_again_only_when_a_plain_master_accepts_writes() {
-    let refusal = "-NOREPLICAS Not enough good replicas to write.";
-    let mut script = Script::group();
-    script.request("EVAL x 0\n");
-    script.accept_plain();
-    script.reply(&format!("{refusal} script: 1f, on @user_script:1.\r\n"));
-    script.accept_plain();
-    let check = script.reply("*2\r\n$4\r\nrole\r\n$6\r\nmaster\r\n");
-    assert!(check.contains("#!lua"), "{check}");
-    script.reply(&format!("{refusal}\r\n"));
-    script.sleep(1);
-    assert_eq!(script.take(script.server()), check);
-    assert_eq!(script.reply("$-1\r\n"), "EVAL x 0\n");
+fn a_script_that_a_plain_master_stopped_runs_again_only_if_it_cannot_have_published() {
+    let refusal = "-NOREPLICAS Not enough good replicas to write. script: 1f, on @user_script:1.\r\n";
+    let call = |source: &str| format!("EVALSHA {} 0\n", sha1::hex(source.as_bytes()));
+    for (request, is_repeated) in [
+        ("EVAL set 0\n".to_owned(), true),
+        (call("set"), true),
+        ("EVAL Publish 0\n".to_owned(), false),
+        ("EVAL set 0 PUBLISH\n".to_owned(), false),
+        (call("publish"), false),
+        (call("unknown"), false),
+    ] {
+        let mut script = Script::group();
+        script.request("EVAL set 0\nEVAL publish 0\n");
+        script.accept_plain();
+        script.reply(":1\r\n:1\r\n");
+        script.take(Socket::Client);
+        script.request(&request);
+        script.reply(refusal);
+        assert_eq!(script.take(Socket::Client), if is_repeated { "" } else { refusal }, "{request}");
+        if is_repeated {
+            script.accept_plain();
+            assert!(script.reply("*2\r\n$4\r\nrole\r\n$6\r\nmaster\r\n").ends_with(&request));
+        }
+    }
 }
 
 #[test]

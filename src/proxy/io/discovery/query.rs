@@ -41,6 +41,8 @@ pub(super) struct Report {
     pub(super) masters: BTreeMap<String, Answer>,
     /// The groups whose master is objectively down.
     pub(super) down: BTreeSet<String>,
+    /// The groups for which the sentinels can promote no replica.
+    pub(super) failover_refused: BTreeSet<String>,
     /// The groups that refuse writes for lack of replicas or because of a failing disk.
     pub(super) refusing: BTreeSet<String>,
     /// Only for [`Scope::GroupWithReplicas`], and only if the sentinel is up to date.
@@ -92,6 +94,9 @@ impl<'a> Query<'a> {
                 let flags = text("flags");
                 if flags.split(',').any(|flag| flag == "o_down") {
                     report.down.insert(group.clone());
+                }
+                if text("vedette-situation") == "failover-refused" {
+                    report.failover_refused.insert(group.clone());
                 }
                 report.problem = report.problem.or(problem);
                 if self.scope == Scope::GroupWithReplicas && matches!(answer, Answer::Master(..)) {

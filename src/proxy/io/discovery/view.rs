@@ -4,6 +4,7 @@ use super::choice::{Answer, Choice, OLDER_EPOCH_DELAY, Route};
 use super::query::{Layout, Report};
 use super::replicas::InSyncReplicas;
 use crate::base::model::Address;
+use crate::proxy::topology::Downtime;
 use crate::proxy::{Shard, Topology};
 use slog::{Logger, info, warn};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,8 @@ use std::time::{Duration, Instant};
 /// How long the home shard's master may be down, be unreachable or refuse writes before another shard takes over.
 /// Most failovers end sooner.
 const HOME_CHANGE_DELAY: Duration = Duration::from_secs(2);
+/// A refusal can end by itself, as when a replica reconnects or a service manager restarts the master.
+const REFUSAL_DELAY: Duration = Duration::from_secs(2);
 
 pub(in crate::proxy::io) struct View {
     name: String,
@@ -26,8 +29,9 @@ pub(in crate::proxy::io) struct View {
     replicas: InSyncReplicas,
     /// The groups whose master is down, and since when.
     down_since: BTreeMap<String, Instant>,
-    /// The groups whose master has been down for `wait`.
-    overdue: BTreeSet<String>,
+    /// Of those, the groups whose failover is refused, and since when.
+    refused_since: BTreeMap<String, Instant>,
+    downtimes: BTreeMap<String, Downtime>,
     /// The groups to whose master this proxy cannot connect.
     unreachable: BTreeSet<String>,
     wait: Duration,
@@ -50,7 +54,8 @@ impl View {
             choices: BTreeMap::from([(name.to_owned(), Choice::new(sentinels))]),
             replicas: InSyncReplicas::default(),
             down_since: BTreeMap::new(),
-            overdue: BTreeSet::new(),
+            refused_since: BTreeMap::new(),
+            downtimes: BTreeMap::new(),
             unreachable: BTreeSet::new(),
             wait,
             home: None,
@@ -74,8 +79,9 @@ impl View {
         match &self.layout {
             None => Topology::unknown(),
             Some(Layout::Group) => Topology::group(master(&self.name), self.choices[&self.name].epoch())
-                .with_down_masters(|_| self.down_since.contains_key(&self.name))
-                .with_overdue_masters(|_| self.overdue.contains(&self.name)),
+                .with_downtimes(|_| self.downtimes.get(&self.name).copied())
+                // The shard of a group has no name.
+                .with_unreachable_masters(self.unreachable.iter().map(|_| String::new()).collect()),
             Some(Layout::Cluster { shards, .. }) => {
                 let shards = shards.iter().map(|(name, slots)| Shard {
                     name: name.clone(),
@@ -86,8 +92,7 @@ impl View {
                 let mut shards = Vec::from_iter(shards);
                 shards.sort_by_key(|shard| self.home.as_ref() != Some(&shard.name));
                 Topology::cluster(shards)
-                    .with_down_masters(|shard| self.down_since.contains_key(&shard.name))
-                    .with_overdue_masters(|shard| self.overdue.contains(&shard.name))
+                    .with_downtimes(|shard| self.downtimes.get(&shard.name).copied())
                     .with_unreachable_masters(self.unreachable.clone())
             }
         }
@@ -162,6 +167,7 @@ impl View {
     /// A sentinel that lags or lacks a quorum does not count.
     fn update_down_masters(&mut self, now: Instant) {
         let old = std::mem::take(&mut self.down_since);
+        let old_refusals = std::mem::take(&mut self.refused_since);
         for (group, choice) in &self.choices {
             let reports_down = |report: &Report| match report.masters.get(group) {
                 Some(Answer::Master(_, epoch)) => *epoch == choice.epoch() && report.down.contains(group),
@@ -171,11 +177,20 @@ impl View {
             if self.reports.iter().any(reports_down) {
                 self.down_since.insert(group.clone(), old.get(group).copied().unwrap_or(now));
             }
+            if self.reports.iter().any(|it| reports_down(it) && it.failover_refused.contains(group)) {
+                self.refused_since.insert(group.clone(), old_refusals.get(group).copied().unwrap_or(now));
+            }
         }
-        let overdue = self.down_since.iter().filter(|(_, since)| now - **since >= self.wait);
-        let overdue = BTreeSet::from_iter(overdue.map(|(group, _)| group.clone()));
-        self.version += u64::from(self.down_since != old || self.overdue != overdue);
-        self.overdue = overdue;
+        let downtimes = BTreeMap::from_iter(self.down_since.iter().map(|(group, since)| {
+            let downtime = match self.refused_since.get(group) {
+                _ if now - *since >= self.wait => Downtime::Overdue,
+                Some(refused_at) if now - *refused_at >= REFUSAL_DELAY => Downtime::FailoverRefused,
+                _ => Downtime::Recent,
+            };
+            (group.clone(), downtime)
+        }));
+        self.version += u64::from(self.downtimes != downtimes);
+        self.downtimes = downtimes;
     }
 
     fn update_home(&mut self, now: Instant) {
@@ -308,6 +323,27 @@ mod tests {
             assert_eq!(topology.shards()[0].name, home, "second {second}");
             assert_eq!(topology.is_master_available("a"), hosts.is_empty());
             assert!(!topology.is_master_down("a"), "links that still work must be kept");
+        }
+    }
+
+    #[test]
+    fn a_refused_failover_counts_once_it_has_lasted() {
+        let mut view = View::new("c", 1, Duration::from_secs(30), &Logger::root(slog::Discard, slog::o!()));
+        let start = Instant::now();
+        for (second, is_down, is_refused, expected) in [
+            (0, false, true, None),
+            (5, true, true, Some(Downtime::Recent)),
+            (6, true, false, Some(Downtime::Recent)),
+            (7, true, true, Some(Downtime::Recent)),
+            (9, true, true, Some(Downtime::FailoverRefused)),
+            (35, true, true, Some(Downtime::Overdue)),
+            (36, false, true, None),
+        ] {
+            let [down, failover_refused] =
+                [is_down, is_refused].map(|is_set| BTreeSet::from_iter(is_set.then(|| "a".to_owned())));
+            let report = Report { down, failover_refused, ..cluster(1, "a") };
+            view.update(0, report, start + Duration::from_secs(second));
+            assert_eq!(view.topology().downtime("a"), expected, "second {second}");
         }
     }
 

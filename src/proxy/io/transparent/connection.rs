@@ -298,7 +298,8 @@ impl Connection {
         if reason.is_normal() && reason != CloseReason::ProtocolError {
             debug!(self.context.logger, "closing the client {peer}: {why}");
         } else {
-            self.context.warnings.log(reason.name(), format_args!("closing the client {peer}: {why}"));
+            let cause = self.core.timeout_cause().map(|it| format!(" ({it})")).unwrap_or_default();
+            self.context.warnings.log(reason.name(), format_args!("closing the client {peer}: {why}{cause}"));
         }
         while let Some((link, _)) = self.dials.pop() {
             // If the server does not get the end of the session, the session expires.

@@ -21,7 +21,7 @@
 //! | A subscriber gets a message twice. | In an `async` cluster with unplanned faults, where a `PUBLISH` can be lost with its record and run again |
 //! | A subscriber is closed. | The master has restarted or had a full sync since about the subscriber's last message. In a cluster, a link has ended or the topology has changed. |
 //! | `EVALSHA` returns `NOSCRIPT`. | With power cuts or a short `--wait`, or in `async` with unplanned faults |
-//! | A request gets `MASTERDOWN`, which may close the client. It must not have run. | With a short `--wait` |
+//! | A request gets `MASTERDOWN` and must not have run, or its client is closed. | With a short `--wait` |
 //! | A client with a write in doubt is closed. | With a short `--wait`, without `VPROXY`, or in an `async` cluster with cut links after a change of master |
 //! | A client is closed after a change of master, and other clients see its writes disappear. | In `async` with unplanned faults. A client that stays connected must still get its true replies. |
 //!
@@ -61,7 +61,7 @@ pub struct ProxyPlan {
     pub has_small_buffers: bool,
     /// One client sends pipelines that exceed the default limits, and reads slowly.
     pub has_bulk_client: bool,
-    /// `--wait` is shorter than a failover, so requests get MASTERDOWN.
+    /// `--wait` is shorter than a failover, so requests time out.
     pub has_short_wait: bool,
     /// The servers do not know `VPROXY`, like those of an older release.
     pub has_plain_links: bool,
