@@ -12,8 +12,8 @@ from wire import GROUP, PASSWORD, ask
 from workload import LIBRARIES, PRODUCER, Workload
 
 STEP_TIMEOUT_S = 180
-# A burst of jobs starts this long before an event, and ends this long after its start.
-BURST_S = 0.3
+# The busy workers' jobs start this long before an event.
+LEAD_S = 0.3
 # The time that a crash or a partition lasts after the new master is published.
 FAULT_TAIL_S = 1
 # BullMQ needs up to a minute to recover a stalled job.
@@ -53,7 +53,7 @@ class Trial:
         self.workloads: list[Workload] = []
         # Guards the workloads, whose jobs another thread sends so that the rate does not depend on the steps of an event.
         self.lock, self.ended = threading.Lock(), threading.Event()
-        self.round, self.burst_ends_at = 0, 0.0
+        self.round = 0
         self.finished_events: list[str] = []
 
     def wait_for(self, what: str, condition: Callable[[], object]) -> None:
@@ -65,15 +65,10 @@ class Trial:
 
     def send_jobs(self) -> None:
         while not self.ended.is_set():
-            in_burst = time.monotonic() < self.burst_ends_at
             with self.lock:
                 for workload in self.workloads:
-                    workload.send_due_jobs(in_burst)
-            time.sleep(0.005 if in_burst else 0.1)
-
-    def begin_burst(self) -> None:
-        self.burst_ends_at = time.monotonic() + 2 * BURST_S
-        time.sleep(BURST_S)
+                    workload.send_due_jobs()
+            time.sleep(0.02)
 
     def is_replaced(self, master: Machine) -> bool:
         return sum(not address.startswith(f"{master.ip}:") for _, address, _ in self.fleet.published()) >= 2
@@ -84,7 +79,6 @@ class Trial:
 
     def switchover(self, master: Machine) -> None:
         def attempt() -> bool:
-            self.begin_burst()
             accepted = ask(self.fleet.address(self.fleet.sentinels[0]), "SENTINEL", "FAILOVER", GROUP, timeout=10) == "OK"
             # A switchover can be refused or rolled back.
             deadline = time.monotonic() + (15 if accepted else 2)
@@ -94,20 +88,17 @@ class Trial:
         self.wait_for("a switchover succeeds", attempt)
 
     def restart(self, master: Machine) -> None:
-        self.begin_burst()
         master.signal(signal.SIGTERM)
         master.processes[master.name].wait(STEP_TIMEOUT_S)
         self.fleet.start_data(master)
 
     def crash(self, master: Machine) -> None:
-        self.begin_burst()
         master.signal(signal.SIGKILL)
         self.wait_for_failover(master)
         self.fleet.start_data(master)
 
     def cut_off(self, master: Machine, clients: list[Machine]) -> None:
         others = [machine for machine in self.fleet.data + self.fleet.sentinels if machine is not master]
-        self.begin_burst()
         self.lab.cut([master], others + clients)
         self.wait_for_failover(master)
         self.lab.heal()
@@ -136,6 +127,7 @@ class Trial:
         began = time.monotonic()
         for workload in self.workloads:
             workload.begin_event(number)
+        time.sleep(LEAD_S)
         EVENTS[event](self, self.fleet.master())
         self.recover()
         self.finished_events.append(event)

@@ -23,10 +23,11 @@ class Library:
     producer: list[str]
     # `{}` stands for the queue.
     worker: list[str]
-    # The duration of a job, and the interval between jobs in a burst, which therefore leaves the worker no pause.
     job_ms: int = 50
-    # The interval between jobs at other times.
-    interval_ms: int = 1000
+    # The interval between jobs during an event. It is constant, because each system disconnects its clients at another moment.
+    event_interval_ms: int = 100
+    # The interval between the jobs that test a worker after an event.
+    probe_interval_ms: int = 1000
     # Each has one worker, whose role has the same name.
     queues: tuple[str, ...] = (BUSY, IDLE)
 
@@ -45,7 +46,13 @@ LIBRARIES = {
     # An idle worker of this version exits on error replies that later versions survive.
     "celery-5.5": replace(celery(PYTHON_CELERY_5_5), queues=(IDLE,)),
     # RQ forks for each job, so it gets fewer.
-    "rq": Library([PYTHON, "-m", "rq_app", PRODUCER], [PYTHON, "-m", "rq_app", "worker", "{}"], job_ms=200, interval_ms=2000),
+    "rq": Library(
+        [PYTHON, "-m", "rq_app", PRODUCER],
+        [PYTHON, "-m", "rq_app", "worker", "{}"],
+        job_ms=200,
+        event_interval_ms=500,
+        probe_interval_ms=2000,
+    ),
     "sidekiq": Library(
         ["ruby", f"{HERE}/sidekiq_app.rb", PRODUCER], ["sidekiq", "--concurrency=1", "--queue={}", f"--require={HERE}/sidekiq_app.rb"]
     ),
@@ -85,10 +92,10 @@ class Workload:
         for process in self.processes.values():
             kill(process)
 
-    def send_due_jobs(self, in_burst: bool) -> None:
+    def send_due_jobs(self) -> None:
         now = time.monotonic()
         for queue in {BUSY}.intersection(self.library.queues) if self.in_event else self.unproven:
-            interval_ms = self.library.job_ms if in_burst and queue == BUSY else self.library.interval_ms
+            interval_ms = self.library.event_interval_ms if self.in_event else self.library.probe_interval_ms
             if now >= self.sent_at[queue] + interval_ms / 1000:
                 self.sent_at[queue] = now
                 # A producer that has exited is replaced after the event.
