@@ -17,6 +17,7 @@ const SCRIPTS_FLUSHED: &[u8] = b"vedette-scripts-flushed:1:";
 const SCAN_ORDER: &[u8] = b"vedette-scan-order:1:";
 const MESSAGES: &[u8] = b"vedette-messages:1:";
 const COMPLETION: &[u8] = b"vedette-session:1:";
+const READS: &[u8] = b"vedette-reads:1:";
 /// Versioned by the capability `vedette-restore`.
 const RESTORED: &[u8] = b"vedette-restored:";
 
@@ -37,6 +38,8 @@ pub(crate) enum StateRecord<'a> {
     Restored(RestoreId),
     /// A session of the transparent proxy. `server/proxied/records` defines the payload.
     Completion(&'a [u8]),
+    /// The reads whose replies a completion record leaves out. The same module defines the payload.
+    Reads(&'a [u8]),
     /// Part of the message history. `server/proxied/messages` defines the payload.
     Messages(&'a [u8]),
 }
@@ -72,6 +75,8 @@ impl<'a> StateRecord<'a> {
         let text_after = |prefix: &[u8]| std::str::from_utf8(bytes.strip_prefix(prefix)?).ok();
         Some(if let Some(payload) = bytes.strip_prefix(COMPLETION) {
             StateRecord::Completion(payload)
+        } else if let Some(payload) = bytes.strip_prefix(READS) {
+            StateRecord::Reads(payload)
         } else if let Some(payload) = bytes.strip_prefix(MESSAGES) {
             StateRecord::Messages(payload)
         } else if let Some(text) = bytes.strip_prefix(LOADED_SCRIPT) {
@@ -100,6 +105,7 @@ impl<'a> StateRecord<'a> {
                 [SCAN_ORDER, format!("{fingerprint:016x}:{tag:03x}{seed}").as_bytes()].concat()
             }
             StateRecord::Completion(payload) => [COMPLETION, payload].concat(),
+            StateRecord::Reads(payload) => [READS, payload].concat(),
             StateRecord::Messages(payload) => [MESSAGES, payload].concat(),
             StateRecord::Restored(id) => [RESTORED, id.to_string().as_bytes()].concat(),
         }

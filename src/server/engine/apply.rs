@@ -171,7 +171,7 @@ impl Server {
                     Some(StateRecord::Restored(id)) => {
                         self.restore.confirm(&self.cx, &mut self.persistence, now.mono, id)
                     }
-                    Some(record @ StateRecord::Completion(_)) => {
+                    Some(record @ (StateRecord::Completion(_) | StateRecord::Reads(_))) => {
                         self.apply_record(record, true);
                         // It would only be noise in MONITOR, the slow log and the statistics.
                         return Ok(None);
@@ -217,6 +217,10 @@ impl Server {
         let has_changed = match record {
             StateRecord::Completion(record) => {
                 self.apply_completion(record);
+                true
+            }
+            StateRecord::Reads(record) => {
+                self.apply_read_record(record);
                 true
             }
             StateRecord::ScanOrder(order) => self.cx.keyspace.reconcile_scan_order(order),

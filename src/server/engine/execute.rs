@@ -2,7 +2,7 @@
 
 use super::proxy::ProxyOutcome;
 use super::role_loss::is_role_error;
-use crate::base::resp::spec::{MAY_REPLICATE, READONLY, SUPERVISOR, WRITE};
+use crate::base::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, SUPERVISOR, WRITE};
 use crate::base::resp::{Batch, Writer, proxy};
 use crate::base::session::open_batch::BatchNumber;
 use crate::base::session::outbox::{Drained, Hold};
@@ -17,6 +17,7 @@ use crate::server::pipeline::prefetch;
 use crate::server::pipeline::route::is_routing_error;
 use crate::server::pipeline::transaction::bypasses_queue;
 use crate::server::proxied::link;
+use crate::server::proxied::records::ScriptId;
 use crate::server::{Level, Server};
 use smallvec::SmallVec;
 
@@ -256,6 +257,7 @@ impl Server {
         }
         if IS_ATTACHED {
             self.end_recording(id, session.db);
+            self.end_pending_reads();
         }
         self.cx.metrics.stats.input_bytes += (batch.bytes_of(executed) - batch.bytes_of(next)) as u64;
         self.cx.metrics.stats.output_bytes += (out.len() - out_before) as u64;
@@ -321,7 +323,8 @@ impl Server {
             return RequestOutcome::Held;
         }
         let is_recorded = IS_ATTACHED && self.needs_record(session.id, &spec);
-        if is_recorded && !self.cx.completions.admit_write(session.id, spec.name) {
+        let script = (is_recorded && spec.has(RUNS_SCRIPT)).then(|| ScriptId::of(argv));
+        if is_recorded && !self.cx.completions.admit_write(session.id, &spec, script, out.since(0)) {
             return RequestOutcome::AwaitsAck;
         }
         if IS_ATTACHED {
@@ -339,6 +342,11 @@ impl Server {
         }
         // Before blocked clients are served: their writes must not delay the reply to a lease or an acknowledgement.
         let (changed, batch) = (self.propagation.writes != wrote_before, self.commits.batch_of_request());
+        if let Some(script) = script {
+            self.cx.completions.note_script_call(script, changed || session.blocked);
+        } else if IS_ATTACHED && !is_recorded {
+            self.note_read(now, session, (id, argv), out, mark);
+        }
         self.serve_ready(now);
         if changed && spec.name == "flushall" && self.persistence.defer_flush_reply(&mut self.cx, session) {
             self.cx.completions.push_deferred_write(session.id, out.since(mark));

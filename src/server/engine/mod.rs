@@ -20,6 +20,7 @@ pub(super) mod moves;
 pub(super) mod persistence;
 mod propagate;
 mod proxy;
+mod read_records;
 mod replay;
 pub(super) mod replication;
 mod role_loss;

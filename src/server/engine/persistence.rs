@@ -7,6 +7,7 @@ use crate::base::stdx::time::Now;
 use crate::data::commands::CommandError;
 use crate::data::store::Keyspace;
 use crate::server::persistence::snapshot::{BGSAVE, LASTSAVE, Requester, SAVE};
+use crate::server::proxied::records;
 use crate::server::script::Scripting;
 use crate::server::{Level, ServerRow};
 
@@ -34,11 +35,11 @@ pub(crate) const SNAPSHOT_ROWS: &[ServerRow] = &[
 pub(super) fn state_records<'a>(
     keyspace: &Keyspace,
     scripting: &'a Scripting,
-    sessions: &'a [Vec<u8>],
+    sessions: &'a records::Snapshot,
 ) -> impl Iterator<Item = StateRecord<'a>> + use<'a> {
     std::iter::once(StateRecord::ScanOrder(keyspace.scan_order()))
         .chain(scripting.records())
-        .chain(sessions.iter().map(|record| StateRecord::Completion(record)))
+        .chain(sessions.records())
 }
 
 impl Server {

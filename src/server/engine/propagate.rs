@@ -123,6 +123,7 @@ impl Server {
             let targets = if self.commits.is_active() { TO_AOF | TO_REPLICAS } else { capture.targets };
             return capture.effects.push(Captured::new(db, argv, targets));
         }
+        self.propagate_reads_before(db, argv);
         self.feed_replicas(db, argv);
         self.feed_log(db, argv);
     }

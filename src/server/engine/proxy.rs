@@ -217,7 +217,7 @@ impl Server {
     /// Numbers the reply that starts at `mark`, and marks it if its request had effects.
     pub(super) fn record_reply(&mut self, link: SessionId, changed: bool, out: &mut Vec<u8>, mark: usize) {
         let had_effects = changed && self.propagation.is_recording;
-        self.cx.completions.push_reply(link, &out[mark..], had_effects);
+        self.cx.completions.push_output(link, out, mark, had_effects);
         if had_effects && out.len() > mark {
             let end = out.len();
             out.extend_from_slice(Notice::WRITTEN);
@@ -245,6 +245,9 @@ impl Server {
 
     pub(super) fn end_deferred_recording(&mut self, link: SessionId, db: usize, is_nested: bool) {
         if let Some(record) = self.cx.completions.take_record(link) {
+            if let Some(reads) = self.cx.completions.take_reads(link) {
+                self.propagate_session_record(db, StateRecord::Reads(&reads));
+            }
             self.propagate_completion(db, &record);
         }
         // An EXEC stays open while its script is suspended.
@@ -253,10 +256,13 @@ impl Server {
         }
     }
 
+    pub(super) fn propagate_completion(&mut self, db: usize, record: &[u8]) {
+        self.propagate_session_record(db, StateRecord::Completion(record));
+    }
+
     /// Unlike other state records, these are sent even if no replica has asked for them: one that returns with a
     /// partial resync must not find effects without their record.
-    pub(super) fn propagate_completion(&mut self, db: usize, record: &[u8]) {
-        let record = StateRecord::Completion(record);
+    pub(super) fn propagate_session_record(&mut self, db: usize, record: StateRecord<'_>) {
         self.commits.note_record();
         self.feed_replicas(db, &[b"PING", &record.encode()]);
         self.log_record(record);
@@ -295,6 +301,7 @@ impl Server {
         for bytes in std::mem::take(&mut self.cx.keyspace.loaded_records) {
             match StateRecord::parse(&bytes) {
                 Some(StateRecord::Completion(record)) => self.apply_completion(record),
+                Some(StateRecord::Reads(record)) => self.apply_read_record(record),
                 _ => self.cx.keyspace.loaded_records.push(bytes),
             }
         }

@@ -365,6 +365,7 @@ impl Server {
         }
         for Captured { db, args: packed_args, targets } in effects {
             let argv = packed_args.argv();
+            self.propagate_reads_before(*db, &argv);
             if targets & TO_REPLICAS != 0 {
                 self.feed_replicas(*db, &argv);
             }
@@ -432,6 +433,7 @@ impl Server {
             self.cx.completions.push_deferred_write(caller, &reply);
         }
         self.end_deferred_recording(caller, db, is_nested);
+        self.cx.completions.release_reads();
         self.cx.completions.end_request();
         self.apply_loaded_records(true);
         self.serve_ready(now);

@@ -2,7 +2,6 @@
 
 use super::Server;
 use super::roles::stays_connected;
-use crate::base::model::carrier::StateRecord;
 use crate::base::model::restore::RestoreId;
 use crate::base::model::{Epoch, GroupId};
 use crate::base::resp::Writer;
@@ -292,8 +291,7 @@ impl Server {
                 if data.linked_base.is_some() {
                     self.persistence.aof_mut().adopt_base(&self.cx, &self.replication, now);
                     let sessions = self.cx.completions.snapshot();
-                    let sessions = sessions.iter().map(|record| StateRecord::Completion(record));
-                    for record in self.scripting.records().chain(sessions) {
+                    for record in self.scripting.records().chain(sessions.records()) {
                         self.persistence.aof_mut().feed_record(&self.replication, record, false);
                     }
                 }

@@ -76,6 +76,9 @@ impl Server {
             }
             let reply_start = out.len();
             self.call(now, session, command, &argv, out);
+            if session.is_attached && self.cx.completions.is_in_transaction(session.id) {
+                self.note_read(now, session, (command, &argv), out, reply_start);
+            }
             if session.protocol != writer_protocol {
                 writer_protocol = session.protocol;
                 out.set_protocol(writer_protocol);

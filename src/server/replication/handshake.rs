@@ -398,6 +398,7 @@ impl Handshake {
         let rdb = format!("{RDB_VERSION_CAPABILITY}{}", crate::data::rdb::VERSION_READ_MAX);
         let mut command = vec!["REPLCONF", "capa", "eof", "capa", "psync2", "capa", &rdb];
         command.extend(["capa", super::restore_marker::CAPABILITY, "capa", super::records::CAPABILITY]);
+        command.extend(["capa", super::records::READS_CAPABILITY]);
         command.extend(node.iter().flat_map(|node| ["capa", node]));
         command.extend(self.channel_protocols.iter().flat_map(|protocol| ["capa", protocol.capability()]));
         send_command(&command)

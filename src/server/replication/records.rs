@@ -6,6 +6,8 @@ use crate::base::session::SessionId;
 
 /// Announced by replicas that apply state records.
 pub(super) const CAPABILITY: &str = "vedette-records";
+/// Announced by replicas that also apply read records.
+pub(super) const READS_CAPABILITY: &str = "vedette-reads";
 
 impl Replicator {
     /// An unsupervised master sends none until a bundled replica has asked, so that tools get the stream of Redis.
@@ -17,6 +19,11 @@ impl Replicator {
 
     pub(crate) fn takes_records(&mut self, session: SessionId) -> bool {
         self.state.replicas.get_mut(session).is_some_and(|replica| replica.takes_records)
+    }
+
+    /// A replica that keeps sessions but skips read records would lack replies after its promotion.
+    pub(crate) fn replicas_take_read_records(&self) -> bool {
+        self.state.replicas.attached().all(|replica| replica.takes_read_records || !replica.takes_records)
     }
 
     /// Appends a record that no reply waits for.

@@ -1,11 +1,23 @@
 //! The connection that currently has a session: numbers its replies, and buffers them until they are confirmed or
 //! recorded.
 
+use super::read_record::PartId;
 use super::record::{Header, Record, Reply, State};
 use super::secret::{Name, Secret};
 
 /// Capacity that an empty buffer retains.
 const IDLE_BYTES_MAX: usize = 512;
+
+/// Where the reply of the running request is kept until the proxy confirms it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Storage {
+    /// In the buffer, if it belongs to a write or is short.
+    Default,
+    /// In the buffer, because a script that follows may run without waiting.
+    Script,
+    /// In the parts of a read record.
+    Parts,
+}
 
 pub(super) struct Link {
     secret: Secret,
@@ -23,6 +35,9 @@ pub(super) struct Link {
     read_bytes: usize,
     /// The next write waits until the proxy has confirmed this number.
     awaited: u64,
+    /// The part of `awaited` that no record could make up for, so that scripts that have only read wait too.
+    required: u64,
+    pub(super) storage: Storage,
     last_write_command: &'static str,
     /// Of the session's unconfirmed replies in the table.
     pub(super) recorded_bytes: usize,
@@ -45,6 +60,8 @@ impl Link {
             read_bytes: 0,
             // Replayed replies may already fill the window.
             awaited: last,
+            required: last,
+            storage: Storage::Default,
             last_write_command: "",
             recorded_bytes: 0,
             is_deferred_reply_recorded: false,
@@ -59,10 +76,44 @@ impl Link {
         self.buffer.len()
     }
 
+    /// A part of the running request's reply.
+    pub(super) fn next_part(&self, index: u64) -> PartId {
+        PartId { attempt: self.attempt, number: self.last + 1, index }
+    }
+
+    pub(super) fn encrypt_template(&self, template: &[u8]) -> Option<Vec<u8>> {
+        self.secret.encrypt_template(self.attempt, self.last + 1, template)
+    }
+
+    /// Whether writes can wait for the proxy's confirmation.
+    pub(super) fn can_delay(&self) -> bool {
+        self.read_bytes_max.is_some()
+    }
+
+    /// Whether the next completion record may hold a further read reply of this size.
+    pub(super) fn has_room_for_read(&self, bytes: usize) -> bool {
+        self.read_bytes_max.is_none_or(|bytes_max| self.read_bytes + bytes < bytes_max)
+    }
+
+    /// No record can give a successor this reply, so the proxy must have it before the next write.
+    pub(super) fn require_confirmation(&mut self, number: u64) {
+        self.required = self.required.max(number.min(self.last));
+        self.awaited = self.awaited.max(self.required);
+    }
+
     #[inline]
-    pub(super) fn admit_write(&mut self, command: &'static str, window_bytes: usize) -> bool {
+    pub(super) fn admit_write(
+        &mut self,
+        command: &'static str,
+        has_only_read: bool,
+        window_bytes: usize,
+    ) -> bool {
         let is_full = self.recorded_bytes + self.buffer.len() > window_bytes;
-        let awaited = if is_full { self.last } else { self.awaited };
+        let awaited = match (is_full, has_only_read) {
+            (true, _) => self.last,
+            (false, true) => self.required,
+            (false, false) => self.awaited,
+        };
         let is_admitted = self.confirmed >= awaited || self.read_bytes_max.is_none();
         if is_admitted {
             (self.read_bytes, self.last_write_command) = (0, command);
@@ -77,13 +128,19 @@ impl Link {
 
     /// Beyond `bytes_max`, the oldest replies are dropped: the proxy is most likely to have those.
     pub(super) fn push(&mut self, mut reply: Reply<'_>, bytes_max: usize) {
-        if let Some(read_bytes_max) = self.read_bytes_max
+        let storage = std::mem::replace(&mut self.storage, Storage::Default);
+        if storage == Storage::Parts {
+            reply.frame = &[];
+        } else if let Some(read_bytes_max) = self.read_bytes_max
             && !reply.had_effects
             && reply.frame != b"+QUEUED\r\n"
         {
             self.read_bytes += reply.frame.len() + 1;
             if self.read_bytes > read_bytes_max || reply.frame.is_empty() {
-                (self.awaited, self.read_bytes, reply.frame) = (self.last + 1, 0, &[]);
+                (self.awaited, self.read_bytes) = (self.last + 1, 0);
+                if storage != Storage::Script || reply.frame.is_empty() {
+                    (self.required, reply.frame) = (self.awaited, &[]);
+                }
             }
         }
         if self.buffer.len() + reply.frame.len() > bytes_max {

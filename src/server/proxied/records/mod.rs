@@ -10,24 +10,36 @@
 //! Methods return encoded records for the engine to propagate, and connections for it to close.
 
 mod link;
+mod parts;
+mod pending_reads;
+mod read_record;
 mod record;
+mod scripts;
 mod secret;
 mod table;
 
+use crate::base::model::carrier::StateRecord;
 use crate::base::model::info::InfoWriter;
 use crate::base::resp::proxy::{NOTICE_PREFIX, Notice, SessionReply, SessionToken};
 use crate::base::resp::proxy_extensions::Resume;
+use crate::base::resp::spec::{BLOCKING, CommandSpec};
 use crate::base::session::{Session, SessionId};
-use crate::base::stdx::time::{Duration, Instant};
+use crate::base::stdx::time::{Duration, Instant, Wall};
 use crate::server::CompletionBugs;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use link::Link;
+use link::{Link, Storage};
+use pending_reads::PendingReads;
+use read_record::{PartId, PartKind, ReadRecordReader};
 use record::{Header, Record, Reply, State};
+use scripts::ScriptHistory;
 use secret::{Name, Secret};
 use std::collections::BTreeSet;
 use table::{Entry, Table};
+
+pub(crate) use read_record::ReadCommand;
+pub(crate) use scripts::ScriptId;
 
 /// A session's next write waits while it has more unconfirmed replies.
 const WINDOW_BYTES_MAX: usize = 1 << 20;
@@ -52,6 +64,29 @@ const NUMBER_MAX: u64 = 1 << 62;
 /// Limit for the updates of one tick, so that they do not fill the backlog at once.
 const UPDATES_MAX: usize = 512;
 
+/// The approximate size of a read in a read record, besides its arguments.
+const READ_OVERHEAD_BYTES: usize = 16;
+
+/// The records that rebuild all sessions.
+pub(crate) struct Snapshot {
+    sessions: Vec<Vec<u8>>,
+    reads: Vec<Vec<u8>>,
+}
+
+impl Snapshot {
+    pub(crate) fn records(&self) -> impl Iterator<Item = StateRecord<'_>> {
+        let sessions = self.sessions.iter().map(|record| StateRecord::Completion(record));
+        sessions.chain(self.reads.iter().map(|record| StateRecord::Reads(record)))
+    }
+}
+
+/// The parts of one read record.
+#[derive(Default)]
+pub(crate) struct EvaluatedReads {
+    name: Name,
+    parts: Vec<(PartId, PartKind, Box<[u8]>)>,
+}
+
 /// The result of a successful `OPEN` or `RESUME`.
 pub(crate) struct Established {
     pub(crate) record: Vec<u8>,
@@ -73,6 +108,8 @@ pub(crate) struct Completions {
     table: Table,
     links: HashMap<SessionId, Box<Link>, FixedState>,
     buffered_bytes: usize,
+    reads: PendingReads,
+    scripts: ScriptHistory,
     /// The link whose script or transaction is running, and whether its connection has closed meanwhile.
     running: Option<(SessionId, bool)>,
     /// Sessions whose current state the replicas may lack.
@@ -190,12 +227,120 @@ impl Completions {
         Established { record: self.table.state_record(name), replaced: replaced.filter(|&id| id != link) }
     }
 
-    /// Whether the link's next write may run. If not, the proxy must first confirm its replies.
+    /// Whether the link's next write may run. If not, the proxy must first confirm its replies. `output` is that
+    /// of the batch so far.
     #[inline]
-    pub(crate) fn admit_write(&mut self, link: SessionId, command: &'static str) -> bool {
+    pub(crate) fn admit_write(
+        &mut self,
+        id: SessionId,
+        spec: &CommandSpec,
+        script: Option<ScriptId>,
+        output: &[u8],
+    ) -> bool {
+        // Other clients run before the effects of a blocked command.
+        if spec.has(BLOCKING) {
+            self.release_reads();
+        }
         let window =
             if self.reply_bytes() < TOTAL_WINDOW_BYTES { WINDOW_BYTES_MAX } else { SESSION_BYTES_MIN };
-        self.links.get_mut(&link).is_none_or(|link| link.admit_write(command, window))
+        let Some(link) = self.links.get_mut(&id) else { return true };
+        if !link.admit_write(spec.name, script.is_some_and(|it| self.scripts.has_only_read(it)), window) {
+            return false;
+        }
+        if script.is_some() {
+            link.storage = Storage::Script;
+        }
+        if self.reads.link() == Some(id) {
+            self.reads.claim(link, &mut self.table, output);
+        }
+        if spec.name == "exec" && self.reads.link().is_none_or(|it| it == id) {
+            self.reads.begin_transaction(id);
+        }
+        true
+    }
+
+    pub(crate) fn note_script_call(&mut self, script: ScriptId, may_have_written: bool) {
+        self.scripts.note_call(script, may_have_written);
+    }
+
+    /// Offers a read that replicas could repeat. Its reply is the end of `output`.
+    pub(crate) fn note_read(&mut self, id: SessionId, read: &ReadCommand<'_>, time: Wall, output: &[u8]) {
+        let is_free = self.reads.link().is_none_or(|it| it == id) && self.reply_bytes() < TOTAL_WINDOW_BYTES;
+        let Some(link) = self.links.get_mut(&id).filter(|link| is_free && link.can_delay()) else { return };
+        let command_bytes =
+            READ_OVERHEAD_BYTES + read.argv.iter().map(|argument| argument.len()).sum::<usize>();
+        let (is_shorter, start) = (command_bytes < read.reply_bytes, output.len() - read.reply_bytes);
+        if self.reads.is_in_transaction() {
+            if is_shorter && self.reads.note_queued(id, link, read, time, start) {
+                self.reads.claim(link, &mut self.table, output);
+            }
+        } else if (is_shorter || !link.has_room_for_read(read.reply_bytes))
+            && self.reads.note(id, link, read, time, start)
+        {
+            link.storage = Storage::Parts;
+        }
+    }
+
+    /// Whether the link is running an `EXEC` that may write.
+    #[inline]
+    pub(crate) fn is_in_transaction(&self, link: SessionId) -> bool {
+        self.reads.is_in_transaction() && self.reads.link() == Some(link)
+    }
+
+    /// The reply of a transaction whose script was suspended continues in another buffer, and is recorded whole.
+    pub(crate) fn suspend_transaction(&mut self) {
+        self.reads.abandon_transaction();
+    }
+
+    #[inline]
+    pub(crate) fn has_pending_reads(&self) -> bool {
+        self.reads.link().is_some()
+    }
+
+    /// The read record that must precede a write with these arguments. `None` stands for a write to all keys.
+    pub(crate) fn take_reads_before(&mut self, arguments: Option<&[&[u8]]>) -> Option<Vec<u8>> {
+        if arguments.is_some_and(|arguments| !self.reads.shares_argument(arguments)) {
+            return None;
+        }
+        self.reads.take_record(self.links.get_mut(&self.reads.link()?)?)
+    }
+
+    /// The read record that goes with the link's completion record.
+    pub(crate) fn take_reads(&mut self, link: SessionId) -> Option<Vec<u8>> {
+        self.reads.link().filter(|&it| it == link).and_then(|_| self.reads.take_claimed())
+    }
+
+    /// Call before another client can change the data.
+    #[inline]
+    pub(crate) fn release_reads(&mut self) {
+        if let Some(link) = self.reads.link()
+            && let Some(number) = self.reads.release()
+        {
+            self.change_link(link, |link| link.require_confirmation(number));
+        }
+    }
+
+    /// Runs the commands of a read record from the master or a data file. The parts behind an invalid one are left out.
+    pub(crate) fn evaluate_reads(
+        record: &[u8],
+        mut run: impl FnMut(&ReadCommand<'_>, Wall) -> Option<Vec<u8>>,
+    ) -> EvaluatedReads {
+        let Some(mut reader) = ReadRecordReader::new(record) else { return EvaluatedReads::default() };
+        let (name, mut room_bytes) = (reader.name, SESSION_BYTES_MAX);
+        let parts = std::iter::from_fn(|| {
+            reader.next_part(|read, time| {
+                room_bytes = room_bytes.checked_sub(read.reply_bytes)?;
+                run(read, time)
+            })
+        });
+        EvaluatedReads { name, parts: parts.collect() }
+    }
+
+    pub(crate) fn apply_reads(&mut self, EvaluatedReads { name, parts }: EvaluatedReads) {
+        for (id, kind, content) in parts {
+            self.table.add_part(name, id, kind, content);
+        }
+        self.table.trim(name, self.session_bytes_max());
     }
 
     /// `VPROXY ACK`.
@@ -213,8 +358,22 @@ impl Completions {
         }
     }
 
-    /// Numbers the reply of a request, and keeps it if it is not empty.
-    pub(crate) fn push_reply(&mut self, link: SessionId, frame: &[u8], had_effects: bool) {
+    /// Numbers the reply of a request, which is `output` from `start` on, and keeps it if it is not empty.
+    #[inline]
+    pub(crate) fn push_output(&mut self, id: SessionId, output: &[u8], start: usize, had_effects: bool) {
+        let frame = &output[start..];
+        if self.is_in_transaction(id)
+            && let Some(link) = self.links.get_mut(&id)
+        {
+            let is_kept = had_effects && frame.len() <= REPLY_BYTES_MAX;
+            if self.reads.end_transaction(link, &mut self.table, (start, frame), is_kept) {
+                link.storage = Storage::Parts;
+            }
+        }
+        self.push_reply(id, frame, had_effects);
+    }
+
+    fn push_reply(&mut self, link: SessionId, frame: &[u8], had_effects: bool) {
         let bytes_max = self.session_bytes_max();
         self.change_link(link, |link| {
             let is_kept = frame.len() <= bytes_max.min(REPLY_BYTES_MAX)
@@ -223,7 +382,7 @@ impl Completions {
         });
     }
 
-    /// Like [`Self::push_reply`], for a blocked request with effects. [`Self::on_deferred_reply`] follows.
+    /// Like [`Self::push_output`], for a blocked request with effects. [`Self::on_deferred_reply`] follows.
     pub(crate) fn push_deferred_write(&mut self, link: SessionId, frame: &[u8]) {
         self.push_reply(link, frame, true);
         self.change_link(link, |link| link.is_deferred_reply_recorded = true);
@@ -291,17 +450,19 @@ impl Completions {
     /// Forgets all sessions, and returns the links to close.
     pub(crate) fn clear(&mut self) -> Vec<SessionId> {
         (self.table, self.buffered_bytes) = (Table::default(), 0);
+        self.reads.release();
         self.outdated.clear();
         self.removed.clear();
         BTreeSet::from_iter(std::mem::take(&mut self.links).into_keys()).into_iter().collect()
     }
 
-    pub(crate) fn snapshot(&self) -> Vec<Vec<u8>> {
+    pub(crate) fn snapshot(&self) -> Snapshot {
         // Replicas still hold these sessions, so a master that restarts must expire them again. No resume can
         // exceed this attempt.
         let header = Header { attempt: u32::MAX, ..Header::default() };
         let removed = self.removed.iter().map(|&name| Record::without_replies(name, header).encode());
-        self.table.snapshot().into_iter().chain(removed).collect()
+        let sessions = self.table.snapshot().into_iter().chain(removed).collect();
+        Snapshot { sessions, reads: self.table.snapshot_parts() }
     }
 
     /// Schedules an update of every session, for a replica that may have cleared its table or had none.
@@ -381,6 +542,9 @@ impl Completions {
     }
 
     fn detach(&mut self, link: SessionId) -> Option<Name> {
+        if self.reads.link() == Some(link) {
+            self.reads.release();
+        }
         let link = self.links.remove(&link)?;
         self.buffered_bytes -= link.bytes();
         self.table.get_mut(link.name())?.link = None;

@@ -84,7 +84,7 @@ impl<'a> Reply<'a> {
 }
 
 /// Unsigned LEB128.
-fn put_number(out: &mut Vec<u8>, mut number: u64) {
+pub(super) fn put_number(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
         number >>= 7;
@@ -93,7 +93,7 @@ fn put_number(out: &mut Vec<u8>, mut number: u64) {
 }
 
 /// Reads at most 63 bits, so that counting on from the result cannot overflow.
-fn take_number(bytes: &mut &[u8]) -> Option<u64> {
+pub(super) fn take_number(bytes: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for shift in (0..63).step_by(7) {
         let byte = *bytes.split_off_first()?;

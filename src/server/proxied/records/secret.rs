@@ -1,9 +1,12 @@
 //! Derives a session's name and encryption key from its token and its owner. Neither the token nor the key is
-//! replicated, so the stream, the data files and `MONITOR` reveal no reply and allow no resume.
+//! replicated, so the stream, the data files and `MONITOR` reveal no recorded reply and allow no resume.
 
 use crate::base::resp::proxy::SessionToken;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use sha2::{Digest, Sha512};
+
+/// Gives a template another nonce than the completion record with the same number, which has at most 63 bits.
+const TEMPLATE_BIT: u64 = 1 << 63;
 
 /// The public name of a session.
 pub(super) type Name = u128;
@@ -33,6 +36,14 @@ impl Secret {
         let length = self.key.open_in_place(nonce(attempt, last), Aad::empty(), &mut bytes).ok()?.len();
         bytes.truncate(length);
         Some(bytes)
+    }
+
+    pub(super) fn encrypt_template(&self, attempt: u32, number: u64, template: &[u8]) -> Option<Vec<u8>> {
+        self.encrypt(attempt, number | TEMPLATE_BIT, template)
+    }
+
+    pub(super) fn decrypt_template(&self, attempt: u32, number: u64, encrypted: &[u8]) -> Option<Vec<u8>> {
+        self.decrypt(attempt, number | TEMPLATE_BIT, encrypted)
     }
 }
 

@@ -1,5 +1,7 @@
 //! The sessions and their recorded replies. Masters, replicas and loaders all change it by applying records.
 
+use super::parts::Parts;
+use super::read_record::{PartId, PartKind};
 use super::record::{Header, Record, Reply, State};
 use super::secret::{Name, Secret};
 use crate::base::resp::proxy::Notice;
@@ -29,7 +31,8 @@ pub(super) struct Entry {
     /// Seconds without a link while this server was master.
     pub(super) detached_s: u32,
     chunks: VecDeque<Chunk>,
-    bytes: usize,
+    chunk_bytes: usize,
+    parts: Parts,
     /// Bytes that were confirmed after the last record, and that replicas therefore still hold.
     pub(super) freed_bytes: usize,
 }
@@ -47,12 +50,16 @@ impl Entry {
             let replies = Vec::from_iter(std::iter::from_fn(|| Reply::take_from(&mut rest)));
             let first = (chunk.last + 1).saturating_sub(replies.len() as u64);
             for (number, reply) in (first..=chunk.last).zip(replies) {
-                if number > done && !reply.frame.is_empty() {
+                let needs_parts = number > done && reply.frame.is_empty();
+                let assembled =
+                    needs_parts.then(|| self.parts.assemble(secret, chunk.attempt, number)).flatten();
+                let frame = assembled.as_deref().unwrap_or(reply.frame);
+                if number > done && !frame.is_empty() {
                     write_lost(out, done, number - 1);
                     if reply.had_effects {
                         out.extend_from_slice(Notice::WRITTEN);
                     }
-                    out.extend_from_slice(reply.frame);
+                    out.extend_from_slice(frame);
                     (done, kept) = (number, kept + 1);
                 }
             }
@@ -63,15 +70,21 @@ impl Entry {
 
     /// Drops confirmed replies, and the oldest beyond `bytes_max`. Returns their size.
     fn trim(&mut self, bytes_max: usize) -> usize {
-        let (before, confirmed) = (self.bytes, self.header.confirmed);
-        while let Some(chunk) = self.chunks.pop_front_if(|it| it.last <= confirmed || self.bytes > bytes_max)
+        let (before, confirmed) = (self.bytes(), self.header.confirmed);
+        while let Some(chunk) =
+            self.chunks.pop_front_if(|it| it.last <= confirmed || self.chunk_bytes > bytes_max)
         {
-            self.bytes -= chunk.bytes();
+            self.chunk_bytes -= chunk.bytes();
         }
+        self.parts.trim(self.header, bytes_max - self.chunk_bytes);
         if self.chunks.is_empty() {
             self.chunks.shrink_to(CHUNKS_KEPT);
         }
-        before - self.bytes
+        before - self.bytes()
+    }
+
+    fn bytes(&self) -> usize {
+        self.chunk_bytes + self.parts.bytes()
     }
 }
 
@@ -108,7 +121,7 @@ impl Table {
         let known = entry.header;
         if header.highest > known.highest && !replies.is_empty() {
             let chunk = Chunk { attempt: header.attempt, last: header.highest, encrypted: replies.into() };
-            entry.bytes += chunk.bytes();
+            entry.chunk_bytes += chunk.bytes();
             self.reply_bytes += chunk.bytes();
             entry.chunks.push_back(chunk);
         }
@@ -123,6 +136,19 @@ impl Table {
         entry.link
     }
 
+    /// Returns the added size. A part cannot make a session known, because it does not say which requests ran.
+    pub(super) fn add_part(&mut self, name: Name, id: PartId, kind: PartKind, content: Box<[u8]>) -> usize {
+        let Some(entry) = self.entries.get_mut(&name) else { return 0 };
+        let before = entry.parts.bytes();
+        entry.parts.push(id, kind, content);
+        self.reply_bytes += entry.parts.bytes() - before;
+        entry.parts.bytes() - before
+    }
+
+    pub(super) fn trim(&mut self, name: Name, bytes_max: usize) {
+        self.reply_bytes -= self.entries.get_mut(&name).map_or(0, |entry| entry.trim(bytes_max));
+    }
+
     /// Returns the size of the session's remaining replies.
     pub(super) fn confirm(&mut self, name: Name, number: u64) -> usize {
         let Some(entry) = self.entries.get_mut(&name) else { return 0 };
@@ -130,13 +156,13 @@ impl Table {
         let freed = entry.trim(usize::MAX);
         entry.freed_bytes += freed;
         self.reply_bytes -= freed;
-        entry.bytes
+        entry.bytes()
     }
 
     /// Returns the session's link.
     pub(super) fn remove(&mut self, name: Name) -> Option<SessionId> {
         let entry = self.entries.remove(&name)?;
-        self.reply_bytes -= entry.bytes;
+        self.reply_bytes -= entry.bytes();
         entry.link
     }
 
@@ -157,6 +183,11 @@ impl Table {
             records.push(Record::without_replies(name, entry.header).encode());
         }
         records
+    }
+
+    /// Read records that must follow those of [`Self::snapshot`].
+    pub(super) fn snapshot_parts(&self) -> Vec<Vec<u8>> {
+        self.entries.iter().flat_map(|(&name, entry)| entry.parts.snapshot(name)).collect()
     }
 
     /// Only for the injected bug `record_dropped_early`.

@@ -115,8 +115,9 @@ fn a_replica_syncs_from_the_released_master() {
             Some("vedette-group") => expected[4] = json!(info(&replica)["run_id"]),
             // The release ignores capabilities that it does not know.
             Some("capa") => expected.as_array_mut().unwrap().extend(
-                ["capa", "vedette-restore", "capa", "vedette-records", "capa", "rdb-channel-repl"]
-                    .map(|word| json!(word)),
+                ["vedette-restore", "vedette-records", "vedette-reads", "rdb-channel-repl"]
+                    .into_iter()
+                    .flat_map(|name| [json!("capa"), json!(name)]),
             ),
             Some("?") => {
                 assert_eq!(to_json(&read_resp(&mut link))[1], "vedette-shared");
