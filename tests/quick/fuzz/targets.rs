@@ -10,7 +10,7 @@ use super::proxy::{proxy_reply, proxy_report, proxy_request};
 use super::restore::restore_message;
 use super::server_stats::server_stats;
 use super::shared_state::shared_message;
-use super::state_records::{completion_record, state_record};
+use super::state_records::{completion_record, read_record, state_record};
 use super::unit_files::unit_file;
 use super::user_lists::user_list;
 use super::verify::verify_message;
@@ -476,6 +476,7 @@ targets! {
     attached_links: attached_link, 60, 16;
     state_records: state_record, 30, 16;
     completion_records: completion_record, 30, 16;
+    read_records: read_record, 30, 16;
     verify_messages: verify_message, 100, 16;
     manifests: manifest, 1500, 4;
     hostile_masters: master, 60, 32;

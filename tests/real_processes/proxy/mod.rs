@@ -7,6 +7,7 @@ mod daemon;
 mod every_command;
 mod group;
 mod pubsub;
+mod read_records;
 mod scripted;
 mod server;
 mod status;

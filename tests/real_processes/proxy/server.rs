@@ -15,11 +15,11 @@ const ATTACH: &str = "VPROXY ATTACH 1 127.0.0.1:7";
 const UNKNOWN: &str = "-NOSESSION no such session";
 const FIXTURE: &[u8] = include_bytes!("../../released/level-8/sessions.resp");
 
-fn open(token: u32) -> String {
+pub(super) fn open(token: u32) -> String {
     format!("VPROXY OPEN {token:032x}")
 }
 
-fn resume(token: u32, attempt: u32, answered: u64, established: u32) -> String {
+pub(super) fn resume(token: u32, attempt: u32, answered: u64, established: u32) -> String {
     format!("VPROXY RESUME {token:032x} {attempt} {answered} {established}")
 }
 
@@ -28,16 +28,16 @@ fn lines(text: &str) -> String {
     text.replace('|', "\r\n") + "\r\n"
 }
 
-struct Link(BufReader<TcpStream>);
+pub(super) struct Link(BufReader<TcpStream>);
 
 impl Link {
-    fn plain(port: u16) -> Link {
+    pub(super) fn plain(port: u16) -> Link {
         let socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
         socket.set_read_timeout(Some(DEADLINE)).unwrap();
         Link(BufReader::new(socket))
     }
 
-    fn attach(port: u16) -> Link {
+    pub(super) fn attach(port: u16) -> Link {
         let mut link = Link::plain(port);
         assert!(link.send(ATTACH).line().starts_with("+OK"));
         link
@@ -49,7 +49,7 @@ impl Link {
         link
     }
 
-    fn send(&mut self, requests: &str) -> &mut Self {
+    pub(super) fn send(&mut self, requests: &str) -> &mut Self {
         self.0.get_mut().write_all(lines(requests).as_bytes()).unwrap();
         self
     }
@@ -62,7 +62,7 @@ impl Link {
     }
 
     #[track_caller]
-    fn expect(&mut self, replies: &str) -> &mut Self {
+    pub(super) fn expect(&mut self, replies: &str) -> &mut Self {
         for expected in replies.split('|') {
             assert_eq!(self.line(), expected, "in {replies}");
         }
@@ -70,34 +70,34 @@ impl Link {
     }
 }
 
-fn await_field(port: u16, field: &str, value: &str) {
+pub(super) fn await_field(port: u16, field: &str, value: &str) {
     eventually(&format!("{field} is {value}"), || info_field(port, field).as_deref() == Some(value));
 }
 
-fn follow(replica: &Process, master: &Process) {
+pub(super) fn follow(replica: &Process, master: &Process) {
     assert!(replica.connect().line(&format!("REPLICAOF 127.0.0.1 {}", master.port)).is_ok());
     await_field(replica.port, "master_link_status", "up");
 }
 
-fn promote(replica: &Process) {
+pub(super) fn promote(replica: &Process) {
     assert!(replica.connect().line("REPLICAOF NO ONE").is_ok());
 }
 
-fn pair(directives: &[&str]) -> (Process, Process) {
+pub(super) fn pair(directives: &[&str]) -> (Process, Process) {
     let (master, replica) = (Process::vedette(directives), Process::vedette(directives));
     follow(&replica, &master);
     (master, replica)
 }
 
-fn await_replica(master: &Process) {
+pub(super) fn await_replica(master: &Process) {
     Link::plain(master.port).send("WAIT 1 0").expect(":1");
 }
 
-fn ask(bench: &mut Bench, requests: &str) -> String {
+pub(super) fn ask(bench: &mut Bench, requests: &str) -> String {
     String::from_utf8(bench.feed(lines(requests).as_bytes())).unwrap().trim_end().replace("\r\n", "|")
 }
 
-fn ask_on_new_link(bench: &mut Bench, requests: &str) -> String {
+pub(super) fn ask_on_new_link(bench: &mut Bench, requests: &str) -> String {
     bench.reconnect();
     assert!(ask(bench, ATTACH).starts_with("+OK"));
     ask(bench, requests)
@@ -108,7 +108,7 @@ fn stat(bench: &mut Bench, name: &str) -> usize {
     info.split('|').find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok()).unwrap()
 }
 
-fn promoted_after(stream: &[u8]) -> Bench {
+pub(super) fn promoted_after(stream: &[u8]) -> Bench {
     let mut bench = Bench::new();
     ask(&mut bench, "REPLICAOF 127.0.0.1 9");
     let generation = bench.tick().into_iter().find_map(|action| match action {
