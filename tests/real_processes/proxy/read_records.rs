@@ -1,7 +1,8 @@
 //! Read records: the replies of reads before a write reach a successor without being replicated.
 
 use super::server::{
-    Link, ask, ask_on_new_link, await_field, await_replica, follow, open, pair, promote, promoted_after, resume,
+    Link, ask, ask_on_new_link, await_field, await_replica, follow, open, pair, promote, promoted_after,
+    resume,
 };
 use crate::support::Process;
 use crate::support::bench::Bench;
@@ -38,15 +39,15 @@ fn successors_have_the_replies_of_reads_whose_keys_have_changed() {
     let cases = [
         ("GET a|INCR n|GET b|INCR n".to_owned(), format!("{v}|@W|:1|{v}|@W|:2")),
         ("GET a|DEL a|GET b|APPEND b x".into(), format!("{v}|@W|:1|{v}|@W|:1001")),
-        ("MGET a none|HGETALL h|LRANGE l 0 -1|FLUSHDB".into(), format!("*2|{v}|$-1|*2|$1|f|{v}|*1|{v}|@W|+OK")),
+        (
+            "MGET a none|HGETALL h|LRANGE l 0 -1|FLUSHDB".into(),
+            format!("*2|{v}|$-1|*2|$1|f|{v}|*1|{v}|@W|+OK"),
+        ),
         ("GET a|SWAPDB 0 1".into(), format!("{v}|@W|+OK")),
         ("GET a|SELECT 2|DEL a|INCR n".into(), format!("{v}|+OK|:0|@W|:1")),
         (format!("GET a|{delete}"), format!("{v}|@W|:1")),
         ("MULTI|GET page|EXPIRE page 999|EXEC".into(), format!("{}|@W|*2|{p}|:1", queued(2))),
-        (
-            "GET b|MULTI|GET a|DEL a b|HGET h f|EXEC".into(),
-            format!("{v}|{}|@W|*3|{v}|:2|{v}", queued(3)),
-        ),
+        ("GET b|MULTI|GET a|DEL a b|HGET h f|EXEC".into(), format!("{v}|{}|@W|*3|{v}|:2|{v}", queued(3))),
         ("MULTI|RENAME a c|GET c|DEL c|EXEC".into(), format!("{}|@W|*3|+OK|{v}|:1", queued(3))),
     ];
     let mut direct = Link::plain(master.port);
@@ -95,7 +96,8 @@ fn write_waits_where_no_read_record_can_give_a_reply() {
     let bench = &mut Bench::new();
     ask(bench, &format!("SET a {value}|SADD s {value}|SETRANGE page 70000 x"));
     let mut tokens = 0..;
-    let mut start = |bench: &mut Bench| ask_on_new_link(bench, &format!("{DELAY}|{}", open(tokens.next().unwrap())));
+    let mut start =
+        |bench: &mut Bench| ask_on_new_link(bench, &format!("{DELAY}|{}", open(tokens.next().unwrap())));
     for requests in ["SINTER s s|INCR n", "GET page|INCR n", "GET a|BLPOP jobs 0"] {
         start(bench);
         assert!(ask(bench, requests).ends_with("|@A"), "{requests}");
