@@ -22,6 +22,7 @@ const STALE_WITHOUT_ROLE: &str =
     "MASTERDOWN This server waits for a role and replica-serve-stale-data is set to 'no'.";
 const UNSUPERVISED: &str = "READONLY This server serves no data until sentinels supervise it. If it has none, use \
                             CONFIG SET require-supervision no.";
+const NEVER_SYNCED: &str = "LOADING This server has no data yet, and waits for its first sync";
 const WRITE_REFUSED: &str = "NOREPLICAS Not enough good replicas to write.";
 const READ_REFUSED: &str = "NOREPLICAS The reply could show a write that too few replicas have confirmed.";
 
@@ -311,11 +312,16 @@ impl Access<'_> {
         if self.replication.is_isolated(now.mono) && self.is_refused_in_isolation(session, id, argv) {
             return Some(ReadRefusal::Isolated);
         }
-        if replication.supervision().durability.is_async() && !self.has_strict_reads() {
-            return None;
-        }
+        let allows_stale_reads = replication.supervision().durability.is_async() && !self.has_strict_reads();
         if !replication.is_master() {
-            return self.refuse_read_on_former_master(session, id, argv).map(ReadRefusal::Error);
+            let refusal =
+                if allows_stale_reads { None } else { self.refuse_read_on_former_master(session, id, argv) };
+            return refusal
+                .or_else(|| self.is_read_before_first_sync(session, id, argv).then(|| NEVER_SYNCED.into()))
+                .map(ReadRefusal::Error);
+        }
+        if allows_stale_reads {
+            return None;
         }
         if replication.write_hold().has_timed_out()
             && self.replication.lacks_lease(now.mono)
@@ -327,6 +333,20 @@ impl Access<'_> {
             || self.needs_lease(session, id, argv) && self.reads_expired_data(now, session, id, argv);
         (self.commits.is_refusing() && (self.may_show_uncommitted(session, id, argv) || needs_deletion()))
             .then(|| ReadRefusal::Error(READ_REFUSED.into()))
+    }
+
+    /// A replica that restarted without persistence would report every key as missing, and its readers learn of the
+    /// restart only from their next poll of the sentinels. Data from a file is merely stale, which
+    /// `replica-serve-stale-data` decides. Scripts poll `DBSIZE` to wait for the sync.
+    fn is_read_before_first_sync(&self, session: &Session, id: CommandId, argv: &[&[u8]]) -> bool {
+        if self.replication.is_synced() || !self.replication.is_supervised() || session.skips_commit {
+            return false;
+        }
+        let (entry, keyspace) = (self.cx.table.entry(id), &self.cx.keyspace);
+        let reads_keys = entry.spec.has(READONLY)
+            || entry.spec.has(RUNS_SCRIPT)
+            || shows(entry, session, argv) == Shows::OwnKeys;
+        reads_keys && entry.spec.name != "dbsize" && (0..keyspace.databases()).all(|db| keyspace.len(db) == 0)
     }
 
     #[cold]

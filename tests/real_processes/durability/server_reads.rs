@@ -39,6 +39,27 @@ fn a_server_without_a_role_obeys_replica_serve_stale_data() {
 }
 
 #[test]
+fn a_supervised_replica_without_data_refuses_reads_until_its_first_sync() {
+    let unreachable = crate::support::free_port().to_string();
+    let [master, replica] = [&[][..], &["--replicaof", "127.0.0.1", &unreachable]].map(Process::vedette);
+    assert!(master.connect().line("SET k 1").is_ok());
+    let (mut sentinel, mut reader) = (replica.connect(), replica.connect());
+    // As on Redis, while no sentinel supervises it.
+    assert_eq!(reader.line("EXISTS k").as_integer(), Some(0));
+    assert!(sentinel.line(&format!("VEDETTE FOLLOW g 1 127.0.0.1 {unreachable} STOCK")).is_ok());
+    let mut reader = replica.connect();
+    for line in ["GET k", "SCAN 0", "OBJECT ENCODING k", "EVAL_RO return 0"] {
+        assert_error(&reader.line(line), "LOADING");
+    }
+    for line in ["PING", "DBSIZE", "ROLE", "CONFIG SET replica-serve-stale-data no"] {
+        assert_eq!(reader.line(line).error(), None, "{line}");
+    }
+    assert_error(&reader.line("GET k"), "MASTERDOWN");
+    assert!(sentinel.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {} STOCK", master.port)).is_ok());
+    eventually("the replica has the key", || replica.connect().line("GET k").as_str() == Some("1"));
+}
+
+#[test]
 fn a_quorum_read_needs_an_acknowledgement_from_after_the_read() {
     let mut master = Master::start("sync", &["--read-consistency", "quorum"]);
     master.write("SET k 1");
