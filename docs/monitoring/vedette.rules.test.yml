@@ -579,7 +579,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: p1, job: vedette-proxy, severity: critical }
             exp_annotations:
-              summary: "proxy p1 lacks the address of a master"
+              summary: "proxy p1 does not know a master, or cannot reach any"
       - { alertname: VedetteProxyWithoutSentinels, eval_time: 1m, exp_alerts: [] }
       - alertname: VedetteProxyWithoutSentinels
         eval_time: 4m

@@ -416,7 +416,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}proxy {{ $labels.instance }} lacks the address of a master"
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}proxy {{ $labels.instance }} does not know a master, or cannot reach any"
       - alert: VedetteProxyWithoutSentinels
         expr: vedette_proxy_sentinels_reachable == 0
         for: 1m

@@ -27,11 +27,21 @@ pub(super) struct Dispatcher {
     is_at_barrier: bool,
     /// Reported after the replies to the requests before it.
     protocol_error: Option<ProtocolError>,
+    /// The proxy is stopping, so the client might be unable to record a further job.
+    refuses_blocking: bool,
 }
 
 impl Dispatcher {
     pub(super) fn transaction(&self) -> &Transaction {
         &self.transaction
+    }
+
+    pub(super) fn refuse_blocking(&mut self) {
+        self.refuses_blocking = true;
+    }
+
+    pub(super) fn refuses_blocking(&self) -> bool {
+        self.refuses_blocking
     }
 
     /// Dispatches requests until a barrier, or until the buffers hold `bytes_max`.
@@ -86,6 +96,9 @@ impl Dispatcher {
         // A link can still be restoring a transaction for which the client has all replies.
         if self.is_at_barrier && !(cx.replies.is_empty() && links.are_idle()) {
             return Ok(false);
+        }
+        if self.refuses_blocking && command.class.waits_for_element() && !self.transaction.is_open() {
+            return Err(CloseReason::Drained);
         }
         let (mut prefix, is_cluster) = (None, cx.topology.is_cluster());
         if !cx.topology.is_known() {

@@ -8,7 +8,7 @@ use super::reader::RequestReader;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::proxy::commands::Class;
 use crate::proxy::link::Link;
-use crate::proxy::{CloseReason, Outcome};
+use crate::proxy::{CloseReason, Input, Outcome};
 
 /// A client that half-closes, or wants no reply, closes right after its request. A later close means that it gave up.
 const HALF_CLOSE_WINDOW: Duration = Duration::from_millis(10);
@@ -18,12 +18,23 @@ const CONNECT_WINDOW: Duration = Duration::from_millis(100);
 const OLDEST_REQUEST_WINDOW: Duration = Duration::from_millis(500);
 /// How long the reply to a cancelled command may take after the client's end of file.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
-/// A drain cancels a command that has blocked for this long.
-const DRAIN_BLOCKED_MAX: Duration = Duration::from_millis(500);
 /// How long a drain waits for a silent client to finish its request or transaction, and for a WAIT.
 const DRAIN_SILENCE_MAX: Duration = Duration::from_secs(2);
 
 impl Client {
+    /// Precedes a drain. A command that waits for an element is cancelled, and a further one closes the client. All
+    /// other requests are still served.
+    pub(in crate::proxy) fn cancel_blocking_commands(&mut self, now: Instant) {
+        self.dispatcher.refuse_blocking();
+        self.handle(now, Input::Timer);
+    }
+
+    /// Whether a blocking command may still return an element.
+    pub(in crate::proxy) fn awaits_element(&self) -> bool {
+        !self.is_closed
+            && self.links.iter().filter_map(Link::oldest_request).any(|it| it.command.class.waits_for_element())
+    }
+
     /// A server runs the requests that it has received from a client that has closed.
     pub(super) fn on_client_failed(&mut self) {
         self.eof_at.get_or_insert(self.cx.now);
@@ -55,6 +66,7 @@ impl Client {
     #[inline]
     pub(super) fn check_finished(&mut self) -> Outcome {
         let reason = match (self.eof_at, self.drain) {
+            (None, None) if self.dispatcher.refuses_blocking() => CloseReason::Drained,
             (None, None) => return Ok(()),
             (None, Some((reason, _))) => reason,
             (Some(_), _) => CloseReason::ClientLeft,
@@ -85,12 +97,14 @@ impl Client {
     }
 
     pub(super) fn cancel_deadline(&self) -> Option<Instant> {
-        self.eof_at.or(self.drain.map(|(_, since)| since))?;
+        if self.eof_at.is_none() && self.drain.is_none() && !self.dispatcher.refuses_blocking() {
+            return None;
+        }
         self.links.iter().filter(|link| !link.is_cancelled()).find_map(|link| {
             let delay = match link.oldest_request()?.command.class {
                 _ if self.eof_at.is_some() => Duration::ZERO,
-                Class::Wait => DRAIN_SILENCE_MAX,
-                _ => DRAIN_BLOCKED_MAX,
+                Class::Wait => self.drain.map(|_| DRAIN_SILENCE_MAX)?,
+                _ => Duration::ZERO,
             };
             Some(link.blocked_at()? + delay)
         })
@@ -102,5 +116,30 @@ impl Client {
         }
         let (_, since) = self.drain.filter(|_| self.is_answered())?;
         Some(since.max(self.last_input_at).max(self.last_output_at) + DRAIN_SILENCE_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::model::Address;
+    use crate::proxy::{Action, Settings, Shared, Socket, Topology};
+    use std::sync::Arc;
+
+    #[test]
+    fn a_stopping_proxy_serves_every_request_but_one_that_waits_for_an_element() {
+        for (request, is_served) in
+            [("HSET unacked job 1", true), ("WAIT 1 0", true), ("BRPOP jobs 0", false), ("XREAD BLOCK 0 STREAMS s $", false)]
+        {
+            let (shared, now) = (Arc::new(Shared::new(Settings::default())), Instant::ZERO);
+            let topology = Arc::new(Topology::group(Some(Address::new("master", 1)), 1));
+            let mut client = Client::new(shared, "127.0.0.1:1".parse().unwrap(), [0; 16], topology, now);
+            client.cancel_blocking_commands(now);
+            assert_eq!(client.poll_action(), None);
+            client.handle(now, Input::Received(Socket::Client, format!("{request}\r\n").as_bytes()));
+            let actions = Vec::from_iter(std::iter::from_fn(|| client.poll_action()));
+            assert_eq!(actions.iter().any(|it| matches!(it, Action::Connect { .. })), is_served, "{request}");
+            assert_eq!(actions.contains(&Action::Close(CloseReason::Drained)), !is_served, "{request}");
+        }
     }
 }

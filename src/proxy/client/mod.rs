@@ -101,8 +101,7 @@ impl Client {
 
     /// Whether the shell must shut down the link's sending side now.
     pub(super) fn has_ended_output(&self, link: LinkId) -> bool {
-        (self.eof_at.is_some() || self.drain.is_some())
-            && self.links.find(link).is_some_and(|link| link.is_cancelled() && link.output().is_empty())
+        self.links.find(link).is_some_and(|link| link.is_cancelled() && link.output().is_empty())
     }
 
     /// Why no master could serve the client, if it was closed for that. The client itself gets no error.

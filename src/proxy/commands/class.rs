@@ -46,6 +46,10 @@ impl Class {
         matches!(self, Class::BlockingRead | Class::BlockingWrite | Class::Wait)
     }
 
+    pub(crate) fn waits_for_element(self) -> bool {
+        matches!(self, Class::BlockingRead | Class::BlockingWrite)
+    }
+
     pub(super) fn of(spec: &CommandSpec) -> Class {
         match spec.name {
             "auth" | "hello" => Class::Login,

@@ -3,28 +3,43 @@
 use super::warnings::Warnings;
 use crate::base::model::Address;
 use crate::base::session::outbox::GRACEFUL_CLOSE_MAX;
+use crate::io::net::tls::Acceptor;
 use crate::io::net::{listener, send_queue};
 use crate::io::process::{machine, stored_listener};
 use slog::{Logger, warn};
 use std::io::{self, Write};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 /// All clients reconnect during a restart. The kernel lowers this to `net.core.somaxconn`.
 const BACKLOG: u32 = 65_535;
 /// Time for systemd to close its copy of a socket that is no longer wanted.
 const RELEASE_DELAY: Duration = Duration::from_millis(500);
-/// For the listener, the log, name lookups and the connections to sentinels.
+/// For the listener, the log, name lookups, the connections to sentinels and refused clients.
 const OTHER_DESCRIPTORS: u64 = 128;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Frees the slot of a peer that vanished without closing its connection.
 pub(super) const KEEPALIVE: Duration = Duration::from_secs(60);
 /// How long a client that has all its replies may take to close.
 pub(super) const CLOSE_LIMIT: Duration = Duration::from_secs(1);
+
+/// The first byte of a TLS client.
+pub(super) const TLS_HANDSHAKE: u8 = 0x16;
+/// How many clients beyond the limit can wait for their refusal. Each has a descriptor, and may cost a TLS handshake.
+const REFUSALS_MAX: usize = 32;
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Clients speak first, so this delays only those that have nothing to send yet.
+pub(super) const FIRST_BYTES_WAIT: Duration = Duration::from_secs(1);
+
+pub(super) const NO_MASTER_KNOWN: &str = "no master is known";
+pub(super) const NO_MASTER_REACHABLE: &str = "no master is reachable";
+pub(super) const DRAINING: &str = "draining";
 
 /// Under systemd the socket outlasts the process, so that clients wait in its backlog during a restart.
 pub(super) fn open_client_port(address: &Address) -> Result<Vec<std::net::TcpListener>, String> {
@@ -86,14 +101,54 @@ pub(super) async fn accept(sockets: &[TcpListener], warnings: &Warnings) -> (Tcp
     }
 }
 
-pub(super) fn refuse_at_limit(client: TcpStream, warnings: &Warnings) {
-    warnings.log_refusal("the limit of --max-connections is reached");
-    // A new socket's buffer is empty, so this write does not block.
-    let _ = client.into_std().map(|mut client| client.write(b"-ERR max number of clients reached\r\n"));
+/// Tells the clients beyond `--max-connections` why they are closed.
+pub(super) struct LimitRefusals {
+    tls: Option<Arc<Acceptor>>,
+    slots: Arc<Semaphore>,
 }
 
-pub(super) async fn answer_health_request(client: TcpStream, is_ready: bool) {
-    reply_and_close(client, if is_ready { "+OK" } else { "-MASTERDOWN no master is known" }).await;
+impl LimitRefusals {
+    const REPLY: &[u8] = b"-ERR max number of clients reached\r\n";
+
+    /// Without `tls`, a TLS client is closed without a reply, which it would take for a broken handshake.
+    pub(super) fn new(tls: Option<Arc<Acceptor>>) -> Self {
+        LimitRefusals { tls, slots: Arc::new(Semaphore::new(REFUSALS_MAX)) }
+    }
+
+    pub(super) fn refuse(&self, client: TcpStream, warnings: &Warnings) {
+        warnings.log_refusal("the limit of --max-connections is reached");
+        let tls = self.tls.clone();
+        if let Ok(slot) = self.slots.clone().try_acquire_owned() {
+            tokio::spawn(async move {
+                let _ = timeout(REFUSAL_TIMEOUT, Self::reply(client, tls)).await;
+                drop(slot);
+            });
+        } else if tls.is_none() {
+            // A new socket's buffer is empty, so this write does not block.
+            let _ = client.into_std().map(|mut client| client.write(Self::REPLY));
+        }
+    }
+
+    async fn reply(mut client: TcpStream, tls: Option<Arc<Acceptor>>) -> io::Result<()> {
+        let mut first = [0];
+        let _ = timeout(FIRST_BYTES_WAIT, client.peek(&mut first)).await;
+        if first != [TLS_HANDSHAKE] {
+            client.write_all(Self::REPLY).await?;
+        } else if let Some(tls) = tls {
+            let Ok(mut stream) = tls.handshake(client).await else { return Ok(()) };
+            stream.write_all(Self::REPLY).await?;
+            stream.shutdown().await?;
+            client = stream.into_inner().0;
+        }
+        close(client).await;
+        Ok(())
+    }
+}
+
+/// `unready` is the reason why the proxy is not ready.
+pub(super) async fn answer_health_request(client: TcpStream, unready: Option<&str>) {
+    let line = unready.map_or_else(|| "+OK".to_owned(), |reason| format!("-MASTERDOWN {reason}"));
+    reply_and_close(client, &line).await;
 }
 
 pub(super) async fn reply_and_close(mut client: TcpStream, line: &str) {

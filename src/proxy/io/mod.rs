@@ -2,8 +2,10 @@
 //! `transparent` runs the [`crate::proxy`] core. Both find their servers with `discovery`.
 
 mod discovery;
+mod isolation;
 mod listener;
 pub(crate) mod relay;
+mod stop;
 pub(crate) mod transparent;
 mod warnings;
 

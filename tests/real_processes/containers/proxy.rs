@@ -85,7 +85,7 @@ fn limits_connections_and_drains_on_sigterm() {
     let master = start_master();
     let sentinel = Setup::sentinel(master.port).start("sentinel");
     master.until_ready("server");
-    let mut proxy = start_proxy(sentinel.port, "--max-connections 2 --wait 60 --drain 60");
+    let mut proxy = start_proxy(sentinel.port, "--max-connections 3 --wait 60 --drain 60");
     let admitted = || {
         let mut wire = proxy.connect();
         proxy.until("a slot is free", || {
@@ -94,26 +94,35 @@ fn limits_connections_and_drains_on_sigterm() {
         });
         wire
     };
-    let (mut idle, mut blocked) = (admitted(), admitted());
+    let (mut idle, mut blocked, mut waiting) = (admitted(), admitted(), admitted());
     assert_eq!(proxy.connect().rest(), b"-ERR max number of clients reached\r\n");
     blocked.send(&["BLPOP", "queue", "0"]).unwrap();
+    let id = waiting.line("CLIENT ID").as_integer().unwrap();
+    waiting.send(&["WAIT", "1", "0"]).unwrap();
     let mut direct = master.connect();
-    master.until("the client blocks", || flat(&direct.line("INFO clients")).contains("blocked_clients:1"));
+    master.until("the clients block", || flat(&direct.line("INFO clients")).contains("blocked_clients:2"));
     proxy.signal("-TERM");
     assert_eq!(idle.rest(), b"");
     assert!(Wire::try_connect(proxy.port).is_none());
     direct.line("RPUSH queue job");
-    assert_eq!(flat(&blocked.next().unwrap()), "queue job ");
     assert_eq!(blocked.rest(), b"");
-    drop((idle, blocked));
+    assert_eq!(direct.line("LLEN queue").as_integer(), Some(1));
+    direct.line(&format!("CLIENT UNBLOCK {id}"));
+    assert_eq!(waiting.rest(), b":0\r\n");
+    drop((idle, blocked, waiting));
     assert_eq!(proxy.child.wait().unwrap().code(), Some(0));
 }
 
 #[test]
 fn gives_up_on_a_connection_without_a_master() {
     let proxy = start_proxy(free_port(), "--wait 1");
-    assert!(flat(&proxy.connect().line("PING")).starts_with("MASTERDOWN"));
-    proxy.until_logged("no sentinel has named one");
+    let reads = start_proxy(free_port(), "--wait 1 --replicas");
+    for proxy in [&proxy, &reads] {
+        let mut client = proxy.connect();
+        client.send(&["PING"]).unwrap();
+        assert_eq!(client.rest(), b"");
+        proxy.until_logged("no sentinel has named one");
+    }
     let taken = format!("proxy m --listen 127.0.0.1:{} -s 127.0.0.1:{}", proxy.port, free_port());
     proxy.expect(&taken, 1, "choose another --listen");
 }

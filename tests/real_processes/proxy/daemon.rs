@@ -148,6 +148,82 @@ fn waits_for_the_sentinels_outlasts_them_and_drains() {
 }
 
 #[test]
+fn a_stop_cancels_a_blocked_command_before_it_closes_other_connections() {
+    let fleet = one_server().start();
+    let master = fleet.data[0].port;
+    for mode in ["transparent", "relay"] {
+        let mut proxy = Proxy::before(&fleet, &format!("--mode {mode} --drain 60"));
+        let (mut recorder, mut blocked) = (proxy.connect(), proxy.connect());
+        assert_eq!(recorder.line("HDEL unacked job").as_integer(), Some(0));
+        blocked.send(&["BRPOP", mode, "0"]).unwrap();
+        eventually("the client blocks", || info_field(master, "blocked_clients").as_deref() == Some("1"));
+        proxy.daemon.signal(Signal::TERM);
+        assert_eq!(recorder.rest(), b"");
+        fleet.write(master, &["LPUSH", mode, "job"]);
+        assert_eq!(blocked.rest(), b"", "{mode}");
+        assert_eq!(Wire::connect(master).ask(&["LLEN", mode]).as_integer(), Some(1), "{mode}");
+        drop((recorder, blocked));
+        assert_eq!(proxy.daemon.wait().code(), Some(0));
+    }
+}
+
+#[test]
+fn a_relay_cancels_an_encrypted_blocked_command() {
+    let dir = tempfile::tempdir().unwrap();
+    let authority = Authority::new(dir.path(), "fleet");
+    let (fleet, tls) = (one_server().tls(&authority).start(), authority.cli(Some(&authority.issue("client"))));
+    let direct = |args: &[&str]| redis_cli(fleet.data[0].port, &tls, args);
+    let mut proxy = Proxy::before(&fleet, &format!("--mode relay --drain 30 {}", tls.join(" ")));
+    std::thread::scope(|scope| {
+        let (port, tls) = (proxy.port, &tls);
+        scope.spawn(move || redis_cli(port, tls, &["BRPOP", "jobs", "100"]));
+        eventually("the client blocks", || direct(&["INFO", "clients"]).contains("blocked_clients:1"));
+        proxy.daemon.signal(Signal::TERM);
+        proxy.daemon.await_log("stopping; draining");
+        direct(&["LPUSH", "jobs", "job"]);
+    });
+    assert_eq!(direct(&["LLEN", "jobs"]), "1");
+    assert_eq!(proxy.daemon.wait().code(), Some(0));
+}
+
+#[test]
+fn a_proxy_that_is_cut_off_is_not_ready() {
+    let mut fleet = one_server().start();
+    let proxies = ["transparent", "relay"].map(|mode| Proxy::before(&fleet, &format!("--mode {mode}")));
+    let await_readiness = |text: &str| {
+        for proxy in &proxies {
+            eventually(text, || {
+                let ended = run(&format!("health --timeout 60 proxy --ready 127.0.0.1:{}", proxy.port));
+                std::thread::sleep(std::time::Duration::from_millis(200));
+                format!("{ended:?}").contains(text)
+            });
+        }
+    };
+    await_readiness("the proxy knows the master");
+    fleet.sentinels[0].kill();
+    fleet.data[0].kill();
+    await_readiness("no master is reachable");
+    assert_eq!(proxies.each_ref().map(|it| [probe(it, ""), probe(it, "--ready")]), [[Some(0), Some(1)]; 2]);
+    fleet.data[0].start();
+    await_readiness("the proxy knows the master");
+}
+
+#[test]
+fn a_tls_client_beyond_the_limit_gets_the_reply() {
+    let (dir, http) = (tempfile::tempdir().unwrap(), Http(free_port()));
+    let authority = Authority::new(dir.path(), "outer");
+    let own = authority.issue("listener");
+    let files = format!("--listen-cert {} --listen-key {}", own.certificate.display(), own.key.display());
+    let flags = format!("{files} --listen-allow-plaintext --max-connections 1 {}", http.flag());
+    let proxy = Proxy::start(GROUP, &[free_port()], &flags);
+    let _admitted = proxy.connect();
+    http.await_metric("clients", 1);
+    for client in [authority.cli(None), vec![]] {
+        assert_eq!(redis_cli(proxy.port, &client, &["PING"]), "ERR max number of clients reached");
+    }
+}
+
+#[test]
 fn malformed_input_and_slow_readers_harm_no_other_client() {
     let (fleet, http) = (one_server().start(), Http(free_port()));
     let proxy = Proxy::before(&fleet, &format!("--threads 1 {}", http.flag()));

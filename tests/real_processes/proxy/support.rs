@@ -10,13 +10,14 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    /// Requests wait for a master for 50 s, unless `flags` has `--wait`.
+    /// Requests wait for a master for 50 s, unless `flags` has `--wait`. It may also have another `--mode`.
     pub(crate) fn start(name: &str, sentinels: &[u16], flags: &str) -> Proxy {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
         let sentinels: Vec<_> = sentinels.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let wait = if flags.contains("--wait") { "" } else { "--wait 50" };
+        let mode = if flags.contains("--mode") { "" } else { "--mode transparent" };
         let line = format!(
-            "proxy {name} --mode transparent --listen 127.0.0.1:{port} -s {} {wait} {flags}",
+            "proxy {name} {mode} --listen 127.0.0.1:{port} -s {} {wait} {flags}",
             sentinels.join(",")
         );
         let args = line.split_whitespace().map(String::from).collect();

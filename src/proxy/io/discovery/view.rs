@@ -103,6 +103,12 @@ impl View {
         live.map(|(_, choice)| choice.route().for_new_connections().cloned()).collect()
     }
 
+    /// Whether this proxy cannot connect to any of the masters that are not down.
+    pub(in crate::proxy::io) fn reaches_no_master(&self) -> bool {
+        let mut live = self.choices.keys().filter(|group| !self.down_since.contains_key(*group)).peekable();
+        live.peek().is_some() && live.all(|group| self.unreachable.contains(group))
+    }
+
     pub(in crate::proxy::io) fn version(&self) -> u64 {
         self.version
     }

@@ -5,7 +5,7 @@ use super::{Shared, protection};
 use crate::base::model::Address;
 use crate::io::net::listener::keep_alive;
 use crate::proxy::io::HEALTH_REQUEST;
-use crate::proxy::io::listener::{self, KEEPALIVE, reply_and_close};
+use crate::proxy::io::listener::{self, FIRST_BYTES_WAIT, KEEPALIVE, reply_and_close};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,8 +14,6 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-/// Clients speak first, so this delays only those that have nothing to send yet.
-const FIRST_BYTES_WAIT: Duration = Duration::from_secs(1);
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -25,11 +23,7 @@ pub(super) async fn serve(client: TcpStream, peer: SocketAddr, shared: Arc<Share
         // A TCP health check, or a client that gave up.
         Ok(Ok(0) | Err(_)) => return,
         Ok(Ok(_)) if first == HEALTH_REQUEST => {
-            let is_known = match &shared.reads {
-                Some(reads) => !reads.balancer.ranks().borrow().is_empty(),
-                None => shared.route.borrow().for_new_connections().is_some(),
-            };
-            return listener::answer_health_request(client, is_known).await;
+            return listener::answer_health_request(client, shared.unready_reason()).await;
         }
         Ok(Ok(_)) | Err(_) => {}
     }
@@ -41,7 +35,8 @@ pub(super) async fn serve(client: TcpStream, peer: SocketAddr, shared: Arc<Share
     let connected = timeout(shared.settings.wait, connect(&shared, &mut problem)).await;
     let Ok(connected) = connected else {
         shared.warnings.log_refusal(&format!("no master is reachable: {problem}"));
-        return reply_and_close(client, "-MASTERDOWN the proxy cannot reach a master").await;
+        // Job workers retry after a closed connection, but exit on an error reply.
+        return listener::close(client).await;
     };
     let master = connected.address.clone();
     relay(client, peer, connected, &shared, replaced(&shared, &master), std::future::pending()).await;
@@ -71,14 +66,13 @@ pub(super) async fn relay(
         keep_alive(stream, KEEPALIVE);
     }
     let ending = async {
-        let mut shutdown = shared.shutdown.clone();
         tokio::select! {
             () = unusable => Ending::Replaced,
             Some(()) = async { name_moved?.await.ok() } => Ending::Replaced,
-            _ = shutdown.requested() => Ending::Shutdown,
+            () = shared.stages.draining() => Ending::Shutdown,
         }
     };
-    copy::run(&mut client, &mut server, ending, better_server).await;
+    copy::run(&mut client, &mut server, &shared.stages, ending, better_server).await;
     drop(server);
     listener::close(client).await;
 }

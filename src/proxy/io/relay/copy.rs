@@ -1,10 +1,14 @@
 //! Copies bytes between a client and a server, and ends the connection without losing replies in flight.
 //!
 //! The traffic may be encrypted, so replies cannot be counted. A request counts as unanswered while the client
-//! was the last to send.
+//! was the last to send. For the same reason, only a plaintext request can be recognized as a blocking command.
 
+use super::stages::Stages;
 use crate::base::session::outbox::GRACEFUL_CLOSE_MAX;
+use socket2::SockRef;
 use std::io;
+use std::net::Shutdown;
+use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -14,6 +18,8 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::time::{sleep, timeout};
 
 const CHUNK_BYTES: usize = 32 << 10;
+/// With `--replicas`, the first record of the handshake has been sent before the copying starts.
+const TLS_RECORD_TYPES: RangeInclusive<u8> = 0x14..=0x17;
 /// A server that has replied and then sends nothing for this long is taken to have finished.
 const QUIET: Duration = Duration::from_millis(100);
 /// How long a replaced master may stay silent after a request. It is often dead, and the client is waiting.
@@ -35,9 +41,35 @@ struct Activity {
     reply_steps: AtomicU64,
     /// No new request is forwarded once the current one has been answered.
     is_draining: AtomicBool,
+    is_tls: AtomicBool,
+    /// The last request is known to be a command that waits for an element.
+    is_blocking: AtomicBool,
+    /// Counts the chunks from the client.
+    request_steps: AtomicU64,
+    is_cancelled: AtomicBool,
 }
 
 impl Activity {
+    /// Runs forever. A server that reads the end of a connection drops its blocked command, but still sends a reply
+    /// that it has. With TLS, a request counts as blocked if both sides are silent after it.
+    async fn cancel_blocked(&self, server: &TcpStream, stages: &Stages) {
+        let mut pending = Some(stages.cancelling().await);
+        let steps = || (self.request_steps.load(Relaxed), self.reply_steps.load(Relaxed));
+        let (first, mut previous) = (steps(), None);
+        loop {
+            let is_silent = previous.replace(steps()) == Some(steps()) && steps().1 % 2 == 0;
+            let (is_tls, is_blocking) = (self.is_tls.load(Relaxed), self.is_blocking.load(Relaxed));
+            let may_be_blocked = self.is_unanswered.load(Relaxed) && (is_tls || is_blocking);
+            if !may_be_blocked || steps().1 != first.1 {
+                drop(pending.take());
+            }
+            if may_be_blocked && (is_blocking || is_silent) && !self.is_cancelled.swap(true, Relaxed) {
+                let _ = SockRef::from(server).shutdown(Shutdown::Write);
+            }
+            sleep(QUIET).await;
+        }
+    }
+
     /// Returns when a replaced master has no more replies to deliver.
     async fn delivered(&self) {
         let finished = async {
@@ -77,6 +109,7 @@ impl Activity {
 pub(super) async fn run(
     client: &mut TcpStream,
     server: &mut TcpStream,
+    stages: &Stages,
     ending: impl Future<Output = Ending>,
     better_server: impl Future<Output = ()>,
 ) {
@@ -94,7 +127,7 @@ pub(super) async fn run(
         // The future is dropped to stop forwarding. The server's side stays open, because Redis discards pending
         // replies when it sees the end of the input.
         let forward = async {
-            let _ = copy_requests(&from_client, &mut to_server, &activity).await;
+            let _ = copy_requests(&from_client, &mut to_server, &activity, stages).await;
             let _ = to_server.shutdown().await;
             discard_requests_during(&from_client, activity.settled(CLOSED_SILENCE)).await;
         };
@@ -119,6 +152,11 @@ pub(super) async fn run(
     tokio::select! {
         _ = copy_replies(&from_server, &mut to_client, &activity) => {}
         () = requests => {}
+        () = activity.cancel_blocked(from_server.as_ref(), stages) => {}
+    }
+    // A worker whose command was cancelled would reconnect to this process, and be closed a second time.
+    if activity.is_cancelled.load(Relaxed) && activity.is_unanswered.load(Relaxed) {
+        stages.draining().await;
     }
 }
 
@@ -137,11 +175,22 @@ async fn discard_requests(from: &ReadHalf<'_>) {
     }
 }
 
-async fn copy_requests(from: &ReadHalf<'_>, to: &mut WriteHalf<'_>, activity: &Activity) -> io::Result<()> {
+async fn copy_requests(
+    from: &ReadHalf<'_>,
+    to: &mut WriteHalf<'_>,
+    activity: &Activity,
+    stages: &Stages,
+) -> io::Result<()> {
     while let Some(chunk) = read(from).await? {
-        let is_new_request = !activity.is_unanswered.load(Relaxed);
-        if is_new_request && activity.is_draining.load(Relaxed) {
-            std::future::pending::<()>().await;
+        if activity.request_steps.fetch_add(1, Relaxed) == 0 && chunk.first().is_some_and(|byte| TLS_RECORD_TYPES.contains(byte)) {
+            activity.is_tls.store(true, Relaxed);
+        }
+        if !activity.is_unanswered.load(Relaxed) {
+            let is_blocking = !activity.is_tls.load(Relaxed) && stages.begins_with_blocking_command(&chunk);
+            if activity.is_draining.load(Relaxed) || (is_blocking && stages.is_stopping()) {
+                std::future::pending::<()>().await;
+            }
+            activity.is_blocking.store(is_blocking, Relaxed);
         }
         activity.is_unanswered.store(true, Relaxed);
         to.write_all(&chunk).await?;

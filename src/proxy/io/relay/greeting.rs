@@ -1,11 +1,11 @@
 //! Checks that a replica serves a new connection before any request is sent on it. A TCP handshake does not show
 //! that, because the kernel completes it for a process that hangs, loads its data or is at `maxclients`.
 
+use crate::proxy::io::listener::TLS_HANDSHAKE;
 use std::io;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-const TLS_HANDSHAKE: u8 = 0x16;
 const TLS_RECORD_HEADER_BYTES: usize = 5;
 const REPLY_BYTES_MAX: u64 = 4096;
 /// Other errors, such as `NOAUTH`, only concern the proxy's `PING`.

@@ -7,21 +7,31 @@ mod copy;
 mod greeting;
 mod protection;
 mod reads;
+mod stages;
 
 use super::discovery::{Discovery, Probe, Route, Scope};
+use super::isolation::Isolation;
+use super::listener::LimitRefusals;
 use super::warnings::Warnings;
 use super::{Settings, listener};
 use crate::io::net::dial::Dialer;
 use crate::io::process::shutdown::Shutdown;
 use crate::io::process::systemd::Notifier;
-use balancer::Balancer;
+use balancer::{Balancer, Rank};
 use reads::Reads;
 use slog::{Logger, info, warn};
+use stages::{Stage, Stages};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+
+/// How often the master is checked while no sentinel answers.
+const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Where the relay sends its clients.
 pub(crate) enum Destination {
@@ -37,13 +47,29 @@ struct Shared {
     settings: Settings,
     dialer: Dialer,
     protection: protection::Protection,
-    /// A client could not be connected to the master.
+    /// A client could not be connected to the master, or no sentinel answers.
     connect_failed: Notify,
     route: watch::Receiver<Route>,
     /// Only for [`Destination::Replicas`].
     reads: Option<Reads>,
-    shutdown: Shutdown,
+    is_cut_off: AtomicBool,
+    stages: Stages,
     warnings: Warnings,
+}
+
+impl Shared {
+    fn unready_reason(&self) -> Option<&'static str> {
+        let best = match &self.reads {
+            Some(reads) => reads.balancer.ranks().borrow().values().min().copied(),
+            None => self.route.borrow().for_new_connections().map(|_| Rank::Master),
+        };
+        match best {
+            _ if self.stages.is_stopping() => Some(listener::DRAINING),
+            None => Some(listener::NO_MASTER_KNOWN),
+            Some(Rank::Master) if self.is_cut_off.load(Relaxed) => Some(listener::NO_MASTER_REACHABLE),
+            Some(_) => None,
+        }
+    }
 }
 
 /// Runs until a shutdown signal, then drains the connections.
@@ -76,7 +102,8 @@ async fn serve(
         connect_failed: Notify::new(),
         route,
         reads,
-        shutdown: shutdown.clone(),
+        is_cut_off: AtomicBool::new(false),
+        stages: Stages::new(),
         warnings: Warnings::new(logger),
     });
     let settings = &shared.settings;
@@ -87,7 +114,14 @@ async fn serve(
     });
     tokio::spawn(discovery.clone().follow({
         let shared = shared.clone();
+        let (mut isolation, mut check_at) = (Isolation::new(settings.wait), Instant::now());
         move |view| {
+            let (sentinels, now) = (view.sentinels_reachable(), Instant::now());
+            shared.is_cut_off.store(isolation.update(view.reaches_no_master(), sentinels, now), Relaxed);
+            if sentinels == 0 && now >= check_at {
+                check_at = now + ISOLATION_CHECK_INTERVAL;
+                shared.connect_failed.notify_one();
+            }
             if view.group_route() != *sender.borrow() {
                 sender.send_replace(view.group_route());
             }
@@ -98,26 +132,53 @@ async fn serve(
     }));
     info!(logger, "proxy listens on {}", settings.listen; "group" => &settings.name);
     notifier.ready("accepting connections");
-    let mut connections = JoinSet::new();
-    let signal = loop {
-        discovery.update_report(|report| report.clients = connections.len());
-        let (client, peer) = tokio::select! {
-            accepted = listener::accept(&sockets, &shared.warnings) => accepted,
-            Some(_) = connections.join_next() => continue,
-            signal = shutdown.requested() => break signal,
-        };
-        while connections.try_join_next().is_some() {}
-        if connections.len() < settings.connections_max as usize {
-            connections.spawn(connection::serve(client, peer, shared.clone()));
-        } else {
-            listener::refuse_at_limit(client, &shared.warnings);
-        }
+    let (mut connections, refusals) = (JoinSet::new(), LimitRefusals::new(None));
+    let port = Port { sockets, refusals, discovery, shared: shared.clone() };
+    let signal = tokio::select! {
+        signal = shutdown.requested() => signal,
+        () = port.accept(&mut connections) => return Ok(()),
     };
-    drop(sockets);
     notifier.stopping();
+    let signalled_at = Instant::now();
+    shared.stages.begin(Stage::Cancelling);
+    let has_clients = !connections.is_empty();
+    tokio::select! {
+        () = shared.stages.cancellations.finish(settings.drain, has_clients) => {}
+        () = port.accept(&mut connections) => {}
+    }
+    drop(port);
+    shared.stages.begin(Stage::Draining);
     info!(logger, "stopping; draining {} connections", connections.len(); "reason" => signal);
-    if timeout(settings.drain, async { while connections.join_next().await.is_some() {} }).await.is_err() {
+    let drain = settings.drain.saturating_sub(signalled_at.elapsed());
+    if timeout(drain, async { while connections.join_next().await.is_some() {} }).await.is_err() {
         warn!(logger, "closing {} connections with requests in progress", connections.len());
     }
     Ok(())
+}
+
+struct Port {
+    sockets: Vec<TcpListener>,
+    refusals: LimitRefusals,
+    discovery: Arc<Discovery>,
+    shared: Arc<Shared>,
+}
+
+impl Port {
+    /// Runs until it is dropped.
+    async fn accept(&self, connections: &mut JoinSet<()>) {
+        let shared = &self.shared;
+        loop {
+            self.discovery.update_report(|report| report.clients = connections.len());
+            let (client, peer) = tokio::select! {
+                accepted = listener::accept(&self.sockets, &shared.warnings) => accepted,
+                Some(_) = connections.join_next() => continue,
+            };
+            while connections.try_join_next().is_some() {}
+            if connections.len() < shared.settings.connections_max as usize {
+                connections.spawn(connection::serve(client, peer, shared.clone()));
+            } else {
+                self.refusals.refuse(client, &shared.warnings);
+            }
+        }
+    }
 }

@@ -7,7 +7,7 @@ use super::connection::{self, CONNECT_TIMEOUT, Connected, RETRY_INTERVAL};
 use super::greeting::{Greeting, Protocol};
 use crate::base::model::Address;
 use crate::io::net::listener::keep_alive;
-use crate::proxy::io::listener::{KEEPALIVE, reply_and_close};
+use crate::proxy::io::listener::{self, KEEPALIVE};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -43,11 +43,10 @@ impl Reads {
 
     pub(super) async fn serve(&self, mut client: TcpStream, peer: SocketAddr, shared: &Shared) {
         keep_alive(&client, KEEPALIVE);
-        let mut shutdown = shared.shutdown.clone();
         let greeting = tokio::select! {
             biased;
             greeting = Greeting::for_client(&mut client) => greeting,
-            _ = shutdown.requested() => return,
+            () = shared.stages.draining() => return,
         };
         let Ok(greeting) = greeting else { return };
         match self.connect(&greeting, shared).await {
@@ -62,8 +61,7 @@ impl Reads {
             }
             Err(problem) => {
                 shared.warnings.log_refusal(&format!("no replica or master is reachable: {problem}"));
-                reply_and_close(client, "-MASTERDOWN the proxy cannot reach a replica in sync or a master")
-                    .await;
+                listener::close(client).await;
             }
         }
     }

@@ -5,40 +5,41 @@ use super::{Context, NEW_CLIENT_GRACE};
 use crate::io::net::listener::keep_alive;
 use crate::io::net::stream::Stream;
 use crate::io::net::tls::{HANDSHAKE, TlsError};
-use crate::io::process::shutdown::Shutdown;
 use crate::proxy::io::{HEALTH_REQUEST, listener};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-/// The task ends at a shutdown signal, and closes the port.
+/// The task ends when the sender of `closing` is dropped, and closes the port.
 pub(super) fn start(
     sockets: Vec<std::net::TcpListener>,
     context: &Arc<Context>,
-    shutdown: Shutdown,
+    closing: watch::Receiver<()>,
 ) -> io::Result<JoinHandle<()>> {
     let _runtime = context.connect_threads.enter();
-    Ok(tokio::spawn(accept(listener::register(sockets)?, context.clone(), shutdown)))
+    Ok(tokio::spawn(accept(listener::register(sockets)?, context.clone(), closing)))
 }
 
-async fn accept(sockets: Vec<TcpListener>, context: Arc<Context>, mut shutdown: Shutdown) {
+async fn accept(sockets: Vec<TcpListener>, context: Arc<Context>, mut closing: watch::Receiver<()>) {
+    let refusals = listener::LimitRefusals::new(context.client_tls.clone());
     loop {
         let (client, peer) = tokio::select! {
             accepted = listener::accept(&sockets, &context.warnings) => accepted,
-            _ = shutdown.requested() => return,
+            _ = closing.changed() => return,
         };
         let has_room = context.clients() < context.metrics.clients_max.load(Relaxed);
         match context.workers.iter().min_by_key(|worker| worker.clients()) {
             Some(worker) if has_room => {
-                tokio::spawn(admit(client, peer, worker.reserve(), context.clone(), shutdown.clone()));
+                tokio::spawn(admit(client, peer, worker.reserve(), context.clone(), closing.clone()));
             }
             _ => {
                 context.metrics.refused_at_limit.fetch_add(1, Relaxed);
-                listener::refuse_at_limit(client, &context.warnings);
+                refusals.refuse(client, &context.warnings);
             }
         }
     }
@@ -49,7 +50,7 @@ async fn admit(
     peer: SocketAddr,
     slot: ClientSlot,
     context: Arc<Context>,
-    mut shutdown: Shutdown,
+    mut closing: watch::Receiver<()>,
 ) {
     // A failure only adds latency.
     let _ = client.set_nodelay(true);
@@ -57,14 +58,14 @@ async fn admit(
     let mut first = [0; HEALTH_REQUEST.len()];
     let peeked = tokio::select! {
         peeked = timeout(HANDSHAKE, client.peek(&mut first)) => peeked.ok(),
-        () = async { shutdown.requested().await; sleep(NEW_CLIENT_GRACE).await } => return,
+        () = async { let _ = closing.changed().await; sleep(NEW_CLIENT_GRACE).await } => return,
     };
     // The larger futures are boxed, because a whole connection pool can wait in these tasks.
     let stream = match (peeked, &context.client_tls) {
         // A TCP health check, or a client that gave up.
         (Some(Ok(0) | Err(_)), _) => return,
         _ if first == HEALTH_REQUEST => {
-            return Box::pin(listener::answer_health_request(client, context.is_ready())).await;
+            return Box::pin(listener::answer_health_request(client, context.unready_reason())).await;
         }
         (Some(_), Some(tls)) => match Box::pin(tls.accept(client)).await {
             Ok(stream) => stream,

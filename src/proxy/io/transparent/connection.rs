@@ -8,6 +8,7 @@ use crate::base::stdx::time::{Duration, Instant};
 use crate::io::net::socket::Socket;
 use crate::io::net::{send_queue, tls};
 use crate::proxy::io::listener::CLOSE_LIMIT;
+use crate::proxy::io::stop::PendingCancel;
 use crate::proxy::{self, Action, CloseReason, Input, LinkId, Socket as SocketId, Topology};
 use rustix::event::epoll::EventFlags;
 use slog::debug;
@@ -33,6 +34,7 @@ pub(super) struct Connection {
     is_at_eof: bool,
     /// Epoll has reported that the client can neither send nor receive.
     has_hung_up: bool,
+    pending_cancel: Option<PendingCancel>,
     closing: Option<Closing>,
     slot: ClientSlot,
 }
@@ -60,6 +62,7 @@ impl Endpoint {
 /// The core has ended. Requests are discarded until the client has its last replies, because closing a socket
 /// with unread input would destroy them.
 struct Closing {
+    reason: CloseReason,
     next_check: Instant,
     since: Instant,
     /// Moves on while the client keeps reading.
@@ -95,6 +98,7 @@ impl Connection {
             dropped_links: Vec::new(),
             is_at_eof: false,
             has_hung_up: false,
+            pending_cancel: None,
             closing: None,
             slot,
         }
@@ -155,6 +159,12 @@ impl Connection {
 
     pub(super) fn handle(&mut self, now: Instant, input: Input<'_>) {
         self.core.handle(now, input);
+        self.execute_actions(now);
+    }
+
+    pub(super) fn cancel_blocking_commands(&mut self, now: Instant, pending: Option<PendingCancel>) {
+        self.core.cancel_blocking_commands(now);
+        self.pending_cancel = pending;
         self.execute_actions(now);
     }
 
@@ -272,6 +282,7 @@ impl Connection {
     /// Ends a turn. Returns whether the connection is finished.
     pub(super) fn settle(&mut self, now: Instant) -> bool {
         self.execute_actions(now);
+        self.pending_cancel.take_if(|_| !self.core.awaits_element());
         // No read reports the failure of a client that is past its EOF.
         if self.has_hung_up && self.endpoint(SocketId::Client).is_some_and(|client| !self.can_read(client)) {
             self.handle_closed(now, SocketId::Client);
@@ -307,6 +318,7 @@ impl Connection {
             self.remove(SocketId::Link(link));
         }
         self.closing = Some(Closing {
+            reason,
             next_check: now + CLOSE_CHECK_INTERVAL,
             since: now,
             limit: now + GRACEFUL_CLOSE_MAX,
@@ -319,12 +331,16 @@ impl Connection {
         let (Some(closing), Some(client)) = (&mut self.closing, self.endpoints.first_mut()) else {
             return true;
         };
-        if is_written {
-            client.shut_down();
-        }
         let is_due = now >= closing.next_check;
         if is_due {
             closing.next_check = now + CLOSE_CHECK_INTERVAL;
+        }
+        // A worker whose command was cancelled would reconnect to this process, and be closed a second time.
+        if closing.reason == CloseReason::Drained && self.context.is_port_open.load(Relaxed) && !self.is_at_eof {
+            return false;
+        }
+        if is_written {
+            client.shut_down();
         }
         // During a restart, new clients wait until this process has ended. A subscriber has no replies to lose.
         let (is_draining, is_late) =

@@ -8,7 +8,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use tokio::net::TcpListener;
 
 pub(super) const CONNECTIONS_MAX: usize = 32;
@@ -32,12 +31,9 @@ async fn metrics(State(context): State<Arc<Context>>) -> Response {
     }
 }
 
-async fn readiness(State(context): State<Arc<Context>>) -> (StatusCode, &'static str) {
-    if context.is_ready() {
-        (StatusCode::OK, "ready\n")
-    } else if context.is_draining.load(Relaxed) {
-        (StatusCode::SERVICE_UNAVAILABLE, "draining\n")
-    } else {
-        (StatusCode::SERVICE_UNAVAILABLE, "no master is known\n")
+async fn readiness(State(context): State<Arc<Context>>) -> (StatusCode, String) {
+    match context.unready_reason() {
+        None => (StatusCode::OK, "ready\n".to_owned()),
+        Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
 }

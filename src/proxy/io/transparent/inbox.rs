@@ -1,6 +1,7 @@
 //! How other threads reach a worker. A sender never waits for it.
 
 use crate::io::net::socket::Socket;
+use crate::proxy::io::stop::PendingCancel;
 use crate::proxy::{LinkId, Topology};
 use parking_lot::Mutex;
 use rustix::event::{EventfdFlags, eventfd};
@@ -16,6 +17,7 @@ pub(super) enum Message {
     /// The attempt failed, or the server's host name has moved to another address since.
     LinkFailed(ClientKey, LinkId),
     Topology(Arc<Topology>),
+    CancelBlocking(PendingCancel),
     Drain,
 }
 

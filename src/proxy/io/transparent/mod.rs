@@ -20,6 +20,8 @@ mod worker;
 pub(crate) use secrets::{SecretFiles, Secrets};
 
 use super::discovery::{Discovery, Probe, Scope, View};
+use super::isolation::Isolation;
+use super::stop::Cancellations;
 use super::warnings::Warnings;
 use super::{Settings, cannot_start, listener};
 use crate::base::model::Address;
@@ -36,8 +38,9 @@ use std::io;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// An epoll instance, a wakeup descriptor and an `io_uring`.
@@ -67,7 +70,10 @@ struct Context {
     workers: Vec<Arc<Inbox>>,
     knows_masters: AtomicBool,
     has_server_replied: AtomicBool,
+    is_cut_off: AtomicBool,
+    /// From the shutdown signal on.
     is_draining: AtomicBool,
+    is_port_open: AtomicBool,
     metrics: Metrics,
     warnings: Warnings,
     logger: Logger,
@@ -75,7 +81,17 @@ struct Context {
 
 impl Context {
     fn is_ready(&self) -> bool {
-        self.knows_masters.load(Relaxed) && !self.is_draining.load(Relaxed)
+        self.unready_reason().is_none()
+    }
+
+    fn unready_reason(&self) -> Option<&'static str> {
+        if self.is_draining.load(Relaxed) {
+            Some(listener::DRAINING)
+        } else if !self.knows_masters.load(Relaxed) {
+            Some(listener::NO_MASTER_KNOWN)
+        } else {
+            self.is_cut_off.load(Relaxed).then_some(listener::NO_MASTER_REACHABLE)
+        }
     }
 
     /// Includes clients that have not reached their worker yet.
@@ -123,7 +139,9 @@ pub(crate) fn run(
             .map_err(cannot_start)?,
         knows_masters: AtomicBool::new(false),
         has_server_replied: AtomicBool::new(false),
+        is_cut_off: AtomicBool::new(false),
         is_draining: AtomicBool::new(false),
+        is_port_open: AtomicBool::new(true),
         metrics: Metrics::new(clients_max),
         warnings: Warnings::new(logger),
         logger: logger.clone(),
@@ -150,24 +168,31 @@ async fn serve(sockets: Vec<TcpListener>, settings: &Settings, context: &Arc<Con
     let mut shutdown = Shutdown::on_signals()?;
     let mut notifier = Notifier::from_environment();
     worker::start_all(context)?;
-    let accepting = accept::start(sockets, context, shutdown.clone())?;
+    let (open_port, closing) = watch::channel(());
+    let accepting = accept::start(sockets, context, closing)?;
     info!(logger, "proxy listens on {}", settings.listen;
         "name" => &settings.name, "mode" => "transparent", "threads" => context.workers.len());
     notifier.ready("accepting connections");
     let signal = shutdown.requested().await;
     context.is_draining.store(true, Relaxed);
-    // The port closes first, so that a drained client cannot connect to this process again.
-    let _ = accepting.await;
     notifier.stopping();
     let drained = async || {
         while context.clients() > 0 {
             sleep(DRAIN_POLL_INTERVAL).await;
         }
     };
-    let _ = timeout(NEW_CLIENT_GRACE.min(settings.drain), drained()).await;
+    let (signalled_at, cancellations) = (Instant::now(), Cancellations::default());
+    context.workers.iter().for_each(|worker| worker.send(Message::CancelBlocking(cancellations.add())));
+    cancellations.finish(settings.drain, context.clients() > 0).await;
+    let drain = settings.drain.saturating_sub(signalled_at.elapsed());
+    // The port closes before the connections, so that a drained client cannot connect to this process again.
+    drop(open_port);
+    let _ = accepting.await;
+    let _ = timeout(NEW_CLIENT_GRACE.min(drain), drained()).await;
+    context.is_port_open.store(false, Relaxed);
     info!(logger, "stopping; draining {} connections", context.clients(); "reason" => signal);
     context.workers.iter().for_each(|worker| worker.send(Message::Drain));
-    if timeout(settings.drain, drained()).await.is_err() {
+    if timeout(drain, drained()).await.is_err() {
         warn!(logger, "closing {} connections with requests in progress", context.clients());
     }
     Ok(())
@@ -177,7 +202,10 @@ async fn serve(sockets: Vec<TcpListener>, settings: &Settings, context: &Arc<Con
 async fn follow_topology(settings: &Settings, options: &Options, context: &Context) {
     let (mut version, mut current) = (0, Arc::new(Topology::unknown()));
     let metrics = &context.metrics;
+    let mut isolation = Isolation::new(settings.wait);
     let publish = |view: &View| {
+        let is_cut_off = isolation.update(view.reaches_no_master(), view.sentinels_reachable(), Instant::now());
+        context.is_cut_off.store(is_cut_off, Relaxed);
         metrics.sentinels_reachable.store(view.sentinels_reachable(), Relaxed);
         metrics.master_changes.store(view.master_changes(), Relaxed);
         if std::mem::replace(&mut version, view.version()) == view.version() {

@@ -57,6 +57,7 @@ struct Worker {
     with_dropped_links: Vec<usize>,
     transfer: Transfer,
     topology: Arc<Topology>,
+    cancels_blocking: bool,
     is_draining: bool,
     purge_at: Option<Instant>,
 }
@@ -76,6 +77,7 @@ impl Worker {
             with_dropped_links: Vec::new(),
             transfer: Transfer::new(),
             topology: Arc::new(Topology::unknown()),
+            cancels_blocking: false,
             is_draining: false,
             purge_at: None,
         })
@@ -157,6 +159,13 @@ impl Worker {
                 }
                 self.topology = topology;
             }
+            Message::CancelBlocking(pending) => {
+                self.cancels_blocking = true;
+                for (index, connection) in &mut self.connections {
+                    connection.cancel_blocking_commands(now, Some(pending.clone()));
+                    self.schedule.queue(index);
+                }
+            }
             Message::Drain => {
                 self.is_draining = true;
                 for (index, connection) in &mut self.connections {
@@ -174,6 +183,9 @@ impl Worker {
             return;
         }
         let mut connection = Connection::new(key, accepted, self.topology.clone(), self.context.clone(), now);
+        if self.cancels_blocking {
+            connection.cancel_blocking_commands(now, None);
+        }
         if self.is_draining {
             connection.handle(now, Input::Drain);
         }
