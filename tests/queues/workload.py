@@ -68,7 +68,7 @@ class Workload:
     def __init__(self, fleet: Fleet) -> None:
         self.fleet = fleet
         self.worker_machine: Machine = fleet.clients[1]
-        self.worker_restarts: collections.Counter[str] = collections.Counter()
+        self.worker_exits: collections.Counter[str] = collections.Counter()
         self.producing = False
         config = {
             "sentinels": [fleet.address(machine) for machine in fleet.sentinels],
@@ -90,10 +90,10 @@ class Workload:
         self.worker_machine.spawn(f"{key}-worker", self.environment + LIBRARIES[key].worker)
 
     def supervise(self) -> None:
-        """Restarts workers as a process manager does: an RQ worker exits on most connection errors."""
+        """Counts the workers that have exited, and restarts them as a process manager does."""
         for key in LIBRARIES:
             if self.worker_machine.processes[f"{key}-worker"].poll() is not None:
-                self.worker_restarts[key] += 1
+                self.worker_exits[key] += 1
                 self.start_worker(key)
             for machine in self.fleet.clients:
                 name = f"{key}-producer-{machine.name}"
