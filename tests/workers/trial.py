@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from fleets import SENTINEL_PORT, Fleet
 from machines import Lab, Machine
+from proxy_service import PORT, WAIT_S, ProxyService
 from wire import GROUP, PASSWORD, ask
 from workload import LIBRARIES, PRODUCER, Workload
 
@@ -18,6 +19,7 @@ LEAD_S = 0.3
 FAULT_TAIL_S = 1
 # BullMQ needs up to a minute to recover a stalled job.
 DRAIN_S = 65
+OUTAGE_S = WAIT_S + 5
 
 
 @dataclass(frozen=True)
@@ -27,9 +29,13 @@ class Deployment:
     server_arguments: tuple[str, ...] = ()
     # The number of fleets that share the rounds.
     fleets: int = 1
+    # With a mode, the applications are standalone clients of a proxy on their machine.
+    proxy_mode: str | None = None
 
     def connect(self, fleet: Fleet) -> list[str]:
         """Returns the variables with which the applications find the master."""
+        if self.proxy_mode:
+            return [f"PROOF_HOST={fleet.clients[0].ip}", f"PROOF_PORT={PORT}", f"PROOF_PASSWORD={PASSWORD}"]
         hosts = ",".join(sentinel.ip for sentinel in fleet.sentinels)
         return [f"PROOF_HOST={hosts}", f"PROOF_PORT={SENTINEL_PORT}", f"PROOF_GROUP={GROUP}", f"PROOF_PASSWORD={PASSWORD}"]
 
@@ -38,6 +44,8 @@ BASELINE = "redis-sentinel"
 DEPLOYMENTS = {
     "bundled": Deployment("vedette"),
     "stock": Deployment("vedette+redis"),
+    "transparent": Deployment("vedette", proxy_mode="transparent"),
+    "relay": Deployment("vedette", proxy_mode="relay"),
     # Redis' default, because workers exit on NOREPLICAS, which would make the comparison easier to pass.
     # Redis Sentinel takes 10 s to demote a former master, so one fleet would double the duration of the run.
     BASELINE: Deployment("redis-sentinel", ("--min-replicas-to-write", "0"), fleets=2),
@@ -50,6 +58,7 @@ class Trial:
         # The default threshold of 64 MB is larger than the disks of these machines.
         self.fleet = Fleet(lab, deployment.system, directives=["auto-aof-rewrite-min-size 8mb"])
         self.fleet.data_arguments = deployment.server_arguments
+        self.proxy = ProxyService(self.fleet, deployment.proxy_mode) if deployment.proxy_mode else None
         self.workloads: list[Workload] = []
         # Guards the workloads, whose jobs another thread sends so that the rate does not depend on the steps of an event.
         self.lock, self.ended = threading.Lock(), threading.Event()
@@ -109,6 +118,23 @@ class Trial:
     def split_brain(self, master: Machine) -> None:
         self.cut_off(master, [])
 
+    def restart_proxy(self, master: Machine, keeps_socket: bool = False) -> None:
+        """Without a proxy, the process that stops in front of the clients is the master."""
+        if self.proxy:
+            self.proxy.restart(keeps_socket)
+        else:
+            self.restart(master)
+
+    def restart_proxy_with_socket(self, master: Machine) -> None:
+        self.restart_proxy(master, keeps_socket=True)
+
+    def outage(self, _: Machine) -> None:
+        for server in self.fleet.data:
+            server.signal(signal.SIGKILL)
+        time.sleep(OUTAGE_S)
+        for server in self.fleet.data:
+            self.fleet.start_data(server)
+
     def recover(self) -> None:
         """Processes are replaced only on a healthy group, because one that starts during an outage may exit again at once."""
 
@@ -140,6 +166,8 @@ class Trial:
     def run(self, libraries: list[str], schedule: list[tuple[int, str]]) -> None:
         """`schedule` lists rounds and events."""
         self.fleet.start()
+        if self.proxy:
+            self.proxy.start()
         environment = self.deployment.connect(self.fleet)
         threading.Thread(target=self.send_jobs, daemon=True).start()
         try:
@@ -171,10 +199,12 @@ class Trial:
         ]
 
 
-EVENTS = {
+ROLE_EVENTS = {
     "switchover": Trial.switchover,
     "restart": Trial.restart,
     "crash": Trial.crash,
     "partition": Trial.partition,
     "split-brain": Trial.split_brain,
 }
+PROXY_EVENTS = {"proxy-restart": Trial.restart_proxy, "proxy-restart-systemd": Trial.restart_proxy_with_socket, "outage": Trial.outage}
+EVENTS = ROLE_EVENTS | PROXY_EVENTS
