@@ -32,7 +32,11 @@ impl Client {
     /// Whether a blocking command may still return an element.
     pub(in crate::proxy) fn awaits_element(&self) -> bool {
         !self.is_closed
-            && self.links.iter().filter_map(Link::oldest_request).any(|it| it.command.class.waits_for_element())
+            && self
+                .links
+                .iter()
+                .filter_map(Link::oldest_request)
+                .any(|it| it.command.class.waits_for_element())
     }
 
     /// A server runs the requests that it has received from a client that has closed.
@@ -128,9 +132,12 @@ mod tests {
 
     #[test]
     fn a_stopping_proxy_serves_every_request_but_one_that_waits_for_an_element() {
-        for (request, is_served) in
-            [("HSET unacked job 1", true), ("WAIT 1 0", true), ("BRPOP jobs 0", false), ("XREAD BLOCK 0 STREAMS s $", false)]
-        {
+        for (request, is_served) in [
+            ("HSET unacked job 1", true),
+            ("WAIT 1 0", true),
+            ("BRPOP jobs 0", false),
+            ("XREAD BLOCK 0 STREAMS s $", false),
+        ] {
             let (shared, now) = (Arc::new(Shared::new(Settings::default())), Instant::ZERO);
             let topology = Arc::new(Topology::group(Some(Address::new("master", 1)), 1));
             let mut client = Client::new(shared, "127.0.0.1:1".parse().unwrap(), [0; 16], topology, now);

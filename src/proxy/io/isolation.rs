@@ -14,7 +14,12 @@ impl Isolation {
 
     /// Returns whether the proxy is cut off. A master that has crashed is unreachable too until the sentinels mark it as
     /// down. If that made every proxy unready, a load balancer would refuse the clients that can wait for the failover.
-    pub(super) fn update(&mut self, reaches_no_master: bool, sentinels_reachable: usize, now: Instant) -> bool {
+    pub(super) fn update(
+        &mut self,
+        reaches_no_master: bool,
+        sentinels_reachable: usize,
+        now: Instant,
+    ) -> bool {
         self.unreachable_since = reaches_no_master.then(|| self.unreachable_since.unwrap_or(now));
         self.unreachable_since.is_some_and(|since| sentinels_reachable == 0 || now - since >= self.wait)
     }

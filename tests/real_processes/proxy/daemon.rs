@@ -171,7 +171,8 @@ fn a_stop_cancels_a_blocked_command_before_it_closes_other_connections() {
 fn a_relay_cancels_an_encrypted_blocked_command() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new(dir.path(), "fleet");
-    let (fleet, tls) = (one_server().tls(&authority).start(), authority.cli(Some(&authority.issue("client"))));
+    let (fleet, tls) =
+        (one_server().tls(&authority).start(), authority.cli(Some(&authority.issue("client"))));
     let direct = |args: &[&str]| redis_cli(fleet.data[0].port, &tls, args);
     let mut proxy = Proxy::before(&fleet, &format!("--mode relay --drain 30 {}", tls.join(" ")));
     std::thread::scope(|scope| {

@@ -182,7 +182,9 @@ async fn copy_requests(
     stages: &Stages,
 ) -> io::Result<()> {
     while let Some(chunk) = read(from).await? {
-        if activity.request_steps.fetch_add(1, Relaxed) == 0 && chunk.first().is_some_and(|byte| TLS_RECORD_TYPES.contains(byte)) {
+        if activity.request_steps.fetch_add(1, Relaxed) == 0
+            && chunk.first().is_some_and(|byte| TLS_RECORD_TYPES.contains(byte))
+        {
             activity.is_tls.store(true, Relaxed);
         }
         if !activity.is_unanswered.load(Relaxed) {

@@ -54,7 +54,9 @@ impl Stages {
     pub(super) fn begins_with_blocking_command(&self, bytes: &[u8]) -> bool {
         let mut framer = RequestFramer::default();
         let first = framer.next(&bytes[..bytes.len().min(INSPECTED_BYTES_MAX)], true).ok().flatten();
-        first.is_some_and(|(_, argv)| !argv.is_empty() && self.commands.classify(&argv).class.waits_for_element())
+        first.is_some_and(|(_, argv)| {
+            !argv.is_empty() && self.commands.classify(&argv).class.waits_for_element()
+        })
     }
 }
 

@@ -336,7 +336,10 @@ impl Connection {
             closing.next_check = now + CLOSE_CHECK_INTERVAL;
         }
         // A worker whose command was cancelled would reconnect to this process, and be closed a second time.
-        if closing.reason == CloseReason::Drained && self.context.is_port_open.load(Relaxed) && !self.is_at_eof {
+        if closing.reason == CloseReason::Drained
+            && self.context.is_port_open.load(Relaxed)
+            && !self.is_at_eof
+        {
             return false;
         }
         if is_written {

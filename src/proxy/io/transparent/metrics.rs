@@ -48,7 +48,11 @@ fn registry(
 ) -> prometheus::Result<Registry> {
     let page = Page(Registry::new());
     for (name, help, value) in [
-        ("ready", "1 if every master is known, and the proxy is neither cut off nor draining.", usize::from(is_ready)),
+        (
+            "ready",
+            "1 if every master is known, and the proxy is neither cut off nor draining.",
+            usize::from(is_ready),
+        ),
         ("clients", "Open client connections.", clients),
         ("clients_max", "The limit on client connections.", metrics.clients_max.load(Relaxed)),
         (

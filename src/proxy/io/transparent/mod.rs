@@ -204,7 +204,8 @@ async fn follow_topology(settings: &Settings, options: &Options, context: &Conte
     let metrics = &context.metrics;
     let mut isolation = Isolation::new(settings.wait);
     let publish = |view: &View| {
-        let is_cut_off = isolation.update(view.reaches_no_master(), view.sentinels_reachable(), Instant::now());
+        let is_cut_off =
+            isolation.update(view.reaches_no_master(), view.sentinels_reachable(), Instant::now());
         context.is_cut_off.store(is_cut_off, Relaxed);
         metrics.sentinels_reachable.store(view.sentinels_reachable(), Relaxed);
         metrics.master_changes.store(view.master_changes(), Relaxed);
