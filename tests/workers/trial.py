@@ -1,5 +1,6 @@
 """Takes one fleet and its workers through a series of events."""
 
+import random
 import signal
 import threading
 import time
@@ -13,8 +14,8 @@ from wire import GROUP, PASSWORD, ask
 from workload import LIBRARIES, PRODUCER, Workload
 
 STEP_TIMEOUT_S = 180
-# The busy workers' jobs start this long before an event.
-LEAD_S = 0.3
+# The busy workers' jobs start this long before an event. A fixed time would always meet the same step of a job.
+LEAD_S = (0.3, 0.8)
 # The time that a crash or a partition lasts after the new master is published.
 FAULT_TAIL_S = 1
 # BullMQ needs up to a minute to recover a stalled job.
@@ -153,7 +154,7 @@ class Trial:
         began = time.monotonic()
         for workload in self.workloads:
             workload.begin_event(number)
-        time.sleep(LEAD_S)
+        time.sleep(random.uniform(*LEAD_S))
         EVENTS[event](self, self.fleet.master())
         self.recover()
         self.finished_events.append(event)
