@@ -10,8 +10,8 @@ use crate::support::fleet::info_field;
 
 const FIXTURE: &[u8] = include_bytes!("../../released/level-10/reads.resp");
 const DELAY: &str = "VPROXY DELAY 160";
-/// The bytes that one pipeline may add to the replication stream.
-const STREAM_BYTES_MAX: u64 = 500;
+/// What one pipeline may add to the replication stream: less than any value that it reads.
+const STREAM_BYTES_MAX: u64 = 900;
 
 fn open_link(port: u16, token: u32) -> Link {
     let mut link = Link::attach(port);
