@@ -20,7 +20,6 @@ mod masters;
 mod ordering;
 mod replies;
 mod request;
-mod scan_cursors;
 mod session;
 mod shared;
 mod subscriptions;

@@ -3,7 +3,6 @@
 use super::budget::Budget;
 use super::commands::{CommandTable, ScriptCache};
 use super::masters::Masters;
-use super::scan_cursors::ScanCursors;
 use crate::base::stdx::time::Duration;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -58,7 +57,6 @@ pub struct Shared {
     pub(super) settings: Settings,
     pub(super) commands: CommandTable,
     pub(super) scripts: ScriptCache,
-    pub(super) cursors: ScanCursors,
     pub(super) budget: Arc<Budget>,
     pub(super) masters: Masters,
     /// A write waits for the delivery of more read replies than this, instead of replicating them.
@@ -73,7 +71,6 @@ impl Shared {
             commands: CommandTable::new(),
             scripts: ScriptCache::new(SCRIPT_BYTES_MAX),
             budget: Arc::new(Budget::new(settings.total_bytes_max)),
-            cursors: ScanCursors::default(),
             masters: Masters::default(),
             recorded_read_bytes: RECORDED_READ_BYTES,
             server_login: Mutex::default(),

@@ -73,9 +73,18 @@ impl Link {
             return 0;
         }
         let count = self.connection.framer.take_scanned();
-        self.connection.is_streaming = true;
-        cx.replies.start_next(&partial[..count]);
+        let is_rest_of_reply = std::mem::replace(&mut self.connection.is_streaming, true);
+        let tagged = self.tag_scan_cursor(&partial[..count], is_rest_of_reply);
+        cx.replies.start_next(tagged.as_deref().unwrap_or(&partial[..count]));
         count
+    }
+
+    #[inline]
+    fn tag_scan_cursor(&self, reply: &[u8], is_rest_of_reply: bool) -> Option<Vec<u8>> {
+        if self.connection.is_attached || is_rest_of_reply {
+            return None;
+        }
+        super::scans::tag_reply(self.queue.awaited()?, reply, self.sent_epoch)
     }
 
     fn can_stream(&self, cx: &Context) -> bool {
@@ -116,7 +125,10 @@ impl Link {
             return self.on_spare_reply(frame);
         }
         match self.connection.stage {
-            Stage::Ready => self.on_reply(cx, frame, kind == FrameKind::Error),
+            Stage::Ready => {
+                let tagged = self.tag_scan_cursor(frame, is_rest_of_reply);
+                self.on_reply(cx, tagged.as_deref().unwrap_or(frame), kind == FrameKind::Error)
+            }
             Stage::Recovering(count) => self.on_stored_reply(cx, frame, count),
             _ => self.on_handshake_reply(cx, frame),
         }
@@ -208,8 +220,6 @@ impl Link {
             self.connection.has_protocol_error = is_error && reply.starts_with(b"-ERR Protocol error");
             if request.command.uses_scripts() {
                 self.note_script_reply(cx, &request, reply);
-            } else if !self.connection.is_attached {
-                super::scans::note_reply(&cx.shared.cursors, &request, reply, self.sent_epoch);
             }
             if !is_error {
                 self.note_success(cx, &request, reply);

@@ -1,66 +1,101 @@
 //! A stock server's scan cursor is valid only in that process; another would skip elements without an error. After a
 //! change of master the scan therefore starts again. It then repeats elements, which every scan may do.
+//!
+//! The cursor that a client gets includes the master's epoch, because a pool can continue the scan on any connection
+//! to any proxy.
+//!
+//! | Bits | Content |
+//! |---|---|
+//! | 0 to 23, from 31 | The server's cursor, which is the index of a bucket. |
+//! | 24 to 29 | The lowest bits of the epoch. |
+//! | 30 | Always set. |
+//!
+//! With up to 2^24 buckets, such a cursor fits an `int`. Redis and Valkey then also accept it as it is, for example in
+//! a script, because they ignore the bits above the table's size.
 
-use crate::base::resp::Argv;
-use crate::base::stdx::sha1;
+use crate::base::resp::{Argv, Protocol, Writer};
+use crate::base::stdx::number::parse_i64;
 use crate::proxy::commands::encode_request;
 use crate::proxy::framing::with_argv;
+use crate::proxy::replies::Sequence;
 use crate::proxy::request::Request;
-use crate::proxy::scan_cursors::{CursorId, ScanCursors};
 
 /// Each command, and the position of its cursor.
 const COMMANDS: [(&str, usize); 4] = [("scan", 1), ("hscan", 2), ("sscan", 2), ("zscan", 2)];
+const LOW_BITS: u32 = 24;
+const LOW_MASK: i64 = (1 << LOW_BITS) - 1;
+const EPOCH_MASK: u64 = 63;
+const MARKER: i64 = 1 << 30;
+const HIGH_SHIFT: u32 = 31;
+/// A larger cursor would overflow.
+const CURSOR_LIMIT: i64 = 1 << 56;
 
-/// Takes any reply of the master of `epoch`.
-pub(super) fn note_reply(cursors: &ScanCursors, request: &Request, reply: &[u8], epoch: u64) {
-    let Some(index) = command_index(request) else { return };
-    // The cursor is the third line, so the elements need not be parsed.
-    let lines = reply.strip_prefix(b"*2\r\n$").map(|rest| rest.split(|&byte| byte == b'\n'));
-    let Some(next) = lines.and_then(|mut lines| lines.nth(1)).map(<[u8]>::trim_ascii_end) else { return };
-    let [used, returned] = [None, Some(next)].map(|cursor| cursor_id(request, index, cursor));
-    cursors.advance(used, (next != b"0").then_some(returned), epoch);
+fn encode(cursor: i64, epoch: u64) -> i64 {
+    (cursor >> LOW_BITS) << HIGH_SHIFT | MARKER | ((epoch & EPOCH_MASK) as i64) << LOW_BITS | cursor & LOW_MASK
+}
+
+/// The server's cursor, or 0 if it is from another epoch.
+fn decode(tagged: i64, epoch: u64) -> i64 {
+    let cursor = (tagged >> HIGH_SHIFT) << LOW_BITS | tagged & LOW_MASK;
+    if encode(cursor, epoch) == tagged { cursor } else { 0 }
+}
+
+/// Takes the beginning of any reply of the master of `epoch`. Returns a replacement if it has a cursor.
+pub(super) fn tag_reply(request: &Request, reply: &[u8], epoch: u64) -> Option<Vec<u8>> {
+    let mut lines = reply.strip_prefix(b"*2\r\n$")?.splitn(3, |&byte| byte == b'\n');
+    command_index(request)?;
+    let cursor = parse_i64(lines.nth(1)?.trim_ascii_end()).filter(|it| (1..CURSOR_LIMIT).contains(it))?;
+    let mut tagged = Vec::new();
+    let mut out = Writer::new(&mut tagged, Protocol::Resp2);
+    out.array(2);
+    out.bulk_integer(encode(cursor, epoch));
+    out.raw(lines.next()?);
+    Some(tagged)
 }
 
 fn command_index(request: &Request) -> Option<usize> {
     COMMANDS.iter().position(|(name, _)| *name == request.command.name())
 }
 
-/// Without `cursor`, that of the request is used.
-fn cursor_id(request: &Request, index: usize, cursor: Option<&[u8]>) -> CursorId {
-    let position = COMMANDS[index].1;
-    with_argv(&request.bytes, |argv| {
-        let mut parts = Vec::from_iter(argv.iter().copied().take(position).skip(1));
-        parts.extend(cursor.or(argv.get(position).copied()));
-        sha1::bytes(&parts.join(&b' '))
-    })
-}
-
-/// Covers the cursors that came through another proxy.
+/// Covers the cursors without an epoch: those from the reply of an EXEC, and those of requests that are sent again.
 pub(super) struct PlainScans {
     /// The epoch in which each command was last sent. Scans of single keys often run inside a SCAN.
     epochs: [u64; COMMANDS.len()],
+    /// The newest scan that was sent, and the epoch of the last one.
+    sent: Option<(Sequence, u64)>,
+    /// The newest scan that was sent to an earlier master.
+    sent_earlier: Option<Sequence>,
 }
 
 impl PlainScans {
     pub(super) fn new(epoch: u64) -> Self {
-        PlainScans { epochs: [epoch; COMMANDS.len()] }
+        PlainScans { epochs: [epoch; COMMANDS.len()], sent: None, sent_earlier: None }
     }
 
-    /// Takes a request that is about to be sent to the master of `epoch`.
-    pub(super) fn reset_stale_cursor(&mut self, cursors: &ScanCursors, request: &mut Request, epoch: u64) {
+    /// Gives a request the cursor that the master of `epoch` needs.
+    pub(super) fn prepare(&mut self, request: &mut Request, epoch: u64) {
         let Some(index) = command_index(request) else { return };
-        let is_stale = cursors.take_stale(cursor_id(request, index, None), epoch);
-        if std::mem::replace(&mut self.epochs[index], epoch) == epoch && !is_stale {
-            return;
+        let (newest, last_epoch) = self.sent.unwrap_or((request.sequence, epoch));
+        if last_epoch != epoch {
+            self.sent_earlier = Some(newest);
         }
-        request.bytes = with_argv(&request.bytes, |argv| {
+        self.sent = Some((newest.max(request.sequence), epoch));
+        let may_be_stale = std::mem::replace(&mut self.epochs[index], epoch) != epoch
+            || Some(request.sequence) <= self.sent_earlier;
+        let position = COMMANDS[index].1;
+        let replaced = with_argv(&request.bytes, |argv| {
+            let cursor = match parse_i64(argv.get(position)?).filter(|&it| it > 0)? {
+                tagged if tagged & MARKER != 0 => decode(tagged, epoch),
+                _ if may_be_stale => 0,
+                _ => return None,
+            };
+            let cursor = cursor.to_string();
             let mut argv = Argv::from_slice(argv);
-            if let Some(cursor) =
-                argv.get_mut(COMMANDS[index].1).filter(|it| it.iter().all(u8::is_ascii_digit))
-            {
-                *cursor = b"0";
-            }
-            encode_request(&argv).into()
+            argv[position] = cursor.as_bytes();
+            Some(encode_request(&argv))
         });
+        if let Some(bytes) = replaced {
+            request.bytes = bytes.into();
+        }
     }
 }

@@ -127,7 +127,7 @@ impl Link {
                 request.replace_with_failure();
                 request.details_mut().reply = Some(SCAN_UNSUPPORTED.to_vec());
             }
-            _ => self.scans.reset_stale_cursor(&cx.shared.cursors, request, self.epoch),
+            _ => self.scans.prepare(request, self.epoch),
         }
         if request.command.class != Class::BlockingRead || !request.may_block() {
             return true;

@@ -512,22 +512,38 @@ fn a_refused_label_is_skipped_and_a_refused_setting_closes_the_client_early() {
 }
 
 #[test]
-fn a_scan_that_changes_connections_starts_again_only_on_a_new_stock_master() {
-    let shared = small_buffers();
-    for (epoch, request, cursor, next) in [
-        (1, "SCAN 0\n", "0", 5),
-        (1, "SCAN 5\n", "5", 7),
-        (1, "SCAN 0\n", "0", 7),
-        (2, "HSCAN h 7\n", "7", 0),
-        (2, "SCAN 7\n", "0", 3),
-        (2, "SCAN 7\n", "0", 7),
-        (2, "SCAN 7\n", "7", 0),
+fn a_scan_that_changes_proxies_starts_again_only_on_a_new_stock_master() {
+    let mut cursor = "0".to_owned();
+    // The last page but one is too large for the proxy to hold.
+    for (epoch, command, sent, next, bytes) in [
+        (1, "SCAN", "0", 5, 1),
+        (1, "SCAN", "5", 7, 1),
+        (2, "SCAN", "0", 7, 1),
+        (2, "HSCAN h", "7", 3, 50_000),
+        (3, "HSCAN h", "0", 0, 1),
     ] {
-        let mut script = Script::new(&shared, "127.0.0.1:9", Topology::group(master(), epoch));
-        script.request(request);
-        assert_eq!(script.accept_plain().split_whitespace().last(), Some(cursor), "{epoch} {request}");
-        script.reply(&format!("*2\r\n$1\r\n{next}\r\n*0\r\n"));
+        let mut script = Script::new(&small_buffers(), "127.0.0.1:9", Topology::group(master(), epoch));
+        script.request(&format!("{command} {cursor}\n"));
+        assert_eq!(script.accept_plain().split_whitespace().last(), Some(sent), "{epoch} {command}");
+        let page = format!("*1\r\n${bytes}\r\n{}", "e".repeat(bytes));
+        script.reply(&format!("*2\r\n$1\r\n{next}\r\n{page}"));
+        let mut reply = script.take(Socket::Client);
+        script.reply("\r\n");
+        reply += &script.take(Socket::Client);
+        cursor = reply.lines().nth(2).unwrap().to_owned();
+        assert_eq!(reply, format!("*2\r\n${}\r\n{cursor}\r\n{page}\r\n", cursor.len()));
+        assert!(cursor.parse::<u64>().unwrap() < 1 << 53, "JavaScript would round {cursor}");
     }
+    assert_eq!(cursor, "0");
+}
+
+#[test]
+fn all_scans_in_flight_start_again_on_a_new_stock_master() {
+    let mut script = Script::group();
+    script.request("SCAN 5\nSCAN 7\n");
+    assert_eq!(script.accept_plain(), "SCAN 5\nSCAN 7\n");
+    script.handle(Input::Topology(Arc::new(Topology::group(Some(Address::new("127.0.0.1", 2)), 2))));
+    assert_eq!(script.accept_plain(), "*2\r\n$4\r\nSCAN\r\n$1\r\n0\r\n".repeat(2));
 }
 
 #[test]

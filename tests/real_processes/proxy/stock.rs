@@ -2,6 +2,7 @@
 
 use super::support::{Proxy, group, switch_over};
 use crate::support::fleet::{Data, info_field};
+use crate::support::scan::{self, Scan};
 use crate::support::{DEADLINE, Peer, Wire};
 
 #[test]
@@ -26,6 +27,13 @@ fn switch_over_and_crash(data: Data) {
     let increment = format!("EVALSHA {} 1 counter", script.as_str().unwrap());
     assert_eq!(idle.line(&increment).as_integer(), Some(1));
     assert_eq!(idle.line("WAIT 2 0").as_integer(), Some(2));
+    scan::fill(&mut idle, "");
+    let scans = scan::COMMANDS.map(|command| {
+        let mut scan = Scan::new(command, "");
+        (0..3).for_each(|_| scan.step(&mut idle));
+        scan
+    });
+    assert_eq!(idle.line("WAIT 2 0").as_integer(), Some(2));
     queued.line("MULTI");
     queued.line("INCR counter");
     subscriber.line("SUBSCRIBE news");
@@ -38,6 +46,13 @@ fn switch_over_and_crash(data: Data) {
     assert_eq!(idle.line(&increment).as_integer(), Some(2));
     assert_eq!(proxy.connect().line("RPUSH list job").as_integer(), Some(1));
     assert_eq!(last_element(&mut consumer), "job");
+    // A new proxy has seen neither the cursors nor the switchover.
+    let other_proxy = Proxy::before(&fleet, "");
+    for scan in scans {
+        let mut wires = [other_proxy.connect(), proxy.connect()];
+        wires.iter_mut().for_each(|wire| assert!(wire.line("SELECT 2").is_ok()));
+        scan.finish(&mut wires);
+    }
     assert_eq!(idle.line("WAIT 2 0").as_integer(), Some(2));
 
     consumer.send_raw(b"BLPOP list 0\r\n");
