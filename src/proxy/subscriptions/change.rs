@@ -6,6 +6,7 @@ use crate::base::resp::encode;
 use crate::base::resp::proxy_messages::{SubscriptionCommand, SubscriptionKind};
 use crate::proxy::Topology;
 use crate::proxy::channels::needs_all_shards;
+use crate::proxy::framing::with_argv;
 use crate::proxy::tracking::Tracking;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,6 +26,10 @@ pub(super) struct Change {
     /// The first step has been sent and is unanswered.
     pub(super) is_sent: bool,
     steps: VecDeque<(Target, Vec<u8>)>,
+    subscribes: bool,
+    has_finished_step: bool,
+    /// All steps run again before the client gets its confirmation.
+    must_restart: bool,
 }
 
 impl Change {
@@ -63,7 +68,15 @@ impl Change {
                 }
             }
         }
-        Change { request, needs_sync, is_sent: false, steps }
+        let subscribes = command.is_some_and(|command| command.subscribes);
+        Change { request, needs_sync, is_sent: false, steps, subscribes, has_finished_step: false, must_restart: false }
+    }
+
+    /// Call it when the steps so far may no longer be in force, or may have gone to the wrong shard. A sync would
+    /// restore a subscription only after its confirmation, and the client would miss the messages in between.
+    pub(super) fn invalidate_steps(&mut self) {
+        self.needs_sync = true;
+        self.must_restart |= self.subscribes && (self.is_sent || self.has_finished_step);
     }
 
     /// The next request, if it is for this link.
@@ -81,8 +94,13 @@ impl Change {
     }
 
     /// Returns whether that was the last step.
-    pub(super) fn finish_step(&mut self) -> bool {
-        self.is_sent = false;
+    pub(super) fn finish_step(&mut self, topology: &Topology) -> bool {
+        if self.must_restart {
+            let restarted = with_argv(&self.request, |argv| Change::new(argv, topology));
+            *self = Change { needs_sync: true, ..restarted };
+            return false;
+        }
+        (self.is_sent, self.has_finished_step) = (false, true);
         self.steps.pop_front();
         self.steps.is_empty()
     }

@@ -171,6 +171,10 @@ impl Pushes {
         self.has_lost_link = true;
         if let Some(change) = &mut self.change {
             change.needs_sync = true;
+            // Failed attempts to reach a shard must not delay a change that does not need it.
+            if !link.names.is_empty() {
+                change.invalidate_steps();
+            }
         }
         let has_channels = receives_published(&link.names) && receives_published(&self.names);
         let has_shard_channels = link.names.count(SubscriptionKind::ShardChannel) > 0;
@@ -202,7 +206,7 @@ impl Pushes {
         if self.version > 0 && topology.is_cluster() {
             self.version += 1;
             if let Some(change) = &mut self.change {
-                change.needs_sync = true;
+                change.invalidate_steps();
             }
         }
     }

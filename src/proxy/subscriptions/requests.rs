@@ -151,7 +151,7 @@ impl Pushes {
             SyncStep::Resubscribe => link.names = self.names.clone(),
             SyncStep::Command(_) | SyncStep::Invalidate => {}
         }
-        let reply = self.change.take_if(|change| is_client_change && change.finish_step()).map(|change| {
+        let reply = self.change.take_if(|change| is_client_change && change.finish_step(at.topology)).map(|change| {
             self.version += u64::from(change.needs_sync);
             let mut reply = Vec::new();
             with_argv(&change.request, |argv| self.confirm(argv, &mut Writer::new(&mut reply, at.protocol)));

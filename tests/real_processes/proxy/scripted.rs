@@ -516,8 +516,8 @@ fn a_scan_that_changes_proxies_starts_again_only_on_a_new_stock_master() {
     let mut cursor = "0".to_owned();
     // The last page but one is too large for the proxy to hold.
     for (epoch, command, sent, next, bytes) in [
-        (1, "SCAN", "0", 5, 1),
-        (1, "SCAN", "5", 7, 1),
+        (1, "SCAN", "0", 2_000_000_005, 1),
+        (1, "SCAN", "2000000005", 7, 1),
         (2, "SCAN", "0", 7, 1),
         (2, "HSCAN h", "7", 3, 50_000),
         (3, "HSCAN h", "0", 0, 1),
@@ -526,13 +526,13 @@ fn a_scan_that_changes_proxies_starts_again_only_on_a_new_stock_master() {
         script.request(&format!("{command} {cursor}\n"));
         assert_eq!(script.accept_plain().split_whitespace().last(), Some(sent), "{epoch} {command}");
         let page = format!("*1\r\n${bytes}\r\n{}", "e".repeat(bytes));
-        script.reply(&format!("*2\r\n$1\r\n{next}\r\n{page}"));
+        script.reply(&format!("*2\r\n${}\r\n{next}\r\n{page}", i64::to_string(&next).len()));
         let mut reply = script.take(Socket::Client);
         script.reply("\r\n");
         reply += &script.take(Socket::Client);
         cursor = reply.lines().nth(2).unwrap().to_owned();
         assert_eq!(reply, format!("*2\r\n${}\r\n{cursor}\r\n{page}\r\n", cursor.len()));
-        assert!(cursor.parse::<u64>().unwrap() < 1 << 53, "JavaScript would round {cursor}");
+        assert_eq!(cursor.parse::<i32>().is_ok(), next < 1 << 24, "{cursor}");
     }
     assert_eq!(cursor, "0");
 }
@@ -544,6 +544,27 @@ fn all_scans_in_flight_start_again_on_a_new_stock_master() {
     assert_eq!(script.accept_plain(), "SCAN 5\nSCAN 7\n");
     script.handle(Input::Topology(Arc::new(Topology::group(Some(Address::new("127.0.0.1", 2)), 2))));
     assert_eq!(script.accept_plain(), "*2\r\n$4\r\nSCAN\r\n$1\r\n0\r\n".repeat(2));
+}
+
+#[test]
+fn a_subscription_is_confirmed_only_when_the_new_home_shard_has_it() {
+    let shard = |name: &str, slots| Shard { name: name.to_owned(), master: master(), epoch: 1, slots };
+    let [low, high] = [shard("low", SlotSet::range(0, 8191)), shard("high", SlotSet::range(8192, 16383))];
+    let (request, confirmation) =
+        ("*2\r\n$9\r\nSUBSCRIBE\r\n$1\r\nc\r\n", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");
+    let topology = Topology::cluster(vec![low.clone(), high.clone()]);
+    let mut script = Script::new(&small_buffers(), "127.0.0.1:9", topology);
+    script.request(request);
+    assert_eq!(script.accept_plain(), request);
+    let old_home = script.link;
+    script.handle(Input::Topology(Arc::new(Topology::cluster(vec![high, low]))));
+    let new_home = std::mem::replace(&mut script.link, old_home);
+    script.reply(confirmation);
+    assert_eq!(script.take(Socket::Client), "", "messages now come from the new home shard");
+    script.link = new_home;
+    assert_eq!(script.accept_plain(), request);
+    script.reply(confirmation);
+    assert_eq!((&*script.take(Socket::Client), script.closed), (confirmation, None));
 }
 
 #[test]
