@@ -51,6 +51,8 @@ pub(crate) struct Fanout {
     has_missing_shards: bool,
     needs_one_success: bool,
     has_effects: bool,
+    /// The end of a `PARTIAL` error, if repeating the request unchanged would not complete it.
+    remedy: &'static str,
 }
 
 impl Fanout {
@@ -63,6 +65,7 @@ impl Fanout {
             has_missing_shards: false,
             needs_one_success: false,
             has_effects: false,
+            remedy: "",
         }
     }
 
@@ -70,8 +73,8 @@ impl Fanout {
         Fanout::new(vec![Part::new(target, argv)], merge)
     }
 
-    pub(super) fn followed_by(self, target: Target, argv: &[&[u8]]) -> Self {
-        Fanout { second_round: Some(Part::new(target, argv)), ..self }
+    pub(super) fn followed_by(self, target: Target, argv: &[&[u8]], remedy: &'static str) -> Self {
+        Fanout { second_round: Some(Part::new(target, argv)), remedy, ..self }
     }
 
     /// For a command that has to succeed on only one shard. Shards that are down are asked last but not left out,
@@ -133,7 +136,8 @@ impl Fanout {
     fn write_error(&self, error: &[u8], out: &mut Vec<u8>) {
         if self.has_effects {
             let cause = String::from_utf8_lossy(string(error).unwrap_or_default());
-            let text = format!("PARTIAL The command took effect in only a part of the cluster: {cause}");
+            let text =
+                format!("PARTIAL The command took effect in only a part of the cluster: {cause}{}", self.remedy);
             Writer::new(out, Protocol::Resp2).error(&text);
         } else {
             out.extend_from_slice(error);

@@ -113,7 +113,7 @@ fn plan_without_keys(name: &str, argv: &[&[u8]], in_multi: bool) -> Plan {
 /// move may just have copied to them.
 fn install_functions(argv: &[&[u8]], replacing: &[&[u8]]) -> Plan {
     let first = Fanout::unchanged(Target::Slot(FUNCTIONS_SLOT), argv, Merge::Applied);
-    Plan::Fanout(Box::new(first.followed_by(Target::AllShards, replacing)))
+    Plan::Fanout(Box::new(first.followed_by(Target::AllShards, replacing, "; repeat it with REPLACE")))
 }
 
 /// Whether the result on a single shard would be wrong, and not merely a partial report.
