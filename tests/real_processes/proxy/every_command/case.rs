@@ -111,22 +111,20 @@ impl Connection {
         connection.stream.set_read_timeout(Some(FIRST_REPLY_WAIT)).unwrap();
         let _ = connection.stream.peek(&mut [0]);
         connection.stream.set_read_timeout(Some(DEADLINE)).unwrap();
-        connection.send_end();
+        // A failure shows as a closed connection when the replies are read.
+        let _ = connection.stream.write_all(format!("PING {END}\r\n").as_bytes());
         connection
     }
 
-    /// For requests that must not close the connection.
-    pub(super) fn ask(&mut self, requests: &[u8]) -> Vec<Reply> {
-        self.stream.write_all(requests).unwrap();
-        self.send_end();
-        let (replies, is_closed) = self.finish();
-        assert!(!is_closed, "{replies:?}");
-        replies
+    pub(super) fn send(&mut self, requests: &[u8]) {
+        self.stream.write_all(&[requests, format!("PING {END}\r\n").as_bytes()].concat()).unwrap();
     }
 
-    /// A failure shows as a closed connection when the replies are read.
-    fn send_end(&mut self) {
-        let _ = self.stream.write_all(format!("PING {END}\r\n").as_bytes());
+    /// The replies to one [`Self::send`], which must not close the connection.
+    pub(super) fn receive(&mut self) -> Vec<Reply> {
+        let (replies, is_closed) = self.finish();
+        assert!(!is_closed, "the connection was closed after {replies:?}");
+        replies
     }
 
     /// Returns the replies, and whether the connection was closed before the end of the case.

@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Cases that wait for a master do so side by side.
 const CONNECTIONS_MAX: usize = 450;
+/// The data of this many cases is created or read in one pipeline.
+const PIPELINE_CASES: usize = 100;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum State {
@@ -69,7 +71,7 @@ pub(super) struct Comparison {
     deployment: &'static str,
     samples: &'static [Vec<Sample>],
     rows: Rows,
-    failures: Vec<String>,
+    failures: usize,
 }
 
 impl Comparison {
@@ -80,7 +82,7 @@ impl Comparison {
             deployment,
             samples: samples::read().leak(),
             rows: Rows::read(deployment),
-            failures: Vec::new(),
+            failures: 0,
         }
     }
 
@@ -99,12 +101,12 @@ impl Comparison {
         if state.is_reachable() {
             samples::load_scripts(master);
             let mut connection = Connection::open(master);
-            for cases in sections.iter().flat_map(|cases| cases.chunks(100)) {
+            for cases in sections.iter().flat_map(|cases| cases.chunks(PIPELINE_CASES)) {
                 let setup = cases
                     .iter()
                     .flat_map(|it| it.names.iter().flat_map(|names| names.encode_setup(&it.requests)));
-                let replies = connection.ask(&Vec::from_iter(setup));
-                assert_eq!(replies.iter().find_map(|reply| reply.error()), None);
+                connection.send(&Vec::from_iter(setup));
+                assert_eq!(connection.receive().iter().find_map(|reply| reply.error()), None);
             }
         }
         Cases { sections, master, state, label: state.name().to_owned() }
@@ -117,27 +119,35 @@ impl Comparison {
             false => vec![Vec::from_iter(cases.sections.iter().flatten())],
         };
         for section in sections {
-            let mut admin = cases.state.is_reachable().then(|| Connection::open(cases.master));
-            let direct = match admin {
-                Some(_) => run_side(&section, 0, cases.master),
-                None => vec![vec![CLOSED.to_owned()]; section.len()],
+            let direct = match cases.state.is_reachable() {
+                true => run_side(&section, 0, cases.master),
+                false => vec![vec![CLOSED.to_owned()]; section.len()],
             };
-            for ((case, direct), proxied) in section.iter().zip(direct).zip(run_side(&section, 1, proxy.port))
-            {
+            let (proxied, mut comparable) = (run_side(&section, 1, proxy.port), Vec::new());
+            for ((&case, direct), proxied) in section.iter().zip(direct).zip(proxied) {
                 self.check_mark(cases, case, &direct);
                 let has_same_effects = self.compare_replies(cases, case, &direct, &proxied);
                 // A flush also deletes the keys of the other side.
-                let is_comparable = cases.state == State::ReadOnly
-                    || (has_same_effects && !case.sample.requests.starts_with("FLUSH"));
-                if let Some(admin) = admin.as_mut().filter(|_| is_comparable) {
-                    let [direct, proxied] = case.names.each_ref().map(|names| {
-                        let replies = admin.ask(&names.encode_reads(&case.requests));
-                        Vec::from_iter(replies.iter().map(|reply| names.show(reply, Mark::None)))
-                    });
-                    if direct != proxied {
-                        self.fail(cases, case, &format!("leaves {proxied:?}, but directly {direct:?}"));
-                    }
+                let flushes = case.sample.requests.starts_with("FLUSH");
+                if cases.state == State::ReadOnly || (cases.state == State::Serving && has_same_effects && !flushes) {
+                    comparable.push(case);
                 }
+            }
+            comparable.chunks(PIPELINE_CASES).for_each(|batch| self.compare_data(cases, batch));
+        }
+    }
+
+    fn compare_data(&mut self, cases: &Cases, batch: &[&Case]) {
+        let mut connection = Connection::open(cases.master);
+        for case in batch {
+            case.names.iter().for_each(|names| connection.send(&names.encode_reads(&case.requests)));
+        }
+        for case in batch {
+            let [direct, proxied] = case.names.each_ref().map(|names| {
+                Vec::from_iter(connection.receive().iter().map(|reply| names.show(reply, Mark::None)))
+            });
+            if direct != proxied {
+                self.fail(cases, case, &format!("leaves {proxied:?}, but directly {direct:?}"));
             }
         }
     }
@@ -178,20 +188,18 @@ impl Comparison {
     }
 
     fn fail(&mut self, cases: &Cases, case: &Case, text: &str) {
-        self.failures.push(format!(
-            "{} | {} | {} | {text}",
-            cases.label,
-            case.form.name(),
-            case.sample.requests
-        ));
+        // Printed at once, so that a later panic does not hide it.
+        eprintln!("{} | {} | {} | {text}", cases.label, case.form.name(), case.sample.requests);
+        self.failures += 1;
     }
 
-    pub(super) fn finish(mut self) {
-        self.failures.extend(self.rows.unused());
+    pub(super) fn finish(self) {
+        let unused = Vec::from_iter(self.rows.unused());
         assert!(
-            self.failures.is_empty(),
-            "state | form | sample | place | direct | through the proxy\n{}",
-            self.failures.join("\n")
+            self.failures == 0 && unused.is_empty(),
+            "{} differences have no row. Each is printed above as: state | form | sample | place | direct | proxy\n{}",
+            self.failures,
+            unused.join("\n")
         );
     }
 }
