@@ -6,7 +6,7 @@ use super::role_loss::UNCONFIRMED_WAIT;
 use super::roles::stays_connected;
 use crate::base::model::shared_state;
 use crate::base::resp::Writer;
-use crate::base::resp::spec::{CommandSpec, MAY_REPLICATE, RUNS_SCRIPT, WRITE};
+use crate::base::resp::spec::{CommandSpec, MAY_REPLICATE, READONLY, RUNS_SCRIPT, WRITE};
 use crate::base::session::Session;
 use crate::base::stdx::number::parse_i64;
 use crate::base::stdx::time::{Instant, Now};
@@ -106,16 +106,25 @@ impl Server {
     /// A sentinel's PUBLISH is never held, because its connection also carries the lease.
     pub(crate) fn may_write_data(&self, session: &Session, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
         match spec.name {
-            "exec" => self.transactions.flags(session.id) & (WRITE | MAY_REPLICATE) != 0,
-            "function" => argv.get(1).is_some_and(|arg| {
-                ["load", "delete", "flush", "restore"]
-                    .iter()
-                    .any(|name| arg.eq_ignore_ascii_case(name.as_bytes()))
-            }),
+            "exec" => self.transaction_may_write(session),
+            "function" => argv.get(1).is_some_and(|subcommand| changes_functions(subcommand)),
             "script" => self.commits.is_active() && changes_cache(argv),
             _ if spec.has(RUNS_SCRIPT) => self.flags_of_request(spec, argv) & MAY_REPLICATE != 0,
             _ => spec.has(WRITE) || self.is_message_write(session, spec.name, argv),
         }
+    }
+
+    /// PFCOUNT and the reading subcommands of FUNCTION have the flag `MAY_REPLICATE`, but change no data.
+    fn transaction_may_write(&self, session: &Session) -> bool {
+        let flags = self.transactions.flags(session.id);
+        let may_write = |(id, argv): (_, &[Box<[u8]>])| {
+            let spec = &self.cx.table.entry(id).spec;
+            match spec.name {
+                "function" => argv.get(1).is_some_and(|subcommand| changes_functions(subcommand)),
+                _ => spec.has(MAY_REPLICATE | RUNS_SCRIPT) && !spec.has(READONLY),
+            }
+        };
+        flags & WRITE != 0 || (flags & MAY_REPLICATE != 0 && self.transactions.queued(session.id).any(may_write))
     }
 
     pub(crate) fn may_end_write_hold(&self) -> bool {
@@ -260,3 +269,7 @@ pub(crate) const ROWS: &[ServerRow] = &[
 ];
 
 pub(crate) const FAILOVER_ROWS: &[ServerRow] = &[FAILOVER.run(failover)];
+
+fn changes_functions(subcommand: &[u8]) -> bool {
+    ["load", "delete", "flush", "restore"].iter().any(|name| subcommand.eq_ignore_ascii_case(name.as_bytes()))
+}
