@@ -78,7 +78,7 @@ impl Names {
 fn show(reply: &Reply, mark: Mark) -> String {
     let varies = matches!(mark, Mark::ValueVaries | Mark::ErrorVaries);
     match reply {
-        Reply::Error(text) if mark != Mark::ErrorVaries || text.contains("proxy") => format!("-{text}"),
+        Reply::Error(text) if mark != Mark::ErrorVaries || !text.contains("ERR ") => format!("-{text}"),
         // The reply of EXEC, whose errors are compared.
         Reply::Array(items) if !varies || items.iter().any(|item| show(item, mark).starts_with('-')) => {
             format!("[{}]", Vec::from_iter(items.iter().map(|item| show(item, mark))).join(", "))

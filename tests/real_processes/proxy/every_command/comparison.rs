@@ -179,7 +179,8 @@ impl Comparison {
                 {
                     self.fail(cases, case, &format!("reply {index} | {direct:.150} | {proxied:.150}"));
                 }
-                if proxied == CLOSED || !(direct.starts_with('-') || direct == CLOSED) {
+                // Whether a transaction succeeds shows at its EXEC.
+                if proxied == CLOSED || !(direct.starts_with('-') || direct == CLOSED || direct == "+QUEUED") {
                     return false;
                 }
             }
