@@ -136,8 +136,10 @@ impl Fanout {
     fn write_error(&self, error: &[u8], out: &mut Vec<u8>) {
         if self.has_effects {
             let cause = String::from_utf8_lossy(string(error).unwrap_or_default());
-            let text =
-                format!("PARTIAL The command took effect in only a part of the cluster: {cause}{}", self.remedy);
+            let text = format!(
+                "PARTIAL The command took effect in only a part of the cluster: {cause}{}",
+                self.remedy
+            );
             Writer::new(out, Protocol::Resp2).error(&text);
         } else {
             out.extend_from_slice(error);

@@ -31,7 +31,10 @@ const HIGH_SHIFT: u32 = 31;
 const CURSOR_LIMIT: i64 = 1 << 56;
 
 fn encode(cursor: i64, epoch: u64) -> i64 {
-    (cursor >> LOW_BITS) << HIGH_SHIFT | MARKER | ((epoch & EPOCH_MASK) as i64) << LOW_BITS | cursor & LOW_MASK
+    (cursor >> LOW_BITS) << HIGH_SHIFT
+        | MARKER
+        | ((epoch & EPOCH_MASK) as i64) << LOW_BITS
+        | cursor & LOW_MASK
 }
 
 /// The server's cursor, or 0 if it is from another epoch.

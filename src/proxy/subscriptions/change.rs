@@ -69,7 +69,15 @@ impl Change {
             }
         }
         let subscribes = command.is_some_and(|command| command.subscribes);
-        Change { request, needs_sync, is_sent: false, steps, subscribes, has_finished_step: false, must_restart: false }
+        Change {
+            request,
+            needs_sync,
+            is_sent: false,
+            steps,
+            subscribes,
+            has_finished_step: false,
+            must_restart: false,
+        }
     }
 
     /// Call it when the steps so far may no longer be in force, or may have gone to the wrong shard. A sync would

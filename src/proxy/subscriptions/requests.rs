@@ -151,12 +151,15 @@ impl Pushes {
             SyncStep::Resubscribe => link.names = self.names.clone(),
             SyncStep::Command(_) | SyncStep::Invalidate => {}
         }
-        let reply = self.change.take_if(|change| is_client_change && change.finish_step(at.topology)).map(|change| {
-            self.version += u64::from(change.needs_sync);
-            let mut reply = Vec::new();
-            with_argv(&change.request, |argv| self.confirm(argv, &mut Writer::new(&mut reply, at.protocol)));
-            reply
-        });
+        let reply =
+            self.change.take_if(|change| is_client_change && change.finish_step(at.topology)).map(|change| {
+                self.version += u64::from(change.needs_sync);
+                let mut reply = Vec::new();
+                with_argv(&change.request, |argv| {
+                    self.confirm(argv, &mut Writer::new(&mut reply, at.protocol))
+                });
+                reply
+            });
         Handled::Answered { is_numbered: matches!(step, SyncStep::Command(_)), reply }
     }
 

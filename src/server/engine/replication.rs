@@ -124,7 +124,8 @@ impl Server {
                 _ => spec.has(MAY_REPLICATE | RUNS_SCRIPT) && !spec.has(READONLY),
             }
         };
-        flags & WRITE != 0 || (flags & MAY_REPLICATE != 0 && self.transactions.queued(session.id).any(may_write))
+        flags & WRITE != 0
+            || (flags & MAY_REPLICATE != 0 && self.transactions.queued(session.id).any(may_write))
     }
 
     pub(crate) fn may_end_write_hold(&self) -> bool {

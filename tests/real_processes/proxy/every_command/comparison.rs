@@ -78,12 +78,7 @@ impl Comparison {
     pub(super) fn new(deployment: &'static str) -> Self {
         let limit = getrlimit(Resource::Nofile);
         setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
-        Comparison {
-            deployment,
-            samples: samples::read().leak(),
-            rows: Rows::read(deployment),
-            failures: 0,
-        }
+        Comparison { deployment, samples: samples::read().leak(), rows: Rows::read(deployment), failures: 0 }
     }
 
     /// Creates the data, so call it before the master enters `state`.
@@ -129,7 +124,9 @@ impl Comparison {
                 let has_same_effects = self.compare_replies(cases, case, &direct, &proxied);
                 // A flush also deletes the keys of the other side.
                 let flushes = case.sample.requests.starts_with("FLUSH");
-                if cases.state == State::ReadOnly || (cases.state == State::Serving && has_same_effects && !flushes) {
+                if cases.state == State::ReadOnly
+                    || (cases.state == State::Serving && has_same_effects && !flushes)
+                {
                     comparable.push(case);
                 }
             }
@@ -180,7 +177,8 @@ impl Comparison {
                     self.fail(cases, case, &format!("reply {index} | {direct:.150} | {proxied:.150}"));
                 }
                 // Whether a transaction succeeds shows at its EXEC.
-                if proxied == CLOSED || !(direct.starts_with('-') || direct == CLOSED || direct == "+QUEUED") {
+                if proxied == CLOSED || !(direct.starts_with('-') || direct == CLOSED || direct == "+QUEUED")
+                {
                     return false;
                 }
             }
