@@ -94,7 +94,11 @@ impl Server {
         // A transaction or script that has begun may write, and a write has to delete an expired key first.
         let cannot_write = self.replication.lacks_lease(now.mono) || self.commits.is_refusing();
         let only_reads = cannot_write && !self.propagation.in_exec && self.propagation.capture.is_none();
-        let keep_expired = self.replication.is_replica() || is_frozen || only_reads;
+        // PFCOUNT would cache its result. That write could not commit, and would fail every later script and transaction.
+        let only_counts = cannot_write
+            && matches!(argv, [name, key] if name.eq_ignore_ascii_case(b"pfcount")
+                && self.cx.keyspace.entry(db, key).is_some_and(|it| !it.is_expired(now.wall.as_millis())));
+        let keep_expired = self.replication.is_replica() || is_frozen || only_reads || only_counts;
         let string_bytes_max = match keep_expired {
             // Accept any size that the master or the AOF accepted.
             true => usize::MAX,
