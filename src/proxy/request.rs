@@ -41,7 +41,7 @@ pub(super) struct Details {
     pub(super) must_stay_on_shard: bool,
     /// This part of a fan-out gets an empty reply if its master is down or refuses it for lack of replicas or disk.
     pub(super) is_optional: bool,
-    /// A read-only master refused this script or function, which gets one attempt in its `_RO` form.
+    /// A read-only master refused this request or its session, so it gets one attempt as a read.
     pub(super) was_tried_as_read: bool,
 }
 
@@ -137,7 +137,7 @@ impl Request {
         self.step == Step::Outside && self.command.signal() == Some(Signal::Message)
     }
 
-    /// Whether this script or function is sent in its `_RO` form.
+    /// Whether this refused request is sent as a read.
     #[inline]
     pub(super) fn is_read_attempt(&self) -> bool {
         self.details().was_tried_as_read && self.effect == Effect::None

@@ -163,7 +163,7 @@ impl Link {
         }
         let mut replacement =
             if request.command.uses_scripts() { self.preload_script(cx, &mut request) } else { None };
-        if request.is_read_attempt() {
+        if request.is_read_attempt() && !request.command.name().starts_with("script") {
             replacement = Some(read_only_form(replacement.as_ref().unwrap_or(&request.bytes)));
         }
         if let Some(prefix) = request.details().prefix {

@@ -27,6 +27,8 @@ pub(super) enum RequestKind {
     Script,
     /// FCALL on an attached link.
     Function,
+    /// SCRIPT LOAD or SCRIPT FLUSH on an attached link. An asynchronous master refuses only the session for it.
+    ScriptCacheChange,
     /// A part of a fan-out whose reply can do without this shard.
     OptionalPart,
 }
@@ -47,7 +49,7 @@ pub(super) enum Treatment {
     SendAlone,
     /// Without a completion record if the server offers that, and otherwise alone.
     SendUnrecorded,
-    /// Alone, as the command's `_RO` form. If the server rejects that form, the request is a write again.
+    /// Alone, without a session, and in its `_RO` form if it has one. If that fails, the request is a write again.
     SendAsRead,
     /// The link keeps trying to reach a master.
     Wait,
@@ -71,6 +73,7 @@ impl RequestKind {
             _ if request.is_message() => Self::Message,
             "eval" | "evalsha" if may_become_read => Self::Script,
             "fcall" if may_become_read => Self::Function,
+            "script|load" | "script|flush" if may_become_read => Self::ScriptCacheChange,
             _ => Self::Write,
         }
     }
@@ -84,7 +87,9 @@ pub(super) fn treatment(
     has_other_shards: bool,
 ) -> Treatment {
     use Progress::{Expired, Pending, Refused};
-    use RequestKind::{Function, Message, OptionalPart, PossibleWrite, Read, Script, Write};
+    use RequestKind::{
+        Function, Message, OptionalPart, PossibleWrite, Read, Script, ScriptCacheChange, Write,
+    };
     use ShardState::{Down, ReadOnly, Serving, Unreachable};
     match (state, kind, progress) {
         // A script can catch the error of a write under EVAL_RO, so that form is the last resort.
@@ -102,8 +107,10 @@ pub(super) fn treatment(
         (ReadOnly, Message, Refused) => Treatment::SendUnrecorded,
         // FCALL_RO rejects a function that may write before it starts.
         (ReadOnly, Function, Refused) => Treatment::SendAsRead,
+        // Repeating it is harmless, so it needs no record.
+        (ReadOnly, ScriptCacheChange, Refused) => Treatment::SendAsRead,
         (ReadOnly, Read, _) | (ReadOnly, PossibleWrite | Message | OptionalPart, Pending) => Treatment::Send,
-        (ReadOnly, Write | PossibleWrite | Script | Function, _) => Treatment::SendAlone,
+        (ReadOnly, Write | PossibleWrite | Script | Function | ScriptCacheChange, _) => Treatment::SendAlone,
 
         (Down, OptionalPart, _) => Treatment::Skip,
         (Unreachable | Down, _, _) => Treatment::Wait,
@@ -113,14 +120,17 @@ pub(super) fn treatment(
 #[cfg(test)]
 mod tests {
     use super::Progress::{Expired, Pending, Refused};
-    use super::RequestKind::{Function, Message, OptionalPart, PossibleWrite, Read, Script, Write};
+    use super::RequestKind::{
+        Function, Message, OptionalPart, PossibleWrite, Read, Script, ScriptCacheChange, Write,
+    };
     use super::ShardState::{Down, ReadOnly, Serving, Unreachable};
     use super::Treatment::{Close, Fail, Send, SendAlone, SendAsRead, SendUnrecorded, Skip, Wait};
     use super::*;
     use crate::base::stdx::time::Instant;
     use crate::proxy::commands::CommandTable;
 
-    const KINDS: [RequestKind; 7] = [Read, Write, PossibleWrite, Message, Script, Function, OptionalPart];
+    const KINDS: [RequestKind; 8] =
+        [Read, Write, PossibleWrite, Message, Script, Function, ScriptCacheChange, OptionalPart];
 
     #[test]
     fn a_read_only_master_serves_all_that_needs_no_write() {
@@ -131,6 +141,7 @@ mod tests {
             [Send, SendUnrecorded, Fail],
             [SendAlone, SendAlone, SendAsRead],
             [SendAlone, SendAsRead, SendAsRead],
+            [SendAlone, SendAsRead, Fail],
             [Send, Skip, Fail],
         ];
         for has_other_shards in [false, true] {
@@ -164,6 +175,7 @@ mod tests {
             ("BLPOP a 0", [Write, Write]),
             ("PUBLISH a 1", [Message, PossibleWrite]),
             ("EVALSHA x 0", [Script, PossibleWrite]),
+            ("SCRIPT LOAD x", [ScriptCacheChange, PossibleWrite]),
             ("FCALL f 0", [Function, PossibleWrite]),
         ] {
             let command = commands.classify(&Vec::from_iter(line.split(' ').map(str::as_bytes)));

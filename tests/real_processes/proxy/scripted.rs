@@ -639,6 +639,17 @@ fn a_refused_script_is_tried_alone_as_a_read_after_the_wait() {
 }
 
 #[test]
+fn scripts_are_loaded_without_a_session_on_a_master_that_refuses_one() {
+    for request in ["SCRIPT LOAD x\n", "SCRIPT FLUSH\n"] {
+        let mut script = Script::attached(&small_buffers());
+        script.request(request);
+        assert!(script.reply("@R NOREPLICAS\r\n").ends_with(request));
+        script.reply("+done\r\n");
+        assert_eq!(script.take(Socket::Client), "+done\r\n");
+    }
+}
+
+#[test]
 fn a_failing_shard_does_not_delay_requests_that_do_not_need_it() {
     let shard = |name: &str, slots| Shard { name: name.into(), master: master(), epoch: 1, slots };
     let topology =
