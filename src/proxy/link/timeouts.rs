@@ -14,7 +14,7 @@ use super::table::{Progress, RequestKind, Treatment, treatment};
 use crate::base::resp::spec::WRITE;
 use crate::base::stdx::time::Instant;
 use crate::proxy::context::{Context, Source, WAIT_MIN};
-use crate::proxy::request::{Delivery, Step};
+use crate::proxy::request::{Delivery, Route, Step};
 use crate::proxy::topology::Downtime;
 use crate::proxy::{CloseReason, Outcome};
 
@@ -69,7 +69,10 @@ impl Link {
     pub(super) fn stalls_other_shards(&self, cx: &Context) -> bool {
         self.downtime >= Some(Downtime::FailoverRefused) && cx.topology.serves_keys_without(self.shard) && {
             let own = self.queue.iter().count();
-            own > 0 && (cx.replies.len() > own || cx.has_undispatched_input)
+            // Requests without keys are about to move to another shard.
+            own > 0
+                && (cx.replies.len() > own || cx.has_undispatched_input)
+                && self.queue.iter().all(|request| request.route != Route::Home)
         }
     }
 
@@ -153,6 +156,7 @@ mod tests {
             (Downtime::FailoverRefused, "GET a\nGET b\n", true),
             (Downtime::FailoverRefused, "SET a 1\nMGET b c\n", true),
             (Downtime::FailoverRefused, "GET a\nGET a\n", false),
+            (Downtime::FailoverRefused, "PING\nGET b\n", false),
             (Downtime::Recent, "GET a\nGET b\n", false),
             (Downtime::Overdue, "GET a\n", true),
         ] {
