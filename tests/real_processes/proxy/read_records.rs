@@ -108,6 +108,9 @@ fn write_waits_where_no_read_record_can_give_a_reply() {
         assert_eq!([ask(bench, requests), ask(bench, "INCR n")], [replies, "@A".into()]);
     }
     start(bench);
+    ask(bench, "GETRANGE a 0 99");
+    assert_eq!(ask(bench, "INCR later"), "@W|:1", "a short reply delays the write of a later batch");
+    start(bench);
     let replies = ask(bench, &format!("{}INCR n", "EXISTS a|".repeat(100)));
     assert!(replies.ends_with("|:1|@W|:1"), "short replies delay a write: {replies}");
 }

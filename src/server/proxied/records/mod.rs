@@ -263,7 +263,8 @@ impl Completions {
         self.scripts.note_call(script, may_have_written);
     }
 
-    /// Offers a read that replicas could repeat. Its reply is the end of `output`.
+    /// Offers a read that replicas could repeat. Its reply is the end of `output`. Outside a transaction, a reply that
+    /// fits into the completion record stays there, because that also serves a write in a later batch.
     pub(crate) fn note_read(&mut self, id: SessionId, read: &ReadCommand<'_>, time: Wall, output: &[u8]) {
         let is_free = self.reads.link().is_none_or(|it| it == id) && self.reply_bytes() < TOTAL_WINDOW_BYTES;
         let Some(link) = self.links.get_mut(&id).filter(|link| is_free && link.can_delay()) else { return };
@@ -274,9 +275,7 @@ impl Completions {
             if is_shorter && self.reads.note_queued(id, link, read, time, start) {
                 self.reads.claim(link, &mut self.table, output);
             }
-        } else if (is_shorter || !link.has_room_for_read(read.reply_bytes))
-            && self.reads.note(id, link, read, time, start)
-        {
+        } else if !link.has_room_for_read(read.reply_bytes) && self.reads.note(id, link, read, time, start) {
             link.storage = Storage::Parts;
         }
     }

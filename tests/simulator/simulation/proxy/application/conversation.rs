@@ -13,7 +13,7 @@ const SCRIPT: &str = "return{redis.call('incr',KEYS[1]),ARGV[1]}";
 
 /// Each pipeline is sent when the one before it has been answered.
 pub const SCRIPTED: [&str; 5] = [
-    "HELLO 3 AUTH app secret; SET #s %-is-longer-than-the-request-that-reads-it; GET #s; DEL #s; SELECT 1; INCR #n",
+    "HELLO 3 AUTH app secret; SET #s %; GET #s; DEL #s; SELECT 1; INCR #n",
     "MULTI; INCR #n",
     "SELECT 0; RPUSH #log %; EXEC; WATCH #n; INCR #n; MULTI; INCR #n; EXEC",
     "EVAL return(redis.call('rpush',KEYS[1],1,2)) 1 #q; BLPOP #q 0; XADD #x 1-* f v; STRLEN #s",
@@ -30,7 +30,7 @@ const STEPS: &[&str] = &[
     "RPUSH #log %; LLEN #log; RPUSH ^log %",
     // A repeated read, or a repeated write that changed nothing, would see the later write.
     "GET #s; DEL #s",
-    // A read record stands for a reply that is longer than its request.
+    // In a transaction, a read record stands for a reply that is longer than its request.
     "SETNX #s %; GETDEL #s; SET #s %-is-longer-than-the-request-that-reads-it",
     "LPOP #q; RPUSH #q %",
     "APPEND #s %; STRLEN #s",
