@@ -22,6 +22,9 @@ const CHUNK_BYTES: usize = 32 << 10;
 const TLS_RECORD_TYPES: RangeInclusive<u8> = 0x14..=0x17;
 /// A server that has replied and then sends nothing for this long is taken to have finished.
 const QUIET: Duration = Duration::from_millis(100);
+/// A stop cancels an encrypted request after this silence. A slow write can lose its reply to that, so the value is
+/// long, but below the 1 s for which Celery blocks.
+const TLS_BLOCKED_SILENCE: Duration = Duration::from_millis(700);
 /// How long a replaced master may stay silent after a request. It is often dead, and the client is waiting.
 const REPLACED_SILENCE: Duration = Duration::from_secs(1);
 /// Ends a connection to a replaced master that keeps sending, such as a subscription.
@@ -55,12 +58,14 @@ impl Activity {
     async fn cancel_blocked(&self, server: &TcpStream, stages: &Stages) {
         let mut pending = Some(stages.cancelling().await);
         let steps = || (self.request_steps.load(Relaxed), self.reply_steps.load(Relaxed));
-        let (first, mut previous) = (steps(), None);
+        let (mut previous, mut silence) = (None, Duration::ZERO);
         loop {
-            let is_silent = previous.replace(steps()) == Some(steps()) && steps().1 % 2 == 0;
+            let is_active = previous.replace(steps()) != Some(steps()) || steps().1 % 2 == 1;
+            silence = if is_active { Duration::ZERO } else { silence + QUIET };
+            let is_silent = silence >= TLS_BLOCKED_SILENCE;
             let (is_tls, is_blocking) = (self.is_tls.load(Relaxed), self.is_blocking.load(Relaxed));
             let may_be_blocked = self.is_unanswered.load(Relaxed) && (is_tls || is_blocking);
-            if !may_be_blocked || steps().1 != first.1 {
+            if !may_be_blocked {
                 drop(pending.take());
             }
             if may_be_blocked && (is_blocking || is_silent) && !self.is_cancelled.swap(true, Relaxed) {
