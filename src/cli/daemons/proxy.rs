@@ -106,8 +106,8 @@ struct TransparentOptions {
     /// How to run MGET, MSET, DEL, UNLINK, EXISTS and TOUCH with keys in several slots [default: split]
     #[arg(long, env = "VEDETTE_PROXY_CROSS_SLOT", value_enum, value_name = "POLICY")]
     cross_slot: Option<CrossSlot>,
-    /// Bytes of pipelined read replies that are replicated with a write; after more, the write waits for a round trip
-    /// [default: 160]
+    /// Bytes of pipelined read replies that are replicated with a write; after more, the write may wait for a round
+    /// trip [default: 160]
     #[arg(long, env = "VEDETTE_PROXY_RECORDED_READ_BYTES", value_name = "N")]
     #[arg(value_parser = value_parser!(u32).range(..=1 << 20))]
     recorded_read_bytes: Option<u32>,
