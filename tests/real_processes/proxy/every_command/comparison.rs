@@ -4,6 +4,7 @@ use super::case::{CLOSED, Connection, Form, Names};
 use super::differences::{Difference, Rows};
 use super::samples::{self, Mark, Sample};
 use crate::proxy::support::Proxy;
+use crate::support::eventually;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -115,7 +116,7 @@ impl Comparison {
         };
         for section in sections {
             let direct = match cases.state.is_reachable() {
-                true => run_side(&section, 0, cases.master),
+                true => run_directly(&section, cases),
                 false => vec![vec![CLOSED.to_owned()]; section.len()],
             };
             let (proxied, mut comparable) = (run_side(&section, 1, proxy.port), Vec::new());
@@ -201,6 +202,24 @@ impl Comparison {
             unused.join("\n")
         );
     }
+}
+
+/// On a busy machine, a master's lease can lapse for a moment. It then closes a direct client in place of refusing its
+/// write. Such a case has changed nothing, so it runs again.
+fn run_directly(section: &[&Case], cases: &Cases) -> Vec<Vec<String>> {
+    let mut results = run_side(section, 0, cases.master);
+    for (&case, replies) in section.iter().zip(&mut results) {
+        if cases.state == State::ReadOnly && case.sample.requests != "QUIT" {
+            eventually(&format!("`{}` keeps its direct connection", case.requests), || {
+                let is_closed = replies.last().is_some_and(|last| last == CLOSED);
+                if is_closed {
+                    *replies = run_side(&[case], 0, cases.master).remove(0);
+                }
+                !is_closed
+            });
+        }
+    }
+    results
 }
 
 /// The replies of each case, as text.
