@@ -43,6 +43,8 @@ pub(super) struct Details {
     pub(super) is_optional: bool,
     /// A read-only master refused this request or its session, so it gets one attempt as a read.
     pub(super) was_tried_as_read: bool,
+    /// A read-only plain master has stopped this script at its first write.
+    pub(super) needs_write_check: bool,
 }
 
 #[derive(Clone, PartialEq)]
@@ -120,6 +122,7 @@ impl Request {
             must_stay_on_shard: false,
             is_optional: false,
             was_tried_as_read: false,
+            needs_write_check: false,
         };
         self.details.as_deref().unwrap_or(&NONE)
     }

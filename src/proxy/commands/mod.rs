@@ -11,9 +11,7 @@ mod table;
 mod tests;
 
 pub(crate) use class::Class;
-pub(crate) use refusal::{
-    FAILING_REQUEST, is_refusal, may_have_published, rejects_read_only_script, write_refusal,
-};
+pub(crate) use refusal::{FAILING_REQUEST, is_refusal, rejects_read_only_script, write_refusal};
 pub(crate) use scripts::{Digest, LinkScripts, Preload, ScriptCache, ServerCache};
 pub(crate) use state::{ConnectionState, SettingCounts};
 pub(crate) use table::{CommandTable, Request, Signal};

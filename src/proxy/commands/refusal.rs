@@ -1,6 +1,6 @@
 //! Requests that do not run: those that the proxy refuses, and those that a server refuses on a plain link.
 
-use super::{ScriptCache, has_keyword};
+use super::has_keyword;
 use crate::base::model::cluster::key_slot;
 use crate::base::resp::{Protocol, Writer, proxy};
 use crate::proxy::framing::string;
@@ -78,20 +78,6 @@ fn is_script_refusal(argv: &[&[u8]], error: &str) -> bool {
     SCRIPT_REFUSALS.iter().any(|start| error.starts_with(start))
         || WRITE_REFUSALS.iter().any(is_refused_write)
         || argv.get(3).is_some_and(|key| error.starts_with(&format!("MOVED {} ", key_slot(key))))
-}
-
-/// Whether a refused script may have published before a master that lacks replicas stopped it at its first write.
-/// Repeating it would repeat the message.
-pub(crate) fn may_have_published(argv: &[&[u8]], refusal: &[u8], scripts: &ScriptCache) -> bool {
-    let contains = |text: &str| memchr::memmem::find(refusal, text.as_bytes()).is_some();
-    let names_publish = |text: &[u8]| text.windows(7).any(|word| word.eq_ignore_ascii_case(b"publish"));
-    // Only the error of a script that has started names a place in it.
-    let was_stopped = contains("NOREPLICAS ") && contains("user_script");
-    let is_in_stored_source = || {
-        has_keyword(argv, 0, "evalsha")
-            && argv.get(1).and_then(|digest| scripts.source(digest)).is_none_or(|it| names_publish(&it))
-    };
-    was_stopped && (argv.iter().any(|argument| names_publish(argument)) || is_in_stored_source())
 }
 
 /// Whether EVAL_RO failed for a reason that EVAL would not have had.

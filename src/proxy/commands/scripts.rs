@@ -89,11 +89,6 @@ impl ScriptCache {
         parse_digest(digest).is_some_and(|digest| self.lock().by_digest.contains_key(&digest))
     }
 
-    /// `digest` is in hexadecimal.
-    pub(super) fn source(&self, digest: &[u8]) -> Option<Arc<[u8]>> {
-        Some(self.lock().by_digest.get(&parse_digest(digest)?)?.source.clone())
-    }
-
     /// Takes the requests to a cluster in the client's order. Links send independently, so an EVALSHA can leave for
     /// one shard before the earlier EVAL of its script has left for another.
     pub(crate) fn learn(&self, argv: &[&[u8]]) {

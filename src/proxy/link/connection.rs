@@ -35,6 +35,8 @@ pub(super) enum Stage {
     Opening(SessionToken),
     /// Asks a plain server what `$` means in the next XREAD.
     ResolvingIds(usize),
+    /// Asks a plain server whether it accepts writes, before this script is sent again.
+    CheckingWrites(Sequence),
     Ready,
 }
 

@@ -66,6 +66,18 @@ impl Link {
                 self.await_stored_replies(0);
                 Ok(())
             }
+            Stage::CheckingWrites(sequence) => {
+                self.connection.stage = Stage::Ready;
+                // The script may have timed out, and a refusal does not apply to a read behind it.
+                if let Some(script) = self.queue.next_unsent_mut().filter(|next| next.sequence == sequence) {
+                    if reply.starts_with(b"-NOREPLICAS") {
+                        self.note_failure(cx, Cause::Reply(reply));
+                    } else {
+                        script.details_mut().needs_write_check = false;
+                    }
+                }
+                Ok(())
+            }
             Stage::Resuming => self.on_resume_reply(cx, reply),
             Stage::Restoring(mut counts) => {
                 if counts.required == 0 && !is_no_auth(reply) {

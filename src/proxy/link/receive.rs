@@ -9,7 +9,7 @@ use crate::base::resp::proxy::Notice;
 use crate::base::resp::proxy_extensions::{ACK_WANTED, TIMEOUT_CHANGED, UNRECORDED_ALLOWED};
 use crate::base::resp::spec::{ADMIN, WRITE};
 use crate::proxy::buffer::KEPT_BYTES;
-use crate::proxy::commands::{Class, is_refusal, may_have_published, rejects_read_only_script};
+use crate::proxy::commands::{Class, is_refusal, rejects_read_only_script};
 use crate::proxy::context::{Context, Source};
 use crate::proxy::framing::{FrameKind, ReplyFramer, elements, integer, with_argv};
 use crate::proxy::request::{Delivery, Effect, Request, Route, Step};
@@ -196,7 +196,7 @@ impl Link {
             // A server sends an error of its own accord only before it closes the connection.
             return if is_error { Ok(()) } else { Err(CloseReason::BadReply) };
         }
-        let Some(request) = self.pop_answered(cx, reply) else {
+        let Some(mut request) = self.pop_answered(cx, reply) else {
             // Without its CLIENT CACHING, the client would cache a value that the server does not track.
             let is_prefix = self.queue.awaited().is_some_and(|next| next.details().prefix.is_some());
             return if is_error && is_prefix { Err(CloseReason::StateLost) } else { Ok(()) };
@@ -208,6 +208,12 @@ impl Link {
                 cx.shared.add(Counter::Refusals, 1);
                 self.note_failure(cx, Cause::Reply(reply));
                 self.refused_by.clone_from(&self.connection.address);
+            }
+            if request.command.uses_scripts()
+                && request.step == Step::Outside
+                && reply.starts_with(b"-NOREPLICAS")
+            {
+                request.details_mut().needs_write_check = true;
             }
             self.queue.push_refused(request);
             let is_write_refused = self.progress() == Progress::Refused;
@@ -324,9 +330,7 @@ impl Link {
         reply: &[u8],
         is_error: bool,
     ) -> Outcome<bool> {
-        let has_not_run =
-            |argv: &[&[u8]]| is_refusal(argv, reply) && !may_have_published(argv, reply, &cx.shared.scripts);
-        if is_error && with_argv(&request.bytes, has_not_run) {
+        if is_error && with_argv(&request.bytes, |argv| is_refusal(argv, reply)) {
             return Ok(true);
         }
         let is_independent = |refused: &Request| {

@@ -16,6 +16,8 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 const UNWATCH: &[u8] = b"*1\r\n$7\r\nUNWATCH\r\n";
+/// An empty script that declares that it may write. Redis 7 and later refuse it whenever they refuse writes.
+const WRITE_CHECK: &[u8] = b"*3\r\n$4\r\nEVAL\r\n$6\r\n#!lua\n\r\n$1\r\n0\r\n";
 /// A plain server keeps no messages, so publishers give subscribers this long to reconnect.
 const PUBLISH_DELAY: Duration = Duration::from_millis(200);
 
@@ -118,6 +120,14 @@ impl Link {
     }
 
     fn prepare_next_on_plain_link(&mut self, cx: &Context) -> bool {
+        // A script can publish before its first write, so each refused attempt could repeat a message.
+        if let Some(script) = self.queue.next_unsent().filter(|next| next.details().needs_write_check) {
+            if self.queue.sent_count() == 0 {
+                self.connection.output.tail().extend_from_slice(WRITE_CHECK);
+                self.connection.stage = Stage::CheckingWrites(script.sequence);
+            }
+            return false;
+        }
         let Some(request) = self.queue.next_unsent_mut() else { return false };
         match request.command.name() {
             "publish" | "spublish" if self.connection_count > 1 => {

@@ -768,30 +768,19 @@ fn a_split_write_that_misses_a_shard_is_answered() {
 }
 
 #[test]
-fn a_script_that_a_plain_master_stopped_runs_again_only_if_it_cannot_have_published() {
-    let refusal = "-NOREPLICAS Not enough good replicas to write. script: 1f, on @user_script:1.\r\n";
-    let call = |source: &str| format!("EVALSHA {} 0\n", sha1::hex(source.as_bytes()));
-    for (request, is_repeated) in [
-        ("EVAL set 0\n".to_owned(), true),
-        (call("set"), true),
-        ("EVAL Publish 0\n".to_owned(), false),
-        ("EVAL set 0 PUBLISH\n".to_owned(), false),
-        (call("publish"), false),
-        (call("unknown"), false),
-    ] {
-        let mut script = Script::group();
-        script.request("EVAL set 0\nEVAL publish 0\n");
-        script.accept_plain();
-        script.reply(":1\r\n:1\r\n");
-        script.take(Socket::Client);
-        script.request(&request);
-        script.reply(refusal);
-        assert_eq!(script.take(Socket::Client), if is_repeated { "" } else { refusal }, "{request}");
-        if is_repeated {
-            script.accept_plain();
-            assert!(script.reply("*2\r\n$4\r\nrole\r\n$6\r\nmaster\r\n").ends_with(&request));
-        }
-    }
+fn a_refused_script_runs_again_only_when_a_plain_master_accepts_writes() {
+    let refusal = "-NOREPLICAS Not enough good replicas to write.";
+    let mut script = Script::group();
+    script.request("EVAL x 0\n");
+    script.accept_plain();
+    script.reply(&format!("{refusal} script: 1f, on @user_script:1.\r\n"));
+    script.accept_plain();
+    let check = script.reply("*2\r\n$4\r\nrole\r\n$6\r\nmaster\r\n");
+    assert!(check.contains("#!lua"), "{check}");
+    script.reply(&format!("{refusal}\r\n"));
+    script.sleep(1);
+    assert_eq!(script.take(script.server()), check);
+    assert_eq!(script.reply("$-1\r\n"), "EVAL x 0\n");
 }
 
 #[test]
