@@ -168,26 +168,6 @@ fn a_stop_cancels_a_blocked_command_before_it_closes_other_connections() {
 }
 
 #[test]
-fn a_relay_cancels_an_encrypted_blocked_command() {
-    let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path(), "fleet");
-    let (fleet, tls) =
-        (one_server().tls(&authority).start(), authority.cli(Some(&authority.issue("client"))));
-    let direct = |args: &[&str]| redis_cli(fleet.data[0].port, &tls, args);
-    let mut proxy = Proxy::before(&fleet, &format!("--mode relay --drain 30 {}", tls.join(" ")));
-    std::thread::scope(|scope| {
-        let (port, tls) = (proxy.port, &tls);
-        scope.spawn(move || redis_cli(port, tls, &["BRPOP", "jobs", "100"]));
-        eventually("the client blocks", || direct(&["INFO", "clients"]).contains("blocked_clients:1"));
-        proxy.daemon.signal(Signal::TERM);
-        proxy.daemon.await_log("stopping; draining");
-        direct(&["LPUSH", "jobs", "job"]);
-    });
-    assert_eq!(direct(&["LLEN", "jobs"]), "1");
-    assert_eq!(proxy.daemon.wait().code(), Some(0));
-}
-
-#[test]
 fn a_proxy_that_is_cut_off_is_not_ready() {
     let mut fleet = one_server().start();
     let proxies = ["transparent", "relay"].map(|mode| Proxy::before(&fleet, &format!("--mode {mode}")));

@@ -8,7 +8,6 @@ use crate::base::session::outbox::GRACEFUL_CLOSE_MAX;
 use socket2::SockRef;
 use std::io;
 use std::net::Shutdown;
-use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -18,13 +17,8 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::time::{sleep, timeout};
 
 const CHUNK_BYTES: usize = 32 << 10;
-/// With `--replicas`, the first record of the handshake has been sent before the copying starts.
-const TLS_RECORD_TYPES: RangeInclusive<u8> = 0x14..=0x17;
 /// A server that has replied and then sends nothing for this long is taken to have finished.
 const QUIET: Duration = Duration::from_millis(100);
-/// A stop cancels an encrypted request after this silence. A slow write can lose its reply to that, so the value is
-/// long, but below the 1 s for which Celery blocks.
-const TLS_BLOCKED_SILENCE: Duration = Duration::from_millis(700);
 /// How long a replaced master may stay silent after a request. It is often dead, and the client is waiting.
 const REPLACED_SILENCE: Duration = Duration::from_secs(1);
 /// Ends a connection to a replaced master that keeps sending, such as a subscription.
@@ -44,31 +38,20 @@ struct Activity {
     reply_steps: AtomicU64,
     /// No new request is forwarded once the current one has been answered.
     is_draining: AtomicBool,
-    is_tls: AtomicBool,
     /// The last request is known to be a command that waits for an element.
     is_blocking: AtomicBool,
-    /// Counts the chunks from the client.
-    request_steps: AtomicU64,
     is_cancelled: AtomicBool,
 }
 
 impl Activity {
     /// Runs forever. A server that reads the end of a connection drops its blocked command, but still sends a reply
-    /// that it has. With TLS, a request counts as blocked if both sides are silent after it.
+    /// that it has.
     async fn cancel_blocked(&self, server: &TcpStream, stages: &Stages) {
         let mut pending = Some(stages.cancelling().await);
-        let steps = || (self.request_steps.load(Relaxed), self.reply_steps.load(Relaxed));
-        let (mut previous, mut silence) = (None, Duration::ZERO);
         loop {
-            let is_active = previous.replace(steps()) != Some(steps()) || steps().1 % 2 == 1;
-            silence = if is_active { Duration::ZERO } else { silence + QUIET };
-            let is_silent = silence >= TLS_BLOCKED_SILENCE;
-            let (is_tls, is_blocking) = (self.is_tls.load(Relaxed), self.is_blocking.load(Relaxed));
-            let may_be_blocked = self.is_unanswered.load(Relaxed) && (is_tls || is_blocking);
-            if !may_be_blocked {
+            if !(self.is_unanswered.load(Relaxed) && self.is_blocking.load(Relaxed)) {
                 drop(pending.take());
-            }
-            if may_be_blocked && (is_blocking || is_silent) && !self.is_cancelled.swap(true, Relaxed) {
+            } else if !self.is_cancelled.swap(true, Relaxed) {
                 let _ = SockRef::from(server).shutdown(Shutdown::Write);
             }
             sleep(QUIET).await;
@@ -187,13 +170,8 @@ async fn copy_requests(
     stages: &Stages,
 ) -> io::Result<()> {
     while let Some(chunk) = read(from).await? {
-        if activity.request_steps.fetch_add(1, Relaxed) == 0
-            && chunk.first().is_some_and(|byte| TLS_RECORD_TYPES.contains(byte))
-        {
-            activity.is_tls.store(true, Relaxed);
-        }
         if !activity.is_unanswered.load(Relaxed) {
-            let is_blocking = !activity.is_tls.load(Relaxed) && stages.begins_with_blocking_command(&chunk);
+            let is_blocking = stages.begins_with_blocking_command(&chunk);
             if activity.is_draining.load(Relaxed) || (is_blocking && stages.is_stopping()) {
                 std::future::pending::<()>().await;
             }
