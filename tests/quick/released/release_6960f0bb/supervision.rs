@@ -50,7 +50,9 @@ fn state_files_restore_the_group_id_and_the_durability() {
             // A synchronous master may hold writes that were never committed.
             server.connect().assert_closed_by("GET key");
         } else {
-            assert_eq!(to_json(&server.connect().line("GET key")), Value::Null);
+            // A former replica keeps its clients, but without data it cannot say that a key is missing.
+            let reply = server.connect().line("GET key");
+            assert!(reply.error().is_some_and(|error| error.starts_with("LOADING ")), "{reply:?}");
         }
     }
 }
