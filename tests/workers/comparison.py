@@ -2,24 +2,10 @@
 
 import collections
 import math
-from fnmatch import fnmatch
 
 JUDGED = ("exits", "hangs", "lost", "repeated")
 # Low, because a run makes dozens of comparisons.
 SIGNIFICANCE = 0.005
-# Where Vedette does worse, and why. Each pattern matches "deployment library event measure".
-KNOWN_DIFFERENCES = {
-    "bundled rq split-brain exits": "a master without a lease closes the connection of a waiting write, and RQ exits within a job",
-    "stock celery* split-brain exits": "a master without replicas answers NOREPLICAS",
-    "stock celery* partition exits": "a master without replicas answers NOREPLICAS until the sentinels reach it again",
-    "stock * restart lost": "a restarted master cannot show that it has every confirmed write, and serves until it is replaced",
-    "stock socket.io partition lost": "the old master is demoted at once, and a publisher can resend before the subscriber is back",
-    "* socket.io switchover lost": "subscribers are disconnected after publishers, which then publish while they reconnect",
-}
-
-
-def known_reason(*case: str) -> str | None:
-    return next((reason for pattern, reason in KNOWN_DIFFERENCES.items() if fnmatch(" ".join(case), pattern)), None)
 
 
 def chance(ours: list[int], baseline: list[int]) -> float:
