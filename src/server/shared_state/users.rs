@@ -64,12 +64,14 @@ impl Users {
         self.read_on_disk = Some(read);
     }
 
-    fn look_at_disk(&mut self) {
+    /// Returns whether the files have changed since the last call.
+    fn look_at_disk(&mut self) -> bool {
         match self.read_on_disk.as_mut().map_or(OnDisk::AsBefore, |read| read()) {
-            OnDisk::AsBefore => {}
+            OnDisk::AsBefore => return false,
             OnDisk::Unknown => self.on_disk = None,
             OnDisk::Lines(lines) => self.on_disk = Some(lines),
         }
+        true
     }
 
     fn line_on_disk(&self, name: &str) -> Option<Digest> {
@@ -107,12 +109,14 @@ impl Users {
     }
 
     /// Includes the lines that the server has not loaded, so that a rollout takes effect with its first restart.
+    /// Those wait for the next call after a change, because a file that is being written lacks some of its lines.
     pub(super) fn changed_lines(&mut self) -> ChangedLines {
-        self.look_at_disk();
+        let may_be_partial = self.look_at_disk();
         let changed = self.known.iter().filter_map(|(name, known)| {
             let line = self.line_on_disk(name);
-            let loaded = self.edits.get(name).filter(|_| self.files.lines().digest(name) == line);
-            (known.digest != line)
+            let is_loaded = self.files.lines().digest(name) == line;
+            let loaded = self.edits.get(name).filter(|_| is_loaded);
+            (known.digest != line && (is_loaded || !may_be_partial))
                 .then(|| (name.clone(), ChangedLine { line, user: loaded.map(user_digest) }))
         });
         changed.collect()
@@ -568,4 +572,25 @@ pub(super) fn resolve(cx: &Context, Definition { mut user, passwords, .. }: Defi
         user.copy_passwords(current);
     }
     user
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_being_written_removes_no_user() {
+        let lines = |definitions: &[&str]| Lines::of(definitions.iter().copied());
+        let loaded = lines(&["guest on", "team on"]);
+        let known = |name: &str| (name.to_owned(), KnownLine { digest: loaded.digest(name), ..KnownLine::default() });
+        let mut users = Users {
+            known: BTreeMap::from(["guest", "team"].map(known)),
+            files: Files::new(BTreeMap::new(), loaded.clone(), true),
+            ..Users::default()
+        };
+        let mut versions = [lines(&[]), lines(&["guest on"])].into_iter();
+        users.set_reader(Box::new(move || versions.next().map_or(OnDisk::AsBefore, OnDisk::Lines)));
+        let reports = [(); 3].map(|()| Vec::from_iter(users.changed_lines().into_keys()));
+        assert_eq!(reports, [vec![], vec![], vec!["team"]]);
+    }
 }

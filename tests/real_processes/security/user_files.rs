@@ -7,8 +7,11 @@ use rustix::process::Signal;
 use std::fs;
 use vedette::base::model::shared_state::SharedStatus;
 
+/// Replaces the file in one step. On a busy disk, a file that is written in place can stay empty for seconds.
 fn write_users(fleet: &Fleet, index: usize, text: &str) {
-    fs::write(fleet.dir.path().join(&fleet.data[index].name).join("users.acl"), text).unwrap();
+    let dir = fleet.dir.path().join(&fleet.data[index].name);
+    fs::write(dir.join("users.new"), text).unwrap();
+    fs::rename(dir.join("users.new"), dir.join("users.acl")).unwrap();
 }
 
 /// Each server gets an aclfile with this text.
