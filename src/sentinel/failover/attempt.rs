@@ -20,6 +20,7 @@ use crate::sentinel::ledger::{Failover, Phase};
 use crate::sentinel::monitor::frozen::FrozenReplica;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::sdown;
 use crate::sentinel::replicas::lease::LeaseTracker;
 use crate::sentinel::replicas::master_sample::MasterSample;
 use crate::sentinel::replicas::refusals::Refusals;
@@ -28,6 +29,7 @@ use crate::sentinel::rule::{GroupView, Output, PROPAGATION_POLL};
 use std::collections::BTreeMap;
 
 const RECHECK_INTERVAL: Duration = Duration::from_millis(10);
+const MASTER_REPLY_WAIT: Duration = Duration::from_millis(500);
 
 /// The other components of the group that an attempt uses.
 pub(crate) struct Dependencies<'a> {
@@ -234,6 +236,10 @@ impl FailoverAttempt {
                 "the master is reachable again and unchanged",
             );
         }
+        if master.is_some_and(|master| self.may_be_back(view, master, failover)) {
+            out.ping_now(&view.group.master);
+            return out.ensure_info_requested_since(view, &view.group.master, self.since);
+        }
         if !failover.cause.planned() && adopt_new_master(view, out, failover) {
             return;
         }
@@ -283,11 +289,19 @@ impl FailoverAttempt {
 
     /// Whether the same process answers again as master, which removes the reason for the failover.
     fn master_is_back(&self, view: &GroupView, master: &Instance, failover: &Failover) -> bool {
-        let unchanged = master.since(self.since).is_some_and(|info| {
-            info.is_master() && !info.awaiting() && info.run_id == view.group.run_id && !info.loading
-        });
+        let unchanged = master.since(self.since).is_some_and(|info| is_unchanged_master(view, info));
         let cause = matches!(failover.cause, Cause::Silent | Cause::Crashed | Cause::WrongRole);
         cause && unchanged && master.valid_at > self.since && master.complaint.is_none()
+    }
+
+    /// Whether a silent master has answered while the failover was being committed, as it does if it returns together
+    /// with its replicas. The selection must not overtake the replies that `master_is_back` needs.
+    fn may_be_back(&self, view: &GroupView, master: &Instance, failover: &Failover) -> bool {
+        failover.cause == Cause::Silent
+            && view.now.since(master.valid_at) < sdown::suspect_after(view.group)
+            && master.complaint.is_none()
+            && master.current().is_some_and(|info| is_unchanged_master(view, info))
+            && view.now.since(self.since) < self.timeout(MASTER_REPLY_WAIT, 3)
     }
 
     /// Promotes the committed successor, and commits the switch once INFO confirms it.
@@ -393,6 +407,10 @@ fn adopt_new_master(view: &GroupView, out: &mut Output, failover: &Failover) -> 
     let (run_id, history) = (new.run_id, new.history);
     out.propose(Decision::Switch { group, epoch, run_id, history, bundled: new.bundled });
     true
+}
+
+fn is_unchanged_master(view: &GroupView, info: &InstanceInfo) -> bool {
+    info.is_master() && !info.awaiting() && info.run_id == view.group.run_id && !info.loading
 }
 
 #[cfg(test)]

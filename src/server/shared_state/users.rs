@@ -582,7 +582,8 @@ mod tests {
     fn a_file_that_is_being_written_removes_no_user() {
         let lines = |definitions: &[&str]| Lines::of(definitions.iter().copied());
         let loaded = lines(&["guest on", "team on"]);
-        let known = |name: &str| (name.to_owned(), KnownLine { digest: loaded.digest(name), ..KnownLine::default() });
+        let known =
+            |name: &str| (name.to_owned(), KnownLine { digest: loaded.digest(name), ..KnownLine::default() });
         let mut users = Users {
             known: BTreeMap::from(["guest", "team"].map(known)),
             files: Files::new(BTreeMap::new(), loaded.clone(), true),
