@@ -46,7 +46,7 @@
 //! `Proof` lists the proofs, which the world judges from its own record of processes, disks and links. The check needs
 //! a connected majority of the sentinels, and each server either absent or fully working. It does not apply after a
 //! recovery, a reinstallation, an address change or a retirement, or during a pause, a fleet-wide hold or a forced
-//! failover, or while a clone runs.
+//! failover, while a clone runs, or while a master that has started from changed files awaits an operator's choice.
 //!
 //! | ID | Invariant |
 //! |---|---|

@@ -10,7 +10,7 @@
 //! | ID | Invariant |
 //! |---|---|
 //! | I61 | No server serves a part of a backup, or any of it before the restore is done. No master with a lease serves the old data afterwards. |
-//! | I62 | Every master with a lease and slots has each acknowledged change of shared users and settings. |
+//! | I62 | Every master with a lease and slots has each acknowledged change of shared users and settings. One that a forced failover has replaced needs only the earlier ones. |
 //! | I63 | An archived moment restores each slot to what its master held within 1 s, or during an outage to what it held before. |
 //! | I64 | A moment that could once be restored always gives the same data. |
 //! | I65 | Within 12 s in a healthy fleet, no staged file is left, each change of users is answered, and all servers have the same users and settings. |
@@ -121,6 +121,8 @@ pub enum FeatureCount {
     InheritedChanges,
     /// Changes that some server may have lacked when the sentinels lost their state.
     SharedChangesExempt,
+    /// Changes that were acknowledged while a master that a forced failover had replaced still had that role.
+    ChangesAfterForcedFailover,
     /// Moments of the archive that were compared with the masters' data.
     RestoredMoments,
     /// Later answers for those moments that were compared with the first.
@@ -154,4 +156,8 @@ pub(super) fn assert_coverage(counts: &Counts, seeds: u64) {
     ] {
         assert!(get(unchecked) * 3 <= get(checked), "{unchecked:?} exceeds a third of {checked:?}");
     }
+    assert!(
+        get(FeatureCount::ChangesAfterForcedFailover) * 20 <= get(FeatureCount::SharedChanges),
+        "ChangesAfterForcedFailover exceeds 5% of SharedChanges"
+    );
 }

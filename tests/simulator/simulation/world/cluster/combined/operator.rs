@@ -34,6 +34,8 @@ pub(super) struct Operator {
     lowering: BTreeSet<SessionId>,
     commands_sent: u64,
     loss_accepted_us: u64,
+    /// Groups that have not had a single master since a forced failover.
+    pub(super) forced: BTreeSet<usize>,
     pub(super) has_requested_removal: bool,
     pub(super) removed: BTreeSet<usize>,
     /// Servers that got SIGTERM, and how long each will stay down.
@@ -138,6 +140,9 @@ impl World {
 
     pub(super) fn accept_loss(&mut self, group: usize, reason: Exemption) {
         self.operator_state().loss_accepted_us = self.now_us;
+        if reason == Exemption::ForcedFailover {
+            self.operator_state().forced.insert(group);
+        }
         self.checker().begin_accepted_loss(group, reason);
     }
 
@@ -150,6 +155,7 @@ impl World {
                 self.note(format!("--- {} is checked again ---", group_name(group)));
                 let on_master = self.writes_in_memory(master);
                 self.checker().end_accepted_loss(group, &on_master);
+                self.operator_state().forced.remove(&group);
             }
         }
     }

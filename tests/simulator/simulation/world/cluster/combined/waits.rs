@@ -1,7 +1,8 @@
 //! I50 (P11): a group does not wait for an operator if the reachable servers provably hold every confirmed write.
 //!
 //! The proofs use the true state of processes, disks and links. The committed log only says what the masters were sent,
-//! and what an operator has paused. No verdict or refusal of a sentinel is read.
+//! what an operator has paused, and whether an absent master had loaded changed files. No verdict or refusal of a
+//! sentinel is read.
 //!
 //! A lost majority can leave a master without writes until the majority returns: in a switchover after the master was
 //! fenced, because the switch may have been committed, and while stock replicas are frozen for a held failover.
@@ -313,10 +314,25 @@ impl World {
         let hosts = present.iter().map(|node| self.node_host(*node)).chain(sentinels.iter().copied());
         let hosts: Vec<usize> = hosts.collect();
         let is_connected = hosts.iter().all(|a| hosts.iter().all(|b| self.network.is_fault_free(*a, *b)));
-        if !is_connected || !present.iter().all(|node| self.is_eligible(*node)) {
+        if !is_connected
+            || !present.iter().all(|node| self.is_eligible(*node))
+            || self.is_modified_master_absent(group, &present)
+        {
             return None;
         }
         Some(Reachable { sentinels, servers: present.iter().map(|node| self.endpoint(*node)).collect() })
+    }
+
+    /// The change of a master's files may be an operator's rescue, so only an operator may choose between its data and
+    /// the replicas'. `is_eligible` covers such a master while it is present.
+    fn is_modified_master_absent(&self, group: usize, present: &[usize]) -> bool {
+        let waits = &self.combined().waits;
+        let committed = &waits.committed[&group];
+        self.plan.safe
+            && committed.master_modified
+            && self
+                .node_at(&committed.master)
+                .is_some_and(|node| waits.damaged.contains(&node) && !present.contains(&node))
     }
 
     fn is_eligible(&mut self, node: usize) -> bool {

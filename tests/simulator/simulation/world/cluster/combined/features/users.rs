@@ -3,11 +3,15 @@
 //!
 //! A change can be lost if the sentinels lose their state while every server with the change is unreachable, or if a
 //! group with its own users or settings joins an existing cluster.
+//!
+//! After a forced failover, an unreachable old master can keep its lease through its replicas. It cannot get later
+//! changes, and the sentinels cannot wait for it, because a lost host looks the same. It must keep the earlier ones.
 
 use crate::simulation::combined::features::{Bug, FeatureCount};
 use crate::simulation::world::World;
 use crate::simulation::world::cluster::processes::Endpoint;
 use crate::simulation::world::cluster::shared_change::{Change, SETTINGS};
+use vedette::base::model::info::Info;
 use vedette::base::resp::Reply;
 use vedette::base::stdx::Rng;
 
@@ -30,12 +34,25 @@ pub(super) struct Users {
     /// The changes that only the servers had after the fleet was replaced, and the processes that had them.
     orphaned: Option<(Vec<Change>, Vec<Endpoint>)>,
     masters_seen: Vec<Endpoint>,
+    /// Changes that were acknowledged after a forced failover had replaced this process as master.
+    after_replacement: Vec<(Endpoint, Change)>,
 }
 
 impl Users {
     pub(super) fn new(rng: Rng) -> Self {
         let (open, open_settings, acknowledged, orphaned, masters_seen) = Default::default();
-        Users { rng, sent: 0, open, settings_sent: 0, open_settings, acknowledged, orphaned, masters_seen }
+        let after_replacement = Vec::new();
+        Users {
+            rng,
+            sent: 0,
+            open,
+            settings_sent: 0,
+            open_settings,
+            acknowledged,
+            orphaned,
+            masters_seen,
+            after_replacement,
+        }
     }
 
     pub(super) fn take_turn(&mut self, world: &mut World) {
@@ -44,6 +61,7 @@ impl Users {
         self.collect_replies(world);
         let added = self.acknowledged.len() - before;
         world.count_feature(FeatureCount::SharedChanges, added as u64);
+        self.track_replaced_masters(world, before);
         if added > 0 || world.is_turn_of(60) {
             self.check_masters(world);
         }
@@ -117,6 +135,22 @@ impl Users {
         world.count_feature(FeatureCount::SharedChangesExempt, (before - self.acknowledged.len()) as u64);
     }
 
+    /// `first_new` is the index of the first change that was acknowledged in this turn.
+    fn track_replaced_masters(&mut self, world: &mut World, first_new: usize) {
+        let added = &self.acknowledged[first_new..];
+        if added.is_empty() && self.after_replacement.is_empty() {
+            return;
+        }
+        let mut nodes = servers_with_slots(world);
+        nodes.retain(|node| is_replaced_by_force(world, *node));
+        let replaced = Vec::from_iter(nodes.into_iter().map(|node| world.endpoint(node)));
+        self.after_replacement.retain(|(process, _)| replaced.contains(process));
+        for process in replaced {
+            self.after_replacement.extend(added.iter().map(|change| (process, *change)));
+            world.count_feature(FeatureCount::ChangesAfterForcedFailover, added.len() as u64);
+        }
+    }
+
     fn check_masters(&mut self, world: &mut World) {
         for node in servers_with_slots(world) {
             let Some(state) =
@@ -124,11 +158,15 @@ impl Users {
             else {
                 continue;
             };
-            if let Some(change) = self.acknowledged.iter().find(|change| !change.is_in(&state)) {
+            let process = world.endpoint(node);
+            let is_missing = |change: &&Change| {
+                !change.is_in(&state) && !self.after_replacement.contains(&(process, **change))
+            };
+            if let Some(change) = self.acknowledged.iter().find(is_missing) {
                 world.checkers.fail(format!("I62: the master n{} serves without {change:?}", node + 1));
             }
-            if !self.masters_seen.contains(&world.endpoint(node)) {
-                self.masters_seen.push(world.endpoint(node));
+            if !self.masters_seen.contains(&process) {
+                self.masters_seen.push(process);
                 world.count_feature(FeatureCount::InheritedChanges, self.acknowledged.len() as u64);
             }
         }
@@ -157,6 +195,17 @@ fn servers_with_slots(world: &World) -> Vec<usize> {
                 && world.combined().checker.owners.contains(&world.group_of(*node)))
     };
     (0..world.plan.nodes).filter(has_slots).collect()
+}
+
+/// Whether the server still acts as master, although a forced failover has given that role to another.
+fn is_replaced_by_force(world: &mut World, node: usize) -> bool {
+    let (group, address) = (world.group_of(node), &world.nodes[node].node.address);
+    let failover = world.committed_group(group).and_then(|group| group.failover.as_ref());
+    let is_successor = failover.is_some_and(|failover| failover.successor.as_ref() == Some(address));
+    world.combined().operator.forced.contains(&group)
+        && !is_successor
+        && !world.is_committed_master(node)
+        && world.server_info(node).is_some_and(|text| Info::parse(&text).get("role") == Some("master"))
 }
 
 fn read_all(world: &mut World) -> Vec<Option<String>> {
