@@ -50,6 +50,9 @@ impl Server {
             // After any other stop the ACK stays in the input, so that the next turn continues here.
             input.next += usize::from(stop == Stop::No);
         }
+        // No other client runs between delayed batches. Releasing the reads after each one would let an ACK admit only
+        // one write of a multiplexed connection.
+        self.end_pending_reads();
         Turn { executed: input.next, stop, gated, authenticated: session.authenticated }
     }
 

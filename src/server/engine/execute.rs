@@ -257,7 +257,6 @@ impl Server {
         }
         if IS_ATTACHED {
             self.end_recording(id, session.db);
-            self.end_pending_reads();
         }
         self.cx.metrics.stats.input_bytes += (batch.bytes_of(executed) - batch.bytes_of(next)) as u64;
         self.cx.metrics.stats.output_bytes += (out.len() - out_before) as u64;

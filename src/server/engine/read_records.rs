@@ -65,7 +65,7 @@ impl Server {
         }
     }
 
-    /// Call at the end of a link's batch. No other client writes while a script is suspended, so the reads that it has
+    /// Call at the end of a link's turn. No other client writes while a script is suspended, so the reads that it has
     /// claimed can still be propagated with its effects.
     pub(super) fn end_pending_reads(&mut self) {
         match self.scripting.is_busy() {

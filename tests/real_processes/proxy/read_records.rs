@@ -116,6 +116,18 @@ fn write_waits_where_no_read_record_can_give_a_reply() {
 }
 
 #[test]
+fn one_ack_lets_all_delayed_batches_run() {
+    let value = "v".repeat(1000);
+    let v = bulk(&value);
+    let bench = &mut Bench::new();
+    ask(bench, &format!("SET a {value}"));
+    ask_on_new_link(bench, &format!("{DELAY}|{}", open(1)));
+    let replies = ["GET a", "INCR n", "GET a", "INCR n"].map(|request| ask(bench, request));
+    assert_eq!(replies, [v.as_str(), "@A", "", ""]);
+    assert_eq!(ask(bench, "VPROXY ACK 1"), format!("@W|:1|{v}|@W|:2"));
+}
+
+#[test]
 fn write_waits_while_a_replica_would_skip_read_records() {
     let (master, value) = (Process::vedette(&[]), "v".repeat(1000));
     let mut older = Link::plain(master.port);

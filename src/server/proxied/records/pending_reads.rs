@@ -1,7 +1,7 @@
-//! The reads of the running batch that a later write may need a read record for.
+//! The reads of a link's running turn that a later write may need a read record for.
 //!
 //! A read is first only *noted*, which copies no reply. A write *claims* the noted reads: their replies enter the table,
-//! and their commands enter the next read record. At the end of the batch other clients can change the data, so reads
+//! and their commands enter the next read record. At the end of the turn other clients can change the data, so reads
 //! without a record are *released*: the link's next write then waits until the proxy has confirmed them.
 
 use super::link::Link;
@@ -23,7 +23,7 @@ struct NotedRead {
     id: PartId,
     /// In `PendingReads::commands`.
     command: Range<usize>,
-    /// In the output of the batch.
+    /// In the output of the turn.
     reply: Range<usize>,
 }
 
@@ -115,7 +115,7 @@ impl PendingReads {
         (self.link, self.time) = (Some(link), Some(time));
     }
 
-    /// `output` is that of the batch so far.
+    /// `output` is that of the turn so far.
     pub(super) fn claim(&mut self, link: &mut Link, table: &mut Table, output: &[u8]) {
         let Some(time) = self.time else { return };
         for NotedRead { id, command, reply } in &self.noted {
