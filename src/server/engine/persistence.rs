@@ -50,7 +50,7 @@ impl Server {
         self.replication.check_files_intact()?;
         self.verification.interrupt(&mut self.cx.keyspace, "a snapshot interrupted the scan");
         let position = self.replication.position();
-        let sessions = self.cx.completions.snapshot();
+        let sessions = self.cx.completions.snapshot_without_reads();
         let records = state_records(&self.cx.keyspace, &self.scripting, &sessions);
         self.persistence.begin_save(
             &mut self.cx,

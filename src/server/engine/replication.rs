@@ -70,7 +70,10 @@ impl Server {
         }
         if self.replication.is_full_sync_due(now) && !self.replication.is_loading() {
             self.verification.interrupt(&mut self.cx.keyspace, "a full sync interrupted the scan");
-            let sessions = self.cx.completions.snapshot();
+            let sessions = match self.replication.next_full_sync_takes_read_records() {
+                true => self.cx.completions.snapshot(),
+                false => self.cx.completions.snapshot_without_reads(),
+            };
             let records = state_records(&self.cx.keyspace, &self.scripting, &sessions);
             if self.replication.start_full_sync(&mut self.cx, now, self.functions.texts(), records) {
                 self.cluster.repeat_slots_record();

@@ -26,6 +26,14 @@ impl Replicator {
         self.state.replicas.attached().all(|replica| replica.takes_read_records || !replica.takes_records)
     }
 
+    /// Whether the next full sync goes only to replicas that apply read records. An export shares no snapshot with a
+    /// replica.
+    pub(crate) fn next_full_sync_takes_read_records(&self) -> bool {
+        let replicas = &self.state.replicas;
+        let mut waiting = replicas.attached().filter(|it| it.awaits_snapshot() && !it.is_export());
+        replicas.is_replica_waiting() && waiting.all(|replica| replica.takes_read_records)
+    }
+
     /// Appends a record that no reply waits for.
     pub(crate) fn feed_record(&mut self, record: StateRecord<'_>) {
         self.state.stream.control(&[b"PING", &record.encode()]);

@@ -75,6 +75,35 @@ fn successors_have_the_replies_of_reads_whose_keys_have_changed() {
     master.kill();
     master.restart();
     expect_replies(master.port, 2);
+    Link::plain(master.port).send("BGREWRITEAOF").expect("+Background append only file rewriting started");
+    await_field(master.port, "aof_rewrite_in_progress", "0");
+    master.kill();
+    master.restart();
+    expect_replies(master.port, 3);
+}
+
+#[test]
+fn rdb_files_and_exports_lack_a_value_that_was_read_and_deleted() {
+    let (master, replica) = pair(&["--rdbcompression", "no"]);
+    let (secret, public) = ("secret".repeat(100), "public".repeat(100));
+    Link::plain(master.port).send(&format!("MSET a {secret} b {public}")).expect("+OK");
+    let mut link = open_link(master.port, 1);
+    link.send("GET a|DEL a|WAIT 1 0").expect(&format!("{}|@W|:1|:1", bulk(&secret)));
+    let check = |snapshot: &[u8], name: &str| {
+        let has = |value: &str| memchr::memmem::find(snapshot, value.as_bytes()).is_some();
+        assert_eq!((has(&public), has(&secret)), (true, false), "{name}");
+    };
+    for server in [&master, &replica] {
+        let held: usize = info_field(server.port, "proxy_reply_bytes").unwrap().parse().unwrap();
+        assert!(held > secret.len(), "the server has no reply to leave out");
+        Link::plain(server.port).send("SAVE").expect("+OK");
+        check(&std::fs::read(server.path("dump.rdb")).unwrap(), "SAVE");
+        // The archiver and backups, a stock replica, and a replica of 0.3.0.
+        for options in ["rdb-only 1", "capa psync2", "capa vedette-records"] {
+            let mut reader = Link::plain(server.port);
+            check(&reader.send(&format!("REPLCONF {options}")).expect("+OK").full_sync(), options);
+        }
+    }
 }
 
 #[test]

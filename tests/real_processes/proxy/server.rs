@@ -61,6 +61,20 @@ impl Link {
         line.trim_end().to_owned()
     }
 
+    /// The snapshot that a new replica gets.
+    pub(super) fn full_sync(&mut self) -> Vec<u8> {
+        self.send("PSYNC ? -1");
+        let length = loop {
+            assert!(!self.0.fill_buf().unwrap().is_empty(), "the server closed before its snapshot");
+            if let Some(length) = self.line().strip_prefix('$') {
+                break length.parse().unwrap();
+            }
+        };
+        let mut snapshot = vec![0; length];
+        self.0.read_exact(&mut snapshot).unwrap();
+        snapshot
+    }
+
     #[track_caller]
     pub(super) fn expect(&mut self, replies: &str) -> &mut Self {
         for expected in replies.split('|') {

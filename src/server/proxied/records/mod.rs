@@ -228,7 +228,7 @@ impl Completions {
     }
 
     /// Whether the link's next write may run. If not, the proxy must first confirm its replies. `output` is that
-    /// of the batch so far.
+    /// of the turn so far.
     #[inline]
     pub(crate) fn admit_write(
         &mut self,
@@ -455,13 +455,20 @@ impl Completions {
         BTreeSet::from_iter(std::mem::take(&mut self.links).into_keys()).into_iter().collect()
     }
 
-    pub(crate) fn snapshot(&self) -> Snapshot {
+    /// For RDB files and exports, which are copied and kept. The replies of read records are not encrypted, and may
+    /// hold values that have been deleted.
+    pub(crate) fn snapshot_without_reads(&self) -> Snapshot {
         // Replicas still hold these sessions, so a master that restarts must expire them again. No resume can
         // exceed this attempt.
         let header = Header { attempt: u32::MAX, ..Header::default() };
         let removed = self.removed.iter().map(|&name| Record::without_replies(name, header).encode());
         let sessions = self.table.snapshot().into_iter().chain(removed).collect();
-        Snapshot { sessions, reads: self.table.snapshot_parts() }
+        Snapshot { sessions, reads: Vec::new() }
+    }
+
+    /// For the AOF and for bundled replicas, which must have every reply to continue a session.
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        Snapshot { reads: self.table.snapshot_parts(), ..self.snapshot_without_reads() }
     }
 
     /// Schedules an update of every session, for a replica that may have cleared its table or had none.

@@ -1,6 +1,6 @@
 //! Derives a session's name and encryption key from its token and its owner. Neither the token nor the key is
 //! replicated, so the stream, the data files and `MONITOR` reveal no reply of a completion record and allow no resume.
-//! The commands and replies of read records are not encrypted, because replicas compute those replies without the key.
+//! The commands of read records are not encrypted, because replicas run them without the key.
 
 use crate::base::resp::proxy::SessionToken;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
