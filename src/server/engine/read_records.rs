@@ -52,15 +52,14 @@ impl Server {
         out: &Writer<'_>,
         start: usize,
     ) {
-        let output = out.since(0);
-        if self.cx.completions.has_session(session.id)
+        let (output, reply_bytes) = (out.since(0), out.len().saturating_sub(start));
+        if self.cx.completions.wants_read(session.id, reply_bytes)
             && repeatable_read(self.cx.table.entry(id), argv).is_some()
             && session.reply_mode == ReplyMode::On
             && output.get(start).is_some_and(|&marker| marker != b'-')
             && self.replication.replicas_take_read_records()
         {
-            let (db, protocol, reply_bytes) = (session.db, out.protocol(), output.len() - start);
-            let read = ReadCommand { db, protocol, reply_bytes, argv };
+            let read = ReadCommand { db: session.db, protocol: out.protocol(), reply_bytes, argv };
             self.cx.completions.note_read(session.id, &read, now.wall, output);
         }
     }

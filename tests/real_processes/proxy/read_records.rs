@@ -43,6 +43,10 @@ fn successors_have_the_replies_of_reads_whose_keys_have_changed() {
             "MGET a none|HGETALL h|LRANGE l 0 -1|FLUSHDB".into(),
             format!("*2|{v}|$-1|*2|$1|f|{v}|*1|{v}|@W|+OK"),
         ),
+        (
+            "GET a|GET b|MGET a|MGET a b|MGET b a|DEL a b".into(),
+            format!("{v}|{v}|*1|{v}|*2|{v}|{v}|*2|{v}|{v}|@W|:2"),
+        ),
         ("GET a|SWAPDB 0 1".into(), format!("{v}|@W|+OK")),
         ("GET a|SELECT 2|DEL a|INCR n".into(), format!("{v}|+OK|:0|@W|:1")),
         (format!("GET a|{delete}"), format!("{v}|@W|:1")),
@@ -185,7 +189,7 @@ fn script_waits_for_earlier_scripts_only_once_it_has_written() {
     assert_eq!(ask(bench, &format!("{script}|{script}")), format!("{v}|@A"));
 }
 
-/// In session 2, the replica's value has another length than the master's.
+/// In session 2, the replica's value has another length than the master's. Session 3 has a command of the kind `S`.
 #[test]
 fn version_1_is_read() {
     let bench = &mut promoted_after(FIXTURE);
@@ -194,4 +198,5 @@ fn version_1_is_read() {
         "+RESUMED 7 async|$5|first|%1|$1|f|$1|v|$6|stored|+OK|+QUEUED|+QUEUED|@W|*2|$5|first|:1"
     );
     assert_eq!(ask_on_new_link(bench, &resume(2, 1, 0, 0)), "+RESUMED 2 async|@L|@W|:1");
+    assert_eq!(ask_on_new_link(bench, &resume(3, 1, 0, 0)), "+RESUMED 3 async|$3|one|$5|three|@W|:2");
 }

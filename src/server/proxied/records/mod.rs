@@ -263,11 +263,21 @@ impl Completions {
         self.scripts.note_call(script, may_have_written);
     }
 
-    /// Offers a read that replicas could repeat. Its reply is the end of `output`. Outside a transaction, a reply that
-    /// fits into the completion record stays there, because that also serves a write in a later batch.
+    /// Whether a read record should stand for a reply of this size. Outside a transaction, a reply that fits into the
+    /// completion record stays there, because that also serves a write in a later batch.
+    #[inline]
+    pub(crate) fn wants_read(&self, id: SessionId, reply_bytes: usize) -> bool {
+        self.links.get(&id).is_some_and(|link| {
+            link.can_delay()
+                && (self.reads.is_in_transaction() || !link.has_room_for_read(reply_bytes))
+                && self.reads.link().is_none_or(|it| it == id)
+                && self.reply_bytes() < TOTAL_WINDOW_BYTES
+        })
+    }
+
+    /// Takes a wanted read that replicas can repeat. Its reply is the end of `output`.
     pub(crate) fn note_read(&mut self, id: SessionId, read: &ReadCommand<'_>, time: Wall, output: &[u8]) {
-        let is_free = self.reads.link().is_none_or(|it| it == id) && self.reply_bytes() < TOTAL_WINDOW_BYTES;
-        let Some(link) = self.links.get_mut(&id).filter(|link| is_free && link.can_delay()) else { return };
+        let Some(link) = self.links.get_mut(&id) else { return };
         let command_bytes =
             READ_OVERHEAD_BYTES + read.argv.iter().map(|argument| argument.len()).sum::<usize>();
         let (is_shorter, start) = (command_bytes < read.reply_bytes, output.len() - read.reply_bytes);
@@ -275,7 +285,7 @@ impl Completions {
             if is_shorter && self.reads.note_queued(id, link, read, time, start) {
                 self.reads.claim(link, &mut self.table, output);
             }
-        } else if !link.has_room_for_read(read.reply_bytes) && self.reads.note(id, link, read, time, start) {
+        } else if self.reads.note(id, link, read, time, start) {
             link.storage = Storage::Parts;
         }
     }
@@ -336,9 +346,7 @@ impl Completions {
     }
 
     pub(crate) fn apply_reads(&mut self, EvaluatedReads { name, parts }: EvaluatedReads) {
-        for (id, kind, content) in parts {
-            self.table.add_part(name, id, kind, content);
-        }
+        self.table.add_parts(name, parts);
         self.table.trim(name, self.session_bytes_max());
     }
 

@@ -5,7 +5,7 @@
 //! without a record are *released*: the link's next write then waits until the proxy has confirmed them.
 
 use super::link::Link;
-use super::read_record::{PartId, PartKind, ReadCommand, ReadRecordWriter, encode_command, put_bytes};
+use super::read_record::{Commands, PartId, PartKind, ReadCommand, ReadRecordWriter, put_bytes};
 use super::table::Table;
 use crate::base::session::SessionId;
 use crate::base::stdx::time::Wall;
@@ -32,7 +32,7 @@ pub(super) struct PendingReads {
     link: Option<SessionId>,
     time: Option<Wall>,
     noted: Vec<NotedRead>,
-    commands: Vec<u8>,
+    commands: Commands,
     reply_bytes: usize,
     /// The claimed reads that have not been propagated, and the number of the last.
     record: Option<(ReadRecordWriter, u64)>,
@@ -64,7 +64,7 @@ impl PendingReads {
     ) -> bool {
         let command_bytes = read.argv.iter().map(|argument| argument.len()).sum::<usize>();
         let has_room = self.reply_bytes + read.reply_bytes <= REPLY_BYTES_MAX
-            && self.commands.len() + command_bytes <= COMMAND_BYTES_MAX;
+            && self.commands.bytes().len() + command_bytes <= COMMAND_BYTES_MAX;
         if has_room {
             self.add(id, link.next_part(0), read, time, start);
         }
@@ -106,9 +106,7 @@ impl PendingReads {
     }
 
     fn add(&mut self, link: SessionId, id: PartId, read: &ReadCommand<'_>, time: Wall, start: usize) {
-        let command_start = self.commands.len();
-        encode_command(read, &mut self.commands);
-        let (command, reply) = (command_start..self.commands.len(), start..start + read.reply_bytes);
+        let (command, reply) = (self.commands.push(read), start..start + read.reply_bytes);
         self.noted.push(NotedRead { id, command, reply });
         self.arguments = read.argv.iter().skip(1).fold(self.arguments, |bits, it| bits | filter_bit(it));
         self.reply_bytes += read.reply_bytes;
@@ -117,15 +115,15 @@ impl PendingReads {
 
     /// `output` is that of the turn so far.
     pub(super) fn claim(&mut self, link: &mut Link, table: &mut Table, output: &[u8]) {
-        let Some(time) = self.time else { return };
-        for NotedRead { id, command, reply } in &self.noted {
-            let Some(reply) = output.get(reply.clone()) else { continue };
-            link.recorded_bytes += table.add_part(link.name(), *id, PartKind::Reply, reply.into());
-            let (record, last) =
-                self.record.get_or_insert_with(|| (ReadRecordWriter::new(link.name(), id.attempt, time), 0));
-            record.add_command(*id, &self.commands[command.clone()]);
+        let (Some(time), Some(first)) = (self.time, self.noted.first()) else { return };
+        let (record, last) =
+            self.record.get_or_insert_with(|| (ReadRecordWriter::new(link.name(), first.id.attempt, time), 0));
+        for NotedRead { id, command, .. } in &self.noted {
+            record.add_command(*id, &self.commands.bytes()[command.clone()]);
             *last = id.number;
         }
+        let part = |read: &NotedRead| Some((read.id, PartKind::Reply, output.get(read.reply.clone())?.into()));
+        link.recorded_bytes += table.add_parts(link.name(), self.noted.iter().filter_map(part));
         self.clear_noted();
     }
 
@@ -148,7 +146,7 @@ impl PendingReads {
             self.record.get_or_insert_with(|| (ReadRecordWriter::new(link.name(), id.attempt, time), 0));
         record.add_bytes(id, PartKind::Template, &template);
         *last = id.number;
-        link.recorded_bytes += table.add_part(link.name(), id, PartKind::Template, template.into());
+        link.recorded_bytes += table.add_parts(link.name(), [(id, PartKind::Template, template.into())]);
         true
     }
 
@@ -178,8 +176,7 @@ impl PendingReads {
 
     fn clear_noted(&mut self) {
         self.noted.clear();
-        self.commands.clear();
-        self.commands.shrink_to(2 * COMMAND_BYTES_MAX);
+        self.commands.clear(2 * COMMAND_BYTES_MAX);
         self.reply_bytes = 0;
     }
 }
