@@ -75,6 +75,12 @@ impl ReplyFramer {
         self.kind
     }
 
+    /// The number of bytes up to the end of the incomplete bulk string. It can be one too many.
+    pub(crate) fn missing_payload(&self) -> Option<usize> {
+        let Expected::Payload(len) = self.expected else { return None };
+        usize::try_from(len + 2).ok()
+    }
+
     fn begin(&mut self, first: u8) -> FrameKind {
         let (kind, expected) = match first {
             b'-' | b'!' => (FrameKind::Error, Expected::Header),
@@ -198,6 +204,16 @@ mod tests {
             }
             assert_eq!(framer.next(&input[start..]), Ok(Some(Frame { kind, len: text.len() - start })));
             assert_eq!(framer.next(&input), Ok(Some(Frame { kind, len: text.len() })));
+        }
+    }
+
+    #[test]
+    fn missing_payload_reaches_the_end_of_a_bulk_string() {
+        let (mut framer, text) = (ReplyFramer::default(), b"$5\r\nhello\r\n");
+        for (end, missing) in [(2, None), (4, Some(7)), (7, Some(4)), (9, Some(2)), (10, Some(2)), (11, None)]
+        {
+            assert_eq!(framer.next(&text[..end]).map(|frame| frame.is_some()), Ok(end == text.len()));
+            assert_eq!(framer.missing_payload(), missing, "cut at {end}");
         }
     }
 

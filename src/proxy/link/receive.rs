@@ -23,6 +23,17 @@ impl Link {
     /// Stops after a reply that the client must inspect. A call without bytes continues from there.
     pub(in crate::proxy) fn receive(&mut self, cx: &mut Context, bytes: &[u8]) -> Outcome {
         let id = self.connection.id;
+        // Only the rest of a split reply is copied into the input buffer. The replies behind it are read in place.
+        let missing = self.connection.framer.missing_payload();
+        let Some((first, rest)) = missing.and_then(|count| bytes.split_at_checked(count)) else {
+            return self.receive_part(cx, bytes);
+        };
+        self.receive_part(cx, first)?;
+        if self.connection.id == id { self.receive_part(cx, rest) } else { Ok(()) }
+    }
+
+    fn receive_part(&mut self, cx: &mut Context, bytes: &[u8]) -> Outcome {
+        let id = self.connection.id;
         let mut input = std::mem::take(&mut self.connection.input);
         if input.is_empty() {
             let used = self.read_frames(cx, bytes)?;
@@ -46,6 +57,15 @@ impl Link {
         let (id, mut used) = (self.connection.id, 0);
         while used < bytes.len() && self.connection.id == id && cx.inspected.is_none() {
             let rest = &bytes[used..];
+            // This notice precedes the reply of every write, so it bypasses the framer.
+            if rest.starts_with(Notice::WRITTEN)
+                && self.connection.is_attached
+                && self.connection.framer.partial_kind().is_none()
+            {
+                self.connection.is_reply_recorded = true;
+                used += Notice::WRITTEN.len();
+                continue;
+            }
             match self.connection.framer.next(rest) {
                 Ok(Some(frame)) => {
                     self.on_frame(cx, frame.kind, &rest[..frame.len])?;
@@ -113,7 +133,9 @@ impl Link {
         let is_rest_of_reply = std::mem::take(&mut self.connection.is_streaming);
         if !is_rest_of_reply {
             let is_monitor_line = self.connection.is_monitor && matches!(frame, [b'+', b'0'..=b'9', ..]);
-            if !is_monitor_line && self.offer_to_pushes(cx, frame)? {
+            let pushes = &self.connection.pushes;
+            let may_concern_pushes = kind == FrameKind::Push || pushes.is_used() || pushes.is_waiting();
+            if may_concern_pushes && !is_monitor_line && self.offer_to_pushes(cx, frame)? {
                 return Ok(());
             }
             if is_monitor_line || kind == FrameKind::Push {

@@ -116,13 +116,15 @@ impl PendingReads {
     /// `output` is that of the turn so far.
     pub(super) fn claim(&mut self, link: &mut Link, table: &mut Table, output: &[u8]) {
         let (Some(time), Some(first)) = (self.time, self.noted.first()) else { return };
-        let (record, last) =
-            self.record.get_or_insert_with(|| (ReadRecordWriter::new(link.name(), first.id.attempt, time), 0));
+        let (record, last) = self
+            .record
+            .get_or_insert_with(|| (ReadRecordWriter::new(link.name(), first.id.attempt, time), 0));
         for NotedRead { id, command, .. } in &self.noted {
             record.add_command(*id, &self.commands.bytes()[command.clone()]);
             *last = id.number;
         }
-        let part = |read: &NotedRead| Some((read.id, PartKind::Reply, output.get(read.reply.clone())?.into()));
+        let part =
+            |read: &NotedRead| Some((read.id, PartKind::Reply, output.get(read.reply.clone())?.into()));
         link.recorded_bytes += table.add_parts(link.name(), self.noted.iter().filter_map(part));
         self.clear_noted();
     }

@@ -102,7 +102,10 @@ impl Commands {
     }
 
     /// Returns the place of the command in [`Self::bytes`].
-    pub(super) fn push(&mut self, &ReadCommand { db, protocol, reply_bytes, argv }: &ReadCommand<'_>) -> Range<usize> {
+    pub(super) fn push(
+        &mut self,
+        &ReadCommand { db, protocol, reply_bytes, argv }: &ReadCommand<'_>,
+    ) -> Range<usize> {
         let (out, form) = (&mut self.bytes, Form { protocol, db, argument_count: argv.len() });
         let (start, name) = (out.len(), argv.first().copied().unwrap_or_default());
         if self.form.as_ref().is_some_and(|(last, place)| *last == form && out[place.clone()] == *name) {
@@ -141,7 +144,14 @@ impl<'a> ReadRecordReader<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Option<Self> {
         let (name, mut rest) = bytes.split_first_chunk()?;
         let (attempt, time) = (take_number(&mut rest)?.try_into().ok()?, Wall(take_number(&mut rest)?));
-        Some(ReadRecordReader { name: Name::from_be_bytes(*name), attempt, time, number: 0, form: None, rest })
+        Some(ReadRecordReader {
+            name: Name::from_be_bytes(*name),
+            attempt,
+            time,
+            number: 0,
+            form: None,
+            rest,
+        })
     }
 
     /// `run` returns the reply of a command at the master's time. The result is `None` at the end, at an invalid part,
@@ -159,7 +169,8 @@ impl<'a> ReadRecordReader<'a> {
             SAME_COMMAND => take_size(rest)?,
             marker @ (RESP2_COMMAND | RESP3_COMMAND) => {
                 let protocol = if marker == RESP2_COMMAND { Protocol::Resp2 } else { Protocol::Resp3 };
-                let (db, reply_bytes, argument_count) = (take_size(rest)?, take_size(rest)?, take_size(rest)?);
+                let (db, reply_bytes, argument_count) =
+                    (take_size(rest)?, take_size(rest)?, take_size(rest)?);
                 self.form = Some((Form { protocol, db, argument_count }, take_bytes(rest)?));
                 reply_bytes
             }

@@ -137,7 +137,11 @@ impl Table {
     }
 
     /// Returns the added size. A part cannot make a session known, because it does not say which requests ran.
-    pub(super) fn add_parts(&mut self, name: Name, parts: impl IntoIterator<Item = (PartId, PartKind, Box<[u8]>)>) -> usize {
+    pub(super) fn add_parts(
+        &mut self,
+        name: Name,
+        parts: impl IntoIterator<Item = (PartId, PartKind, Box<[u8]>)>,
+    ) -> usize {
         let Some(entry) = self.entries.get_mut(&name) else { return 0 };
         let before = entry.parts.bytes();
         parts.into_iter().for_each(|(id, kind, content)| entry.parts.push(id, kind, content));
