@@ -77,10 +77,14 @@ impl State<'_> {
         self.ownership.as_ref().map(|ownership| ownership.slots.clone()).unwrap_or_default()
     }
 
+    fn layout(&self) -> Option<u64> {
+        self.ownership.as_ref().map(|ownership| ownership.layout)
+    }
+
     /// Of two states with the same slot, the lower one provides it. A slot that moves after a flush arrives empty.
     fn precedence(&self) -> (u64, Reverse<Option<u64>>) {
         let flushed_ms = if self.precedes_flush { self.unix_ms } else { u64::MAX };
-        (flushed_ms, Reverse(self.ownership.as_ref().map(|ownership| ownership.layout)))
+        (flushed_ms, Reverse(self.layout()))
     }
 }
 
@@ -170,14 +174,16 @@ impl Shard {
         Ok(state)
     }
 
-    /// The states in which this shard last had each of its recent sets of slots.
+    /// The states in which this shard last had each of its recent sets of slots, each with the next layout version
+    /// that the shard recorded.
     fn states_before_moves<'a>(
         &self,
         state: &State<'a>,
         since_ms: u64,
         headers: &mut Headers<'_>,
-    ) -> Result<Vec<State<'a>>, PlanError> {
+    ) -> Result<Vec<(State<'a>, u64)>, PlanError> {
         let (mut states, mut end, mut slots) = (Vec::new(), state.position.offset, state.slots());
+        let mut layouts = BTreeSet::from_iter(state.layout());
         for at in self.lineage(state.position) {
             let segments = self.histories[at.history].segments.iter().rev();
             for segment in segments.filter(|it| it.start <= at.offset && it.time_ms() >= since_ms) {
@@ -188,19 +194,22 @@ impl Shard {
                     }
                     if ownership.slots != slots {
                         let mark = header.marks.iter().rfind(|mark| mark.offset <= end);
-                        states.push(State {
+                        let before = State {
                             position: Position { offset: end, ..at },
                             unix_ms: mark.map_or(segment.from_ms, |mark| mark.time_ms),
                             ownership: Some(ownership.clone()),
                             precedes_flush: false,
                             ..state.clone()
-                        });
+                        };
+                        let newer = ownership.layout.saturating_add(1);
+                        states.push((before, layouts.range(newer..).next().copied().unwrap_or(newer)));
                     }
+                    layouts.insert(ownership.layout);
                     (end, slots) = (ownership.offset, ownership.slots.clone());
                 }
             }
         }
-        states.retain(|state| state.unix_ms >= since_ms);
+        states.retain(|(state, _)| state.unix_ms >= since_ms);
         Ok(states)
     }
 }
@@ -216,7 +225,8 @@ pub(super) fn own_all_slots(
     for shard in shards {
         states.extend(shard.state_at(unix_ms, headers)?);
     }
-    Ok(find_owners(states, if are_all { PRECISION_MS } else { 0 }, headers)?.unowned.is_empty())
+    let handover = Handover::within(if are_all { PRECISION_MS } else { 0 });
+    Ok(find_owners(states, handover, headers)?.unowned.is_empty())
 }
 
 struct Owners<'a> {
@@ -237,11 +247,26 @@ impl<'a> Owners<'a> {
     }
 }
 
+/// How old the state of a move's source may be, if no shard has the slots.
+#[derive(Clone, Copy)]
+struct Handover {
+    /// Another shard has not learned of the move, so it may be the target, and has not written to the slots.
+    lagging_target_ms: u64,
+    /// The target has no state at this time, and may have written to the slots.
+    absent_target_ms: u64,
+}
+
+impl Handover {
+    fn within(ms: u64) -> Self {
+        Handover { lagging_target_ms: ms, absent_target_ms: ms }
+    }
+}
+
 /// The source of a move can give up slots before the target's stream shows them. Nobody writes to them meanwhile, so
-/// they come from the source's last state with them, if that is at most `handover_ms` old.
+/// they come from the source's last state with them.
 fn find_owners<'a>(
     states: Vec<State<'a>>,
-    handover_ms: u64,
+    handover: Handover,
     headers: &mut Headers<'_>,
 ) -> Result<Owners<'a>, PlanError> {
     let mut owners = Owners { states: Vec::new(), unowned: SlotSet::all() };
@@ -249,8 +274,16 @@ fn find_owners<'a>(
     if !owners.unowned.is_empty() {
         let mut earlier = Vec::new();
         for state in &states {
-            let since_ms = state.unix_ms.saturating_sub(handover_ms);
-            earlier.extend(state.shard.states_before_moves(state, since_ms, headers)?);
+            let others = states.iter().filter(|other| other.shard.path != state.shard.path);
+            let oldest_layout = others.filter_map(State::layout).min();
+            let since_ms = state.unix_ms.saturating_sub(handover.lagging_target_ms);
+            for (before, next_layout) in state.shard.states_before_moves(state, since_ms, headers)? {
+                if oldest_layout.is_some_and(|layout| layout < next_layout)
+                    || before.unix_ms >= state.unix_ms.saturating_sub(handover.absent_target_ms)
+                {
+                    earlier.push(before);
+                }
+            }
         }
         owners.assign(earlier);
     }
@@ -275,7 +308,7 @@ impl Timeline {
             Target::BeforeFlush(id) => self.states_at_position(id, headers)?,
         };
         let (mut parts, mut warnings) = (Vec::new(), BTreeSet::new());
-        for (state, slots) in self.select(unix_ms, states, headers)? {
+        for (state, slots) in self.select(target, unix_ms, states, headers)? {
             let shard = &state.shard.path.shard;
             if let Some(offset) = state.repeat {
                 warnings.insert(format!(
@@ -354,6 +387,7 @@ impl Timeline {
     /// Takes a state for each shard, and returns those to restore with their slots.
     fn select<'a>(
         &self,
+        target: Target,
         unix_ms: u64,
         states: Vec<Option<State<'a>>>,
         headers: &mut Headers<'_>,
@@ -376,12 +410,16 @@ impl Timeline {
         }
         // An absent shard may have received the slots and written to them. If its recording began later, no object will
         // improve on the source's state.
-        let handover_ms = match gap {
-            None => HANDOVER_MS_MAX,
-            Some(_) if are_new => PRECISION_MS,
-            Some(_) => 0,
+        let handover = match gap {
+            // A new shard may have no objects yet. Their arrival must not turn a time that was restored into a gap.
+            None if matches!(target, Target::Time(_)) => {
+                Handover { lagging_target_ms: HANDOVER_MS_MAX, absent_target_ms: PRECISION_MS }
+            }
+            None => Handover::within(HANDOVER_MS_MAX),
+            Some(_) if are_new => Handover::within(PRECISION_MS),
+            Some(_) => Handover::within(0),
         };
-        let Owners { states, unowned } = find_owners(states.collect(), handover_ms, headers)?;
+        let Owners { states, unowned } = find_owners(states.collect(), handover, headers)?;
         if unowned.is_empty() {
             return Ok(states);
         }

@@ -260,6 +260,23 @@ fn each_slot_has_one_source_during_a_move() {
 }
 
 #[test]
+fn the_first_objects_of_a_new_shard_change_no_earlier_time() {
+    let mut objects = slot_move(2000);
+    // Shard b learns of the move, but the slots go to shard c.
+    objects.all[3].1.ownership[1] = owns(2000, 2, "200-16383");
+    let restore = |objects: &Objects| [2500, 5000].map(|ms| objects.parts(Target::Time(ms)));
+    let before = restore(&objects);
+    assert_eq!(before[0].as_ref().unwrap(), &["0-99@id1:2500", "200-16383@id2:2500", "100-199@id1:1950"]);
+    assert_eq!(before[1], None, "shard c may have written to its slots");
+    assert!(objects.parts(Target::Latest).unwrap().contains(&"100-199@id1:1950".to_owned()));
+
+    objects.shard = "c";
+    objects.snapshot(3, 8000, 8000);
+    objects.segment(3, &[(8000, 8000), (9000, 9000)]).ownership = vec![owns(0, 2, "100-199")];
+    assert_eq!(restore(&objects), before);
+}
+
+#[test]
 fn the_position_before_a_cluster_flush_precedes_it_on_every_shard() {
     let flush = |time_ms| Flush { time_ms, offset: time_ms + 7, all: true, db: None };
     let mut objects = slot_move(2000);
