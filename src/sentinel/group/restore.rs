@@ -191,7 +191,8 @@ impl RestoreDriver {
         }
     }
 
-    /// A replica that was down during the upload may have been promoted since.
+    /// A replica that missed the upload, or a part of it, may have been promoted since. It cannot switch, and does not
+    /// know whether a full sync has given it the restored data. A replica that has switched does know.
     fn replace_unstaged_master(
         &mut self,
         view: &GroupView,
@@ -199,16 +200,17 @@ impl RestoreDriver {
         verdict: Verdict,
         id: RestoreId,
     ) {
-        let lacks_data = view.master_info().is_some_and(|info| phase(info, id) == Some(ServerPhase::Failed));
+        use ServerPhase::{Failed, Receiving, Staged, Switched};
+        let lacks_data = view.master_info().is_some_and(|info| matches!(phase(info, id), Some(Failed | Receiving)));
         if !lacks_data || view.now < self.next_switchover {
             return;
         }
         let is_fit = |info: &InstanceInfo| {
-            info.link_up && info.priority != 0 && phase(info, id) == Some(ServerPhase::Staged)
+            info.link_up && info.priority != 0 && matches!(phase(info, id), Some(Staged | Switched))
         };
         let members = view.group.sync_set().members.keys();
-        let mut staged = members.filter(|at| !view.in_maintenance(at) && view.info(at).is_some_and(is_fit));
-        if let Some(admitted) = staged.find_map(|at| admit(view, verdict, Starter::Restore, Some(at)).ok()) {
+        let mut fit = members.filter(|at| !view.in_maintenance(at) && view.info(at).is_some_and(is_fit));
+        if let Some(admitted) = fit.find_map(|at| admit(view, verdict, Starter::Restore, Some(at)).ok()) {
             self.next_switchover = view.now + SWITCHOVER_INTERVAL;
             admitted.begin(view, out, 0);
         }

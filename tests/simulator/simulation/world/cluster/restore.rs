@@ -186,6 +186,11 @@ impl Run {
 
     /// Begins the restore and uploads to the running servers. Returns its ID.
     fn stage(&mut self) -> String {
+        self.stage_except(None)
+    }
+
+    /// The upload to the server `unfinished` never ends.
+    fn stage_except(&mut self, unfinished: Option<usize>) -> String {
         let scope = if self.merges { "MERGE" } else { "REPLACE" };
         self.wait("begin", |run| {
             run.ask_sentinel("BEGIN", &["token", "STAGED", scope, "backup.rdb"]);
@@ -199,7 +204,9 @@ impl Run {
             self.send(node, &["VEDETTE", "RESTORE", "BEGIN", &id, scope].map(str::as_bytes));
             rdb.chunks(40)
                 .for_each(|chunk| self.send(node, &[b"VEDETTE", b"RESTORE", b"DATA", id.as_bytes(), chunk]));
-            self.send(node, &["VEDETTE", "RESTORE", "FINISH", &id].map(str::as_bytes));
+            if unfinished != Some(node) {
+                self.send(node, &["VEDETTE", "RESTORE", "FINISH", &id].map(str::as_bytes));
+            }
         }
         id
     }
@@ -305,4 +312,17 @@ fn a_replica_that_missed_the_upload_may_be_promoted() {
         run.world.inject_fault(&fault(0, 5000, Kind::Kill, Who::Node(0), 0));
         assert_eq!(passed(run.finish()), RestorePhase::Done);
     }
+}
+
+#[test]
+fn a_master_with_an_unfinished_upload_is_replaced() {
+    let mut run = Run::start(0, 2, 2, Durability::Async, Persistence::AppendOnly);
+    run.world.inject_fault(&fault(0, 4000, Kind::CutSentinels, Who::Node(1), 0));
+    let id = run.stage_except(Some(1));
+    run.send(0, &["CLIENT", "PAUSE", "60000", "WRITE"].map(str::as_bytes));
+    run.commit(&id);
+    run.pass(7000);
+    run.world.inject_fault(&fault(0, 5000, Kind::Kill, Who::Node(0), 0));
+    run.wait("failover", |run| run.master(0) == 1);
+    assert_eq!(passed(run.finish()), RestorePhase::Done);
 }
