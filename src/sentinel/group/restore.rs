@@ -201,7 +201,8 @@ impl RestoreDriver {
         id: RestoreId,
     ) {
         use ServerPhase::{Failed, Receiving, Staged, Switched};
-        let lacks_data = view.master_info().is_some_and(|info| matches!(phase(info, id), Some(Failed | Receiving)));
+        let lacks_data =
+            view.master_info().is_some_and(|info| matches!(phase(info, id), Some(Failed | Receiving)));
         if !lacks_data || view.now < self.next_switchover {
             return;
         }

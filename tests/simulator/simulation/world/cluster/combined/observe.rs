@@ -22,7 +22,7 @@ impl World {
         }
     }
 
-    fn writes_on_disk(&mut self, node: usize, in_memory: &Values) -> Values {
+    pub(super) fn writes_on_disk(&mut self, node: usize, in_memory: &Values) -> Values {
         let (now, options) = (self.process_now(node), self.combined_options(node));
         let host = self.process_host(node);
         match &mut host.process {

@@ -177,6 +177,7 @@ impl World {
             (EventKind::Replica | EventKind::SwitchMaster | EventKind::Reconfirmed, Some(node)) => {
                 if event.kind == EventKind::Reconfirmed {
                     self.exempt_undiscovered_replicas(node);
+                    self.exempt_undiscovered_restore(node);
                 }
                 self.operator_state().removed.remove(&node);
             }

@@ -3,8 +3,9 @@
 //! The backup has the older half of each slot's keys, and a *marker*: a key that no client writes. Once any server
 //! serves a marker, the markers of all shards count as confirmed writes, so I32 and I33 protect the restore.
 //!
-//! P19 does not hold if a shard loses every restored copy. What a past time restores can change if writes or their time
-//! marks reach the archive late, as when a second failover brings back what the first discarded.
+//! P19 does not hold if a shard loses every restored copy, or keeps them only at addresses that the sentinels cannot
+//! know. What a past time restores can change if writes or their time marks reach the archive late, as when a second
+//! failover brings back what the first discarded.
 
 use crate::simulation::SECOND;
 use crate::simulation::combined::Exemption;
@@ -182,6 +183,30 @@ impl World {
             && matches!(kind, EventKind::RestoreDone | EventKind::RestoreAborted)
         {
             data.outcome = Some(kind);
+        }
+    }
+
+    /// Called when a restarted master is kept. If every restored copy has moved to an address that nobody has named,
+    /// the sentinels see only a master that has lost its directory.
+    pub(in crate::simulation::world::cluster::combined) fn exempt_undiscovered_restore(
+        &mut self,
+        master: usize,
+    ) {
+        let (group, data) = (self.group_of(master), self.combined().features.restored_data.as_ref());
+        let Some(data) = data.filter(|data| data.outcome == Some(EventKind::RestoreDone)) else { return };
+        let own = data.slots.iter().filter(|slot| slot.group == Some(group));
+        let markers = Vec::from_iter(own.map(|slot| slot.marker));
+        let (mut on_known, mut on_unknown) = (Values::default(), Values::default());
+        for node in self.group_servers(master) {
+            let address = &self.nodes[node].node.address;
+            let is_known =
+                self.must_be_known(node) || self.committed_group(group).is_none_or(|it| it.knows(address));
+            let mut held = self.writes_in_memory(node);
+            held.add(&self.writes_on_disk(node, &held));
+            if is_known { &mut on_known } else { &mut on_unknown }.add(&held);
+        }
+        for marker in markers.into_iter().filter(|id| on_unknown.contains(*id) && !on_known.contains(*id)) {
+            self.checker().exempt(marker, Exemption::UndiscoveredReplica);
         }
     }
 
