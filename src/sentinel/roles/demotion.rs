@@ -3,17 +3,23 @@
 //! Before a planned demotion, the leader looks for slow readers, whose replies `CLIENT KILL TYPE normal` would discard.
 //! After any demotion it rewrites the configuration file, and disconnects the clients that are left. Those were spared,
 //! or have connected while a sentinel still named the old master, and would get READONLY forever.
+//! Subscribers stay a little longer after a planned switchover, because replication brings them the new master's messages.
 
 use super::client_drain::ClientDrain;
 use super::persist_role::persist_role;
 use super::wanted::proxy_needs_errors;
 use crate::base::model::safeguard::Safeguard;
-use crate::base::model::{Address, Epoch};
+use crate::base::model::{Address, Epoch, RunId};
 use crate::base::resp::Reply;
-use crate::base::stdx::time::Instant;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
+
+/// Time for publishers to reconnect and send the messages that they have queued. A subscriber that reconnects at the
+/// same time would miss those.
+const SUBSCRIBER_DELAY: Duration = Duration::from_secs(1);
 
 /// The paused master of a switchover.
 #[derive(Debug)]
@@ -27,6 +33,7 @@ struct Planned {
 struct Demoted {
     at: Instant,
     has_clients: bool,
+    is_planned: bool,
 }
 
 #[derive(Debug, Default)]
@@ -35,6 +42,10 @@ pub(crate) struct Demotions {
     demoted: BTreeMap<Address, Demoted>,
     /// Old masters of planned switchovers, whose clients may still be reading replies.
     drains: BTreeMap<Address, ClientDrain>,
+    /// When their subscribers are disconnected.
+    subscribers_due: BTreeMap<Address, Instant>,
+    /// The old masters whose clients were disconnected while they loaded their files.
+    loading: BTreeMap<Address, Option<RunId>>,
 }
 
 /// Before a planned demotion.
@@ -95,18 +106,39 @@ impl Demotions {
 /// After a demotion.
 impl Demotions {
     pub(super) fn begin(&mut self, view: &GroupView, address: &Address, has_clients: bool) {
-        self.demoted.insert(address.clone(), Demoted { at: view.now, has_clients });
+        self.demoted.insert(address.clone(), Demoted { at: view.now, has_clients, is_planned: false });
+        self.subscribers_due.remove(address);
     }
 
     /// After a planned switchover, a client may first read its outstanding replies.
     pub(super) fn begin_with_drain(&mut self, view: &GroupView, out: &mut Output, address: &Address) {
-        self.begin(view, address, true);
+        self.demoted.insert(address.clone(), Demoted { at: view.now, has_clients: true, is_planned: true });
+        self.subscribers_due.insert(address.clone(), view.now + SUBSCRIBER_DELAY);
         self.drains.extend(ClientDrain::begin(view, out, address).map(|drain| (address.clone(), drain)));
+    }
+
+    /// A restarted old master refuses its demotion while it loads, and then takes the writes of the clients that
+    /// connected before the switch. They are disconnected once, because the other sentinels lose their links too.
+    pub(super) fn disconnect_while_loading(
+        &mut self,
+        view: &GroupView,
+        out: &mut Output,
+        address: &Address,
+        info: &InstanceInfo,
+    ) {
+        let is_due = info.bundled.is_none() && info.loading && info.is_master() && !view.switch_propagating;
+        if is_due
+            && self.loading.get(address) != Some(&info.run_id)
+            && out.send(view, address, Request::Disconnect { subscribers: false })
+        {
+            self.loading.insert(address.clone(), info.run_id.clone());
+        }
     }
 
     /// Waits until the server reports the replica role, so that it has answered the clients blocked by the pause. The
     /// file rewrite can wait too, because a server that restarts as an unelected master is demoted again.
     pub(super) fn advance(&mut self, view: &GroupView, out: &mut Output, address: &Address) {
+        self.disconnect_remaining_subscribers(view, out, address);
         let demoted = self.demoted.get(address).copied();
         let shows_role = |demoted: Demoted| {
             view.registry.get(address).and_then(|it| it.since(demoted.at)).is_some_and(|it| !it.is_master())
@@ -121,16 +153,21 @@ impl Demotions {
             }
             self.drains.remove(address);
         }
-        if demoted.is_some()
-            && (!has_clients || self.disconnect_subscribers(view, out, address))
+        if let Some(demoted) = demoted
+            && (!has_clients || demoted.is_planned || out.send(view, address, Request::Disconnect { subscribers: true }))
             && persist_role(view, out, address)
         {
             self.demoted.remove(address);
         }
     }
 
-    fn disconnect_subscribers(&self, view: &GroupView, out: &mut Output, address: &Address) -> bool {
-        self.drains.get(address).is_none_or(ClientDrain::has_list)
-            && out.send(view, address, Request::Disconnect { subscribers: true })
+    fn disconnect_remaining_subscribers(&mut self, view: &GroupView, out: &mut Output, address: &Address) {
+        let Some(&due) = self.subscribers_due.get(address) else { return };
+        // No message arrives during a full sync.
+        if view.now < due && view.info(address).is_none_or(|info| !info.syncing) {
+            out.check_again_at(due);
+        } else if out.send(view, address, Request::Disconnect { subscribers: true }) {
+            self.subscribers_due.remove(address);
+        }
     }
 }

@@ -54,6 +54,7 @@ impl Repointer {
                     self.reported.remove(address);
                 }
                 Ok(Wanted::Replica) => {
+                    roles.demotions.disconnect_while_loading(view, out, address, info);
                     let has_turn = progress.as_ref().is_none_or(|it| it.has_turn(view, address, info));
                     if has_turn && roles.correct(view, out, address, &Wanted::Replica) {
                         progress.iter_mut().for_each(|progress| progress.note_sent(view, address));

@@ -1,0 +1,153 @@
+//! Recognizes a stock master that has restarted from its append-only file and can keep its role.
+//!
+//! Such a master takes writes before any sentinel sees it, so replacing it loses acknowledged writes for certain. The
+//! file has no replication ID to compare. If it is no shorter than at the last INFO, it can lack only the writes of
+//! the last moments before an unclean exit. Those are given up, unless clients use `WAIT`, which may have confirmed them.
+
+use crate::base::model::RunId;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::ledger::Failover;
+use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::rule::{GroupView, Output};
+
+/// A master that loads for longer is replaced, because clients would wait longer for it than for a failover.
+const LOAD_WAIT: Duration = Duration::from_secs(1);
+
+/// The committed master, when it last worked and `WAIT` was known to be unused.
+#[derive(Debug)]
+struct Sample {
+    run_id: RunId,
+    aof_bytes: u64,
+    at: Instant,
+}
+
+/// The process that has taken its place.
+#[derive(Debug)]
+struct Restart {
+    run_id: RunId,
+    seen_at: Instant,
+    /// `None` while it loads. It is decided once, because new writes lengthen the file.
+    has_whole_file: Option<bool>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct AofRestart {
+    sample: Option<Sample>,
+    restart: Option<Restart>,
+}
+
+impl AofRestart {
+    /// `is_wait_unused`: `None` without a current reading.
+    pub(crate) fn observe(&mut self, view: &GroupView, is_wait_unused: Option<bool>) {
+        let committed = view.group.run_id.as_ref();
+        if is_wait_unused == Some(false) || self.sample.as_ref().is_some_and(|it| Some(&it.run_id) != committed) {
+            *self = Self::default();
+        }
+        let Some(info) = view.master_info() else { return };
+        let Some(run_id) = &info.run_id else { return };
+        if Some(run_id) != committed {
+            self.observe_restart(view, run_id, info);
+        } else if is_wait_unused == Some(true) && view.master_matches_ledger() {
+            self.sample =
+                info.stock_aof_bytes.map(|aof_bytes| Sample { run_id: run_id.clone(), aof_bytes, at: view.now });
+        }
+    }
+
+    fn observe_restart(&mut self, view: &GroupView, run_id: &RunId, info: &InstanceInfo) {
+        let Some(sample) = &self.sample else { return };
+        self.restart.take_if(|restart| restart.run_id != *run_id);
+        // In a longer absence, the host may have lost power, or the files may have been replaced by larger ones.
+        if self.restart.is_none() && view.now.since(sample.at) <= view.group.settings.down_after() {
+            self.restart = Some(Restart { run_id: run_id.clone(), seen_at: view.now, has_whole_file: None });
+        }
+        if let Some(restart) = self.restart.as_mut().filter(|_| !info.loading) {
+            // A previous replication ID comes from a snapshot, whose offset the usual selection compares.
+            let has_loaded_file = info.keys > 0 && info.began_empty.is_none() && info.history2.is_none();
+            restart.has_whole_file.get_or_insert(has_loaded_file && info.stock_aof_bytes >= Some(sample.aof_bytes));
+        }
+    }
+
+    /// A server that starts as a replica has taken no write, so replacing it loses none.
+    fn restarted_as_master(&self, view: &GroupView) -> Option<&Restart> {
+        let info = view.master_info().filter(|info| info.is_master())?;
+        self.restart.as_ref().filter(|restart| Some(&restart.run_id) == info.run_id.as_ref())
+    }
+
+    pub(crate) fn keeps_role(&self, view: &GroupView) -> bool {
+        self.restarted_as_master(view).is_some_and(|restart| restart.has_whole_file == Some(true))
+    }
+
+    /// Whether the master is loading, and may keep its role if it finishes soon.
+    pub(super) fn is_awaited(&self, view: &GroupView) -> bool {
+        self.restarted_as_master(view)
+            .is_some_and(|it| it.has_whole_file.is_none() && view.now.since(it.seen_at) < LOAD_WAIT)
+    }
+
+    /// Ends the failover if the master keeps its role. Returns whether it does.
+    pub(super) fn reconfirm(&self, view: &GroupView, out: &mut Output, failover: &Failover) -> bool {
+        let Some(restart) = self.restart.as_ref().filter(|_| self.keeps_role(view)) else { return false };
+        out.propose(Decision::Reconfirm {
+            group: view.group.name.clone(),
+            epoch: failover.epoch,
+            run_id: restart.run_id.clone(),
+            reason: "restarted with its append-only file, and no client uses WAIT".to_owned(),
+            lost: None,
+            risk: None,
+        });
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sentinel::rule::fixture::{FROZEN, Fixture, MASTER};
+
+    const LOADING: &str = "role:master\nloading:1";
+    const EMPTY: &str = "role:master\naof_enabled:1\naof_current_size:900";
+
+    fn master(aof_bytes: u64) -> String {
+        format!("role:master\naof_enabled:1\naof_current_size:{aof_bytes}\ndb0:keys=3")
+    }
+
+    /// The old process had a file of 500 bytes, and each INFO of the new one arrives after its delay in ms.
+    /// Returns whether the master keeps its role, and whether it is awaited.
+    fn judge(is_wait_unused: Option<bool>, infos: &[(u64, &str)]) -> (bool, bool) {
+        let (mut fixture, mut watch) = (Fixture::new(), AofRestart::default());
+        fixture.group().settings.down_after_ms = 5000;
+        fixture.show(MASTER, &master(500));
+        fixture.with_view(|view| watch.observe(view, is_wait_unused));
+        for (delay_ms, info) in infos {
+            fixture.now = fixture.now + Duration::from_millis(*delay_ms);
+            fixture.show_process(MASTER, "b", info);
+            fixture.with_view(|view| watch.observe(view, None));
+        }
+        fixture.with_view(|view| (watch.keeps_role(view), watch.is_awaited(view)))
+    }
+
+    #[test]
+    fn master_keeps_its_role_only_with_the_whole_file_and_without_wait() {
+        let (kept, awaited, compared) = ((true, false), (false, true), (false, false));
+        let (whole, short) = (&*master(500), &*master(499));
+        let replica = format!("{FROZEN}\naof_enabled:1\naof_current_size:500\ndb0:keys=3");
+        let from_snapshot = format!("{whole}\nmaster_replid2:{}", "a".repeat(40));
+        let rows: &[(&[(u64, &str)], _)] = &[
+            (&[(100, whole)], kept),
+            (&[(100, LOADING)], awaited),
+            (&[(100, LOADING), (500, whole)], kept),
+            (&[(100, LOADING), (1000, LOADING)], compared),
+            (&[(100, short)], compared),
+            (&[(100, short), (100, whole)], compared),
+            (&[(5001, whole)], compared),
+            (&[(100, EMPTY)], compared),
+            (&[(100, "role:master\naof_enabled:0\ndb0:keys=3")], compared),
+            (&[(100, replica.as_str())], compared),
+            (&[(100, from_snapshot.as_str())], compared),
+        ];
+        for (infos, expected) in rows {
+            assert_eq!(judge(Some(true), infos), *expected, "{infos:?}");
+            assert_eq!([judge(Some(false), infos), judge(None, infos)], [compared; 2], "{infos:?}");
+        }
+    }
+}
