@@ -2,7 +2,7 @@
 //! until they demote it. It exits once its clients have their replies. If a switchover becomes impossible, the
 //! shutdown continues at once.
 
-use crate::base::session::SessionId;
+use crate::base::session::{Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::server::Level;
 use crate::server::context::Context;
@@ -113,11 +113,7 @@ impl SwitchoverWait {
             }
             Disconnect::Started => {}
         }
-        // A sentinel needs no last reply, and may be in a site that is cut off.
-        cx.hub.others().any(|session| {
-            (session.leaves || session.outbox.closes_gracefully())
-                && !session.name.starts_with(SENTINEL_NAME_PREFIX)
-        })
+        cx.hub.others().any(delays_exit)
     }
 
     fn switchover_abort_reason(
@@ -145,6 +141,16 @@ impl SwitchoverWait {
     }
 }
 
+/// Whether the session is closing, and an exit could discard its last replies.
+fn delays_exit(session: &Session) -> bool {
+    // Celery keeps changing its subscriptions without reading, which looks like a pipeline that never ends.
+    let is_idle_subscriber = session.last_command.ends_with("subscribe") && session.outbox.is_empty();
+    // A sentinel needs no last reply, and may be in a site that is cut off.
+    (session.leaves || session.outbox.closes_gracefully())
+        && !is_idle_subscriber
+        && !session.name.starts_with(SENTINEL_NAME_PREFIX)
+}
+
 pub(crate) fn can_ask_for_switchover(cx: &Context, replication: &Replicator) -> bool {
     !replication.is_replica()
         && replication.supervision().leader_can_switch_over
@@ -157,4 +163,23 @@ fn has_sentinel_connection(cx: &Context, replication: &Replicator) -> bool {
     cx.hub
         .others()
         .any(|session| supervisors.contains(&session.id) || session.name.starts_with(SENTINEL_NAME_PREFIX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn subscriber_delays_the_exit_only_with_unsent_output() {
+        let rows =
+            [("set", "", true), ("subscribe", "", false), ("unsubscribe", "", false), ("subscribe", "news", true)];
+        for (command, output, expected) in rows {
+            let peer = (std::net::Ipv4Addr::LOCALHOST, 1).into();
+            let mut session = Session::new(1, peer, peer, Default::default(), Instant::ZERO);
+            session.last_command = command;
+            session.outbox.push(bytes::Bytes::from_static(output.as_bytes()), usize::MAX);
+            session.outbox.close_gracefully();
+            assert_eq!(delays_exit(&session), expected, "{command} {output}");
+        }
+    }
 }
