@@ -162,3 +162,27 @@ fn a_demotion_needs_neither_client_nor_multi() {
     let new = switch_over(&fleet, fleet.master().unwrap());
     fleet.await_replicas(new);
 }
+
+/// It refuses its demotion until it has loaded, and would then take that client's writes.
+#[test]
+fn a_replaced_master_closes_clients_while_it_loads() {
+    let mut fleet = start(20_000);
+    let old = fleet.master().unwrap();
+    let at = fleet.index_of(old);
+    let mut wire = Wire::connect(old);
+    let fill = "for i = 1, 5000 do redis.call('SET', i, string.rep('x', 1100)) end return 1";
+    assert_eq!(wire.ask(&["EVAL", fill, "0"]), Reply::Integer(1));
+    assert!(wire.line("CONFIG SET rdbcompression no").is_ok() && wire.line("SAVE").is_ok());
+    fleet.sentinels[0].stop();
+    fleet.data[at].kill();
+    // The load takes longer than the test.
+    fleet.data[at].add_arguments(&["--key-load-delay", "20000", "--loading-process-events-interval-bytes", "1024"]);
+    fleet.data[at].start();
+    fleet.wait("it loads", DEADLINE, || info_field(old, "loading").as_deref() == Some("1"));
+    let mut client = Wire::with_timeout(old, DEADLINE).unwrap();
+    assert!(client.line("SET k v").error().unwrap().starts_with("LOADING"));
+    fleet.sentinels[0].resume();
+    fleet.await_switch(old, DEADLINE);
+    assert!(client.drain(DEADLINE).1, "{}", fleet.logs());
+    assert_eq!(info_field(old, "loading").as_deref(), Some("1"));
+}
