@@ -1,11 +1,77 @@
 """Decides whether a count under Vedette is higher than under Redis Sentinel, when both depend on races."""
 
 import collections
+import enum
 import math
+from statistics import mean
+from typing import NamedTuple
 
-JUDGED = ("exits", "hangs", "lost", "repeated")
+EXITS = ("exits", "idle exits")
+JUDGED = (*EXITS, "hangs", "lost", "repeated")
 # Low, because a run makes dozens of comparisons.
 SIGNIFICANCE = 0.005
+# In 20 rounds, a count of 3.2 per event against 1.6 fails 6 runs of 10, and is below this level in 9 of 10.
+UNDECIDED_BELOW = 0.05
+# Their busy workers exit if the connection breaks at certain steps of a job, also under Redis Sentinel.
+EXIT_DURING_JOB = ("celery", "rq")
+
+
+class Verdict(enum.Enum):
+    FAILED = "FAILED"
+    ALLOWED = "allowed"
+    UNDECIDED = "undecided"
+    CHANCE = "within chance"
+
+
+class Cell(NamedTuple):
+    library: str
+    event: str
+    deployment: str
+    measure: str
+
+
+class Allowance(NamedTuple):
+    """A count that is higher than under Redis Sentinel because of a guarantee."""
+
+    deployment: str
+    library: str
+    event: str
+    measures: tuple[str, ...]
+    # The highest average of each measure.
+    per_event: float
+    reason: str
+
+    def covers(self, cell: Cell) -> bool:
+        return (cell.deployment, cell.library, cell.event) == (self.deployment, self.library, self.event) and cell.measure in self.measures
+
+
+# All follow from P3: an old master stops acknowledging writes. Under Redis Sentinel it goes on, and those jobs are lost.
+ALLOWANCES = (
+    Allowance(
+        "bundled",
+        "rq",
+        "split-brain",
+        ("exits", "hangs"),
+        1,
+        "a master without a lease cannot answer the write that ends a job, and RQ quits on any error or close during a job",
+    ),
+    Allowance(
+        "stock",
+        "celery",
+        "split-brain",
+        EXITS,
+        0.2,
+        "a master that is cut off for more than 5 s answers NOREPLICAS, on which Celery exits",
+    ),
+    Allowance(
+        "stock",
+        "socket.io",
+        "partition",
+        ("lost",),
+        35,
+        "the old master is demoted as soon as it is reachable, so a publisher resends its 40 messages while the subscriber reconnects",
+    ),
+)
 
 
 def chance(ours: list[int], baseline: list[int]) -> float:
@@ -23,9 +89,16 @@ def chance(ours: list[int], baseline: list[int]) -> float:
     return at_least / math.comb(len(ours) + len(baseline), len(ours))
 
 
-def is_worse(measure: str, ours: list[int], baseline: list[int]) -> bool:
-    """The lists hold the count of each event."""
+def judge(cell: Cell, ours: list[int], baseline: list[int]) -> tuple[Verdict, str]:
+    """The lists hold the count of each event. Also returns the reason."""
+    probability = chance(ours, baseline)
+    reason = f"chance {probability:.3f}"
     # The test alone would accept an exit in each of 6 events out of 20.
-    if measure == "exits" and any(ours) and not any(baseline):
-        return True
-    return chance(ours, baseline) < SIGNIFICANCE
+    has_new_exit = cell.measure in EXITS and any(ours) and not any(baseline)
+    may_be_race = cell.measure == "exits" and cell.library in EXIT_DURING_JOB
+    if probability >= SIGNIFICANCE and (may_be_race or not has_new_exit):
+        return (Verdict.UNDECIDED if has_new_exit or probability < UNDECIDED_BELOW else Verdict.CHANCE), reason
+    for allowance in ALLOWANCES:
+        if allowance.covers(cell) and mean(ours) <= allowance.per_event:
+            return Verdict.ALLOWED, f"up to {allowance.per_event} per event, because {allowance.reason}"
+    return Verdict.FAILED, reason

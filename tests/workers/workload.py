@@ -157,8 +157,9 @@ class Workload:
     def counts(self) -> dict[int, collections.Counter[str]]:
         """The measures of each event."""
         counts = collections.defaultdict(collections.Counter)
-        for event, _, measure in self.failures:
+        for event, role, measure in self.failures:
             counts[event][measure] += 1
+            counts[event]["idle exits"] += measure == "exits" and role != BUSY
         for number, runs in self.runs().items():
             counts[self.jobs[number][0]].update(jobs=1, lost=int(runs == 0), repeated=int(runs > 1))
         for number, *_ in self.journal.lines["error"]:
