@@ -41,7 +41,9 @@ impl AofRestart {
     /// `is_wait_unused`: `None` without a current reading.
     pub(crate) fn observe(&mut self, view: &GroupView, is_wait_unused: Option<bool>) {
         let committed = view.group.run_id.as_ref();
-        if is_wait_unused == Some(false) || self.sample.as_ref().is_some_and(|it| Some(&it.run_id) != committed) {
+        if is_wait_unused == Some(false)
+            || self.sample.as_ref().is_some_and(|it| Some(&it.run_id) != committed)
+        {
             *self = Self::default();
         }
         let Some(info) = view.master_info() else { return };
@@ -49,8 +51,11 @@ impl AofRestart {
         if Some(run_id) != committed {
             self.observe_restart(view, run_id, info);
         } else if is_wait_unused == Some(true) && view.master_matches_ledger() {
-            self.sample =
-                info.stock_aof_bytes.map(|aof_bytes| Sample { run_id: run_id.clone(), aof_bytes, at: view.now });
+            self.sample = info.stock_aof_bytes.map(|aof_bytes| Sample {
+                run_id: run_id.clone(),
+                aof_bytes,
+                at: view.now,
+            });
         }
     }
 
@@ -64,7 +69,9 @@ impl AofRestart {
         if let Some(restart) = self.restart.as_mut().filter(|_| !info.loading) {
             // A previous replication ID comes from a snapshot, whose offset the usual selection compares.
             let has_loaded_file = info.keys > 0 && info.began_empty.is_none() && info.history2.is_none();
-            restart.has_whole_file.get_or_insert(has_loaded_file && info.stock_aof_bytes >= Some(sample.aof_bytes));
+            restart
+                .has_whole_file
+                .get_or_insert(has_loaded_file && info.stock_aof_bytes >= Some(sample.aof_bytes));
         }
     }
 

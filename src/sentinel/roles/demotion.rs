@@ -154,7 +154,9 @@ impl Demotions {
             self.drains.remove(address);
         }
         if let Some(demoted) = demoted
-            && (!has_clients || demoted.is_planned || out.send(view, address, Request::Disconnect { subscribers: true }))
+            && (!has_clients
+                || demoted.is_planned
+                || out.send(view, address, Request::Disconnect { subscribers: true }))
             && persist_role(view, out, address)
         {
             self.demoted.remove(address);

@@ -176,7 +176,12 @@ fn a_replaced_master_closes_clients_while_it_loads() {
     fleet.sentinels[0].stop();
     fleet.data[at].kill();
     // The load takes longer than the test.
-    fleet.data[at].add_arguments(&["--key-load-delay", "20000", "--loading-process-events-interval-bytes", "1024"]);
+    fleet.data[at].add_arguments(&[
+        "--key-load-delay",
+        "20000",
+        "--loading-process-events-interval-bytes",
+        "1024",
+    ]);
     fleet.data[at].start();
     fleet.wait("it loads", DEADLINE, || info_field(old, "loading").as_deref() == Some("1"));
     let mut client = Wire::with_timeout(old, DEADLINE).unwrap();

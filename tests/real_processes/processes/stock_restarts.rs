@@ -207,5 +207,9 @@ fn a_master_that_restarts_from_its_append_only_file_keeps_its_new_writes() {
     for server in &fleet.data {
         assert_eq!(Wire::once(server.port, &["EXISTS", "before", "after"]), Some(Reply::Integer(2)));
     }
-    assert!(fleet.has_logged("no client uses WAIT") && !fleet.has_logged("+data-loss-risk"), "{}", fleet.logs());
+    assert!(
+        fleet.has_logged("no client uses WAIT") && !fleet.has_logged("+data-loss-risk"),
+        "{}",
+        fleet.logs()
+    );
 }

@@ -171,8 +171,12 @@ mod tests {
 
     #[test]
     fn subscriber_delays_the_exit_only_with_unsent_output() {
-        let rows =
-            [("set", "", true), ("subscribe", "", false), ("unsubscribe", "", false), ("subscribe", "news", true)];
+        let rows = [
+            ("set", "", true),
+            ("subscribe", "", false),
+            ("unsubscribe", "", false),
+            ("subscribe", "news", true),
+        ];
         for (command, output, expected) in rows {
             let peer = (std::net::Ipv4Addr::LOCALHOST, 1).into();
             let mut session = Session::new(1, peer, peer, Default::default(), Instant::ZERO);
