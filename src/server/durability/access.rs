@@ -329,10 +329,25 @@ impl Access<'_> {
         {
             return Some(ReadRefusal::Error(replication.lease_error()));
         }
-        let needs_deletion =
-            || self.needs_lease(session, id, argv) && self.reads_expired_data(now, session, id, argv);
-        (self.commits.is_refusing() && (self.may_show_uncommitted(session, id, argv) || needs_deletion()))
-            .then(|| ReadRefusal::Error(READ_REFUSED.into()))
+        if self.commits.is_refusing() && self.may_show_uncommitted(session, id, argv) {
+            return Some(ReadRefusal::Error(READ_REFUSED.into()));
+        }
+        self.refuse_read_of_expired_data(now, session, id, argv).map(ReadRefusal::Error)
+    }
+
+    /// The error for a read that needs a deletion which this master cannot commit.
+    #[inline]
+    pub(crate) fn refuse_read_of_expired_data(
+        &self,
+        now: Now,
+        session: &Session,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> Option<CommandError> {
+        let is_refused = self.commits.is_refusing()
+            && self.needs_lease(session, id, argv)
+            && self.reads_expired_data(now, session, id, argv);
+        is_refused.then(|| READ_REFUSED.into())
     }
 
     /// A replica that restarted without persistence would report every key as missing, and its readers learn of the

@@ -8,6 +8,7 @@ use crate::data::commands::CommandError;
 use crate::server::common::table::CommandId;
 use crate::server::pipeline::admit::{self, Candidate, Origin, Rejection, Verdict, refuse_if, refuse_with};
 use crate::server::proxied::link::NOT_MASTER;
+use crate::server::proxied::messages::published_message;
 use crate::server::replication::READ_ONLY;
 use crate::server::shared_state::command::is_shared_command;
 use crate::server::supervision::state::commands::is_map_command;
@@ -109,6 +110,9 @@ impl Server {
                     self.check_possible_write(now, session, id, argv).map_err(Rejection::Unavailable)?;
                 }
             }
+            if self.commits.is_refusing() {
+                self.check_nested_commits(now, session, id, candidate).map_err(Rejection::Unavailable)?;
+            }
             admit::check_memory(&self.cx, &self.memory, session, candidate)?;
         }
         if is_client {
@@ -168,6 +172,33 @@ impl Server {
             !defers_history && self.may_write_data(session, spec, argv)
         };
         refuse_with(self.attached_write_refusal(now).filter(|_| may_write()))
+    }
+
+    /// For a synchronous master that refuses writes. A script's call or a queued command may need a commit although it
+    /// is no write. That commit would never come, and every later script and transaction would depend on it.
+    #[cold]
+    fn check_nested_commits(
+        &self,
+        now: Now,
+        session: &Session,
+        id: CommandId,
+        candidate: &Candidate<'_>,
+    ) -> Verdict {
+        let check = |id: CommandId, argv: &[&[u8]]| {
+            let is_message = published_message(self.cx.table.entry(id).spec.name, argv).is_some();
+            refuse_with(match is_message && self.messages.has_history() {
+                true => self.access().refuse_write(now),
+                false => self.access().refuse_read_of_expired_data(now, session, id, argv),
+            })
+        };
+        match candidate.origin {
+            Origin::Script(_) => check(id, candidate.argv),
+            _ if candidate.name == "exec" => self
+                .transactions
+                .queued(session.id)
+                .try_for_each(|(id, argv)| check(id, &Vec::from_iter(argv.iter().map(|arg| &**arg)))),
+            _ => Ok(()),
+        }
     }
 
     /// Why a write must go to another master or wait: the disk, the role, the lease or the replicas.

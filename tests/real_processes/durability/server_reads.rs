@@ -1,6 +1,6 @@
 //! Ways in which stale or uncommitted data could leave a server, other than a plain read on a synchronous master.
 
-use super::server_support::{Master, assert_error, assert_silent, grant};
+use super::server_support::{Master, assert_error, assert_silent, grant, number};
 use crate::support::{Process, eventually};
 use std::time::Duration;
 use vedette::base::resp::Reply;
@@ -111,6 +111,31 @@ fn a_switchover_pause_holds_a_key_listing_only_if_a_key_has_expired() {
         master.commit();
         assert_eq!(reader.next(), Some(empty));
     }
+}
+
+#[test]
+fn a_master_that_refuses_writes_starts_no_commit_in_a_script_or_transaction() {
+    let mut master = Master::start("sync", &[]);
+    assert!(master.sentinel.line("DEBUG SET-ACTIVE-EXPIRE 0").is_ok());
+    let (mut link, mut queued, mut client) = (master.connect(), master.connect(), master.connect());
+    let id = "7".repeat(32);
+    link.send_raw(format!("VPROXY ATTACH 1 127.0.0.1:7\r\nVPROXY ID {id}\r\nSUBSCRIBE news\r\n").as_bytes());
+    eventually("the master keeps messages", || number(&mut master.sentinel, "pubsub_channels") > 0);
+    assert!(queued.line("MULTI").is_ok());
+    assert_eq!(queued.line("GET lock").as_str(), Some("QUEUED"));
+    let (publish, read) = ("return(redis.call('PUBLISH','news',1))", "return(redis.call('GET',ARGV[1]))");
+    for script in [publish, read] {
+        master.write(&format!("SCRIPT LOAD {script}"));
+    }
+    master.write("SET kept value");
+    master.write("SET lock owner PX 1");
+    grant(&mut master.sentinel, "g", 1, "1 9 127.0.0.1:9 DURABILITY sync ACKS 1 DOWNAFTER 100");
+    master.await_state("refusing");
+
+    assert_error(&client.ask(&["EVAL", publish, "0"]), "NOREPLICAS");
+    assert_error(&client.ask(&["EVAL", read, "0", "lock"]), "NOREPLICAS");
+    assert_error(&queued.line("EXEC"), "EXECABORT Transaction discarded because of: NOREPLICAS");
+    assert_eq!(client.ask(&["EVAL", read, "0", "kept"]).as_str(), Some("value"));
 }
 
 #[test]

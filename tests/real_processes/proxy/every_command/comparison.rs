@@ -62,15 +62,6 @@ impl Cases {
         self
     }
 
-    /// A synchronous master that refuses writes still admits a script's message. It cannot commit it, and from then on
-    /// fails the scripts and transactions of direct clients too.
-    pub(super) fn without_messages_from_scripts(mut self) -> Self {
-        for section in &mut self.sections {
-            section.retain(|it| it.form != Form::Script || !it.sample.requests.contains("PUBLISH"));
-        }
-        self
-    }
-
     /// Another shard of the cluster is in this state.
     pub(super) fn beside(self, state: State) -> Self {
         Cases { label: format!("other-{}", state.name()), ..self }

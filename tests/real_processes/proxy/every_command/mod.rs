@@ -49,7 +49,7 @@ fn synchronous_group() {
     let (cases, proxy) = (comparison.prepare(State::ReadOnly, master, TAGS[0]), Proxy::before(&fleet, WAIT));
     fleet.data[1].kill();
     await_refusal(master, TAGS[0]);
-    comparison.run(&cases.without_messages_from_scripts(), &proxy);
+    comparison.run(&cases, &proxy);
 
     compare_down_group(&mut comparison, &fleet);
     comparison.finish();
