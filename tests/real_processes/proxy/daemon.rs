@@ -168,6 +168,26 @@ fn a_stop_cancels_a_blocked_command_before_it_closes_other_connections() {
 }
 
 #[test]
+fn the_relay_holds_clients_while_a_restarted_master_waits_for_its_role() {
+    let mut fleet = group("async").nodes(2).append_only().start();
+    let (master, replica) = (fleet.data[0].port, fleet.data[1].port);
+    fleet.write(master, &["SET", "key", "value"]);
+    fleet.await_sync_set(&[replica]);
+    let proxy = Proxy::before(&fleet, "--mode relay");
+    // The replica may have later writes, so the sentinel cannot promote the master without it.
+    fleet.sentinels[0].stop();
+    fleet.data.iter_mut().for_each(Daemon::kill);
+    fleet.data[0].start();
+    fleet.sentinels[0].resume();
+    proxy.daemon.await_log("the master has the replica role");
+    let mut client = proxy.connect();
+    client.send(&["ROLE"]).unwrap();
+    assert!(client.is_silent_for(std::time::Duration::from_millis(200)));
+    fleet.data[1].start();
+    assert_eq!(client.next().unwrap().as_array().unwrap()[0].as_str(), Some("master"));
+}
+
+#[test]
 fn a_proxy_that_is_cut_off_is_not_ready() {
     let mut fleet = one_server().start();
     let proxies = ["transparent", "relay"].map(|mode| Proxy::before(&fleet, &format!("--mode {mode}")));

@@ -41,6 +41,8 @@ pub(super) struct Report {
     pub(super) masters: BTreeMap<String, Answer>,
     /// The groups whose master is objectively down.
     pub(super) down: BTreeSet<String>,
+    /// Whether each group's master says that it is a replica. A master that this sentinel does not reach has no entry.
+    pub(super) has_replica_role: BTreeMap<String, bool>,
     /// The groups for which the sentinels can promote no replica.
     pub(super) failover_refused: BTreeSet<String>,
     /// The groups that refuse writes for lack of replicas or because of a failing disk.
@@ -94,6 +96,9 @@ impl<'a> Query<'a> {
                 let flags = text("flags");
                 if flags.split(',').any(|flag| flag == "o_down") {
                     report.down.insert(group.clone());
+                }
+                if !flags.split(',').any(|flag| matches!(flag, "s_down" | "disconnected")) {
+                    report.has_replica_role.insert(group.clone(), text("role-reported") == "slave");
                 }
                 if text("vedette-situation") == "failover-refused" {
                     report.failover_refused.insert(group.clone());

@@ -3,7 +3,7 @@
 use super::choice::{Answer, Choice, OLDER_EPOCH_DELAY, Route};
 use super::query::{Layout, Report};
 use super::replicas::InSyncReplicas;
-use crate::base::model::Address;
+use crate::base::model::{Address, Epoch};
 use crate::proxy::topology::Downtime;
 use crate::proxy::{Shard, Topology};
 use slog::{Logger, info, warn};
@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 const HOME_CHANGE_DELAY: Duration = Duration::from_secs(2);
 /// A refusal can end by itself, as when a replica reconnects or a service manager restarts the master.
 const REFUSAL_DELAY: Duration = Duration::from_secs(2);
+/// A sentinel may name a new master before it has seen that server's new role.
+const REPLICA_ROLE_DELAY: Duration = Duration::from_secs(1);
 
 pub(in crate::proxy::io) struct View {
     name: String,
@@ -32,6 +34,9 @@ pub(in crate::proxy::io) struct View {
     /// Of those, the groups whose failover is refused, and since when.
     refused_since: BTreeMap<String, Instant>,
     downtimes: BTreeMap<String, Downtime>,
+    /// The epoch in which the group's master has the replica role, and since when.
+    replica_role_since: Option<(Epoch, Instant)>,
+    is_master_replica: bool,
     /// The groups to whose master this proxy cannot connect.
     unreachable: BTreeSet<String>,
     wait: Duration,
@@ -56,6 +61,8 @@ impl View {
             down_since: BTreeMap::new(),
             refused_since: BTreeMap::new(),
             downtimes: BTreeMap::new(),
+            replica_role_since: None,
+            is_master_replica: false,
             unreachable: BTreeSet::new(),
             wait,
             home: None,
@@ -67,6 +74,11 @@ impl View {
 
     pub(in crate::proxy::io) fn group_route(&self) -> Route {
         self.choices.get(&self.name).map(|choice| choice.route().clone()).unwrap_or_default()
+    }
+
+    /// Whether the group's master has the replica role, as it has between a restart and its promotion.
+    pub(in crate::proxy::io) fn is_master_replica(&self) -> bool {
+        self.is_master_replica
     }
 
     /// Each with its zone.
@@ -159,6 +171,27 @@ impl View {
         self.update_down_masters(now);
         self.update_home(now);
         self.update_replicas(now);
+        self.update_master_role(now);
+    }
+
+    /// The last role stays valid while no sentinel of the current epoch reaches the master.
+    fn update_master_role(&mut self, now: Instant) {
+        let epoch = self.choices.get(&self.name).map(Choice::epoch);
+        let roles = self.reports.iter().filter_map(|report| match report.masters.get(&self.name)? {
+            Answer::Master(_, reported) if Some(*reported) == epoch => report.has_replica_role.get(&self.name),
+            _ => None,
+        });
+        let known = self.replica_role_since.filter(|(known, _)| Some(*known) == epoch);
+        self.replica_role_since = match roles.copied().reduce(|all, is_replica| all && is_replica) {
+            Some(true) => known.or(epoch.map(|epoch| (epoch, now))),
+            Some(false) => None,
+            None => known,
+        };
+        let is_replica = self.replica_role_since.is_some_and(|(_, since)| now - since >= REPLICA_ROLE_DELAY);
+        if is_replica && !self.is_master_replica {
+            warn!(self.logger, "the master has the replica role; new connections wait");
+        }
+        self.is_master_replica = is_replica;
     }
 
     fn update_replicas(&mut self, now: Instant) {
@@ -350,6 +383,32 @@ mod tests {
             let report = Report { down, failover_refused, ..cluster(1, "a") };
             view.update(0, report, start + Duration::from_secs(second));
             assert_eq!(view.topology().downtime("a"), expected, "second {second}");
+        }
+    }
+
+    #[test]
+    fn a_master_counts_as_a_replica_once_all_sentinels_that_reach_it_have_said_so_for_a_while() {
+        let mut view = View::new("g", 2, Duration::MAX, &Logger::root(slog::Discard, slog::o!()));
+        let start = Instant::now();
+        for (second, sentinel, epoch, has_replica_role, expected) in [
+            (0, 0, 1, Some(false), false),
+            (1, 1, 1, Some(true), false),
+            (3, 1, 1, Some(true), false),
+            (4, 0, 1, None, false),
+            (5, 1, 1, Some(true), true),
+            (6, 1, 1, None, true),
+            (7, 0, 2, Some(true), false),
+            (8, 1, 1, Some(false), true),
+            (9, 1, 2, Some(false), false),
+        ] {
+            let report = Report {
+                layout: Some(Layout::Group),
+                masters: BTreeMap::from([("g".to_owned(), Answer::Master(Address::new("a", 1), epoch))]),
+                has_replica_role: BTreeMap::from_iter(has_replica_role.map(|it| ("g".to_owned(), it))),
+                ..Report::default()
+            };
+            view.update(sentinel, report, start + Duration::from_secs(second));
+            assert_eq!(view.is_master_replica(), expected, "second {second}");
         }
     }
 

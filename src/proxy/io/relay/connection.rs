@@ -8,6 +8,7 @@ use crate::proxy::io::HEALTH_REQUEST;
 use crate::proxy::io::listener::{self, FIRST_BYTES_WAIT, KEEPALIVE, reply_and_close};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
@@ -97,7 +98,10 @@ async fn connect(shared: &Shared, problem: &mut String) -> Connected {
     loop {
         let master = route.borrow_and_update().for_new_connections().cloned();
         let attempt = async {
-            if let Some(master) = master {
+            // It would answer READONLY, on which job workers exit. A client of the sentinels checks the role itself.
+            if shared.is_master_replica.load(Relaxed) {
+                *problem = "the master has the replica role".to_owned();
+            } else if let Some(master) = master {
                 match timeout(CONNECT_TIMEOUT, shared.dialer.connect(&master, |_| true)).await {
                     Ok(Ok(server)) => return Some((server, master.clone())),
                     Ok(Err(error)) => *problem = format!("{master}: {error}"),

@@ -53,6 +53,7 @@ struct Shared {
     /// Only for [`Destination::Replicas`].
     reads: Option<Reads>,
     is_cut_off: AtomicBool,
+    is_master_replica: AtomicBool,
     stages: Stages,
     warnings: Warnings,
 }
@@ -103,6 +104,7 @@ async fn serve(
         route,
         reads,
         is_cut_off: AtomicBool::new(false),
+        is_master_replica: AtomicBool::new(false),
         stages: Stages::new(),
         warnings: Warnings::new(logger),
     });
@@ -122,6 +124,7 @@ async fn serve(
                 check_at = now + ISOLATION_CHECK_INTERVAL;
                 shared.connect_failed.notify_one();
             }
+            shared.is_master_replica.store(view.is_master_replica(), Relaxed);
             if view.group_route() != *sender.borrow() {
                 sender.send_replace(view.group_route());
             }
