@@ -20,6 +20,11 @@ const OLDEST_REQUEST_WINDOW: Duration = Duration::from_millis(500);
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a drain waits for a silent client to finish its request or transaction, and for a WAIT.
 const DRAIN_SILENCE_MAX: Duration = Duration::from_secs(2);
+/// A drain closes a connection after a pause of this length, because a client often sends a request right after a
+/// reply. It would get an error for that request, whereas a pool silently replaces a connection that was closed while idle.
+const DRAIN_PAUSE: Duration = Duration::from_millis(100);
+/// How long a drain serves a connection that makes no such pause.
+pub(in crate::proxy) const DRAIN_BUSY_MAX: Duration = Duration::from_millis(500);
 
 impl Client {
     /// Precedes a drain. A command that waits for an element is cancelled, and a further one closes the client. All
@@ -91,11 +96,19 @@ impl Client {
         self.cx.replies.is_empty() && (self.reader.is_empty() || self.reader.is_incomplete())
     }
 
-    /// A drain reads only the rest of a request or transaction. It also watches a blocked client, so that no element
-    /// is popped for one that has left.
+    /// When a drain stops taking new requests.
+    pub(super) fn requests_end_at(&self) -> Option<Instant> {
+        let (reason, since) = self.drain?;
+        let latest = if reason == CloseReason::Drained { since + DRAIN_BUSY_MAX } else { since };
+        let is_idle = self.is_answered() && self.cx.replies.output().len() == 0;
+        Some(if is_idle { latest.min(self.last_input_at.max(self.last_output_at) + DRAIN_PAUSE) } else { latest })
+    }
+
+    /// At its end, a drain reads only the rest of a request or transaction. It also watches a blocked client, so that no
+    /// element is popped for one that has left.
     pub(super) fn refuses_requests(&self) -> bool {
         let transaction = self.dispatcher.transaction();
-        self.drain.is_some()
+        self.requests_end_at().is_some_and(|at| self.cx.now >= at)
             && !(self.reader.is_incomplete() || transaction.is_open() || transaction.is_watching())
             && self.links.iter().all(|link| link.blocked_at().is_none())
     }
@@ -147,6 +160,37 @@ mod tests {
             let actions = Vec::from_iter(std::iter::from_fn(|| client.poll_action()));
             assert_eq!(actions.iter().any(|it| matches!(it, Action::Connect { .. })), is_served, "{request}");
             assert_eq!(actions.contains(&Action::Close(CloseReason::Drained)), !is_served, "{request}");
+        }
+    }
+
+    #[test]
+    fn a_drain_closes_a_client_in_a_pause_or_when_it_has_stayed_busy() {
+        // The drain starts at 1000 ms. The proxy answers SYNC itself.
+        let always = Vec::from_iter((990..2000).step_by(50));
+        for (requests_ms, closes_ms) in
+            [(&[500][..], 1000), (&[990], 1090), (&[990, 1050, 1120], 1220), (&always, 1500)]
+        {
+            let at = |ms| Instant::ZERO + Duration::from_millis(ms);
+            let shared = Arc::new(Shared::new(Settings::default()));
+            let topology = Arc::new(Topology::group(Some(Address::new("master", 1)), 1));
+            let mut client = Client::new(shared, "127.0.0.1:1".parse().unwrap(), [0; 16], topology, at(0));
+            let closed_ms = (0..2000).find(|&ms| {
+                if requests_ms.contains(&ms) {
+                    assert!(client.wants_read(Socket::Client));
+                    client.handle(at(ms), Input::Received(Socket::Client, b"SYNC\r\n"));
+                }
+                if ms == 1000 {
+                    client.handle(at(ms), Input::Drain);
+                }
+                if client.deadline().is_some_and(|deadline| deadline <= at(ms)) {
+                    client.handle(at(ms), Input::Timer);
+                }
+                if let count @ 1.. = client.output(Socket::Client).len() {
+                    client.handle(at(ms), Input::Written(Socket::Client, count));
+                }
+                std::iter::from_fn(|| client.poll_action()).any(|it| it == Action::Close(CloseReason::Drained))
+            });
+            assert_eq!(closed_ms, Some(closes_ms), "{requests_ms:?}");
         }
     }
 }

@@ -9,6 +9,8 @@ mod links;
 mod reader;
 mod transaction;
 
+pub(super) use ending::DRAIN_BUSY_MAX;
+
 use super::context::Context;
 use super::link::Link;
 use super::topology::HOME;
@@ -130,6 +132,7 @@ impl Client {
             self.flow.deadline(),
             self.topology_deadline(),
             self.cancel_deadline(),
+            self.requests_end_at().filter(|&at| self.cx.now < at),
             self.close_deadline(),
             self.cx.replies.batch_deadline(),
             self.idle_deadline(),

@@ -5,6 +5,7 @@
 
 use super::stages::Stages;
 use crate::base::session::outbox::GRACEFUL_CLOSE_MAX;
+use crate::proxy::client::DRAIN_BUSY_MAX;
 use socket2::SockRef;
 use std::io;
 use std::net::Shutdown;
@@ -127,9 +128,15 @@ pub(super) async fn run(
                 () = ready_to_move => Ending::Replaced,
             };
             if let Ending::Shutdown = ending {
-                activity.is_draining.store(true, Relaxed);
+                // A close directly after a reply would often fail the client's next request, so a pause is preferred.
+                let stop_busy_client = async {
+                    sleep(DRAIN_BUSY_MAX).await;
+                    activity.is_draining.store(true, Relaxed);
+                    std::future::pending::<()>().await;
+                };
                 // The rest of a long request is still forwarded. The drain timeout limits the wait.
                 tokio::select! {
+                    () = stop_busy_client => return,
                     () = forward => return,
                     () = activity.settled(Duration::MAX) => return,
                 }
