@@ -101,7 +101,11 @@ impl Client {
         let (reason, since) = self.drain?;
         let latest = if reason == CloseReason::Drained { since + DRAIN_BUSY_MAX } else { since };
         let is_idle = self.is_answered() && self.cx.replies.output().len() == 0;
-        Some(if is_idle { latest.min(self.last_input_at.max(self.last_output_at) + DRAIN_PAUSE) } else { latest })
+        Some(if is_idle {
+            latest.min(self.last_input_at.max(self.last_output_at) + DRAIN_PAUSE)
+        } else {
+            latest
+        })
     }
 
     /// At its end, a drain reads only the rest of a request or transaction. It also watches a blocked client, so that no
@@ -188,7 +192,8 @@ mod tests {
                 if let count @ 1.. = client.output(Socket::Client).len() {
                     client.handle(at(ms), Input::Written(Socket::Client, count));
                 }
-                std::iter::from_fn(|| client.poll_action()).any(|it| it == Action::Close(CloseReason::Drained))
+                std::iter::from_fn(|| client.poll_action())
+                    .any(|it| it == Action::Close(CloseReason::Drained))
             });
             assert_eq!(closed_ms, Some(closes_ms), "{requests_ms:?}");
         }

@@ -178,7 +178,9 @@ impl View {
     fn update_master_role(&mut self, now: Instant) {
         let epoch = self.choices.get(&self.name).map(Choice::epoch);
         let roles = self.reports.iter().filter_map(|report| match report.masters.get(&self.name)? {
-            Answer::Master(_, reported) if Some(*reported) == epoch => report.has_replica_role.get(&self.name),
+            Answer::Master(_, reported) if Some(*reported) == epoch => {
+                report.has_replica_role.get(&self.name)
+            }
             _ => None,
         });
         let known = self.replica_role_since.filter(|(known, _)| Some(*known) == epoch);

@@ -204,8 +204,8 @@ impl Comparison {
     }
 }
 
-/// On a busy machine, a master's lease can lapse for a moment. It then closes a direct client in place of refusing its
-/// write. Such a case has changed nothing, so it runs again.
+/// On a busy machine, the lease of a cluster's master can lapse for a moment. It then closes a direct client in place of
+/// refusing its write. Such a case has changed nothing, so it runs again.
 fn run_directly(section: &[&Case], cases: &Cases) -> Vec<Vec<String>> {
     let mut results = run_side(section, 0, cases.master);
     for (&case, replies) in section.iter().zip(&mut results) {

@@ -11,7 +11,7 @@ mod partition;
 mod samples;
 
 use super::support::{Proxy, group};
-use crate::support::fleet::{CLUSTER, Cluster, Data, Fleet, GROUP, info_field};
+use crate::support::fleet::{Builder, CLUSTER, Cluster, Data, Fleet, GROUP, PATIENT_RAFT, info_field};
 use crate::support::{DEADLINE, Process, Wire, all_threads_stopped, eventually};
 use comparison::{Comparison, State};
 use partition::Partition;
@@ -38,7 +38,7 @@ fn every_command_has_a_sample() {
 
 #[test]
 fn synchronous_group() {
-    let mut fleet = group("sync").nodes(2).start();
+    let mut fleet = bundled_group("sync").start();
     let (master, mut comparison) = (fleet.data[0].port, Comparison::new("sync"));
     fleet.wait("writes are synchronous", DEADLINE, || {
         info_field(master, "vedette_durability").unwrap() == "sync"
@@ -58,7 +58,8 @@ fn synchronous_group() {
 /// Durability matters only while the proxy reaches the master.
 #[test]
 fn asynchronous_group() {
-    let (fleet, mut comparison) = (group("async").nodes(2).start(), Comparison::new("async"));
+    let (fleet, mut comparison) =
+        (bundled_group("async").down_after_ms(120_000).start(), Comparison::new("async"));
     compare_reachable_group(&mut comparison, &fleet);
     comparison.finish();
 }
@@ -116,6 +117,12 @@ fn cluster() {
     });
     signal(Signal::CONT);
     comparison.finish();
+}
+
+/// On a busy machine, a lease of the default length lapses now and then, and the master then answers differently.
+fn bundled_group(durability: &str) -> Builder {
+    let extra = format!("    durability: {durability}\n{PATIENT_RAFT}lease-milliseconds: 60000\n");
+    group(durability).nodes(2).extra(extra)
 }
 
 fn compare_reachable_group(comparison: &mut Comparison, fleet: &Fleet) {
