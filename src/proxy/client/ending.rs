@@ -22,9 +22,10 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 const DRAIN_SILENCE_MAX: Duration = Duration::from_secs(2);
 /// A drain closes a connection after a pause of this length, because a client often sends a request right after a
 /// reply. It would get an error for that request, whereas a pool silently replaces a connection that was closed while idle.
-const DRAIN_PAUSE: Duration = Duration::from_millis(100);
-/// How long a drain serves a connection that makes no such pause.
-pub(in crate::proxy) const DRAIN_BUSY_MAX: Duration = Duration::from_millis(500);
+const DRAIN_PAUSE: Duration = Duration::from_millis(20);
+/// How long a drain serves a connection that makes no such pause. It is short, because the closed clients cannot reconnect
+/// meanwhile.
+pub(in crate::proxy) const DRAIN_BUSY_MAX: Duration = Duration::from_millis(100);
 
 impl Client {
     /// Precedes a drain. A command that waits for an element is cancelled, and a further one closes the client. All
@@ -170,9 +171,9 @@ mod tests {
     #[test]
     fn a_drain_closes_a_client_in_a_pause_or_when_it_has_stayed_busy() {
         // The drain starts at 1000 ms. The proxy answers SYNC itself.
-        let always = Vec::from_iter((990..2000).step_by(50));
+        let always = Vec::from_iter((990..2000).step_by(15));
         for (requests_ms, closes_ms) in
-            [(&[500][..], 1000), (&[990], 1090), (&[990, 1050, 1120], 1220), (&always, 1500)]
+            [(&[500][..], 1000), (&[990], 1010), (&[990, 1005, 1020], 1040), (&always, 1100)]
         {
             let at = |ms| Instant::ZERO + Duration::from_millis(ms);
             let shared = Arc::new(Shared::new(Settings::default()));
