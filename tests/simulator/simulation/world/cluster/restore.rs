@@ -317,7 +317,7 @@ fn a_replica_that_missed_the_upload_may_be_promoted() {
 #[test]
 fn a_master_with_an_unfinished_upload_is_replaced() {
     let mut run = Run::start(0, 2, 2, Durability::Async, Persistence::AppendOnly);
-    run.world.inject_fault(&fault(0, 4000, Kind::CutSentinels, Who::Node(1), 0));
+    run.world.inject_fault(&fault(0, 4000, Kind::Isolate, Who::Node(1), 0));
     let id = run.stage_except(Some(1));
     run.send(0, &["CLIENT", "PAUSE", "60000", "WRITE"].map(str::as_bytes));
     run.commit(&id);
