@@ -1,6 +1,6 @@
 //! Ways in which stale or uncommitted data could leave a server, other than a plain read on a synchronous master.
 
-use super::server_support::{Master, assert_error, assert_silent, grant, number};
+use super::server_support::{Master, assert_error, assert_silent, grant};
 use crate::support::{Process, eventually};
 use std::time::Duration;
 use vedette::base::resp::Reply;
@@ -120,7 +120,9 @@ fn a_master_that_refuses_writes_starts_no_commit_in_a_script_or_transaction() {
     let (mut link, mut queued, mut client) = (master.connect(), master.connect(), master.connect());
     let id = "7".repeat(32);
     link.send_raw(format!("VPROXY ATTACH 1 127.0.0.1:7\r\nVPROXY ID {id}\r\nSUBSCRIBE news\r\n").as_bytes());
-    eventually("the master keeps messages", || number(&mut master.sentinel, "pubsub_channels") > 0);
+    eventually("the master keeps messages", || {
+        master.sentinel.line("PUBSUB CHANNELS").as_array().is_some_and(|channels| !channels.is_empty())
+    });
     assert!(queued.line("MULTI").is_ok());
     assert_eq!(queued.line("GET lock").as_str(), Some("QUEUED"));
     let (publish, read) = ("return(redis.call('PUBLISH','news',1))", "return(redis.call('GET',ARGV[1]))");
