@@ -4,7 +4,7 @@
 
 use super::sender::RoleSender;
 use super::table::{RoleTable, Untouched, has_handed_over, has_working_master, switched_failover};
-use super::wanted::{Wanted, follows_master};
+use super::wanted::{Wanted, follows_master, was_failed_over};
 use crate::base::model::Address;
 use crate::base::model::event::EventKind;
 use crate::base::stdx::time::{Duration, Instant};
@@ -54,12 +54,14 @@ impl Repointer {
                     self.reported.remove(address);
                 }
                 Ok(Wanted::Replica) => {
-                    roles.demotions.disconnect_while_loading(view, out, address, info);
                     let has_turn = progress.as_ref().is_none_or(|it| it.has_turn(view, address, info));
                     if has_turn && roles.correct(view, out, address, &Wanted::Replica) {
                         progress.iter_mut().for_each(|progress| progress.note_sent(view, address));
                         self.report(view, out, address, info);
                     }
+                }
+                Err(Untouched::ProtectedData) if was_failed_over(view, address) => {
+                    roles.demotions.disconnect_while_loading(view, out, address, info);
                 }
                 Err(Untouched::GroupInMaintenance) => {
                     held_actions.push(format!("{address} would be made a replica of {}", view.group.master));
