@@ -5,9 +5,10 @@
 //! the last moments before an unclean exit. Those are given up, unless clients use `WAIT`, which may have confirmed them.
 
 use crate::base::model::RunId;
+use crate::base::model::event::EventKind;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Failover;
-use crate::sentinel::ledger::decision::Decision;
+use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::rule::{GroupView, Output};
 
@@ -94,6 +95,10 @@ impl AofRestart {
     /// Ends the failover if the master keeps its role. Returns whether it does.
     pub(super) fn reconfirm(&self, view: &GroupView, out: &mut Output, failover: &Failover) -> bool {
         let Some(restart) = self.restart.as_ref().filter(|_| self.keeps_role(view)) else { return false };
+        // Otherwise the trigger has reported the restart.
+        if failover.cause != Cause::Restarted {
+            out.propose_event(view, &view.group.master, EventKind::Reboot, "");
+        }
         out.propose(Decision::Reconfirm {
             group: view.group.name.clone(),
             epoch: failover.epoch,
