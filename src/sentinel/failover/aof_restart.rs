@@ -70,9 +70,8 @@ impl AofRestart {
         if let Some(restart) = self.restart.as_mut().filter(|_| !info.loading) {
             // A previous replication ID comes from a snapshot, whose offset the usual selection compares.
             let has_loaded_file = info.keys > 0 && info.began_empty.is_none() && info.history2.is_none();
-            restart
-                .has_whole_file
-                .get_or_insert(has_loaded_file && info.stock_aof_bytes >= Some(sample.aof_bytes));
+            let is_whole = has_loaded_file && info.stock_aof_bytes >= Some(sample.aof_bytes);
+            restart.has_whole_file.get_or_insert_with(|| is_whole && !may_be_other_master(view, sample.at));
         }
     }
 
@@ -109,6 +108,15 @@ impl AofRestart {
         });
         true
     }
+}
+
+/// Whether the stock master of another group has left its address since then, and so may be the one that answers here.
+fn may_be_other_master(view: &GroupView, since: Instant) -> bool {
+    view.registry.iter().any(|(_, other)| {
+        other.group != view.group.name
+            && other.facts.as_ref().is_some_and(|last| last.bundled.is_none() && last.is_master())
+            && (!other.up() || other.link_since > since)
+    })
 }
 
 #[cfg(test)]
