@@ -3,7 +3,7 @@
 use super::choice::{Answer, Choice, OLDER_EPOCH_DELAY, Route};
 use super::query::{Layout, Report};
 use super::replicas::InSyncReplicas;
-use crate::base::model::{Address, Epoch};
+use crate::base::model::Address;
 use crate::proxy::topology::Downtime;
 use crate::proxy::{Shard, Topology};
 use slog::{Logger, info, warn};
@@ -34,8 +34,8 @@ pub(in crate::proxy::io) struct View {
     /// Of those, the groups whose failover is refused, and since when.
     refused_since: BTreeMap<String, Instant>,
     downtimes: BTreeMap<String, Downtime>,
-    /// The epoch in which the group's master has the replica role, and since when.
-    replica_role_since: Option<(Epoch, Instant)>,
+    /// The group's master, if it has the replica role, and since when.
+    replica_role_since: Option<(Address, Instant)>,
     is_master_replica: bool,
     /// The groups to whose master this proxy cannot connect.
     unreachable: BTreeSet<String>,
@@ -174,22 +174,23 @@ impl View {
         self.update_master_role(now);
     }
 
-    /// The last role stays valid while no sentinel of the current epoch reaches the master.
+    /// The last role stays valid while no sentinel reaches the master. It also outlasts a change of the epoch, which
+    /// precedes the promotion of a restarted master.
     fn update_master_role(&mut self, now: Instant) {
-        let epoch = self.choices.get(&self.name).map(Choice::epoch);
+        let master = self.group_route().master;
         let roles = self.reports.iter().filter_map(|report| match report.masters.get(&self.name)? {
-            Answer::Master(_, reported) if Some(*reported) == epoch => {
-                report.has_replica_role.get(&self.name)
-            }
+            Answer::Master(named, _) if Some(named) == master.as_ref() => report.has_replica_role.get(&self.name),
             _ => None,
         });
-        let known = self.replica_role_since.filter(|(known, _)| Some(*known) == epoch);
-        self.replica_role_since = match roles.copied().reduce(|all, is_replica| all && is_replica) {
-            Some(true) => known.or(epoch.map(|epoch| (epoch, now))),
+        let has_replica_role = roles.copied().reduce(|all, is_replica| all && is_replica);
+        let known = self.replica_role_since.take().filter(|(known, _)| Some(known) == master.as_ref());
+        self.replica_role_since = match has_replica_role {
+            Some(true) => known.or(master.map(|master| (master, now))),
             Some(false) => None,
             None => known,
         };
-        let is_replica = self.replica_role_since.is_some_and(|(_, since)| now - since >= REPLICA_ROLE_DELAY);
+        let is_replica =
+            self.replica_role_since.as_ref().is_some_and(|(_, since)| now - *since >= REPLICA_ROLE_DELAY);
         if is_replica && !self.is_master_replica {
             warn!(self.logger, "the master has the replica role; new connections wait");
         }
@@ -392,20 +393,21 @@ mod tests {
     fn a_master_counts_as_a_replica_once_all_sentinels_that_reach_it_have_said_so_for_a_while() {
         let mut view = View::new("g", 2, Duration::MAX, &Logger::root(slog::Discard, slog::o!()));
         let start = Instant::now();
-        for (second, sentinel, epoch, has_replica_role, expected) in [
-            (0, 0, 1, Some(false), false),
-            (1, 1, 1, Some(true), false),
-            (3, 1, 1, Some(true), false),
-            (4, 0, 1, None, false),
-            (5, 1, 1, Some(true), true),
-            (6, 1, 1, None, true),
-            (7, 0, 2, Some(true), false),
-            (8, 1, 1, Some(false), true),
-            (9, 1, 2, Some(false), false),
+        for (second, sentinel, (host, epoch), has_replica_role, expected) in [
+            (0, 0, ("a", 1), Some(false), false),
+            (1, 1, ("a", 1), Some(true), false),
+            (3, 1, ("a", 1), Some(true), false),
+            (4, 0, ("a", 1), None, false),
+            (5, 1, ("a", 1), Some(true), true),
+            (6, 1, ("a", 1), None, true),
+            (7, 0, ("a", 2), Some(true), true),
+            (8, 0, ("b", 3), Some(true), false),
+            (9, 1, ("a", 2), Some(false), true),
+            (10, 1, ("b", 3), Some(false), false),
         ] {
             let report = Report {
                 layout: Some(Layout::Group),
-                masters: BTreeMap::from([("g".to_owned(), Answer::Master(Address::new("a", 1), epoch))]),
+                masters: BTreeMap::from([("g".to_owned(), Answer::Master(Address::new(host, 1), epoch))]),
                 has_replica_role: BTreeMap::from_iter(has_replica_role.map(|it| ("g".to_owned(), it))),
                 ..Report::default()
             };
