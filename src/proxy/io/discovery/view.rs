@@ -179,7 +179,9 @@ impl View {
     fn update_master_role(&mut self, now: Instant) {
         let master = self.group_route().master;
         let roles = self.reports.iter().filter_map(|report| match report.masters.get(&self.name)? {
-            Answer::Master(named, _) if Some(named) == master.as_ref() => report.has_replica_role.get(&self.name),
+            Answer::Master(named, _) if Some(named) == master.as_ref() => {
+                report.has_replica_role.get(&self.name)
+            }
             _ => None,
         });
         let has_replica_role = roles.copied().reduce(|all, is_replica| all && is_replica);

@@ -157,7 +157,7 @@ pub(super) fn assert_coverage(counts: &Counts, seeds: u64) {
         assert!(get(unchecked) * 3 <= get(checked), "{unchecked:?} exceeds a third of {checked:?}");
     }
     assert!(
-        get(FeatureCount::ChangesAfterForcedFailover) * 20 <= get(FeatureCount::SharedChanges),
-        "ChangesAfterForcedFailover exceeds 5% of SharedChanges"
+        get(FeatureCount::ChangesAfterForcedFailover) * 100 <= get(FeatureCount::SharedChanges),
+        "ChangesAfterForcedFailover exceeds 1% of SharedChanges"
     );
 }
