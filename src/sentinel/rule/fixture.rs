@@ -28,7 +28,6 @@ pub(crate) struct Fixture {
     ledger: Ledger,
     registry: Registry,
     pub has_transparent_proxy: bool,
-    pub now: Instant,
 }
 
 impl Fixture {
@@ -37,7 +36,6 @@ impl Fixture {
             ledger: Ledger::default(),
             registry: Registry::default(),
             has_transparent_proxy: false,
-            now: NOW,
         };
         let mut group = Group::new("m", &at(MASTER), &Settings::with_quorum(1), 1);
         group.replicas.insert(at(REPLICA));
@@ -58,11 +56,7 @@ impl Fixture {
 
     /// Sets a server's INFO to these fields, with its own run ID and the group's replication ID.
     pub(crate) fn show(&mut self, port: u16, fields: &str) {
-        self.show_process(port, &port.to_string(), fields);
-    }
-
-    pub(crate) fn show_process(&mut self, port: u16, run_id: &str, fields: &str) {
-        let text = format!("{fields}\nrun_id:{run_id:0>40}\nmaster_replid:{}\n", "a".repeat(40));
+        let text = format!("{fields}\nrun_id:{port:0>40}\nmaster_replid:{}\n", "a".repeat(40));
         let facts = InstanceInfo::read(&text, NOW, 0);
         self.registry.remove(&at(port));
         self.registry.insert(at(port), Instance { link: Link::Up, facts, ..Instance::new("m", NOW) });
@@ -82,7 +76,7 @@ impl Fixture {
 
     pub(crate) fn with_view<T>(&self, read: impl FnOnce(&GroupView) -> T) -> T {
         read(&GroupView {
-            now: self.now,
+            now: NOW,
             wall_ms: 0,
             group: self.ledger.group("m").unwrap(),
             ledger: &self.ledger,

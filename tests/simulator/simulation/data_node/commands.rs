@@ -399,7 +399,6 @@ impl DataNode {
         info.field("aof_enabled", u8::from(self.is_append_only));
         if self.is_append_only {
             info.field("aof_base_size", self.keys_loaded)
-                .field("aof_current_size", keys)
                 .field("repl_backlog_active", u8::from(self.backlog));
         }
         info.section("Stats").field("total_commands_processed", keys.saturating_sub(self.keys_loaded));
