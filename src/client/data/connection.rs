@@ -31,6 +31,7 @@ pub(crate) struct Connection {
     pub(crate) address: Address,
     access: Arc<Access>,
     client: Option<BlockingClient>,
+    has_answered: bool,
 }
 
 /// Why an operation on a server failed, in words for the user.
@@ -62,7 +63,7 @@ pub(crate) struct NodeInfo(BTreeMap<String, String>);
 
 impl Connection {
     pub(crate) fn new(address: &Address, access: &Arc<Access>) -> Self {
-        Connection { address: address.clone(), access: access.clone(), client: None }
+        Connection { address: address.clone(), access: access.clone(), client: None, has_answered: false }
     }
 
     /// Sends a command. An error reply is an error.
@@ -77,7 +78,7 @@ impl Connection {
     pub(crate) fn exchange(&mut self, args: &[&str]) -> Result<Reply, RequestError> {
         let mut client = self.take_client()?;
         let reply = client.call(args).map_err(|error| self.outage(error))?;
-        self.client = Some(client);
+        (self.client, self.has_answered) = (Some(client), true);
         Ok(reply)
     }
 
@@ -94,7 +95,7 @@ impl Connection {
         for index in 0..commands.len() {
             take(index, client.read().map_err(|error| self.outage(error))?);
         }
-        self.client = Some(client);
+        (self.client, self.has_answered) = (Some(client), true);
         Ok(())
     }
 
@@ -122,6 +123,11 @@ impl Connection {
     /// Whether the port accepts connections. A process that is saving or loading data still does.
     pub(crate) fn is_listening(&self) -> bool {
         BlockingClient::connect(&self.address, CONNECT_DEADLINE).is_ok()
+    }
+
+    /// Whether the last request lost the connection to a server that had answered before.
+    pub(crate) fn was_disconnected(&self) -> bool {
+        self.has_answered && self.client.is_none()
     }
 
     /// Sends a command whose reply is not RESP. Reads of that reply fail with `WouldBlock` after `timeout`.

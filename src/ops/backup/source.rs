@@ -50,9 +50,11 @@ pub(crate) struct Source {
     access: Arc<Access>,
 }
 
-/// An error from a server that accepts connections is about TLS, the login or permissions, so it will recur.
+/// A server closes its clients when its role changes, and may do so several times. Any other error from a server that
+/// accepts connections is about TLS, the login or permissions, so it will recur.
 fn classify(server: &Connection, error: String) -> Problem {
-    if server.is_listening() { Problem::Permanent(error) } else { Problem::Transient(error) }
+    let will_recur = !server.was_disconnected() && server.is_listening();
+    if will_recur { Problem::Permanent(error) } else { Problem::Transient(error) }
 }
 
 fn info(server: &mut Connection) -> Result<NodeInfo, Problem> {
@@ -244,5 +246,30 @@ impl Read for Socket<'_> {
             }
         }
         Err(io::Error::new(ErrorKind::TimedOut, format!("no data for {} s", SILENCE_MAX.as_secs())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::TcpListener;
+
+    #[test]
+    fn closed_connections_are_transient_once_the_server_has_answered() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
+        // It answers one request, and closes every connection.
+        std::thread::spawn(move || {
+            for (index, mut client) in listener.incoming().flatten().enumerate() {
+                if index == 0 && client.read(&mut [0; 64]).is_ok() {
+                    client.write_all(b"$0\r\n\r\n").unwrap();
+                }
+            }
+        });
+        let access = Arc::new(Access { user: None, password: None, tls: None, flag_prefix: "--" });
+        let mut server = Connection::new(&address, &access);
+        assert!(info(&mut server).is_ok());
+        assert!(matches!(info(&mut server), Err(Problem::Transient(_))));
+        assert!(matches!(info(&mut Connection::new(&address, &access)), Err(Problem::Permanent(_))));
     }
 }
