@@ -144,12 +144,24 @@ fn a_rollback_removes_the_suspended_ping_period_from_the_file() {
     };
     let file = || std::fs::read_to_string(info_field(master, "config_file").unwrap()).unwrap();
     fleet.wait("the master is managed", DEADLINE, || has_setting("min-replicas-to-write", "1"));
-    // A paused replica applies nothing, so it cannot catch up.
-    assert!(Wire::connect(standby).line("CLIENT PAUSE 600000 WRITE").is_ok());
-    fleet.write(master, &["SET", "missed", "1"]);
-    let sentinel = fleet.sentinels[0].port;
-    fleet.sentinel_command(sentinel, &["SENTINEL", "FAILOVER", GROUP, "TIMEOUT", "3000"]);
-    fleet.wait("the pings are suspended", DEADLINE, || has_setting("repl-ping-replica-period", "3600"));
+    let sentinel = &fleet.sentinels[0];
+    let rollbacks = || sentinel.log().matches("-switchover-rolled-back").count();
+    let offset = |port| info_field(port, "master_repl_offset");
+    // A paused replica applies nothing, so it cannot catch up. If the sentinel happens to read the master between the
+    // write and its choice of the standby, it rolls back without a pause, and another switchover is needed.
+    fleet.wait("a switchover suspends the pings", DEADLINE, || {
+        assert!(Wire::connect(standby).line("CLIENT UNPAUSE").is_ok());
+        fleet.wait("the replica catches up", DEADLINE, || offset(standby) == offset(master));
+        let (before, mut is_suspended) = (rollbacks(), false);
+        assert!(Wire::connect(standby).line("CLIENT PAUSE 600000 WRITE").is_ok());
+        fleet.write(master, &["INCR", "missed"]);
+        fleet.sentinel_command(sentinel.port, &["SENTINEL", "FAILOVER", GROUP, "TIMEOUT", "3000"]);
+        fleet.wait("the switchover pauses the master or ends", DEADLINE, || {
+            is_suspended = has_setting("repl-ping-replica-period", "3600");
+            is_suspended || rollbacks() > before
+        });
+        is_suspended
+    });
     assert!(Wire::connect(master).line("CONFIG REWRITE").is_ok());
     fleet.wait("the file is repaired", DEADLINE, || file().contains("repl-ping-replica-period 1\n"));
     assert_eq!(fleet.master(), Some(master));
