@@ -5,6 +5,7 @@
 //! may be behind a write that WAIT has acknowledged. The old master's offset never takes part in the
 //! selection.
 
+use super::aof_restart::AofRestart;
 use super::external::{self, Change};
 use super::forced;
 use super::loss::OffsetHistory;
@@ -39,6 +40,7 @@ pub(crate) struct Dependencies<'a> {
     pub refusals: &'a Refusals,
     pub offsets: &'a OffsetHistory,
     pub master_sample: &'a MasterSample,
+    pub aof_restart: &'a AofRestart,
 }
 
 /// Runs the failover that is open in the ledger.
@@ -243,6 +245,9 @@ impl FailoverAttempt {
         if !failover.cause.planned() && adopt_new_master(view, out, failover) {
             return;
         }
+        if !failover.cause.planned() && deps.aof_restart.reconfirm(view, out, failover) {
+            return;
+        }
         if self.handle_modified_master(view, out, deps.roles, failover) {
             return;
         }
@@ -262,7 +267,11 @@ impl FailoverAttempt {
             self.read_restarted_master(view, out, deps.roles);
         }
         self.freeze(view, out, deps.roles);
-        self.choose(view, out, deps, failover);
+        if deps.aof_restart.is_awaited(view) {
+            out.ensure_info_requested(view, &view.group.master);
+        } else {
+            self.choose(view, out, deps, failover);
+        }
     }
 
     fn advance_switchover(

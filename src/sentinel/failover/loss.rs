@@ -95,11 +95,16 @@ impl OffsetHistory {
     }
 }
 
+pub(super) fn has_limit(group: &Group) -> bool {
+    let limits = &group.settings.policy;
+    limits.max_loss_bytes.is_some() || limits.max_loss_seconds.is_some()
+}
+
 /// The reason to refuse a promotion with this loss, if it exceeds a limit of the group.
 pub(crate) fn exceeded_limit(group: &Group, loss: Option<Loss>) -> Option<String> {
     let limits = &group.settings.policy;
     let (max_bytes, max_seconds) = (limits.max_loss_bytes, limits.max_loss_seconds);
-    if max_bytes.is_none() && max_seconds.is_none() {
+    if !has_limit(group) {
         return None;
     }
     let Some(loss) = loss else {

@@ -10,6 +10,7 @@
 //! | | `refusal` | why a failover does not happen, and what an operator can do |
 //! | | `external`, `unknown_master` | a role change made by someone else; a master that was never seen |
 //! | | `modified_master` | a master whose data files changed while it was stopped |
+//! | | `aof_restart` | a stock master that keeps its role after a restart from its append-only file |
 //! | during | `attempt` | runs the phases of the open failover |
 //! | | `pre_hook` | calls the pre-failover hook |
 //! | | `freeze` | stops the old master and the replicas |
@@ -20,6 +21,7 @@
 //! | | `forced` | the choice and the retries of a forced failover |
 //! | planned | `switchover/` | moves the role of a working master |
 
+pub(crate) mod aof_restart;
 pub(crate) mod attempt;
 mod catch_up;
 pub(crate) mod differing_replica;

@@ -75,6 +75,7 @@ impl FailoverAttempt {
             return self.abort(view, out, failover, AbortKind::ReplicaTimeout, reason);
         }
         let risk = risk.or_else(|| self.newer_copy(view, failover, chosen).filter(|_| !has_every_write));
+        let risk = risk.or_else(|| risk_of_missed_resync(view, &address, chosen));
         let risk = risk.or_else(|| risk_of_stale_sync_set(view));
         let risks = risk.into_iter().chain(differing_replica::risk(view.group, failover, &address));
         let risk = risks.reduce(|first, second| format!("{first}; {second}"));
@@ -135,6 +136,12 @@ impl FailoverAttempt {
         let renewed_until = by_replicas.map(|at| at + with_margin(validity));
         lease.end().max(renewed_until.unwrap_or(view.now))
     }
+}
+
+fn risk_of_missed_resync(view: &GroupView, address: &Address, chosen: &FrozenReplica) -> Option<String> {
+    chosen.recency_before_restart(view.group).map(|_| {
+        format!("{address} had not resynced since the master's restart, so the writes since then are lost")
+    })
 }
 
 /// After a recovery, the sync set may lack changes that the lost majority committed. The promotion rule then

@@ -212,6 +212,13 @@ impl FailoverAttempt {
             && group.down.contains(&group.master)
             && !view.master().is_some_and(sdown::is_refusing_service)
             && !coverage.awaits_replicas();
+        // Replicas that have not resynced since a stock master's restart still have the writes that they confirmed.
+        let before_restart = successor::best_before_restart(group, &self.frozen)
+            .filter(|(address, _)| failover.wanted().is_none_or(|wanted| wanted == address));
+        if before_restart.is_some() && !forced && coverage.rule == Rule::Met && self.holders(view).is_empty()
+        {
+            return before_restart;
+        }
         let no_better_copy = forced
             || gives_up
             || (is_available && !group.bundled)

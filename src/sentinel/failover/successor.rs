@@ -1,6 +1,7 @@
 //! Chooses the successor: the frozen replica with the largest offset in the committed replication history.
 //! These are pure functions, with no I/O or clock.
 
+use super::loss;
 use crate::base::model::incident::format_byte_count;
 use crate::base::model::{Address, Offset};
 use crate::sentinel::ledger::Group;
@@ -80,11 +81,12 @@ pub fn tail_transfer(
     frozen: &BTreeMap<Address, FrozenReplica>,
     wanted: Option<&Address>,
 ) -> Option<(Address, Address)> {
-    // An empty replica, or a sync set member whose full sync was interrupted, counts as offset 0 and can do a
+    // An empty replica, or a sync set member whose full sync was interrupted or is due, counts as offset 0 and can do a
     // full sync.
     let held = |f: &FrozenReplica| {
-        f.holds(group)
-            .or_else(|| (!f.synced && (f.keys == 0 || group.counts_process(&f.run_id))).then_some(0))
+        let needs_sync = f.recency_before_restart(group).is_some()
+            || (!f.synced && (f.keys == 0 || group.counts_process(&f.run_id)));
+        f.holds(group).or(needs_sync.then_some(0))
     };
     let best = |eligible: bool| {
         let fit = |a: &Address, f: &FrozenReplica| {
@@ -248,6 +250,21 @@ pub fn last_resort(group: &Group, frozen: &BTreeMap<Address, FrozenReplica>) -> 
     let most = |f: &FrozenReplica| (whole(f), f.offset, f.keys);
     let best = candidates.max_by_key(|(address, f)| (most(f), std::cmp::Reverse((*address).clone())))?;
     Some((best.0.clone(), best.1.offset))
+}
+
+/// An eligible replica with the newest data from before a stock master's restart, for when none has resynced since.
+/// The loss cannot be measured across the restart, so a limit on it rules this out.
+pub(super) fn best_before_restart(
+    group: &Group,
+    frozen: &BTreeMap<Address, FrozenReplica>,
+) -> Option<(Address, Offset)> {
+    let newest = frozen.values().filter_map(|f| f.recency_before_restart(group)).max()?;
+    let candidates = frozen.iter().filter(|(a, f)| {
+        f.recency_before_restart(group) == Some(newest) && ineligible_reason(group, a, f).is_none()
+    });
+    let (address, copy) = candidates
+        .min_by_key(|(a, f)| (group.differs(a), f.cannot_persist, preference(group, a, f.priority), *a))?;
+    (!loss::has_limit(group)).then(|| (address.clone(), copy.offset))
 }
 
 /// The preferred eligible replica, for a group that continues without its data.

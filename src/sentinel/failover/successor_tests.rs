@@ -5,7 +5,7 @@ use crate::base::model::{ReplId, RunId};
 use crate::sentinel::ledger::cluster::ClusterMembership;
 use crate::sentinel::ledger::decision::{Decision, Entry};
 use crate::sentinel::ledger::settings::group::Settings;
-use crate::sentinel::ledger::{Ancestor, Ledger, Rule, SyncSet};
+use crate::sentinel::ledger::{Ancestor, FormerSets, Ledger, Rule, SyncSet};
 use std::collections::BTreeMap;
 
 fn address(port: u16) -> Address {
@@ -162,6 +162,33 @@ fn the_last_resort_is_the_largest_completed_copy_that_may_be_master() {
     assert_eq!(last_resort(&group(), &few), Some((address(2), 900)));
     few.values_mut().for_each(|frozen| frozen.keys = 0);
     assert_eq!(last_resort(&group(), &few), None);
+}
+
+#[test]
+fn replica_that_awaits_its_resync_from_a_restarted_master_can_replace_it() {
+    let mut group = group();
+    let apart = |history| Ancestor { apart: true, ..Ancestor::new(ReplId::parse(history).unwrap(), 0) };
+    group.ancestors = [apart("before"), apart("older")].into();
+    let mut all = BTreeMap::from([
+        frozen(2, "older", 900),
+        frozen(3, "before", 10),
+        frozen(4, "before", 20),
+        frozen(5, "stranger", 900),
+    ]);
+    assert_eq!(best_before_restart(&group, &all), None, "the former sync sets have expired");
+    group.former_sets = Some(FormerSets { since_ms: 0, sets: Vec::new() });
+    assert_eq!(best_before_restart(&group, &all), Some((address(4), 20)));
+    assert_eq!(best_before_restart(&Group { bundled: true, ..group.clone() }, &all), None);
+    let mut limited = group.clone();
+    limited.settings.policy.max_loss_bytes = Some(1000);
+    assert_eq!(best_before_restart(&limited, &all), None);
+
+    all.get_mut(&address(4)).unwrap().priority = 0;
+    assert_eq!(best_before_restart(&group, &all), None, "it alone may have confirmed a write");
+    // Once an ineligible replica has resynced, another one copies it.
+    all.get_mut(&address(4)).unwrap().history = group.history.clone();
+    all.remove(&address(2));
+    assert_eq!(tail_transfer(&group, &all, None), Some((address(4), address(3))));
 }
 
 #[test]

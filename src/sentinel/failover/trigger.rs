@@ -1,5 +1,6 @@
 //! Decides whether a group needs a failover now, and whether an attempt justifies freezing its replicas.
 
+use super::aof_restart::AofRestart;
 use super::external::{self, Change};
 use super::loss::OffsetHistory;
 use super::modified_master;
@@ -31,6 +32,7 @@ pub(crate) struct FailoverTrigger {
     wrong_role_since: Option<Instant>,
     /// The process that last announced a clean shutdown.
     stopping: Option<RunId>,
+    pub(crate) aof_restart: AofRestart,
 }
 
 impl FailoverTrigger {
@@ -69,6 +71,11 @@ impl FailoverTrigger {
             _ if view.master_is_foreign() && replica_sees_master(view) => return,
             _ if restarted && view.master().is_some_and(|m| in_reboot_grace(m, view.group, view.now)) => {
                 return;
+            }
+            // No server changes its role, so no guard applies.
+            _ if restarted && self.aof_restart.keeps_role(view) => {
+                out.propose_event(view, &view.group.master, EventKind::Reboot, "");
+                return begin_failover(view, out, Cause::Restarted, false);
             }
             _ if restarted => Cause::Restarted,
             _ if wrong_for.is_some_and(|long| long > view.group.settings.down_after()) => Cause::WrongRole,

@@ -111,6 +111,7 @@ impl GroupRuntime {
         leader.restore.advance(view, out, verdict);
 
         // 3. Run the open failover, if there is one.
+        self.trigger.aof_restart.observe(view, leader.wait_usage.is_unused());
         let mut deps = Dependencies {
             retry: &mut leader.retry,
             lease: &mut leader.lease,
@@ -118,6 +119,7 @@ impl GroupRuntime {
             refusals: &leader.refusals,
             offsets: &self.offsets,
             master_sample: &self.master_sample,
+            aof_restart: &self.trigger.aof_restart,
         };
         leader.failover.tick(view, out, &mut deps);
 
@@ -129,7 +131,7 @@ impl GroupRuntime {
             self.trigger.tick(view, out, &mut leader.retry, &leader.refusals, &self.offsets, verdict);
             table.outage =
                 self.outage.observe(view, verdict, out.hold().is_some(), &leader.refusals, |master| {
-                    may_lack_writes(view, &self.offsets, master)
+                    !self.trigger.aof_restart.keeps_role(view) && may_lack_writes(view, &self.offsets, master)
                 });
             leader.roles.converge(&table, out);
             scheduled::run_scheduled_switchover(view, out, self.health.situation(), verdict);

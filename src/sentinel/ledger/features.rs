@@ -25,6 +25,9 @@ pub(crate) const IGNORED_REPLICAS_LEVEL: u16 = 9;
 pub(crate) const ZONES_LEVEL: u16 = 9;
 /// Adds the reports of which peers and servers each sentinel can use.
 pub(crate) const READINESS_LEVEL: u16 = 10;
+/// Lets a stock master keep its role after a restart from its append-only file. An earlier leader could not replace it
+/// until a replica has resynced.
+pub(crate) const AOF_RESTART_LEVEL: u16 = 10;
 /// Lets the `pause` entry name a sentinel.
 pub(super) const SENTINEL_MAINTENANCE_LEVEL: u16 = 10;
 

@@ -57,10 +57,11 @@ pub use crate::sentinel::compat::in_ledger::*;
 pub use apply::policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
 pub use cluster::{Cluster, ClusterDecision};
 pub use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills, Plan};
-pub use features::{BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL};
 pub(crate) use features::{
-    IGNORED_REPLICAS_LEVEL, LARGE_STATE_LEVEL, LAST_COPY_LEVEL, READINESS_LEVEL, ZONES_LEVEL,
+    AOF_RESTART_LEVEL, IGNORED_REPLICAS_LEVEL, LARGE_STATE_LEVEL, LAST_COPY_LEVEL, READINESS_LEVEL,
+    ZONES_LEVEL,
 };
+pub use features::{BASE_LEVEL, DURABILITY_LEVEL, IDENTITY_LEVEL};
 pub use forced_retry::ForcedRetry;
 pub use former_sets::FormerSets;
 pub(crate) use group::quorum_for;

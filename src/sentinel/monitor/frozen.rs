@@ -6,6 +6,7 @@ use crate::base::model::{Offset, ReplId, RunId};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::Group;
+use std::cmp::Reverse;
 
 /// A replica's replication state after it was frozen.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,6 +128,19 @@ impl FrozenReplica {
         }
         let own = group.share(self.history.as_ref()?, self.offset);
         own.or_else(|| group.share(self.history2.as_ref()?, self.offset.min(self.offset2)))
+    }
+
+    /// Orders the copies of replicas that still await their full sync from a stock master that restarted with an unrelated
+    /// replication ID. A greater key is newer. `None` for any other copy, and once the former sync sets have ended.
+    pub(crate) fn recency_before_restart(&self, group: &Group) -> Option<(Reverse<usize>, Offset)> {
+        if group.bundled || group.former_sets.is_none() || self.keys == 0 || self.holds(group).is_some() {
+            return None;
+        }
+        let age = |history: &Option<ReplId>| {
+            group.ancestors.iter().position(|old| old.apart && history.as_ref() == Some(&old.history))
+        };
+        let own = age(&self.history).map(|age| (Reverse(age), self.offset));
+        own.or_else(|| Some((Reverse(age(&self.history2)?), self.offset.min(self.offset2))))
     }
 
     /// Bytes that it holds under a replication ID that continues the committed one and was started

@@ -1,6 +1,6 @@
 //! Finds out whether clients call `WAIT` on a stock master. If none does, a replica that the sentinels cannot reach
 //! confirms no write, and a failover need not wait for it. The master is asked only while it has such a replica, or
-//! one in a standby site, whose link may fail together with the master.
+//! one in a standby site, whose link may fail together with the master, or an append-only file (`failover::aof_restart`).
 
 use crate::base::model::Address;
 use crate::base::model::info::Info;
@@ -36,7 +36,8 @@ impl WaitUsage {
             && !group.bundled
             && view.feature_level >= IGNORED_REPLICAS_LEVEL
             && view.master_matches_ledger()
-            && non_members().any(|at| is_silent(at) || group.is_standby(at));
+            && (view.master_info().is_some_and(|info| info.stock_aof_bytes.is_some())
+                || non_members().any(|at| is_silent(at) || group.is_standby(at)));
         let Some(master) = view.master().filter(|_| is_needed) else {
             (self.asked, self.is_unused) = (None, None);
             return;

@@ -28,6 +28,7 @@ pub(crate) struct Fixture {
     ledger: Ledger,
     registry: Registry,
     pub has_transparent_proxy: bool,
+    pub now: Instant,
 }
 
 impl Fixture {
@@ -36,6 +37,7 @@ impl Fixture {
             ledger: Ledger::default(),
             registry: Registry::default(),
             has_transparent_proxy: false,
+            now: NOW,
         };
         let mut group = Group::new("m", &at(MASTER), &Settings::with_quorum(1), 1);
         group.replicas.insert(at(REPLICA));
@@ -56,10 +58,27 @@ impl Fixture {
 
     /// Sets a server's INFO to these fields, with its own run ID and the group's replication ID.
     pub(crate) fn show(&mut self, port: u16, fields: &str) {
-        let text = format!("{fields}\nrun_id:{port:0>40}\nmaster_replid:{}\n", "a".repeat(40));
+        self.show_process(port, &port.to_string(), fields);
+    }
+
+    pub(crate) fn show_process(&mut self, port: u16, run_id: &str, fields: &str) {
+        let text = format!("{fields}\nrun_id:{run_id:0>40}\nmaster_replid:{}\n", "a".repeat(40));
         let facts = InstanceInfo::read(&text, NOW, 0);
         self.registry.remove(&at(port));
         self.registry.insert(at(port), Instance { link: Link::Up, facts, ..Instance::new("m", NOW) });
+    }
+
+    /// Adds the master of another group, which last answered at the fixture's start.
+    pub(crate) fn add_dead_master_of_other_group(&mut self, port: u16) {
+        self.show(port, "role:master");
+        let server = self.registry.get(&at(port)).unwrap();
+        let dead = Instance { link: Link::Down, facts: server.facts.clone(), ..Instance::new("other", NOW) };
+        self.registry.remove(&at(port));
+        self.registry.insert(at(port), dead);
+    }
+
+    pub(crate) fn raise_feature_level(&mut self, level: u16) {
+        self.ledger.apply(1, &Entry { at_ms: 0, by: 1, decisions: vec![Decision::FeatureLevel { level }] });
     }
 
     pub(crate) fn disconnect(&mut self, port: u16) {
@@ -76,7 +95,7 @@ impl Fixture {
 
     pub(crate) fn with_view<T>(&self, read: impl FnOnce(&GroupView) -> T) -> T {
         read(&GroupView {
-            now: NOW,
+            now: self.now,
             wall_ms: 0,
             group: self.ledger.group("m").unwrap(),
             ledger: &self.ledger,

@@ -1,7 +1,7 @@
 //! Stock servers that are configured by arguments, and so restart in their first role.
 
-use crate::support::fleet::{Daemon, info_field};
-use crate::support::{Process, Wire, eventually_with_logs, free_port, vedette};
+use crate::support::fleet::{Daemon, Data, Fleet, PATIENT_RAFT, info_field};
+use crate::support::{DEADLINE, Process, Wire, eventually_with_logs, free_port, vedette};
 use std::process::Command;
 use vedette::base::model::status::{GroupStatus, Status};
 use vedette::base::resp::Reply;
@@ -183,4 +183,33 @@ fn servers_that_start_frozen_get_roles_after_a_restart_of_everything() {
         pair.await_healthy(if loses_disk { &pair.second } else { &pair.first });
         assert!(has_key(&pair.first) && has_key(&pair.second));
     }
+}
+
+#[test]
+fn a_master_that_restarts_from_its_append_only_file_keeps_its_new_writes() {
+    let builder = Fleet::builder().data(Data::Stock).sentinels(1).append_only().down_after_ms(60_000);
+    let mut fleet = builder.extra(format!("    crash-grace-milliseconds: 60000\n{PATIENT_RAFT}")).start();
+    let master = fleet.master().unwrap();
+    let at = fleet.index_of(master);
+    let write = |key| Wire::once(master, &["SET", key, "v"]).is_some_and(|reply| reply.is_ok());
+    fleet.wait("the first write", DEADLINE, || write("before"));
+    // The second write must arrive before the sentinel sees the new process.
+    fleet.sentinels[0].stop();
+    fleet.data[at].terminate();
+    fleet.data[at].start();
+    fleet.wait("the second write", DEADLINE, || write("after"));
+    fleet.sentinels[0].resume();
+
+    let run_id = info_field(master, "run_id");
+    fleet.wait("it keeps its role", DEADLINE, || fleet.group_status().master.run_id == run_id);
+    fleet.await_replicas(master);
+    fleet.await_ready(2);
+    for server in &fleet.data {
+        assert_eq!(Wire::once(server.port, &["EXISTS", "before", "after"]), Some(Reply::Integer(2)));
+    }
+    assert!(
+        fleet.has_logged("no client uses WAIT") && !fleet.has_logged("+data-loss-risk"),
+        "{}",
+        fleet.logs()
+    );
 }

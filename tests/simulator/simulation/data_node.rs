@@ -226,6 +226,8 @@ pub struct DataNode {
     pub has_fixed_config: bool,
     /// Stock only: it restarts from an append-only file. As in Redis 8, that keeps the offset, but no replication ID.
     pub is_append_only: bool,
+    /// `INFO commandstats` shows no `WAIT`.
+    pub is_wait_unused: bool,
     /// The longest round trip to another server: a sync request waits that much longer for its answer.
     pub round_trip_us: u64,
     /// Entries that a partial sync can reach back; `None`: all of them.
@@ -296,6 +298,7 @@ impl DataNode {
             min_replicas: None,
             has_fixed_config: false,
             is_append_only: false,
+            is_wait_unused: false,
             round_trip_us: 0,
             backlog_size: None,
             apply_fault: None,

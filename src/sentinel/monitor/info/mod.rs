@@ -53,6 +53,8 @@ pub struct InstanceInfo {
     pub(crate) aof_fails: bool,
     /// The AOF of a bundled server is not valid until its rewrite ends, as after a full sync.
     pub(crate) aof_awaits_rewrite: bool,
+    /// The size of a stock server's AOF, if it has one.
+    pub(crate) stock_aof_bytes: Option<u64>,
     /// `replica-priority`. 0 means never promote.
     pub priority: i64,
     /// `availability-zone`, if it is a valid name.

@@ -90,6 +90,7 @@ impl InstanceInfo {
                 || info.get("vedette_state").is_some(),
             aof_fails,
             aof_awaits_rewrite,
+            stock_aof_bytes: info.offset("aof_current_size").filter(|_| bundled.is_none()),
             priority: info
                 .number("slave_priority")
                 .or_else(|| info.number("replica_priority"))

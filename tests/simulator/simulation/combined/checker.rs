@@ -41,6 +41,8 @@ struct Write {
     /// Selects the slot.
     key: Key,
     sent_us: u64,
+    /// If it was acknowledged, whether that was before the first fault.
+    acknowledged_before_faults: Option<bool>,
     is_confirmed: bool,
     was_saved: bool,
     /// A fault took it off the last disk of a group.
@@ -94,6 +96,10 @@ impl Checker {
 
     fn write(&mut self, id: u64) -> &mut Write {
         self.writes.get_mut(&id).expect("only clients create keys")
+    }
+
+    pub fn acknowledge(&mut self, id: u64, is_before_faults: bool) {
+        self.write(id).acknowledged_before_faults = Some(is_before_faults);
     }
 
     pub fn confirm(&mut self, id: u64) {
@@ -212,6 +218,12 @@ impl Checker {
 
     /// I32 at the end: a group must not serve without a write that only waits to be overwritten elsewhere.
     pub fn check_master(&mut self, group: usize, on_master: &Values, left_alone: &Values) -> Verdict {
+        for (id, write) in self.writes.iter().filter(|(_, write)| self.owners[write.key] == group) {
+            if let Some(is_before_faults) = write.acknowledged_before_faults {
+                let is_kept = on_master.contains(*id);
+                self.counts.increase(Count::Acknowledged { is_before_faults, is_kept }, 1);
+            }
+        }
         let is_lost = |(id, write): &(&u64, &Write)| {
             write.is_protected() && self.owners[write.key] == group && !on_master.contains(**id)
         };

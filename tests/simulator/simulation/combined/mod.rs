@@ -67,6 +67,7 @@
 //! | I68 | An agent does not keep a master fenced that every sentinel names. |
 
 mod agents;
+mod aof_restarts;
 pub mod checker;
 mod corruption;
 mod defects;
@@ -106,6 +107,8 @@ pub struct CombinedPlan {
     pub has_fixed_config: bool,
     /// Each stock server has an agent.
     pub has_agents: bool,
+    /// No client calls `WAIT`, so an asynchronous group confirms no write.
+    pub omits_wait: bool,
     /// The schedule begins with the first start, before any group has formed.
     pub has_early_faults: bool,
     /// The `failovers-max` of every group. 0 is no limit.
@@ -150,6 +153,7 @@ impl CombinedPlan {
         "level-held",
         "fixed-config",
         "agents",
+        "no-wait",
         "early-faults",
         "failovers-max",
     ];
@@ -175,6 +179,7 @@ impl CombinedPlan {
             "level-held" => self.is_level_held = truth()?,
             "named" => self.is_named = truth()?,
             "fixed-config" => self.has_fixed_config = truth()?,
+            "no-wait" => self.omits_wait = truth()?,
             "agents" => self.has_agents = truth()?,
             "early-faults" => self.has_early_faults = truth()?,
             "failovers-max" => self.failovers_max = value.parse().map_err(|_| invalid("a number"))?,
@@ -199,6 +204,9 @@ impl fmt::Display for CombinedPlan {
         }
         if self.has_agents {
             f.write_str("agents=true ")?;
+        }
+        if self.omits_wait {
+            f.write_str("no-wait=true ")?;
         }
         if self.is_level_held {
             f.write_str("level-held=true ")?;
@@ -289,6 +297,11 @@ pub enum Count {
     WrittenDuringMove,
     /// Missing on the final master, and intact on a server that the sentinels could not discover or recognize.
     LeftToOperator,
+    /// Acknowledged writes, confirmed or not, that the final master has or lacks.
+    Acknowledged {
+        is_before_faults: bool,
+        is_kept: bool,
+    },
     ComparedPositions,
     /// Requests that were answered during or after a planned change, before any fault.
     PlannedRequests,

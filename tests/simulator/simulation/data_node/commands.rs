@@ -17,9 +17,9 @@ impl DataNode {
                 Reply::Error("MISCONF Errors writing to the AOF file: No space left on device".into())
             }
             [name, ..] if name == "PING" => Reply::Simple("PONG".into()),
-            // The simulated clients use WAIT.
             [name, section] if name == "INFO" && section == "COMMANDSTATS" => {
-                Reply::Bulk(b"# Commandstats\r\ncmdstat_wait:calls=1,usec=1\r\n".to_vec())
+                let called = if self.is_wait_unused { "set" } else { "wait" };
+                Reply::Bulk(format!("# Commandstats\r\ncmdstat_{called}:calls=1,usec=1\r\n").into_bytes())
             }
             [name, ..] if name == "INFO" => Reply::Bulk(self.info(now_us).into_bytes()),
             [name, ..] if name == "PUBLISH" => Reply::Integer(0),
@@ -399,6 +399,7 @@ impl DataNode {
         info.field("aof_enabled", u8::from(self.is_append_only));
         if self.is_append_only {
             info.field("aof_base_size", self.keys_loaded)
+                .field("aof_current_size", keys)
                 .field("repl_backlog_active", u8::from(self.backlog));
         }
         info.section("Stats").field("total_commands_processed", keys.saturating_sub(self.keys_loaded));

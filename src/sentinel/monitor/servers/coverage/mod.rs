@@ -142,7 +142,8 @@ pub(crate) fn is_saved_master(group: &Group, copy: &FrozenReplica) -> bool {
 
 /// Whether the copy has every write that this process has confirmed.
 fn has_writes_of(group: &Group, run_id: &RunId, copy: &FrozenReplica) -> bool {
-    (copy.run_id == *run_id && copy.holds(group).is_some())
+    let has_data = || copy.holds(group).is_some() || copy.recency_before_restart(group).is_some();
+    (copy.run_id == *run_id && has_data())
         || has_saved_writes_of(group, run_id, copy)
         || has_fsynced_writes_of(group, run_id, copy)
 }

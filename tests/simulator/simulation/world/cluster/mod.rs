@@ -208,6 +208,7 @@ impl World {
             match &self.plan.combined {
                 Some(combined) => {
                     node.has_fixed_config = combined.has_fixed_config;
+                    node.is_wait_unused = combined.omits_wait;
                     node.is_append_only =
                         combined.persistence == crate::simulation::process::Persistence::AppendOnly;
                 }

@@ -44,6 +44,7 @@ impl World {
     pub(super) fn start_writers(&mut self) {
         for group in 0..self.group_count() {
             for (sends_wait, keeps_master) in [(true, true), (true, false), (false, true)] {
+                let sends_wait = sends_wait && !self.combined().plan.omits_wait;
                 let (rng, master) = (self.rng.fork(), Some(self.cluster().plan.nodes_of(group).start));
                 let (connection, pending, unparsed) = Default::default();
                 let clients = &mut self.combined_mut().clients;
@@ -225,6 +226,7 @@ impl World {
             return;
         };
         combined.health.record_acknowledgement(combined.checker.key_of(id), now_us);
+        combined.checker.acknowledge(id, !combined.has_fault);
         combined.last_acknowledged.insert(group, (node, sent_us));
         if !has_ttl && (self.is_synchronous_since(sent_us) || acks >= quorum) {
             self.checker().confirm(id);

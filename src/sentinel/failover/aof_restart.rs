@@ -1,0 +1,221 @@
+//! Recognizes a stock master that has restarted from its append-only file and can keep its role.
+//!
+//! Such a master takes writes before any sentinel sees it, so replacing it loses acknowledged writes for certain. The
+//! file has no replication ID to compare. If it is no shorter than at the last INFO, it can lack only the writes of
+//! the last moments before an unclean exit. Those are given up, unless clients use `WAIT`, which may have confirmed them.
+//!
+//! Its replicas need a full sync. If it fails again before that, `successor::best_before_restart` chooses among them.
+
+use super::loss;
+use crate::base::model::RunId;
+use crate::base::model::event::EventKind;
+use crate::base::stdx::time::{Duration, Instant};
+use crate::sentinel::ledger::decision::{Cause, Decision};
+use crate::sentinel::ledger::{AOF_RESTART_LEVEL, Failover};
+use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::rule::{GroupView, Output};
+
+/// A master that loads for longer is replaced, because clients would wait longer for it than for a failover.
+const LOAD_WAIT: Duration = Duration::from_secs(1);
+
+/// The committed master, when it last worked and `WAIT` was known to be unused.
+#[derive(Debug)]
+struct Sample {
+    run_id: RunId,
+    aof_bytes: u64,
+    at: Instant,
+}
+
+/// The process that has taken its place.
+#[derive(Debug)]
+struct Restart {
+    run_id: RunId,
+    seen_at: Instant,
+    /// `None` while it loads. It is decided once, because new writes lengthen the file.
+    has_whole_file: Option<bool>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct AofRestart {
+    sample: Option<Sample>,
+    restart: Option<Restart>,
+}
+
+impl AofRestart {
+    /// `is_wait_unused`: `None` without a current reading.
+    pub(crate) fn observe(&mut self, view: &GroupView, is_wait_unused: Option<bool>) {
+        let committed = view.group.run_id.as_ref();
+        if is_wait_unused == Some(false) || !can_fail_over_before_resync(view) {
+            *self = Self::default();
+            return;
+        }
+        if self.sample.as_ref().is_some_and(|it| Some(&it.run_id) != committed) {
+            *self = Self::default();
+        }
+        let Some(info) = view.master_info() else { return };
+        let Some(run_id) = &info.run_id else { return };
+        if Some(run_id) != committed {
+            self.observe_restart(view, run_id, info);
+        } else if is_wait_unused == Some(true) && view.master_matches_ledger() {
+            self.sample = info.stock_aof_bytes.map(|aof_bytes| Sample {
+                run_id: run_id.clone(),
+                aof_bytes,
+                at: view.now,
+            });
+        }
+    }
+
+    fn observe_restart(&mut self, view: &GroupView, run_id: &RunId, info: &InstanceInfo) {
+        let Some(sample) = &self.sample else { return };
+        self.restart.take_if(|restart| restart.run_id != *run_id);
+        // In a longer absence, the host may have lost power, or the files may have been replaced by larger ones.
+        if self.restart.is_none() && view.now.since(sample.at) <= view.group.settings.down_after() {
+            self.restart = Some(Restart { run_id: run_id.clone(), seen_at: view.now, has_whole_file: None });
+        }
+        if let Some(restart) = self.restart.as_mut().filter(|_| !info.loading) {
+            // A previous replication ID comes from a snapshot, whose offset the usual selection compares.
+            let has_loaded_file = info.keys > 0 && info.began_empty.is_none() && info.history2.is_none();
+            let is_whole = has_loaded_file && info.stock_aof_bytes >= Some(sample.aof_bytes);
+            restart.has_whole_file.get_or_insert_with(|| is_whole && !may_be_other_master(view, sample.at));
+        }
+    }
+
+    /// A server that starts as a replica has taken no write, so replacing it loses none.
+    fn restarted_as_master(&self, view: &GroupView) -> Option<&Restart> {
+        let info = view.master_info().filter(|info| info.is_master())?;
+        self.restart.as_ref().filter(|restart| Some(&restart.run_id) == info.run_id.as_ref())
+    }
+
+    pub(crate) fn keeps_role(&self, view: &GroupView) -> bool {
+        self.restarted_as_master(view).is_some_and(|restart| restart.has_whole_file == Some(true))
+    }
+
+    /// Whether the master is loading, and may keep its role if it finishes soon.
+    pub(super) fn is_awaited(&self, view: &GroupView) -> bool {
+        self.restarted_as_master(view)
+            .is_some_and(|it| it.has_whole_file.is_none() && view.now.since(it.seen_at) < LOAD_WAIT)
+    }
+
+    /// Ends the failover if the master keeps its role. Returns whether it does.
+    pub(super) fn reconfirm(&self, view: &GroupView, out: &mut Output, failover: &Failover) -> bool {
+        let Some(restart) = self.restart.as_ref().filter(|_| self.keeps_role(view)) else { return false };
+        // Otherwise the trigger has reported the restart.
+        if failover.cause != Cause::Restarted {
+            out.propose_event(view, &view.group.master, EventKind::Reboot, "");
+        }
+        out.propose(Decision::Reconfirm {
+            group: view.group.name.clone(),
+            epoch: failover.epoch,
+            run_id: restart.run_id.clone(),
+            reason: "restarted with its append-only file, and no client uses WAIT; \
+                     unless it was shut down cleanly, its last writes may be lost"
+                .to_owned(),
+            lost: None,
+            // A risk would discard the former sync sets, which a failover before the resync needs.
+            risk: None,
+        });
+        true
+    }
+}
+
+/// Whether every leader could replace the master if it kept its role and failed again at once.
+fn can_fail_over_before_resync(view: &GroupView) -> bool {
+    view.feature_level >= AOF_RESTART_LEVEL
+        && !view.group.has_recovered_sync_set()
+        && !loss::has_limit(view.group)
+}
+
+/// Whether the stock master of another group has just left its address, and so may be the one that answers here.
+fn may_be_other_master(view: &GroupView, since: Instant) -> bool {
+    view.registry.iter().any(|(_, other)| {
+        let has_just_left = match other.up() {
+            true => other.link_since > since,
+            false => view.now.since(other.valid_at) <= view.group.settings.down_after(),
+        };
+        other.group != view.group.name
+            && other.facts.as_ref().is_some_and(|last| last.bundled.is_none() && last.is_master())
+            && has_just_left
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sentinel::rule::fixture::{FROZEN, Fixture, MASTER};
+
+    const LOADING: &str = "role:master\nloading:1";
+    const EMPTY: &str = "role:master\naof_enabled:1\naof_current_size:900";
+
+    fn master(aof_bytes: u64) -> String {
+        format!("role:master\naof_enabled:1\naof_current_size:{aof_bytes}\ndb0:keys=3")
+    }
+
+    fn at_level(level: u16) -> Fixture {
+        let mut fixture = Fixture::new();
+        fixture.raise_feature_level(level);
+        fixture.group().settings.down_after_ms = 5000;
+        fixture
+    }
+
+    /// The old process had a file of 500 bytes, and each INFO of the new one arrives after its delay in ms.
+    /// Returns whether the master keeps its role, and whether it is awaited.
+    fn judge(mut fixture: Fixture, is_wait_unused: Option<bool>, infos: &[(u64, &str)]) -> (bool, bool) {
+        let mut watch = AofRestart::default();
+        fixture.show(MASTER, &master(500));
+        fixture.with_view(|view| watch.observe(view, is_wait_unused));
+        for (delay_ms, info) in infos {
+            fixture.now = fixture.now + Duration::from_millis(*delay_ms);
+            fixture.show_process(MASTER, "b", info);
+            fixture.with_view(|view| watch.observe(view, None));
+        }
+        fixture.with_view(|view| (watch.keeps_role(view), watch.is_awaited(view)))
+    }
+
+    #[test]
+    fn master_keeps_its_role_only_with_the_whole_file_and_without_wait() {
+        let (kept, awaited, compared) = ((true, false), (false, true), (false, false));
+        let (whole, short) = (&*master(500), &*master(499));
+        let replica = format!("{FROZEN}\naof_enabled:1\naof_current_size:500\ndb0:keys=3");
+        let from_snapshot = format!("{whole}\nmaster_replid2:{}", "a".repeat(40));
+        let rows: &[(&[(u64, &str)], _)] = &[
+            (&[(100, whole)], kept),
+            (&[(100, LOADING)], awaited),
+            (&[(100, LOADING), (500, whole)], kept),
+            (&[(100, LOADING), (1000, LOADING)], compared),
+            (&[(100, short)], compared),
+            (&[(100, short), (100, whole)], compared),
+            (&[(5001, whole)], compared),
+            (&[(100, EMPTY)], compared),
+            (&[(100, "role:master\naof_enabled:0\ndb0:keys=3")], compared),
+            (&[(100, replica.as_str())], compared),
+            (&[(100, from_snapshot.as_str())], compared),
+        ];
+        for (infos, expected) in rows {
+            let with = |is_wait_unused| judge(at_level(AOF_RESTART_LEVEL), is_wait_unused, infos);
+            assert_eq!(with(Some(true)), *expected, "{infos:?}");
+            assert_eq!([with(Some(false)), with(None)], [compared; 2], "{infos:?}");
+        }
+    }
+
+    fn keeps_role(fixture: Fixture) -> bool {
+        judge(fixture, Some(true), &[(100, &master(500))]).0
+    }
+
+    #[test]
+    fn master_is_replaced_if_a_second_failure_would_get_no_failover() {
+        assert!(!keeps_role(at_level(AOF_RESTART_LEVEL - 1)));
+        let mut limited = at_level(AOF_RESTART_LEVEL);
+        limited.group().settings.policy.max_loss_seconds = Some(10);
+        assert!(!keeps_role(limited));
+    }
+
+    #[test]
+    fn only_a_master_that_has_just_died_may_have_taken_the_address() {
+        for (dead_for_ms, expected) in [(0, false), (5000, true)] {
+            let mut fixture = at_level(AOF_RESTART_LEVEL);
+            fixture.add_dead_master_of_other_group(9);
+            fixture.now = fixture.now + Duration::from_millis(dead_for_ms);
+            assert_eq!(keeps_role(fixture), expected, "{dead_for_ms}");
+        }
+    }
+}

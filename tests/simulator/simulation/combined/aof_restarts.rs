@@ -1,0 +1,102 @@
+//! A stock master that restarts from its append-only file, in worlds whose clients do not call `WAIT`.
+
+use super::Count;
+use crate::simulation::schedule::read;
+use crate::simulation::{report, run};
+
+const PLAN: &str = "nodes=3 down-after=2000 lease=500 group-size=3 shards=0 keys=6 bundled=false real-servers=false \
+                    persistence=aof file-mode=async failovers-max=3 no-wait=true chaos=8000";
+const SEEDS: u64 = 3;
+const RESTART: &str = "at 2000 for 100 kill n1 - 0";
+const NO_RESYNC: &str = "at 2050 for 5000 cut-replication n1 - 1";
+const KEPT: &str = "restarted with its append-only file";
+
+struct Story {
+    /// Acknowledged after the first fault, and missing on the final master.
+    lost_writes: u64,
+    events: String,
+    report: String,
+}
+
+impl Story {
+    /// Asserts that the group ends with a master that has every write from before the first fault.
+    fn play(seed: u64, options: &str, faults: &[&str]) -> Self {
+        let schedule = format!("plan seed={seed} {PLAN} {options}\n{}", faults.join("\n"));
+        let (plan, faults) = read(&schedule).expect("the schedule is valid");
+        let outcome = run(plan.clone(), faults);
+        let count = |is_before_faults, is_kept| {
+            outcome.combined.get(Count::Acknowledged { is_before_faults, is_kept })
+        };
+        let report = format!("{schedule}\n{:?}\n{}", outcome.combined, report(&plan, &outcome));
+        assert!(outcome.failure.is_none() && outcome.combined.get(Count::Serving) == 1, "{report}");
+        assert!(count(true, true) > 0 && count(true, false) == 0, "{report}");
+        let events = Vec::from_iter(outcome.trace.iter().map(|(_, line)| line.as_str())).join("\n");
+        Story { lost_writes: count(false, false), events, report }
+    }
+
+    fn has(&self, text: &str) -> bool {
+        self.events.contains(text)
+    }
+}
+
+#[test]
+fn master_keeps_its_role_and_every_acknowledged_write() {
+    for seed in 1..=SEEDS {
+        let story = Story::play(seed, "", &[RESTART]);
+        assert!(
+            story.has(KEPT) && !story.has("+switch-master") && story.lost_writes == 0,
+            "{}",
+            story.report
+        );
+    }
+}
+
+#[test]
+fn second_crash_before_the_resync_is_failed_over() {
+    for seed in 1..=SEEDS {
+        let story = Story::play(seed, "", &[RESTART, NO_RESYNC, "at 3000 for 0 destroy n1 - 0"]);
+        assert!(story.has(KEPT) && story.has("had not resynced"), "{}", story.report);
+    }
+}
+
+#[test]
+fn replica_that_has_resynced_is_preferred() {
+    for host in ["n2", "n3"] {
+        let cut = format!("at 2050 for 5000 cut-replication {host} - 1");
+        let story = Story::play(1, "", &[RESTART, &cut, "at 4000 for 0 destroy n1 - 0"]);
+        assert!(story.has(KEPT) && story.has("+switch-master") && story.lost_writes == 0, "{}", story.report);
+    }
+}
+
+#[test]
+fn second_restart_before_the_resync_keeps_the_earlier_writes() {
+    // With its file, without it, and after a failover.
+    for (down_ms, damage) in [(100, 0), (100, 1), (4000, 0)] {
+        let second = format!("at 3000 for {down_ms} kill n1 - {damage}");
+        let story = Story::play(1, "", &[RESTART, NO_RESYNC, &second]);
+        assert!(story.has(KEPT), "{}", story.report);
+    }
+}
+
+#[test]
+fn new_leader_fails_over_before_the_resync() {
+    let faults = [RESTART, NO_RESYNC, "at 3000 for 1000 kill leader - 0", "at 3000 for 0 destroy n1 - 0"];
+    let story = Story::play(1, "", &faults);
+    assert!(story.has(KEPT) && story.has("had not resynced"), "{}", story.report);
+}
+
+#[test]
+fn master_with_less_data_is_replaced() {
+    for seed in 1..=SEEDS {
+        let story = Story::play(seed, "", &["at 2000 for 100 kill n1 - 1", NO_RESYNC]);
+        assert!(!story.has(KEPT) && story.has("+switch-master"), "{}", story.report);
+    }
+}
+
+#[test]
+fn master_is_replaced_if_clients_call_wait_or_sentinels_are_older() {
+    for options in ["no-wait=false", "level-held=true"] {
+        let story = Story::play(1, options, &[RESTART, NO_RESYNC]);
+        assert!(!story.has(KEPT) && story.has("+switch-master"), "{}", story.report);
+    }
+}
