@@ -22,6 +22,8 @@ pub(crate) fn changed(
     now: Instant,
 ) -> Vec<(Address, ServerRecord)> {
     let level = ledger.feature_level();
+    // Servers that have swapped addresses must swap their records in one entry, or one node uuid would be in none.
+    let keeps_nodes = group.instances().any(|address| has_postponed_node(group, registry, address));
     let mut changed = Vec::new();
     for address in group.instances() {
         let Some(instance) = registry.get(address) else { continue };
@@ -38,7 +40,9 @@ pub(crate) fn changed(
                 (record.absence, record.chained) = (None, false);
                 record.wait_unused = group.is_standby(address)
                     && is_wait_unused(group, address, &committed, &record, wait_unused);
-                note_identity(group, registry, address, facts, &mut record);
+                if !(keeps_nodes && has_other_node(&committed, facts)) {
+                    note_identity(group, registry, address, facts, &mut record);
+                }
             }
             (Some(master), None) => {
                 record.absence = absence(group, address, instance, master, now);
@@ -52,8 +56,11 @@ pub(crate) fn changed(
                     (absence.up_to, record.chained) = (Offset::MAX, true);
                 }
                 if let Some(node) = displaced_node(group, registry, address) {
-                    // Both servers must stay known, so this record now stands for the one that lost its address.
-                    (record.node, record.run_id, record.absence) = (Some(node.to_owned()), None, None);
+                    record.absence = None;
+                    if !keeps_nodes {
+                        // Both servers must stay known, so this record now stands for the one that lost its address.
+                        (record.node, record.run_id) = (Some(node.to_owned()), None);
+                    }
                 }
                 if !group.bundled && record.confirms_while_absent() {
                     // It confirms writes, so a failover must read this very process.
@@ -130,18 +137,39 @@ fn predates_replicas(group: &Group, registry: &Registry, address: &Address, mast
     })
 }
 
-/// If the node of this silent address answers at an address that is recorded for another node, that other node.
+/// If the node of this silent address answers at an address that is recorded for another node, that other node. If
+/// that one has taken a recorded address too, the last node of the chain.
 pub(crate) fn displaced_node<'a>(
     group: &'a Group,
     registry: &Registry,
     address: &Address,
 ) -> Option<&'a str> {
     let recorded = |at: &Address| group.servers.get(at)?.node.as_deref();
-    let node = recorded(address)?;
-    let answers_there = |at: &&Address| {
-        registry.get(at).and_then(Instance::current).and_then(InstanceInfo::node) == Some(node)
+    let displaced_by = |node: &&str| {
+        let answers_there = |at: &&Address| {
+            registry.get(at).and_then(Instance::current).and_then(InstanceInfo::node) == Some(*node)
+        };
+        group.instances().filter(answers_there).filter_map(recorded).find(|other| other != node)
     };
-    group.instances().filter(answers_there).filter_map(recorded).find(|other| *other != node)
+    std::iter::successors(recorded(address), displaced_by).skip(1).take(group.replicas.len()).last()
+}
+
+/// Whether another node answers at this address, and cannot be recorded yet.
+fn has_postponed_node(group: &Group, registry: &Registry, address: &Address) -> bool {
+    let facts = registry.get(address).and_then(Instance::current);
+    facts.zip(group.servers.get(address)).is_some_and(|(facts, record)| {
+        has_other_node(record, facts) && counts_earlier_process(group, address, facts)
+    })
+}
+
+fn has_other_node(record: &ServerRecord, facts: &InstanceInfo) -> bool {
+    record.node.is_some() && record.node.as_deref() != facts.node()
+}
+
+/// Whether an open sync set still counts the process that was at this address before.
+fn counts_earlier_process(group: &Group, address: &Address, facts: &InstanceInfo) -> bool {
+    let mut members = group.sets.iter().filter_map(|set| set.members.get(address));
+    members.any(|member| Some(member) != facts.run_id.as_ref())
 }
 
 /// For each address that joins the group, marks one unresponsive replica as replaced, starting with the one
@@ -190,9 +218,7 @@ fn note_identity(
     facts: &InstanceInfo,
     record: &mut ServerRecord,
 ) {
-    let mut members = group.sets.iter().filter_map(|set| set.members.get(address));
-    if members.any(|member| Some(member) != facts.run_id.as_ref()) {
-        // An open sync set still counts the process that was here before.
+    if counts_earlier_process(group, address, facts) {
         return;
     }
     if group.replicas.is_empty() && facts.bundled.is_some() && facts.supervised().is_none() {
@@ -243,4 +269,48 @@ fn last_write(master: &InstanceInfo) -> Offset {
         .and_then(|bundled| bundled.wrote)
         .filter(|wrote| *wrote > 0)
         .unwrap_or(master.offset)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::model::RunId;
+    use crate::sentinel::ledger::settings::group::Settings;
+    use crate::sentinel::monitor::instances::Link;
+
+    /// The recorded nodes after a check. The master `a` and the replicas `b`, `c` and `d` were at the ports 1 to 4.
+    /// `answering` has the node that has restarted at each port, or `-`.
+    fn recorded_nodes(answering: &str, member_ports: &[u16]) -> String {
+        let (at, now) = (|port| Address::new("h", port), Instant::from_millis(100_000));
+        let mut group = Group::new("m", &at(1), &Settings::with_quorum(1), 1);
+        group.replicas = [2, 3, 4].map(at).into();
+        group.sets[0].members = member_ports.iter().map(|port| (at(*port), RunId::parse("old").unwrap())).collect();
+        let mut registry = Registry::default();
+        for ((port, recorded), node) in (1..).zip("abcd".chars()).zip(answering.chars()) {
+            group.servers.entry(at(port)).or_default().node = Some(recorded.into());
+            let text = format!("run_id:new\nrole:slave\nvedette_role:replica\nvedette_epoch:1\nvedette_node:{node}\n");
+            let facts = InstanceInfo::read(&text, now, 0).filter(|_| node != '-');
+            registry.insert(at(port), Instance { link: Link::Up, facts, ..Instance::new("m", now) });
+        }
+        let master = registry.get(&at(1)).and_then(Instance::current);
+        let records = changed(&group, &registry, master, None, &Ledger::default(), now);
+        group.servers.extend(records);
+        group.servers.values().filter_map(|record| record.node.as_deref()).collect()
+    }
+
+    #[test]
+    fn a_change_of_addresses_keeps_every_node_recorded() {
+        let table: &[(&str, &[u16], &str)] = &[
+            ("acbd", &[], "acbd"),
+            ("ac-d", &[], "acbd"),
+            ("acd-", &[], "acdb"),
+            ("ac-d", &[2], "abcd"),
+            ("acbd", &[2], "abcd"),
+            ("ac-d", &[3, 4], "acbd"),
+            ("axcd", &[], "axcd"),
+        ];
+        for &(answering, members, expected) in table {
+            assert_eq!(recorded_nodes(answering, members), expected, "{answering} {members:?}");
+        }
+    }
 }

@@ -39,13 +39,41 @@ pub(super) fn was_read(
     if members.any(|member| replicas.values().any(|copy| copy.run_id == *member)) {
         return true;
     }
-    let Some(node) = node_of(group, address) else { return replicas.contains_key(address) };
+    let Some(node) = node_of(group, address) else {
+        return was_unidentified_server_read(group, address, master, replicas);
+    };
     if master.into_iter().chain(replicas.values()).any(|copy| copy.node.as_deref() == Some(node)) {
         return true;
     }
     // A new node at the address means that the directory is lost. Another of our nodes means that addresses were swapped.
     let is_ours = |node: &str| group.servers.values().any(|record| record.node.as_deref() == Some(node));
     replicas.get(address).is_some_and(|copy| !copy.node.as_deref().is_some_and(is_ours))
+}
+
+/// Whether a server was read whose node uuid is not known for certain. If the server of another address answers in its
+/// place, the two may have swapped, so that address must be read too.
+fn was_unidentified_server_read(
+    group: &Group,
+    address: &Address,
+    master: Option<&FrozenReplica>,
+    replicas: &Copies,
+) -> bool {
+    let recorded = |at: &Address| group.servers.get(at).and_then(|record| record.node.as_deref());
+    if recorded(address).is_none() && !group.in_open_set(address) {
+        // A server has moved to a new address, and displaced no other.
+        return replicas.contains_key(address);
+    }
+    let mut visited = vec![address];
+    let mut at = address;
+    loop {
+        let Some(copy) = (if *at == group.master { master } else { replicas.get(at) }) else { return false };
+        let is_recorded_at = |other: &&Address| copy.node.is_some() && recorded(other) == copy.node.as_deref();
+        match group.instances().find(is_recorded_at).filter(|_| !visited.iter().any(is_recorded_at)) {
+            Some(left) => at = left,
+            None => return true,
+        }
+        visited.push(at);
+    }
 }
 
 /// The node that was committed for this address, unless the record is out of date or a copied directory shares it.

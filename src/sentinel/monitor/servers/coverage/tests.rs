@@ -138,3 +138,18 @@ fn the_members_before_an_empty_sync_set_replace_a_lost_master() {
     assert_eq!(outcome(&group, [Away, Running, Crashed]).0, [1]);
     assert_eq!(outcome(&group, [Away, Running, Away]).0, [1, 3]);
 }
+
+#[test]
+fn a_moved_master_does_not_count_as_the_member_whose_address_it_took() {
+    let mut group = group(Durability::Async);
+    group.servers.remove(&address(2));
+    let awaited = |group: &Group, master: Option<FrozenReplica>| {
+        let read = |(at, port)| (address(at), copy(port, Server::Crashed).unwrap());
+        let replicas = [(2, 1), (3, 3)].map(read).into();
+        assess(group, &Evidence::new(group, &Registry::default(), master.as_ref(), &replicas)).unread.awaited
+    };
+    assert_eq!(awaited(&group, None), [address(2)]);
+    assert_eq!(awaited(&group, copy(2, Server::Crashed)), []);
+    group.sets[0].members.remove(&address(2));
+    assert_eq!(awaited(&group, None), [], "no server is known to have had this address");
+}
