@@ -27,16 +27,15 @@ impl World {
         match (fault.kind, node) {
             (Kind::Kill | Kind::Bounce, Some(node)) => {
                 let by_size = [Damage::None, Damage::DataFilesLost, Damage::DirectoryLost, Damage::PowerLoss];
-                self.crash(
-                    node,
-                    by_size.get(fault.size as usize).copied().unwrap_or(Damage::FileCutShort),
-                    for_us,
-                );
+                let damage = by_size.get(fault.size as usize).copied().unwrap_or(Damage::FileCutShort);
+                self.crash(node, self.damage_within_group(node, damage), for_us);
             }
             (Kind::CutFile, Some(node)) => self.crash(node, Damage::FileCutShort, for_us),
             (Kind::EditFile, Some(node)) => self.crash(node, Damage::CommandRemoved, for_us),
             (Kind::CorruptFile, Some(node)) => self.crash(node, Damage::Corruption, for_us),
-            (Kind::OldDirectory, Some(node)) => self.crash(node, Damage::OldDirectory, for_us),
+            (Kind::OldDirectory, Some(node)) => {
+                self.crash(node, self.damage_within_group(node, Damage::OldDirectory), for_us);
+            }
             (Kind::Destroy, Some(node)) if self.combined().destroyed.is_empty() => {
                 self.crash(node, Damage::DirectoryLost, for_us);
                 self.combined_mut().destroyed.insert(node);

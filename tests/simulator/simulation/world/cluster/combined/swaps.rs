@@ -2,6 +2,7 @@
 
 use super::environment::Damage;
 use crate::simulation::cluster::group_name;
+use crate::simulation::process::Directory;
 use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::world::{MS, World};
 
@@ -51,6 +52,23 @@ impl World {
     fn would_change_group(&self, nodes: [usize; 2]) -> bool {
         self.cluster().plan.group_size == 1
             && nodes.iter().any(|node| !self.copy_of_directory(*node).has_state_file())
+    }
+
+    /// For the same reason, a server at the address of another group of one loses its data but not its state file.
+    pub(super) fn damage_within_group(&self, node: usize, damage: Damage) -> Damage {
+        let loses_state_file = match damage {
+            Damage::OldDirectory => !self.combined().backups.get(&node).is_some_and(Directory::has_state_file),
+            _ => damage == Damage::DirectoryLost,
+        };
+        let address = &self.nodes[node].node.address;
+        let has_address_of = |other: usize| match self.committed_group(self.group_of(other)) {
+            Some(group) => group.knows(address),
+            None => self.initial_address(other) == *address,
+        };
+        let would_change_group = loses_state_file
+            && self.cluster().plan.group_size == 1
+            && (0..self.plan.nodes).any(|other| other != node && has_address_of(other));
+        if would_change_group { Damage::DataFilesLost } else { damage }
     }
 
     fn rotation_partners(&self, node: usize, size: i64) -> Vec<usize> {
