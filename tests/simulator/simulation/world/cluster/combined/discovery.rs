@@ -26,11 +26,18 @@ pub(super) struct Discovery {
     absent_us: BTreeMap<usize, u64>,
     /// Servers that were absent when another one joined, and have not returned for long.
     may_have_moved: BTreeSet<usize>,
+    /// Servers that were unknown when this fleet adopted a master without a state file. They have the group ID of the
+    /// earlier fleet, until they replicate again.
+    with_earlier_id: BTreeSet<usize>,
 }
 
 impl Discovery {
     pub(super) fn forget(&mut self, node: usize) {
         self.due.remove(&node);
+    }
+
+    pub(super) fn record_replication(&mut self, node: usize) {
+        self.with_earlier_id.remove(&node);
     }
 
     pub(super) fn may_have_moved(&self, node: usize) -> bool {
@@ -52,7 +59,9 @@ impl World {
         let (server, host) = (&self.nodes[node].node, &self.cluster().processes[node]);
         if self.plan.bundled {
             let directory = host.process.as_ref().map_or(&host.directory, |process| &process.directory);
-            return directory.has_state_file() && !self.combined().waits.has_changed_addresses;
+            return directory.has_state_file()
+                && !self.combined().waits.has_changed_addresses
+                && !self.combined().discovery.with_earlier_id.contains(&node);
         }
         let mut ids = server.replid2.map(|(id, _)| id).into_iter().chain([server.replid]);
         ids.any(|id| self.combined().master_replids.contains(&id))
@@ -110,6 +119,18 @@ impl World {
             let info = self.server_info(node).unwrap_or_default();
             follows(&Info::parse(&info), &self.nodes[master].node.address)
         })
+    }
+
+    /// Called when a group has committed another master process. To new sentinels, a master without a state file is
+    /// that of a new group, unless they know of a server that says otherwise.
+    pub(super) fn record_new_group_id(&mut self, group: usize) {
+        let nodes = self.cluster().plan.nodes_of(group);
+        let is_new_master =
+            |node: usize| self.is_committed_master(node) && !self.copy_of_directory(node).has_state_file();
+        if self.combined().operator.has_replaced_fleet && nodes.clone().any(is_new_master) {
+            let unknown = Vec::from_iter(nodes.filter(|node| !self.must_be_known(*node)));
+            self.discovery().with_earlier_id.extend(unknown);
+        }
     }
 
     /// Called when a group has committed another master process. Exempts what only servers hold that its mode or

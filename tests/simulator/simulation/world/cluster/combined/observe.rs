@@ -114,6 +114,7 @@ impl World {
             if info.get("master_link_status") == Some("up") || self.is_committed_master(node) {
                 self.combined_mut().edited.remove(&node);
                 self.combined_mut().rolled_back.remove(&node);
+                self.combined_mut().discovery.record_replication(node);
             }
             // The offset stays 0 until the first replica connects.
             let offset = info.number("master_repl_offset").filter(|offset| *offset > 0);

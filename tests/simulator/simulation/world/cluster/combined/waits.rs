@@ -124,6 +124,7 @@ impl World {
             self.exempt_uncompared_copies(group, earlier.get(&group).map_or(&[], |group| &group.sets));
             if self.has_real_servers() {
                 self.record_rolled_back_writes(group);
+                self.record_new_group_id(group);
             }
         }
     }
