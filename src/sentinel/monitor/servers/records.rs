@@ -284,11 +284,14 @@ mod tests {
         let (at, now) = (|port| Address::new("h", port), Instant::from_millis(100_000));
         let mut group = Group::new("m", &at(1), &Settings::with_quorum(1), 1);
         group.replicas = [2, 3, 4].map(at).into();
-        group.sets[0].members = member_ports.iter().map(|port| (at(*port), RunId::parse("old").unwrap())).collect();
+        group.sets[0].members =
+            member_ports.iter().map(|port| (at(*port), RunId::parse("old").unwrap())).collect();
         let mut registry = Registry::default();
         for ((port, recorded), node) in (1..).zip("abcd".chars()).zip(answering.chars()) {
             group.servers.entry(at(port)).or_default().node = Some(recorded.into());
-            let text = format!("run_id:new\nrole:slave\nvedette_role:replica\nvedette_epoch:1\nvedette_node:{node}\n");
+            let text = format!(
+                "run_id:new\nrole:slave\nvedette_role:replica\nvedette_epoch:1\nvedette_node:{node}\n"
+            );
             let facts = InstanceInfo::read(&text, now, 0).filter(|_| node != '-');
             registry.insert(at(port), Instance { link: Link::Up, facts, ..Instance::new("m", now) });
         }

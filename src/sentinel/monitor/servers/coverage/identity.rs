@@ -67,7 +67,8 @@ fn was_unidentified_server_read(
     let mut at = address;
     loop {
         let Some(copy) = (if *at == group.master { master } else { replicas.get(at) }) else { return false };
-        let is_recorded_at = |other: &&Address| copy.node.is_some() && recorded(other) == copy.node.as_deref();
+        let is_recorded_at =
+            |other: &&Address| copy.node.is_some() && recorded(other) == copy.node.as_deref();
         match group.instances().find(is_recorded_at).filter(|_| !visited.iter().any(is_recorded_at)) {
             Some(left) => at = left,
             None => return true,

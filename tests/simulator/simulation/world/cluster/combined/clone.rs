@@ -1,5 +1,6 @@
 //! A server that starts from a copy of another one's directory, and I36: it never touches the original installation.
 
+use super::discovery::NOTICE_US;
 use crate::simulation::clock::Clock;
 use crate::simulation::combined::Count;
 use crate::simulation::data_node::DataNode;
@@ -7,6 +8,17 @@ use crate::simulation::schedule::{Fault, Kind};
 use crate::simulation::world::{NodeHost, World};
 use vedette::base::model::Address;
 use vedette::base::model::installation::{self, StoredState};
+
+/// What the sentinels had a chance to learn about the latest process of the clone.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Visibility {
+    Unlisted,
+    Listed {
+        since_us: u64,
+    },
+    /// It ran for long enough after its group had listed it.
+    Read,
+}
 
 impl World {
     /// The host of the clone follows those of the installation.
@@ -42,6 +54,7 @@ impl World {
         if let Err(mismatch) = installation::check(stored, configured.as_ref(), None) {
             return self.note(format!("the clone exits: {mismatch}"));
         }
+        self.combined_mut().clone_visibility = Visibility::Unlisted;
         self.nodes[clone].node.restart(true, true);
         let (directory, uuid) = (self.copy_of_directory(original), self.nodes[clone].node.uuid());
         let host = self.process_host(clone);
@@ -71,8 +84,30 @@ impl World {
         }
     }
 
+    /// An announcement names only an address. Until they have read the server there, the sentinels cannot tell a clone
+    /// from a server of the group with confirmed writes.
+    pub(super) fn has_unread_clone(&self, group: usize) -> bool {
+        self.lists_clone(group) && self.combined().clone_visibility != Visibility::Read
+    }
+
+    fn lists_clone(&self, group: usize) -> bool {
+        let address = &self.nodes[self.clone_node()].node.address;
+        self.committed_group(group).is_some_and(|group| group.knows(address))
+    }
+
+    fn track_running_clone(&mut self) {
+        self.combined_mut().clone_visibility = match self.combined().clone_visibility {
+            Visibility::Unlisted if (0..self.group_count()).any(|group| self.lists_clone(group)) => {
+                Visibility::Listed { since_us: self.now_us }
+            }
+            Visibility::Listed { since_us } if self.now_us > since_us + NOTICE_US => Visibility::Read,
+            unchanged => unchanged,
+        };
+    }
+
     pub(super) fn check_clone(&mut self) {
         let Some(text) = self.server_info(self.clone_node()) else { return };
+        self.track_running_clone();
         if text.contains("master_link_status:up") || text.contains("vedette_role:master") {
             self.checkers.fail("I36: a clone has joined the group of its running original".into());
         }

@@ -13,7 +13,7 @@ use vedette::base::model::info::Info;
 use vedette::sentinel::ledger::SyncSet;
 
 /// Enough for a reconnect, an INFO period of 2 s and a commit.
-const NOTICE_US: u64 = 3 * SECOND;
+pub(super) const NOTICE_US: u64 = 3 * SECOND;
 
 /// It starts again with each new fleet.
 #[derive(Default)]

@@ -45,6 +45,7 @@ pub(super) struct Combined {
     pager: pager::Pager,
     waits: waits::Waits,
     discovery: discovery::Discovery,
+    clone_visibility: clone::Visibility,
     /// By lasting network fault, the host whose links it affects.
     lasting_links: BTreeMap<u64, Host>,
     /// Servers that the current fleet has known at some time.
@@ -85,6 +86,7 @@ impl Combined {
             pager: pager::Pager::default(),
             waits: waits::Waits::default(),
             discovery: discovery::Discovery::default(),
+            clone_visibility: clone::Visibility::Unlisted,
             lasting_links: BTreeMap::new(),
             discovered: BTreeSet::new(),
             clients: Vec::new(),

@@ -57,7 +57,9 @@ impl World {
     /// For the same reason, a server at the address of another group of one loses its data but not its state file.
     pub(super) fn damage_within_group(&self, node: usize, damage: Damage) -> Damage {
         let loses_state_file = match damage {
-            Damage::OldDirectory => !self.combined().backups.get(&node).is_some_and(Directory::has_state_file),
+            Damage::OldDirectory => {
+                !self.combined().backups.get(&node).is_some_and(Directory::has_state_file)
+            }
             _ => damage == Damage::DirectoryLost,
         };
         let address = &self.nodes[node].node.address;

@@ -386,7 +386,8 @@ impl World {
         }
         // A restarted stock server cannot show that it is the one that had its address.
         let are_identified = self.plan.bundled && committed.run_id.is_some();
-        let are_all_present = servers.len() == self.cluster().plan.group_size;
+        let are_all_present =
+            servers.len() == self.cluster().plan.group_size && !self.has_unread_clone(group);
         if are_identified && are_all_present && are_files_intact && !is_degraded(committed) {
             proofs.push(Proof::AllServers);
         }
