@@ -137,6 +137,7 @@ fn a_master_that_refuses_writes_starts_no_commit_in_a_script_or_transaction() {
     assert_error(&client.ask(&["EVAL", publish, "0"]), "NOREPLICAS");
     assert_error(&client.ask(&["EVAL", read, "0", "lock"]), "NOREPLICAS");
     assert_error(&queued.line("EXEC"), "EXECABORT Transaction discarded because of: NOREPLICAS");
+    assert!(queued.line("WATCH lock").is_ok());
     assert_eq!(client.ask(&["EVAL", read, "0", "kept"]).as_str(), Some("value"));
 }
 
