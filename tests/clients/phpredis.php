@@ -18,7 +18,8 @@ function master(array $ports): Redis
                 ? new RedisSentinel(['host' => '127.0.0.1', 'port' => $port, 'connectTimeout' => 1, 'readTimeout' => 1])
                 : new RedisSentinel('127.0.0.1', $port, 1, null, 0, 1);
             $address = $sentinel->getMasterAddrByName(GROUP);
-            if (!is_array($address)) {
+            // A null reply arrives as an empty array.
+            if (!is_array($address) || $address === []) {
                 throw new RedisException("sentinel $port names no master");
             }
             $redis = new Redis();
