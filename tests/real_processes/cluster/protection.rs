@@ -6,7 +6,8 @@ use vedette::base::model::cluster::status::Plan;
 
 #[test]
 fn a_weaker_target_gets_slots_only_from_an_operator_and_large_moves_share_a_snapshot() {
-    let fleet = Cluster::start("--shards 1 --replicas 1 --spare-shards 1");
+    // A single sentinel cannot lose its majority, without which it refuses to plan.
+    let fleet = Cluster::start("--shards 1 --replicas 1 --spare-shards 1 --sentinels 1");
     fleet.wait_until_healthy();
     let ask = |port: u16, args: &[&str]| {
         let reply = Wire::connect(port).ask(args);

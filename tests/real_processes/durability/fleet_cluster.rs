@@ -6,7 +6,8 @@ use vedette::base::model::settings::SettingsReport;
 
 #[test]
 fn every_shard_gets_the_mode_and_no_slot_moves_to_a_weaker_one() {
-    let fleet = Cluster::start("--shards 1 --replicas 1 --spare-shards 1");
+    // With a single sentinel, no change of leader can fail a request.
+    let fleet = Cluster::start("--shards 1 --replicas 1 --spare-shards 1 --sentinels 1");
     let ask = |line: &str| Wire::try_connect(fleet.leader()).unwrap().line(line);
     let mode = |group: &str| info_field(fleet.master(group), "vedette_durability").unwrap_or_default();
     fleet.wait_until_healthy();
