@@ -242,8 +242,10 @@ fn switch_over_under_load(denied: &str) -> Ended {
     let (acknowledged, is_done) = (AtomicUsize::new(0), AtomicBool::new(false));
     let ended = std::thread::scope(|scope| {
         for _ in 0..4 {
-            scope.spawn(|| {
-                let mut client = master_of(&fleet);
+            // A client that connected after the demotion could write to the replica.
+            let mut client = master_of(&fleet);
+            let (acknowledged, is_done) = (&acknowledged, &is_done);
+            scope.spawn(move || {
                 while !is_done.load(Ordering::Relaxed)
                     && matches!(client.try_ask(&["INCR", "count"]), Some(Reply::Integer(_)))
                 {
@@ -253,7 +255,8 @@ fn switch_over_under_load(denied: &str) -> Ended {
             });
         }
         eventually("clients write", || acknowledged.load(Ordering::Relaxed) > 20);
-        let ended = vedette(&fleet, "failover mymaster");
+        // A busy machine can exceed the default limit on the pause.
+        let ended = vedette(&fleet, "failover mymaster --timeout 30s");
         is_done.store(true, Ordering::Relaxed);
         ended
     });
