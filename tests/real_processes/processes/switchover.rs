@@ -233,11 +233,12 @@ fn a_transparent_proxy_of_0_2_0_gets_the_refusals_of_an_old_stock_master() {
     let old = fleet.master().unwrap();
     let mut polls = Vec::from_iter(fleet.sentinels.iter().map(|sentinel| Wire::connect(sentinel.port)));
     for poll in &mut polls {
-        for request in
+        // The proxy also polls again when a sentinel refuses to answer during an election.
+        fleet.wait("the sentinel answers the poll", DEADLINE, || {
             [&format!("MASTER {GROUP}"), &format!("GET-MASTER-ADDR-BY-NAME {GROUP}"), "CLUSTER STATUS"]
-        {
-            assert_eq!(poll.line(&format!("SENTINEL {request}")).error(), None);
-        }
+                .iter()
+                .all(|request| poll.line(&format!("SENTINEL {request}")).error().is_none())
+        });
     }
     let mut link = Wire::with_timeout(old, DEADLINE).unwrap();
     link.send(&["BLPOP", "jobs", "0"]).unwrap();
