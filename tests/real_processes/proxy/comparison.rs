@@ -2,7 +2,7 @@
 //! replicated. `VEDETTE_COMPARISON_SEEDS` sets the number of seeds for each state of a fleet.
 
 use super::support::{Proxy, group, switch_over, sync_group};
-use crate::support::fleet::{CLUSTER, Cluster, Data, Fleet, info_field};
+use crate::support::fleet::{CLUSTER, Cluster, Data, Fleet, PATIENT_RAFT, info_field};
 use crate::support::{DEADLINE, Wire, eventually};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
@@ -158,7 +158,10 @@ fn compare(proxy: &Proxy, masters: &[u16], state: &str, can_write: bool) {
 
 #[test]
 fn synchronous_group_when_healthy_and_degraded() {
-    let mut fleet = group("sync").nodes(2).start();
+    // A degraded master whose lease has lapsed closes a direct client instead of refusing its write. This lease outlasts
+    // the stalls of a busy machine. A longer one would delay the failover.
+    let extra = format!("    durability: sync\n{PATIENT_RAFT}lease-milliseconds: 5000\n");
+    let mut fleet = group("sync").nodes(2).extra(extra).start();
     let old = fleet.master().unwrap();
     fleet.wait("writes are synchronous", DEADLINE, || {
         info_field(old, "vedette_durability").unwrap() == "sync"
