@@ -144,8 +144,9 @@ fn a_blocked_client_is_disconnected_if_its_timeout_cannot_be_sent_without_a_leas
     let (mut sentinel, mut worker) = (master.connect(), master.connect());
     worker.send(&["BLPOP", "queue", "0"]);
     await_blocked(&mut sentinel, 1);
-    let reply = sentinel.line("VEDETTE LEASE g 1 0 0 1 1 127.0.0.1:1 DURABILITY sync ACKS 1 DOWNAFTER 100");
-    assert_eq!(reply.error(), None);
+    // With a member in the sync set, the master would soon find itself isolated and close the worker for that reason.
+    let lease = "VEDETTE LEASE g 1 0 0 1 1 , DURABILITY sync ACKS 1 DOWNAFTER 100";
+    assert_eq!(sentinel.line(lease).error(), None);
     master.connect().assert_closed_by("GET k");
     let clients = sentinel.line("CLIENT LIST").as_str().unwrap().to_owned();
     let id =
