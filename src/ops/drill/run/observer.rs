@@ -13,9 +13,9 @@ use crate::ops::drill::scoring::Holding;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Allows for reading a large set.
+/// Allows for reading a large set, and for a stall of the server.
 const READ_DEADLINE: Duration = Duration::from_secs(10);
-/// Maximum attempts to read a server's data.
+/// Maximum attempts to read a server's data, or the master that a sentinel reports.
 const ATTEMPTS: usize = 5;
 
 pub(super) async fn status(target: &DrillTarget, sentinel: &Address) -> Option<Status> {
@@ -107,6 +107,22 @@ pub(super) async fn reported_masters(target: &DrillTarget) -> Vec<(Address, Opti
     masters
 }
 
+/// Like `reported_masters`, for the verdict. A sentinel that names none is asked again, because a stall or an election
+/// at this moment says nothing about the failover.
+pub(super) async fn final_masters(target: &DrillTarget) -> Vec<(Address, Option<Address>)> {
+    let mut masters = reported_masters(target).await;
+    for _ in 1..ATTEMPTS {
+        if masters.iter().all(|(_, named)| named.is_some()) {
+            break;
+        }
+        tokio::time::sleep(CALL_DEADLINE).await;
+        for (sentinel, named) in masters.iter_mut().filter(|(_, named)| named.is_none()) {
+            *named = ask_one(target, sentinel).await;
+        }
+    }
+    masters
+}
+
 /// Reads the drill's keys from one server. Retries so that a briefly overloaded host does not fail the drill.
 pub(super) async fn read_keys(target: &DrillTarget, keys: &Keys, server: &Address, index: usize) -> Holding {
     let mut holding = read_keys_once(target, keys, server, index).await;
@@ -174,7 +190,7 @@ pub(super) async fn write_baseline(
     let mut commands = vec![members, first, late];
     commands.extend(keys.all().map(expire));
     for command in &commands {
-        match client.call(command, CALL_DEADLINE).await {
+        match client.call(command, READ_DEADLINE).await {
             Ok(Reply::Error(text)) => return Err(failed(text)),
             Ok(_) => {}
             Err(error) => return Err(failed(error.to_string())),
@@ -199,5 +215,28 @@ pub(super) async fn clean(target: &DrillTarget, keys: &Keys, master: &Address) -
         Ok(Reply::Integer(_)) => Ok(()),
         Ok(other) => Err(other.error().unwrap_or("unexpected reply type").to_owned()),
         Err(error) => Err(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    #[tokio::test]
+    async fn a_sentinel_that_misses_one_query_still_names_the_final_master() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let sentinel = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
+        tokio::spawn(async move {
+            drop(listener.accept().await);
+            while let Ok((mut stream, _)) = listener.accept().await {
+                while stream.read(&mut [0; 1024]).await.is_ok_and(|count| count > 0) {
+                    let _ = stream.write_all(b"*2\r\n$9\r\n127.0.0.1\r\n$4\r\n6380\r\n").await;
+                }
+            }
+        });
+        let masters = final_masters(&DrillTarget::open("m", std::slice::from_ref(&sentinel))).await;
+        assert_eq!(masters, [(sentinel, Some(Address::new("127.0.0.1", 6380)))]);
     }
 }

@@ -477,7 +477,7 @@ impl<'a> Drill<'a> {
                 return Err("durability was set to async during the drill".to_owned());
             }
         }
-        self.record.named = observer::reported_masters(self.target).await;
+        self.record.named = observer::final_masters(self.target).await;
         let limit = self.elapsed() + CONVERGENCE_TIMEOUT;
         loop {
             let mut holdings = Vec::new();
