@@ -211,6 +211,11 @@ fn status(fleet: &Fleet) -> Value {
     reply.and_then(|reply| serde_json::from_str(reply.as_str()?).ok()).unwrap_or(Value::Null)
 }
 
+fn drill_key(port: u16, purpose: &str) -> Option<String> {
+    let keys = Wire::once(port, &["KEYS", &format!("vedette:drill:*{purpose}")])?;
+    Some(keys.as_array()?.first()?.as_str()?.to_owned())
+}
+
 fn keys_left(fleet: &Fleet) -> usize {
     let master = fleet.master().unwrap();
     let keys = Wire::once(master, &["KEYS", "vedette:drill:*"]).unwrap();
@@ -274,13 +279,12 @@ fn a_lost_write_fails_a_live_drill() {
     let live = LiveDrill::start(&fleet, &["planned", "--cool-down", "0", "--stay"]);
     let mut removed = 0;
     let output = live.follow(|| {
-        if removed > 0 {
+        // The WAIT after a single write may have timed out, and then its loss is allowed.
+        if removed >= 10 {
             return;
         }
         let Some(master) = fleet.master() else { return };
-        let keys = Wire::once(master, &["KEYS", "vedette:drill:*canary"]);
-        let key = keys.and_then(|reply| Some(reply.as_array()?.first()?.as_str()?.to_owned()));
-        let Some(key) = key else { return };
+        let Some(key) = drill_key(master, "canary") else { return };
         for number in 1..=20 {
             let reply = Wire::once(master, &["SREM", &key, &number.to_string()]);
             removed += reply.and_then(|reply| reply.as_integer()).unwrap_or(0);
@@ -306,16 +310,20 @@ fn eviction_under_a_new_memory_limit_is_no_loss() {
     let mut has_evicted = false;
     let output = live.follow(|| {
         let Some(master) = fleet.master().filter(|_| !has_evicted) else { return };
-        let keys = Wire::once(master, &["KEYS", "vedette:drill:*canary"]);
-        if keys.is_none_or(|reply| reply.as_array().is_none_or(|keys| keys.is_empty())) {
+        let Some(baseline) = drill_key(master, "baseline") else { return };
+        let ttl = || Wire::once(master, &["TTL", &baseline]).and_then(|reply| reply.as_integer());
+        // The drill sets the expiry times only after it has created all its keys.
+        if ttl() <= Some(0) {
             return;
         }
         let set_limit = |port, bytes| {
-            Wire::once(port, &["CONFIG", "SET", "maxmemory-policy", "volatile-ttl", "maxmemory", bytes])
+            fleet.write(port, &["CONFIG", "SET", "maxmemory-policy", "volatile-ttl", "maxmemory", bytes]);
         };
         set_limit(master, "1");
         Wire::once(master, &["SET", "page", "1"]);
-        has_evicted = fleet.data.iter().all(|server| set_limit(server.port, "1gb").is_some());
+        fleet.data.iter().for_each(|server| set_limit(server.port, "1gb"));
+        // A master evicts nothing while it lacks its lease or is being replaced.
+        fleet.wait("the server answers", PATIENCE, || ttl().inspect(|&ttl| has_evicted = ttl < 0).is_some());
     });
     assert!(has_evicted, "nothing was evicted in time");
     let card = &scorecards(&output)[0];
