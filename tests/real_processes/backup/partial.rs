@@ -4,12 +4,21 @@ use super::Operator;
 use super::data::{dump_of, run};
 use super::group::start;
 use super::rollback::await_phase;
-use crate::support::Wire;
 use crate::support::fleet::{Data, Fleet, info_field};
+use crate::support::{DEADLINE, Wire};
 use vedette::base::model::restore::RestorePhase;
 
 /// The counters of the work that grows with the whole data set.
 fn snapshots(fleet: &Fleet) -> Vec<String> {
+    // A replica rewrites its file after its first sync, and a bundled one counts a rewrite at its end.
+    fleet.wait("no rewrite is scheduled or running", DEADLINE, || {
+        let is_idle = |port| {
+            let info = Wire::connect(port).line("INFO persistence");
+            let states = ["aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0", "aof_pending_rewrite:0"];
+            states.iter().all(|state| info.as_str().unwrap().contains(state))
+        };
+        fleet.data.iter().all(|server| is_idle(server.port))
+    });
     let fields = ["aof_rewrites", "rdb_saves", "sync_full"];
     fleet.data.iter().flat_map(|server| fields.map(|field| info_field(server.port, field).unwrap())).collect()
 }
