@@ -8,9 +8,10 @@ use crate::support::{Ended, Process, Wire, eventually, eventually_with_logs};
 const EXPORT_FIELD: &str = "vedette_snapshot_export";
 const YIELDED: &str = "a replica waits for a full sync";
 
+/// A stalled transfer must not time out before a slow test has ended.
 fn start(data: Data, nodes: usize) -> Fleet {
     let builder = super::group().data(data).nodes(nodes).sentinels(1).down_after_ms(10_000);
-    builder.directive("repl-diskless-sync-delay", "0").start()
+    builder.directive("repl-diskless-sync-delay", "0").directive("repl-timeout", "3600").start()
 }
 
 /// Writes more than the socket buffers and one part of an upload hold. The values do not compress.
