@@ -280,7 +280,8 @@ fn own_files_work_with_the_shared_state() {
     ok(master, "ACL SAVE");
     assert_eq!(ask(replica, "ACL DELUSER added"), "1");
 
-    ok(fleet.sentinels[0].port, &format!("SENTINEL SHARED SET {GROUP} hz 30 appendonly yes"));
+    let set = ["SENTINEL", "SHARED", "SET", GROUP, "hz", "30", "appendonly", "yes"];
+    fleet.sentinel_command(fleet.sentinels[0].port, &set);
     fleet.wait("the setting applies", DEADLINE, || ask(master, "CONFIG GET hz") == "hz 30 ");
     ok(master, "CONFIG REWRITE");
     assert!(fs::read_to_string(&conf).unwrap().contains("hz 20"));

@@ -25,6 +25,10 @@ fn start(builder: &Builder, text: &str) -> Fleet {
     }
     builder.add_sentinels(&mut fleet);
     fleet.await_ready(fleet.data.len() - 1);
+    // Without a replica, the master may not be supervised yet, and would keep ACL changes to itself.
+    fleet.wait("the master has a lease", DEADLINE, || {
+        info_field(fleet.data[0].port, "vedette_vouched").is_none_or(|lease| lease == "yes")
+    });
     fleet
 }
 
@@ -44,8 +48,14 @@ fn commit(fleet: &Fleet, port: u16, line: &str) -> String {
     reply
 }
 
+/// Even a single sentinel refuses the query for a moment after a stall.
 fn shared(fleet: &Fleet) -> SharedStatus {
-    serde_json::from_str(&ask(fleet.sentinels[0].port, &format!("SENTINEL SHARED STATUS {GROUP}"))).unwrap()
+    let mut reply = String::new();
+    fleet.wait("the sentinel has quorum contact", DEADLINE, || {
+        reply = ask(fleet.sentinels[0].port, &format!("SENTINEL SHARED STATUS {GROUP}"));
+        !reply.starts_with("NOQUORUM")
+    });
+    serde_json::from_str(&reply).expect(&reply)
 }
 
 /// The evidence and the remedy of a problem of this kind, once it is listed.
@@ -113,7 +123,8 @@ fn a_server_that_stays_down_does_not_keep_a_removed_user() {
     let mut fleet =
         start(&Fleet::builder().nodes(3).sentinels(1).down_after_ms(1000), "user guest on >secret\n");
     let [master, replica, lost] = ports(&fleet);
-    ok(master, "ACL SETUSER guest +ping");
+    // With this down-after, a stall of the master starts a failover.
+    assert_eq!(commit(&fleet, master, "ACL SETUSER guest +ping"), "OK");
     fleet.wait("the replicas have the change", DEADLINE, || {
         [replica, lost].iter().all(|&port| query(port, &["ACL LIST"]).contains("+ping"))
     });
@@ -225,7 +236,7 @@ fn user_directives_count_like_the_lines_of_an_aclfile() {
         [master, replica].iter().all(|&port| !accepts(port, "guest secret") && accepts(port, "shop shared"))
     );
     // Only the line of `shop` was written after the last command on its user.
-    let id = info_field(replica, "vedette_group_id").unwrap();
+    let id = info_field(master, "vedette_group_id").unwrap();
     let edits = query(replica, &[&format!("VEDETTE GETSHARED {GROUP} EDITS GROUPID {id}")]);
     assert!(edits.contains("shop") && !edits.contains("guest"), "{edits}");
 }
