@@ -2,6 +2,8 @@
 
 import collections
 import contextlib
+import resource
+import signal
 import subprocess
 import time
 from dataclasses import dataclass, replace
@@ -61,6 +63,14 @@ LIBRARIES = {
 }
 
 
+def abort(process: subprocess.Popen) -> None:
+    """Python and Ruby then log their stacks, which show whether the process waited for a reply."""
+    with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
+        resource.prlimit(process.pid, resource.RLIMIT_CORE, (0, 0))
+        process.send_signal(signal.SIGABRT)
+        process.wait(2)
+
+
 class Workload:
     """The processes of one library. Everything is counted for the event during which it happened, or its job was sent."""
 
@@ -68,7 +78,7 @@ class Workload:
         self.name, self.library, self.machine = name, LIBRARIES[name], machine
         self.journal = Journal(Path(machine.lab.dir, f"{name}.journal"))
         variables = {"JOURNAL": self.journal.path, "DATABASE": list(LIBRARIES).index(name), "JOB_MS": self.library.job_ms}
-        self.launcher = [*LAUNCHER, *environment, *(f"PROOF_{key}={value}" for key, value in variables.items())]
+        self.launcher = [*LAUNCHER, "PYTHONFAULTHANDLER=1", *environment, *(f"PROOF_{key}={value}" for key, value in variables.items())]
         self.processes: dict[str, subprocess.Popen] = {}
         # The number of the current event, from 1.
         self.event = 0
@@ -133,6 +143,8 @@ class Workload:
             failed = dict.fromkeys(self.unproven if self.probed_queues("ack") else [PRODUCER], "hangs")
         for role, measure in failed.items():
             self.failures.append((self.event, role, measure))
+            if measure == "hangs":
+                abort(self.processes[role])
             kill(self.processes[role])
             with Path(self.machine.lab.dir, f"{self.name}-{role}.log").open("a") as log:
                 print(f"== {time.strftime('%T')} event {self.event}: the process above {measure}", file=log)
