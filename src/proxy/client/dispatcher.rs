@@ -29,6 +29,10 @@ pub(super) struct Dispatcher {
     protocol_error: Option<ProtocolError>,
     /// The proxy is stopping, so the client might be unable to record a further job.
     refuses_blocking: bool,
+    /// The next request that leaves no transaction in progress is the last one.
+    is_ending: bool,
+    /// All further input is discarded.
+    has_ended: bool,
 }
 
 impl Dispatcher {
@@ -44,6 +48,15 @@ impl Dispatcher {
         self.refuses_blocking
     }
 
+    pub(super) fn end_after_current_request(&mut self) {
+        self.is_ending = true;
+    }
+
+    /// Whether only further input can complete the client's request or transaction.
+    pub(super) fn needs_input(&self, reader: &RequestReader) -> bool {
+        !self.has_ended && (reader.is_incomplete() || self.transaction.is_in_progress())
+    }
+
     /// Dispatches requests until a barrier, or until the buffers hold `bytes_max`.
     pub(super) fn poll(
         &mut self,
@@ -54,6 +67,9 @@ impl Dispatcher {
     ) -> Outcome {
         let mut count = 0;
         let outcome = loop {
+            if self.has_ended {
+                *reader = RequestReader::default();
+            }
             match self.dispatch_next(cx, reader, links, bytes_max, &mut count) {
                 Ok(true) => {}
                 other => break other.map(drop),
@@ -123,7 +139,9 @@ impl Dispatcher {
             request.details_mut().prefix = prefix;
         }
         *count += 1;
-        self.execute(cx, links, decision, request, size).map(|()| true)
+        self.execute(cx, links, decision, request, size)?;
+        self.has_ended = self.is_ending && !self.transaction.is_in_progress();
+        Ok(true)
     }
 
     /// Returns whether no barrier holds back the next request.

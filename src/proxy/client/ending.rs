@@ -26,6 +26,8 @@ const DRAIN_PAUSE: Duration = Duration::from_millis(20);
 /// How long a drain serves a connection that makes no such pause. It is short, because the closed clients cannot reconnect
 /// meanwhile.
 pub(in crate::proxy) const DRAIN_BUSY_MAX: Duration = Duration::from_millis(100);
+/// How long a drain follows a pipeline whose input never stops at the end of a request or transaction.
+const DRAIN_PIPELINE_MAX: Duration = Duration::from_secs(2);
 
 impl Client {
     /// Precedes a drain. A command that waits for an element is cancelled, and a further one closes the client. All
@@ -112,10 +114,18 @@ impl Client {
     /// At its end, a drain reads only the rest of a request or transaction. It also watches a blocked client, so that no
     /// element is popped for one that has left.
     pub(super) fn refuses_requests(&self) -> bool {
-        let transaction = self.dispatcher.transaction();
         self.requests_end_at().is_some_and(|at| self.cx.now >= at)
-            && !(self.reader.is_incomplete() || transaction.is_open() || transaction.is_watching())
+            && !self.dispatcher.needs_input(&self.reader)
             && self.links.iter().all(|link| link.blocked_at().is_none())
+    }
+
+    /// A bulk load would otherwise last until the process ends, which leaves executed writes unanswered. Only new
+    /// input triggers this, so that the requests that wait for a master are still served.
+    #[inline]
+    pub(super) fn limit_pipeline(&mut self) {
+        if self.drain.is_some_and(|(_, since)| self.cx.now >= since + DRAIN_PIPELINE_MAX) {
+            self.dispatcher.end_after_current_request();
+        }
     }
 
     pub(super) fn cancel_deadline(&self) -> Option<Instant> {
@@ -166,6 +176,26 @@ mod tests {
             assert_eq!(actions.iter().any(|it| matches!(it, Action::Connect { .. })), is_served, "{request}");
             assert_eq!(actions.contains(&Action::Close(CloseReason::Drained)), !is_served, "{request}");
         }
+    }
+
+    #[test]
+    fn a_drain_ends_a_pipeline_that_is_always_within_a_request_and_answers_all_that_it_took() {
+        let at = |ms| Instant::ZERO + Duration::from_millis(ms);
+        let shared = Arc::new(Shared::new(Settings::default()));
+        let topology = Arc::new(Topology::group(Some(Address::new("master", 1)), 1));
+        let mut client = Client::new(shared, "127.0.0.1:1".parse().unwrap(), [0; 16], topology, at(0));
+        // The proxy answers SYNC itself.
+        client.handle(at(0), Input::Received(Socket::Client, b"SY"));
+        client.handle(at(0), Input::Drain);
+        let closed_ms = (100..10_000).step_by(100).find(|&ms| {
+            assert!(client.wants_read(Socket::Client));
+            client.handle(at(ms), Input::Received(Socket::Client, b"NC\r\nSY"));
+            let reply = client.output(Socket::Client).to_vec();
+            assert_eq!(reply.iter().filter(|&&byte| byte == b'\n').count(), 1, "at {ms} ms");
+            client.handle(at(ms), Input::Written(Socket::Client, reply.len()));
+            std::iter::from_fn(|| client.poll_action()).any(|it| it == Action::Close(CloseReason::Drained))
+        });
+        assert_eq!(closed_ms, Some(2000));
     }
 
     #[test]

@@ -158,6 +158,7 @@ impl Client {
                 }
                 self.last_input_at = now;
                 self.reader.extend(bytes);
+                self.limit_pipeline();
             }
             Input::Received(Socket::Link(id), bytes) => self.receive(id, bytes)?,
             Input::Written(Socket::Client, count) => {

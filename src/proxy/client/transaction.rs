@@ -33,8 +33,9 @@ impl Transaction {
         self.multi.is_some()
     }
 
-    pub(super) fn is_watching(&self) -> bool {
-        self.watch.is_some()
+    /// From WATCH or MULTI on.
+    pub(super) fn is_in_progress(&self) -> bool {
+        self.is_open() || self.watch.is_some()
     }
 
     pub(super) fn slot(&self) -> Option<Slot> {

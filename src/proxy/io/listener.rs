@@ -28,6 +28,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub(super) const KEEPALIVE: Duration = Duration::from_secs(60);
 /// How long a client that has all its replies may take to close.
 pub(super) const CLOSE_LIMIT: Duration = Duration::from_secs(1);
+/// How long a stopping relay waits for a client to close or to send more.
+const SILENT_CLOSE_LIMIT: Duration = Duration::from_millis(100);
 
 /// The first byte of a TLS client.
 pub(super) const TLS_HANDSHAKE: u8 = 0x16;
@@ -153,6 +155,16 @@ pub(super) async fn answer_health_request(client: TcpStream, unready: Option<&st
 
 pub(super) async fn reply_and_close(mut client: TcpStream, line: &str) {
     if client.write_all(format!("{line}\r\n").as_bytes()).await.is_ok() {
+        close(client).await;
+    }
+}
+
+/// For a proxy that has closed its port. New clients wait until the process has ended, and a pool does not close an idle
+/// connection before its next use.
+pub(super) async fn close_promptly(mut client: TcpStream) {
+    let _ = client.shutdown().await;
+    let is_silent = timeout(SILENT_CLOSE_LIMIT, client.peek(&mut [0])).await.is_err();
+    if !(is_silent && send_queue::is_empty(&client)) {
         close(client).await;
     }
 }

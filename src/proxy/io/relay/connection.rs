@@ -75,7 +75,11 @@ pub(super) async fn relay(
     };
     copy::run(&mut client, &mut server, &shared.stages, ending, better_server).await;
     drop(server);
-    listener::close(client).await;
+    if shared.stages.is_draining() {
+        listener::close_promptly(client).await;
+    } else {
+        listener::close(client).await;
+    }
 }
 
 async fn has_closed(client: &TcpStream) -> bool {

@@ -6,12 +6,13 @@
 use super::stages::Stages;
 use crate::base::session::outbox::GRACEFUL_CLOSE_MAX;
 use crate::proxy::client::DRAIN_BUSY_MAX;
+use parking_lot::Mutex;
 use socket2::SockRef;
 use std::io;
 use std::net::Shutdown;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -24,6 +25,8 @@ const QUIET: Duration = Duration::from_millis(100);
 const REPLACED_SILENCE: Duration = Duration::from_secs(1);
 /// Ends a connection to a replaced master that keeps sending, such as a subscription.
 const REPLACED_LIMIT: Duration = Duration::from_secs(5);
+/// A server that still sends this long after it began to answer, to a client that keeps up, is taken to send messages.
+const REPLY_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long a server may stay silent after the client has finished sending.
 const CLOSED_SILENCE: Duration = Duration::from_secs(10);
 
@@ -35,6 +38,8 @@ pub(super) enum Ending {
 #[derive(Default)]
 struct Activity {
     is_unanswered: AtomicBool,
+    /// When the server began its last answer, or a drain last saw that answer wait for the client.
+    answered_at: Mutex<Option<Instant>>,
     /// Incremented before and after each write to the client, so it is odd while one is in progress.
     reply_steps: AtomicU64,
     /// No new request is forwarded once the current one has been answered.
@@ -56,6 +61,28 @@ impl Activity {
                 let _ = SockRef::from(server).shutdown(Shutdown::Write);
             }
             sleep(QUIET).await;
+        }
+    }
+
+    /// Returns when only messages are left. A subscriber may get them without a pause, so it would never be `settled`.
+    async fn replies_ended(&self) {
+        sleep(QUIET).await;
+        while self.may_be_replying(Instant::now()) {
+            sleep(QUIET).await;
+        }
+    }
+
+    fn may_be_replying(&self, now: Instant) -> bool {
+        let mut answered_at = self.answered_at.lock();
+        if self.reply_steps.load(Relaxed) % 2 == 1 {
+            *answered_at = Some(now);
+        }
+        self.is_unanswered.load(Relaxed) || answered_at.is_some_and(|at| now < at + REPLY_TIME_MAX)
+    }
+
+    fn note_output(&self, now: Instant) {
+        if self.is_unanswered.swap(false, Relaxed) {
+            *self.answered_at.lock() = Some(now);
         }
     }
 
@@ -139,6 +166,7 @@ pub(super) async fn run(
                     () = stop_busy_client => return,
                     () = forward => return,
                     () = activity.settled(Duration::MAX) => return,
+                    () = activity.replies_ended() => return,
                 }
             }
         }
@@ -192,7 +220,7 @@ async fn copy_requests(
 
 async fn copy_replies(from: &ReadHalf<'_>, to: &mut WriteHalf<'_>, activity: &Activity) -> io::Result<()> {
     while let Some(chunk) = read(from).await? {
-        activity.is_unanswered.store(false, Relaxed);
+        activity.note_output(Instant::now());
         activity.reply_steps.fetch_add(1, Relaxed);
         to.write_all(&chunk).await?;
         activity.reply_steps.fetch_add(1, Relaxed);
@@ -209,6 +237,31 @@ async fn read(from: &ReadHalf<'_>) -> io::Result<Option<Vec<u8>>> {
             Ok(count) => return Ok((count > 0).then_some(chunk)),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn output_counts_as_a_reply_only_soon_after_a_request_or_while_it_waits_for_the_client() {
+        let (activity, start) = (Activity::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        activity.is_unanswered.store(true, Relaxed);
+        assert!(activity.may_be_replying(at(10)));
+        for (second, waits_for_client, expected) in [
+            (10, false, true),
+            (11, false, true),
+            (12, false, false),
+            (20, true, true),
+            (21, false, true),
+            (22, false, false),
+        ] {
+            activity.note_output(at(second));
+            activity.reply_steps.store(waits_for_client.into(), Relaxed);
+            assert_eq!(activity.may_be_replying(at(second)), expected, "second {second}");
         }
     }
 }

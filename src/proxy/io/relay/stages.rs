@@ -35,6 +35,10 @@ impl Stages {
         *self.stage.borrow() != Stage::Serving
     }
 
+    pub(super) fn is_draining(&self) -> bool {
+        *self.stage.borrow() == Stage::Draining
+    }
+
     /// The caller counts as pending from this call on, so that the stop cannot miss a connection that wakes late.
     pub(super) async fn cancelling(&self) -> PendingCancel {
         let pending = self.cancellations.add();
