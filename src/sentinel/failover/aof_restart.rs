@@ -32,7 +32,15 @@ struct Restart {
     run_id: RunId,
     seen_at: Instant,
     /// `None` while it loads. It is decided once, because new writes lengthen the file.
-    has_whole_file: Option<bool>,
+    file: Option<LoadedFile>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LoadedFile {
+    Whole,
+    Shrunk,
+    /// It has loaded no append-only file, or perhaps that of another group.
+    Other,
 }
 
 #[derive(Debug, Default)]
@@ -70,13 +78,16 @@ impl AofRestart {
         self.restart.take_if(|restart| restart.run_id != *run_id);
         // In a longer absence, the host may have lost power, or the files may have been replaced by larger ones.
         if self.restart.is_none() && view.now.since(sample.at) <= view.group.settings.down_after() {
-            self.restart = Some(Restart { run_id: run_id.clone(), seen_at: view.now, has_whole_file: None });
+            self.restart = Some(Restart { run_id: run_id.clone(), seen_at: view.now, file: None });
         }
         if let Some(restart) = self.restart.as_mut().filter(|_| !info.loading) {
             // A previous replication ID comes from a snapshot, whose offset the usual selection compares.
             let has_loaded_file = info.keys > 0 && info.began_empty.is_none() && info.history2.is_none();
-            let is_whole = has_loaded_file && info.stock_aof_bytes >= Some(sample.aof_bytes);
-            restart.has_whole_file.get_or_insert_with(|| is_whole && !may_be_other_master(view, sample.at));
+            restart.file.get_or_insert_with(|| match info.stock_aof_bytes.filter(|_| has_loaded_file) {
+                Some(bytes) if bytes < sample.aof_bytes => LoadedFile::Shrunk,
+                Some(_) if !may_be_other_master(view, sample.at) => LoadedFile::Whole,
+                _ => LoadedFile::Other,
+            });
         }
     }
 
@@ -87,13 +98,17 @@ impl AofRestart {
     }
 
     pub(crate) fn keeps_role(&self, view: &GroupView) -> bool {
-        self.restarted_as_master(view).is_some_and(|restart| restart.has_whole_file == Some(true))
+        self.restarted_as_master(view).is_some_and(|restart| restart.file == Some(LoadedFile::Whole))
+    }
+
+    pub(super) fn has_file_shrunk(&self, view: &GroupView) -> bool {
+        self.restarted_as_master(view).is_some_and(|restart| restart.file == Some(LoadedFile::Shrunk))
     }
 
     /// Whether the master is loading, and may keep its role if it finishes soon.
     pub(super) fn is_awaited(&self, view: &GroupView) -> bool {
         self.restarted_as_master(view)
-            .is_some_and(|it| it.has_whole_file.is_none() && view.now.since(it.seen_at) < LOAD_WAIT)
+            .is_some_and(|it| it.file.is_none() && view.now.since(it.seen_at) < LOAD_WAIT)
     }
 
     /// Ends the failover if the master keeps its role. Returns whether it does.

@@ -123,6 +123,8 @@ pub(crate) struct FailoverAttempt {
     pub(super) hook: HookCall,
     /// The old master's replication state when it stopped taking writes.
     pub(super) stopped_master: Option<FrozenReplica>,
+    /// That master has restarted from an append-only file that is shorter than before.
+    pub(super) has_master_file_shrunk: bool,
     /// When `await_handover` asked a stock master to pause writes.
     pub(super) paused_at: Option<Instant>,
     pub(super) rule_met_at: Option<Instant>,
@@ -146,6 +148,7 @@ impl FailoverAttempt {
             switchover: SwitchoverAttempt::default(),
             hook: HookCall::default(),
             stopped_master: None,
+            has_master_file_shrunk: false,
             paused_at: None,
             rule_met_at: None,
             role_written: false,
@@ -265,6 +268,7 @@ impl FailoverAttempt {
         }
         if master_may_stay(view, failover.cause) {
             self.read_restarted_master(view, out, deps.roles);
+            self.has_master_file_shrunk = deps.aof_restart.has_file_shrunk(view);
         }
         self.freeze(view, out, deps.roles);
         if deps.aof_restart.is_awaited(view) {

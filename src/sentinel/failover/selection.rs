@@ -246,8 +246,8 @@ impl FailoverAttempt {
     }
 
     /// Whether a stock master restarted with less than a replica has under an uncommitted replication ID. This
-    /// happens when the previous master process exited before its replication ID was committed, or when
-    /// the replica restarted from an append-only file.
+    /// happens when the previous master process exited before its replication ID was committed or before the replica
+    /// had resynced, or when the replica restarted from an append-only file.
     fn uncommitted_copy_has_more(&self, view: &GroupView) -> bool {
         let Some(master) = self.stopped_master.as_ref().filter(|_| !view.group.bundled) else {
             return false;
@@ -255,7 +255,10 @@ impl FailoverAttempt {
         let has_keys = |(address, copy): (&Address, &FrozenReplica)| {
             let is_ours = view.standing(address).may_be_promoted(copy, false);
             // Clients may have written to an empty master before it was frozen.
-            let has_more = copy.keys > master.keys && (master.keys == 0 || master.began_empty);
+            let has_lost_data = master.keys == 0
+                || master.began_empty
+                || (self.has_master_file_shrunk && copy.recency_before_restart(view.group).is_some());
+            let has_more = copy.keys > master.keys && has_lost_data;
             is_ours && (has_more || copy.is_ahead_of_loaded(master)) && copy.history != master.history
         };
         master.holds(view.group).is_none() && self.frozen.iter().any(has_keys)

@@ -67,7 +67,12 @@ impl Pair {
     }
 
     fn await_healthy(&self, master: &Process) {
-        let run_id = info_field(master.port, "run_id");
+        // A promotion disconnects clients.
+        let mut run_id = None;
+        self.wait("the master's run ID", || {
+            run_id = info_field(master.port, "run_id");
+            run_id.is_some()
+        });
         self.await_status("a healthy group", |group| {
             group.situation == "ok" && group.master.run_id == run_id && group.failover.is_none()
         });
@@ -198,9 +203,9 @@ fn a_master_that_restarts_from_its_append_only_file_keeps_its_new_writes() {
     fleet.data[at].terminate();
     fleet.data[at].start();
     fleet.wait("the second write", DEADLINE, || write("after"));
+    let run_id = info_field(master, "run_id");
     fleet.sentinels[0].resume();
 
-    let run_id = info_field(master, "run_id");
     fleet.wait("it keeps its role", DEADLINE, || fleet.group_status().master.run_id == run_id);
     fleet.await_replicas(master);
     fleet.await_ready(2);

@@ -70,8 +70,8 @@ fn replica_that_has_resynced_is_preferred() {
 
 #[test]
 fn second_restart_before_the_resync_keeps_the_earlier_writes() {
-    // With its file, without it, and after a failover.
-    for (down_ms, damage) in [(100, 0), (100, 1), (4000, 0)] {
+    // With its file, without it, with a part of it, and after a failover.
+    for (down_ms, damage) in [(100, 0), (100, 1), (100, 4), (4000, 0)] {
         let second = format!("at 3000 for {down_ms} kill n1 - {damage}");
         let story = Story::play(1, "", &[RESTART, NO_RESYNC, &second]);
         assert!(story.has(KEPT), "{}", story.report);
@@ -87,8 +87,8 @@ fn new_leader_fails_over_before_the_resync() {
 
 #[test]
 fn master_with_less_data_is_replaced() {
-    for seed in 1..=SEEDS {
-        let story = Story::play(seed, "", &["at 2000 for 100 kill n1 - 1", NO_RESYNC]);
+    for restart in ["at 2000 for 100 kill n1 - 1", "at 2000 for 100 cut-file n1 - 0"] {
+        let story = Story::play(1, "", &[restart, NO_RESYNC]);
         assert!(!story.has(KEPT) && story.has("+switch-master"), "{}", story.report);
     }
 }

@@ -68,6 +68,11 @@ impl World {
         if matches!(damage, Damage::DataFilesLost | Damage::DirectoryLost) {
             combined.stock_snapshots.remove(&node);
         }
+        // Only in these worlds, so that saved schedules replay unchanged.
+        let is_cut = damage == Damage::FileCutShort && combined.plan.omits_wait;
+        if let Some(Snapshot { data, .. }) = combined.stock_snapshots.get_mut(&node).filter(|_| is_cut) {
+            *data = Rc::new(data[..data.len() / 4].to_vec());
+        }
         let snapshot = combined.stock_snapshots.get(&node).cloned();
         let server = &mut self.nodes[node].node;
         server.kill(false);
