@@ -26,7 +26,7 @@ fn snapshots(fleet: &Fleet) -> Vec<String> {
 #[test]
 fn only_the_selected_keys_are_written() {
     for data in [Data::Bundled, Data::Stock] {
-        let builder = Fleet::builder().data(data).nodes(2).sentinels(1).directive("appendonly", "yes");
+        let builder = Fleet::builder().data(data).nodes(2).sentinels(1).append_only();
         let fleet = builder.directive("repl-diskless-sync-delay", "0").start();
         let (operator, mut wire) = (Operator::of(&fleet), Wire::connect(fleet.data[0].port));
         // The slots of `a` and `b` are 15495 and 3300.
