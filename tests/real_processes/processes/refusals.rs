@@ -73,7 +73,8 @@ fn bundled_switchover_works_without_pause_permission() {
 /// Pauses clients before the switchover, as a pre-stop hook does. By the time of the failover, the pause has
 /// blocked one of the leader's hello messages.
 fn switchover_after_a_pause(data: Data, mode: &str, delay: Duration) {
-    let fleet = start(data);
+    // With a short down-after, a replica that stalls would count as missing, and the failover would be refused.
+    let fleet = Fleet::builder().data(data).start();
     let old = fleet.master().unwrap();
     fleet.write(old, &["SET", "last", "1"]);
     if matches!(data, Data::Stock) {
