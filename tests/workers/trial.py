@@ -18,8 +18,6 @@ STEP_TIMEOUT_S = 180
 LEAD_S = (0.3, 0.8)
 # The time that a crash or a partition lasts after the new master is published.
 FAULT_TAIL_S = 1
-# BullMQ needs up to a minute to recover a stalled job.
-DRAIN_S = 65
 OUTAGE_S = WAIT_S + 5
 
 
@@ -182,8 +180,8 @@ class Trial:
             for number, (self.round, event) in enumerate(schedule, 1):
                 self.play(number, event)
             self.ended.set()
-            deadline = time.monotonic() + DRAIN_S
-            while time.monotonic() < deadline and not all(all(workload.runs().values()) for workload in self.workloads):
+            ended_at = time.monotonic()
+            while any(workload.may_redeliver(time.monotonic() - ended_at) for workload in self.workloads):
                 time.sleep(1)
         finally:
             self.ended.set()

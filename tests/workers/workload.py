@@ -30,6 +30,8 @@ class Library:
     event_interval_ms: int = 100
     # The interval between the jobs that test a worker after an event.
     probe_interval_ms: int = 1000
+    # How long the jobs that are missing after the last event may take. Most libraries have run all earlier jobs before the probe.
+    redelivery_s: int = 3
     # Each has one worker, whose role has the same name.
     queues: tuple[str, ...] = (BUSY, IDLE)
 
@@ -58,7 +60,8 @@ LIBRARIES = {
     "sidekiq": Library(
         ["ruby", f"{HERE}/sidekiq_app.rb", PRODUCER], ["sidekiq", "--concurrency=1", "--queue={}", f"--require={HERE}/sidekiq_app.rb"]
     ),
-    "bullmq": node("bullmq_app.js"),
+    # BullMQ needs up to a minute to recover a stalled job.
+    "bullmq": replace(node("bullmq_app.js"), redelivery_s=65),
     "socket.io": node("socketio_app.js"),
 }
 
@@ -165,6 +168,9 @@ class Workload:
         self.journal.read_new_lines()
         lines = self.journal.lines
         return {int(fields[0]): 0 for fields in lines["ack"]} | collections.Counter(int(fields[0]) for fields in lines["got"])
+
+    def may_redeliver(self, waited_s: float) -> bool:
+        return waited_s < self.library.redelivery_s and not all(self.runs().values())
 
     def counts(self) -> dict[int, collections.Counter[str]]:
         """The measures of each event."""
