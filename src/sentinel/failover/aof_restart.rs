@@ -13,6 +13,7 @@ use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::{AOF_RESTART_LEVEL, Failover};
 use crate::sentinel::monitor::info::InstanceInfo;
+use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::rule::{GroupView, Output};
 
 /// A master that loads for longer is replaced, because clients would wait longer for it than for a failover.
@@ -109,6 +110,17 @@ impl AofRestart {
     pub(super) fn is_awaited(&self, view: &GroupView) -> bool {
         self.restarted_as_master(view)
             .is_some_and(|it| it.file.is_none() && view.now.since(it.seen_at) < LOAD_WAIT)
+    }
+
+    /// Whether a crashed master could keep its role, and may be back unnoticed. It has not refused a connection since
+    /// `began`, or its new process is not identified yet.
+    pub(super) fn may_be_back(&self, view: &GroupView, began: Instant) -> bool {
+        let is_recent = |sample: &Sample| view.now.since(sample.at) <= view.group.settings.down_after();
+        let is_unread = |master: &Instance| match master.up() {
+            true => master.current().is_none() && master.ownership.foreign().is_none(),
+            false => master.link_since < began,
+        };
+        self.sample.as_ref().is_some_and(is_recent) && view.master().is_some_and(is_unread)
     }
 
     /// Ends the failover if the master keeps its role. Returns whether it does.
@@ -222,6 +234,19 @@ mod tests {
         let mut limited = at_level(AOF_RESTART_LEVEL);
         limited.group().settings.policy.max_loss_seconds = Some(10);
         assert!(!keeps_role(limited));
+    }
+
+    #[test]
+    fn crashed_master_is_dialed_once_more_after_the_failover_has_begun() {
+        let (mut fixture, mut watch) = (at_level(AOF_RESTART_LEVEL), AofRestart::default());
+        fixture.show(MASTER, &master(500));
+        fixture.with_view(|view| watch.observe(view, Some(true)));
+        fixture.disconnect(MASTER);
+        let refused_at = fixture.now;
+        fixture.now = refused_at + Duration::from_millis(50);
+        assert!(fixture.with_view(|view| watch.may_be_back(view, view.now)));
+        assert!(!fixture.with_view(|view| watch.may_be_back(view, refused_at)));
+        assert!(!fixture.with_view(|view| AofRestart::default().may_be_back(view, view.now)));
     }
 
     #[test]

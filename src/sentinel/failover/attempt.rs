@@ -271,7 +271,13 @@ impl FailoverAttempt {
             self.has_master_file_shrunk = deps.aof_restart.has_file_shrunk(view);
         }
         self.freeze(view, out, deps.roles);
-        if deps.aof_restart.is_awaited(view) {
+        if failover.cause == Cause::Crashed
+            && view.now.since(self.since) < self.timeout(MASTER_REPLY_WAIT, 3)
+            && deps.aof_restart.may_be_back(view, self.since)
+        {
+            // This takes a round trip, as the freeze does.
+            out.dial_now(&view.group.master);
+        } else if deps.aof_restart.is_awaited(view) {
             out.ensure_info_requested(view, &view.group.master);
         } else {
             self.choose(view, out, deps, failover);

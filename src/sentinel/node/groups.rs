@@ -93,6 +93,7 @@ impl Sentinel {
                     }
                 }
                 Effect::Hangup { instance } => self.monitor.hang_up(instance, actions),
+                Effect::DialNow { instance } => self.monitor.dial_now(&instance, now.mono),
                 Effect::PingNow { instance } => self.monitor.ping_now(&instance, now.mono),
                 Effect::Action(action) => actions.push(action),
             }

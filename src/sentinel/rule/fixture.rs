@@ -63,9 +63,9 @@ impl Fixture {
 
     pub(crate) fn show_process(&mut self, port: u16, run_id: &str, fields: &str) {
         let text = format!("{fields}\nrun_id:{run_id:0>40}\nmaster_replid:{}\n", "a".repeat(40));
-        let facts = InstanceInfo::read(&text, NOW, 0);
+        let facts = InstanceInfo::read(&text, self.now, 0);
         self.registry.remove(&at(port));
-        self.registry.insert(at(port), Instance { link: Link::Up, facts, ..Instance::new("m", NOW) });
+        self.registry.insert(at(port), Instance { link: Link::Up, facts, ..Instance::new("m", self.now) });
     }
 
     /// Adds the master of another group, which last answered at the fixture's start.

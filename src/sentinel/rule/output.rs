@@ -30,6 +30,9 @@ pub(crate) enum Effect {
     PingNow {
         instance: Address,
     },
+    DialNow {
+        instance: Address,
+    },
     /// Pass this action to the shell.
     Action(Action),
 }
@@ -157,6 +160,11 @@ impl Output {
 
     pub(crate) fn ping_now(&mut self, address: &Address) {
         self.result.effects.push(Effect::PingNow { instance: address.clone() });
+    }
+
+    /// Ends the pause before the next connection attempt, if the link is down.
+    pub(crate) fn dial_now(&mut self, address: &Address) {
+        self.result.effects.push(Effect::DialNow { instance: address.clone() });
     }
 
     /// Closes the link, unless it is down or already closing.

@@ -14,6 +14,13 @@ use crate::sentinel::monitor::instances::{Link, PingError};
 const ESTABLISHED_AFTER: Duration = Duration::from_millis(200);
 
 impl Monitor {
+    pub(crate) fn dial_now(&mut self, address: &Address, now: Instant) {
+        if let Some(instance) = self.registry.get_mut(address).filter(|it| matches!(it.link, Link::Down)) {
+            instance.next_dial = now;
+            self.wake_instance(address, now);
+        }
+    }
+
     pub(crate) fn link_up(&mut self, now: Instant, address: &Address) {
         let Some(instance) = self.registry.get_mut(address) else { return };
         instance.link = Link::Up;

@@ -41,8 +41,11 @@ impl Story {
 
 #[test]
 fn master_keeps_its_role_and_every_acknowledged_write() {
-    for seed in 1..=SEEDS {
-        let story = Story::play(seed, "", &[RESTART]);
+    // The second restart ends just before the grace for a crash does.
+    for (seed, restart) in
+        (1..=SEEDS).flat_map(|seed| [(seed, RESTART), (seed, "at 2000 for 295 kill n1 - 0")])
+    {
+        let story = Story::play(seed, "", &[restart]);
         assert!(
             story.has(KEPT) && !story.has("+switch-master") && story.lost_writes == 0,
             "{}",
