@@ -18,6 +18,18 @@ fn vedette(sentinel: u16, line: &str, code: i32) -> Ended {
     ended
 }
 
+/// Repeats a switchover that was aborted, as it is when a server stalls for 2 s. Any other failure is final.
+#[track_caller]
+fn switch_over(sentinel: u16, options: &str) {
+    let line = format!("failover mymaster{options} --sentinel 127.0.0.1:{sentinel}");
+    eventually("the switchover is not aborted", || {
+        let ended = Ended::of(spawn_vedette(line.split(' ')));
+        let is_aborted = ended.stderr.contains("was aborted") && ended.stderr.contains("did not change");
+        assert!(ended.code == Some(0) || is_aborted, "{line}: {ended:?}");
+        !is_aborted
+    });
+}
+
 fn result_of(report: &Value, port: u16) -> &Value {
     let replicas = report["groups"][0]["replicas"].as_array().unwrap();
     replicas.iter().find(|replica| replica["address"] == format!("127.0.0.1:{port}")).unwrap()
@@ -141,7 +153,7 @@ fn a_scheduled_alert_outlasts_a_switchover_and_ends_after_a_clean_run() {
     let fleet = diverged(Data::Bundled, &[&write], "verify: [{name: mymaster, schedule: '* * * * * *'}]\n");
     let (sentinel, promoted) = (fleet.sentinels[0].port, fleet.data[1].port);
     fleet.sentinels[0].await_log("+data-differs");
-    vedette(sentinel, &format!("failover mymaster --to 127.0.0.1:{promoted}"), 0);
+    switch_over(sentinel, &format!(" --to 127.0.0.1:{promoted}"));
 
     let repair = format!("verify --json --repair --save-dir {}", fleet.dir.path().display());
     let ended = vedette(sentinel, &repair, 1);
@@ -190,7 +202,7 @@ fn a_switchover_does_not_choose_a_differing_replica() {
     let (sentinel, [master, bad, good]) = (fleet.sentinels[0].port, [0, 1, 2].map(|at| fleet.data[at].port));
     run(&mut Wire::connect(bad), &["CONFIG SET replica-priority 1"]);
     vedette(sentinel, "verify", 1);
-    vedette(sentinel, "failover mymaster", 0);
+    switch_over(sentinel, "");
     assert_eq!(fleet.await_switch(master, DEADLINE).0, good);
     assert!(vedette(sentinel, "explain mymaster", 0).stdout.contains("had different data"));
 }
@@ -245,7 +257,7 @@ fn a_promoted_differing_replica_is_not_the_source_of_a_repair() {
     let fleet = diverged(Data::Bundled, &["SET value ~"], "");
     let (sentinel, [master, bad]) = (fleet.sentinels[0].port, [0, 1].map(|at| fleet.data[at].port));
     vedette(sentinel, "verify", 1);
-    vedette(sentinel, &format!("failover mymaster --to 127.0.0.1:{bad}"), 0);
+    switch_over(sentinel, &format!(" --to 127.0.0.1:{bad}"));
     let repair = format!("verify --repair --save-dir {}", fleet.dir.path().display());
     for (line, text) in [("verify", "an operator promoted the master"), (&repair, "not repaired")] {
         let ended = vedette(sentinel, line, 1);
@@ -256,7 +268,7 @@ fn a_promoted_differing_replica_is_not_the_source_of_a_repair() {
         status.contains("operator promoted the master") && status.contains("--repair --replica"),
         "{status}"
     );
-    vedette(sentinel, &format!("failover mymaster --to 127.0.0.1:{master}"), 0);
+    switch_over(sentinel, &format!(" --to 127.0.0.1:{master}"));
     vedette(sentinel, &repair, 0);
     assert_eq!(Wire::connect(bad).line("GET value").as_str(), Some("~"));
 }
