@@ -71,6 +71,15 @@ ALLOWANCES = (
         35,
         "the old master is demoted as soon as it is reachable, so a publisher resends its 40 messages while the subscriber reconnects",
     ),
+    # This one follows from --wait. Under Redis Sentinel the publisher exits after 10 s, so its later messages are not counted.
+    Allowance(
+        "relay",
+        "socket.io",
+        "outage",
+        ("lost",),
+        200,
+        "ioredis sends PUBLISH as soon as TCP connects, and does not resend it if the connection closes before it is ready",
+    ),
 )
 
 
