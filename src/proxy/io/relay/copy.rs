@@ -25,7 +25,7 @@ const QUIET: Duration = Duration::from_millis(100);
 const REPLACED_SILENCE: Duration = Duration::from_secs(1);
 /// Ends a connection to a replaced master that keeps sending, such as a subscription.
 const REPLACED_LIMIT: Duration = Duration::from_secs(5);
-/// A server that still sends this long after it began to answer, to a client that keeps up, is taken to send messages.
+/// What a subscriber that keeps up still receives this long after the start of its last reply is taken for messages.
 const REPLY_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long a server may stay silent after the client has finished sending.
 const CLOSED_SILENCE: Duration = Duration::from_secs(10);
@@ -38,6 +38,7 @@ pub(super) enum Ending {
 #[derive(Default)]
 struct Activity {
     is_unanswered: AtomicBool,
+    is_subscriber: AtomicBool,
     /// When the server began its last answer, or a drain last saw that answer wait for the client.
     answered_at: Mutex<Option<Instant>>,
     /// Incremented before and after each write to the client, so it is odd while one is in progress.
@@ -77,12 +78,16 @@ impl Activity {
         if self.reply_steps.load(Relaxed) % 2 == 1 {
             *answered_at = Some(now);
         }
-        self.is_unanswered.load(Relaxed) || answered_at.is_some_and(|at| now < at + REPLY_TIME_MAX)
+        !self.is_subscriber.load(Relaxed)
+            || self.is_unanswered.load(Relaxed)
+            || answered_at.is_some_and(|at| now < at + REPLY_TIME_MAX)
     }
 
-    fn note_output(&self, now: Instant) {
+    fn note_output(&self, now: Instant, chunk: &[u8]) {
         if self.is_unanswered.swap(false, Relaxed) {
             *self.answered_at.lock() = Some(now);
+        } else if starts_with_message(chunk) {
+            self.is_subscriber.store(true, Relaxed);
         }
     }
 
@@ -218,9 +223,15 @@ async fn copy_requests(
     Ok(())
 }
 
+fn starts_with_message(chunk: &[u8]) -> bool {
+    const STARTS: [&[u8]; 3] =
+        [b"3\r\n$7\r\nmessage\r\n", b"3\r\n$8\r\nsmessage\r\n", b"4\r\n$8\r\npmessage\r\n"];
+    matches!(chunk, [b'*' | b'>', rest @ ..] if STARTS.iter().any(|start| rest.starts_with(start)))
+}
+
 async fn copy_replies(from: &ReadHalf<'_>, to: &mut WriteHalf<'_>, activity: &Activity) -> io::Result<()> {
     while let Some(chunk) = read(from).await? {
-        activity.note_output(Instant::now());
+        activity.note_output(Instant::now(), &chunk);
         activity.reply_steps.fetch_add(1, Relaxed);
         to.write_all(&chunk).await?;
         activity.reply_steps.fetch_add(1, Relaxed);
@@ -246,6 +257,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_late_replies_of_a_pipeline_are_not_taken_for_messages() {
+        let (activity, start) = (Activity::default(), Instant::now());
+        activity.is_unanswered.store(true, Relaxed);
+        for now in [start, start + 2 * REPLY_TIME_MAX] {
+            activity.note_output(now, b"+OK\r\n");
+            assert!(activity.may_be_replying(now));
+        }
+    }
+
+    #[test]
     fn output_counts_as_a_reply_only_soon_after_a_request_or_while_it_waits_for_the_client() {
         let (activity, start) = (Activity::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
@@ -259,7 +280,7 @@ mod tests {
             (21, false, true),
             (22, false, false),
         ] {
-            activity.note_output(at(second));
+            activity.note_output(at(second), b"*3\r\n$7\r\nmessage\r\n");
             activity.reply_steps.store(waits_for_client.into(), Relaxed);
             assert_eq!(activity.may_be_replying(at(second)), expected, "second {second}");
         }
