@@ -6,18 +6,21 @@
 //!
 //! Its replicas need a full sync. If it fails again before that, `successor::best_before_restart` chooses among them.
 
-use super::loss;
-use crate::base::model::RunId;
+use super::{loss, successor};
 use crate::base::model::event::EventKind;
+use crate::base::model::{Address, RunId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::{Cause, Decision};
 use crate::sentinel::ledger::{AOF_RESTART_LEVEL, Failover};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::servers::coverage::Copies;
 use crate::sentinel::rule::{GroupView, Output};
 
 /// A master that loads for longer is replaced, because clients would wait longer for it than for a failover.
 const LOAD_WAIT: Duration = Duration::from_secs(1);
+/// In multiples of down-after: for how long a master can keep its role again although no replica has resynced.
+const RESYNC_WAIT_FACTOR: u64 = 3;
 
 /// The committed master, when it last worked and `WAIT` was known to be unused.
 #[derive(Debug)]
@@ -33,21 +36,15 @@ struct Restart {
     run_id: RunId,
     seen_at: Instant,
     /// `None` while it loads. It is decided once, because new writes lengthen the file.
-    file: Option<LoadedFile>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LoadedFile {
-    Whole,
-    Shrunk,
-    /// It has loaded no append-only file, or perhaps that of another group.
-    Other,
+    has_whole_file: Option<bool>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct AofRestart {
     sample: Option<Sample>,
     restart: Option<Restart>,
+    /// The last process that kept its role.
+    kept: Option<RunId>,
 }
 
 impl AofRestart {
@@ -59,12 +56,15 @@ impl AofRestart {
             return;
         }
         if self.sample.as_ref().is_some_and(|it| Some(&it.run_id) != committed) {
-            *self = Self::default();
+            let kept = self.restart.take().filter(|it| it.has_whole_file == Some(true));
+            *self = Self { kept: kept.map(|it| it.run_id), ..Self::default() };
         }
         let Some(info) = view.master_info() else { return };
         let Some(run_id) = &info.run_id else { return };
         if Some(run_id) != committed {
             self.observe_restart(view, run_id, info);
+        } else if info.stock_aof_bytes.is_none() || self.is_resync_overdue(view) {
+            self.sample = None;
         } else if is_wait_unused == Some(true) && view.master_matches_ledger() {
             self.sample = info.stock_aof_bytes.map(|aof_bytes| Sample {
                 run_id: run_id.clone(),
@@ -79,16 +79,13 @@ impl AofRestart {
         self.restart.take_if(|restart| restart.run_id != *run_id);
         // In a longer absence, the host may have lost power, or the files may have been replaced by larger ones.
         if self.restart.is_none() && view.now.since(sample.at) <= view.group.settings.down_after() {
-            self.restart = Some(Restart { run_id: run_id.clone(), seen_at: view.now, file: None });
+            self.restart = Some(Restart { run_id: run_id.clone(), seen_at: view.now, has_whole_file: None });
         }
         if let Some(restart) = self.restart.as_mut().filter(|_| !info.loading) {
             // A previous replication ID comes from a snapshot, whose offset the usual selection compares.
             let has_loaded_file = info.keys > 0 && info.began_empty.is_none() && info.history2.is_none();
-            restart.file.get_or_insert_with(|| match info.stock_aof_bytes.filter(|_| has_loaded_file) {
-                Some(bytes) if bytes < sample.aof_bytes => LoadedFile::Shrunk,
-                Some(_) if !may_be_other_master(view, sample.at) => LoadedFile::Whole,
-                _ => LoadedFile::Other,
-            });
+            let is_whole = has_loaded_file && info.stock_aof_bytes >= Some(sample.aof_bytes);
+            restart.has_whole_file.get_or_insert_with(|| is_whole && !may_be_other_master(view, sample.at));
         }
     }
 
@@ -99,17 +96,34 @@ impl AofRestart {
     }
 
     pub(crate) fn keeps_role(&self, view: &GroupView) -> bool {
-        self.restarted_as_master(view).is_some_and(|restart| restart.file == Some(LoadedFile::Whole))
+        self.restarted_as_master(view).is_some_and(|restart| restart.has_whole_file == Some(true))
     }
 
-    pub(super) fn has_file_shrunk(&self, view: &GroupView) -> bool {
-        self.restarted_as_master(view).is_some_and(|restart| restart.file == Some(LoadedFile::Shrunk))
+    /// Whether the committed master has kept its role under this rule, and one of these members can replace it with
+    /// the data from before the restart. No other member is needed, because no write was confirmed.
+    pub(super) fn can_fall_back(&self, view: &GroupView, replicas: &Copies) -> bool {
+        let is_member = |(address, _): (Address, _)| {
+            replicas.get(&address).is_some_and(|copy| view.group.counts_process(&copy.run_id))
+        };
+        self.was_kept(view) && successor::best_before_restart(view.group, replicas).is_some_and(is_member)
+    }
+
+    fn was_kept(&self, view: &GroupView) -> bool {
+        self.kept.is_some() && self.kept == view.group.run_id
+    }
+
+    /// A master in a crash loop must be replaced before the former sync sets expire.
+    fn is_resync_overdue(&self, view: &GroupView) -> bool {
+        let limit_ms = view.group.settings.down_after_ms.saturating_mul(RESYNC_WAIT_FACTOR);
+        let waited_ms =
+            view.group.former_sets.as_ref().map(|former| view.wall_ms.saturating_sub(former.since_ms));
+        self.was_kept(view) && waited_ms > Some(limit_ms)
     }
 
     /// Whether the master is loading, and may keep its role if it finishes soon.
     pub(super) fn is_awaited(&self, view: &GroupView) -> bool {
         self.restarted_as_master(view)
-            .is_some_and(|it| it.file.is_none() && view.now.since(it.seen_at) < LOAD_WAIT)
+            .is_some_and(|it| it.has_whole_file.is_none() && view.now.since(it.seen_at) < LOAD_WAIT)
     }
 
     /// Whether a crashed master could keep its role, and may be back unnoticed. It has not refused a connection since
@@ -247,6 +261,21 @@ mod tests {
         assert!(fixture.with_view(|view| watch.may_be_back(view, view.now)));
         assert!(!fixture.with_view(|view| watch.may_be_back(view, refused_at)));
         assert!(!fixture.with_view(|view| AofRestart::default().may_be_back(view, view.now)));
+    }
+
+    #[test]
+    fn file_that_awaits_a_rewrite_may_be_stale() {
+        for state in ["aof_rewrite_in_progress:1", "aof_rewrite_scheduled:1", "aof_last_bgrewrite_status:err"]
+        {
+            let (mut fixture, mut watch) = (at_level(AOF_RESTART_LEVEL), AofRestart::default());
+            fixture.show(MASTER, &master(500));
+            fixture.with_view(|view| watch.observe(view, Some(true)));
+            fixture.show(MASTER, &format!("{}\n{state}", master(500)));
+            fixture.with_view(|view| watch.observe(view, None));
+            fixture.show_process(MASTER, "b", &master(500));
+            fixture.with_view(|view| watch.observe(view, None));
+            assert!(!fixture.with_view(|view| watch.keeps_role(view)), "{state}");
+        }
     }
 
     #[test]

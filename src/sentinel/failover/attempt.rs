@@ -123,8 +123,8 @@ pub(crate) struct FailoverAttempt {
     pub(super) hook: HookCall,
     /// The old master's replication state when it stopped taking writes.
     pub(super) stopped_master: Option<FrozenReplica>,
-    /// That master has restarted from an append-only file that is shorter than before.
-    pub(super) has_master_file_shrunk: bool,
+    /// See `AofRestart::can_fall_back`.
+    pub(super) can_fall_back: bool,
     /// When `await_handover` asked a stock master to pause writes.
     pub(super) paused_at: Option<Instant>,
     pub(super) rule_met_at: Option<Instant>,
@@ -148,7 +148,7 @@ impl FailoverAttempt {
             switchover: SwitchoverAttempt::default(),
             hook: HookCall::default(),
             stopped_master: None,
-            has_master_file_shrunk: false,
+            can_fall_back: false,
             paused_at: None,
             rule_met_at: None,
             role_written: false,
@@ -268,9 +268,9 @@ impl FailoverAttempt {
         }
         if master_may_stay(view, failover.cause) {
             self.read_restarted_master(view, out, deps.roles);
-            self.has_master_file_shrunk = deps.aof_restart.has_file_shrunk(view);
         }
         self.freeze(view, out, deps.roles);
+        self.can_fall_back = deps.aof_restart.can_fall_back(view, &self.frozen);
         if failover.cause == Cause::Crashed
             && view.now.since(self.since) < self.timeout(MASTER_REPLY_WAIT, 3)
             && deps.aof_restart.may_be_back(view, self.since)

@@ -124,7 +124,8 @@ impl FailoverAttempt {
         Readings {
             is_rule_met,
             is_lossless,
-            is_all_read: self.all_copies_read(view, failover, coverage) && !may_be_stale,
+            is_all_read: self.can_fall_back
+                || (self.all_copies_read(view, failover, coverage) && !may_be_stale),
             has_awaited: coverage.awaits_replicas(),
             is_forced: failover.cause == Cause::Forced,
             prefers_availability: !view.group.settings.safe(),
@@ -215,7 +216,10 @@ impl FailoverAttempt {
         // Replicas that have not resynced since a stock master's restart still have the writes that they confirmed.
         let before_restart = successor::best_before_restart(group, &self.frozen)
             .filter(|(address, _)| failover.wanted().is_none_or(|wanted| wanted == address));
-        if before_restart.is_some() && !forced && coverage.rule == Rule::Met && self.holders(view).is_empty()
+        if before_restart.is_some()
+            && !forced
+            && (coverage.rule == Rule::Met || self.can_fall_back)
+            && self.holders(view).is_empty()
         {
             return before_restart;
         }
@@ -255,13 +259,10 @@ impl FailoverAttempt {
         let has_keys = |(address, copy): (&Address, &FrozenReplica)| {
             let is_ours = view.standing(address).may_be_promoted(copy, false);
             // Clients may have written to an empty master before it was frozen.
-            let has_lost_data = master.keys == 0
-                || master.began_empty
-                || (self.has_master_file_shrunk && copy.recency_before_restart(view.group).is_some());
-            let has_more = copy.keys > master.keys && has_lost_data;
+            let has_more = copy.keys > master.keys && (master.keys == 0 || master.began_empty);
             is_ours && (has_more || copy.is_ahead_of_loaded(master)) && copy.history != master.history
         };
-        master.holds(view.group).is_none() && self.frozen.iter().any(has_keys)
+        master.holds(view.group).is_none() && (self.can_fall_back || self.frozen.iter().any(has_keys))
     }
 
     /// Whether the old master was read and holds more than every frozen replica.

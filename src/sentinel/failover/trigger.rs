@@ -111,7 +111,8 @@ impl FailoverTrigger {
         {
             return;
         }
-        let feasible = preview.is_feasible(view.group);
+        let feasible =
+            preview.is_feasible(view.group) || self.aof_restart.can_fall_back(view, &preview.candidates);
         let unknown = refusal::regardless_of_copies(view, cause);
         let master = view.master_info().and_then(FrozenReplica::from_facts);
         let coverage = preview_coverage(view.group, view.registry, master.as_ref(), &preview.candidates);

@@ -53,7 +53,7 @@ pub struct InstanceInfo {
     pub(crate) aof_fails: bool,
     /// The AOF of a bundled server is not valid until its rewrite ends, as after a full sync.
     pub(crate) aof_awaits_rewrite: bool,
-    /// The size of a stock server's AOF, if it has one.
+    /// The size of a stock server's AOF. `None` while a rewrite is due, because until the first one ends the file is stale.
     pub(crate) stock_aof_bytes: Option<u64>,
     /// `replica-priority`. 0 means never promote.
     pub priority: i64,

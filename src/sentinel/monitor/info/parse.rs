@@ -90,7 +90,12 @@ impl InstanceInfo {
                 || info.get("vedette_state").is_some(),
             aof_fails,
             aof_awaits_rewrite,
-            stock_aof_bytes: info.offset("aof_current_size").filter(|_| bundled.is_none()),
+            stock_aof_bytes: info.offset("aof_current_size").filter(|_| {
+                bundled.is_none()
+                    && info.offset("aof_rewrite_in_progress") != Some(1)
+                    && info.offset("aof_rewrite_scheduled") != Some(1)
+                    && info.get("aof_last_bgrewrite_status") != Some("err")
+            }),
             priority: info
                 .number("slave_priority")
                 .or_else(|| info.number("replica_priority"))

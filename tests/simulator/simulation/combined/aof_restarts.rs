@@ -82,6 +82,21 @@ fn second_restart_before_the_resync_keeps_the_earlier_writes() {
 }
 
 #[test]
+fn restarted_replica_does_not_block_the_failover_before_the_resync() {
+    let faults = [RESTART, NO_RESYNC, "at 2500 for 100 kill n2 - 0", "at 3000 for 0 destroy n1 - 0"];
+    let story = Story::play(1, "", &faults);
+    assert!(story.has(KEPT) && story.has("+switch-master"), "{}", story.report);
+}
+
+#[test]
+fn crash_loop_is_failed_over_before_the_former_sets_expire() {
+    let mut faults = Vec::from_iter((2..13).map(|at_s| format!("at {at_s}000 for 100 kill n1 - 0")));
+    faults.push("at 2050 for 11000 cut-replication n1 - 1".to_owned());
+    let story = Story::play(1, "chaos=13000", &Vec::from_iter(faults.iter().map(String::as_str)));
+    assert!(story.has(KEPT) && story.has("+switch-master"), "{}", story.report);
+}
+
+#[test]
 fn new_leader_fails_over_before_the_resync() {
     let faults = [RESTART, NO_RESYNC, "at 3000 for 1000 kill leader - 0", "at 3000 for 0 destroy n1 - 0"];
     let story = Story::play(1, "", &faults);
