@@ -90,13 +90,14 @@ impl AofRestart {
     }
 
     /// A server that starts as a replica has taken no write, so replacing it loses none.
-    fn restarted_as_master(&self, view: &GroupView) -> Option<&Restart> {
-        let info = view.master_info().filter(|info| info.is_master())?;
+    fn restarted_as_master(&self, info: Option<&InstanceInfo>) -> Option<&Restart> {
+        let info = info.filter(|info| info.is_master())?;
         self.restart.as_ref().filter(|restart| Some(&restart.run_id) == info.run_id.as_ref())
     }
 
     pub(crate) fn keeps_role(&self, view: &GroupView) -> bool {
-        self.restarted_as_master(view).is_some_and(|restart| restart.has_whole_file == Some(true))
+        self.restarted_as_master(view.master_info())
+            .is_some_and(|restart| restart.has_whole_file == Some(true))
     }
 
     /// Whether the committed master has kept its role under this rule, and one of these members can replace it with
@@ -122,7 +123,9 @@ impl AofRestart {
 
     /// Whether the master is loading, and may keep its role if it finishes soon.
     pub(super) fn is_awaited(&self, view: &GroupView) -> bool {
-        self.restarted_as_master(view)
+        // After the load, it has no current INFO until its clients show that no other fleet uses it.
+        let master = view.master().filter(|master| master.ownership.foreign().is_none());
+        self.restarted_as_master(master.and_then(Instance::latest_info))
             .is_some_and(|it| it.has_whole_file.is_none() && view.now.since(it.seen_at) < LOAD_WAIT)
     }
 
@@ -236,6 +239,26 @@ mod tests {
             assert_eq!(with(Some(true)), *expected, "{infos:?}");
             assert_eq!([with(Some(false)), with(None)], [compared; 2], "{infos:?}");
         }
+    }
+
+    #[test]
+    fn loaded_master_is_awaited_until_it_is_identified() {
+        let (mut fixture, mut watch) = (at_level(AOF_RESTART_LEVEL), AofRestart::default());
+        let mut observe = |fixture: &Fixture| {
+            fixture.with_view(|view| {
+                watch.observe(view, Some(true));
+                (watch.keeps_role(view), watch.is_awaited(view))
+            })
+        };
+        fixture.show(MASTER, &master(500));
+        observe(&fixture);
+        fixture.show_process(MASTER, "b", LOADING);
+        observe(&fixture);
+        fixture.show_process(MASTER, "b", &master(500));
+        fixture.await_identification(MASTER);
+        assert_eq!(observe(&fixture), (false, true));
+        fixture.show_process(MASTER, "b", &master(500));
+        assert_eq!(observe(&fixture), (true, false));
     }
 
     fn keeps_role(fixture: Fixture) -> bool {

@@ -8,6 +8,7 @@ use crate::sentinel::ledger::settings::group::Settings;
 use crate::sentinel::ledger::{Group, Ledger, Pause};
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, Link, Registry};
+use crate::sentinel::monitor::servers::Ownership;
 use std::collections::BTreeMap;
 
 const NOW: Instant = Instant::from_millis(100_000);
@@ -75,6 +76,10 @@ impl Fixture {
         let dead = Instance { link: Link::Down, facts: server.facts.clone(), ..Instance::new("other", NOW) };
         self.registry.remove(&at(port));
         self.registry.insert(at(port), dead);
+    }
+
+    pub(crate) fn await_identification(&mut self, port: u16) {
+        self.registry.get_mut(&at(port)).unwrap().ownership = Ownership::pending();
     }
 
     pub(crate) fn raise_feature_level(&mut self, level: u16) {

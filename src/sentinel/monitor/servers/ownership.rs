@@ -43,6 +43,11 @@ pub struct Ownership {
 }
 
 impl Ownership {
+    #[cfg(test)]
+    pub(crate) fn pending() -> Self {
+        Ownership { verdict: Verdict::Pending, ..Self::default() }
+    }
+
     pub(crate) fn is_ours(&self) -> bool {
         self.verdict == Verdict::Ours
     }
