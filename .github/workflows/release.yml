@@ -1,0 +1,75 @@
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        include:
+          - { architecture: amd64, runner: ubuntu-24.04 }
+          - { architecture: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    env:
+      ARCHITECTURE: ${{ matrix.architecture }}
+    steps:
+      - uses: actions/checkout@v4
+      - name: Check that the tag names the version
+        run: |
+          version=$(python3 -c 'import tomllib; print(tomllib.load(open("Cargo.toml", "rb"))["package"]["version"])')
+          if [ "$GITHUB_REF_NAME" != "v$version" ]; then
+            echo "The tag is $GITHUB_REF_NAME, but Cargo.toml has version $version. Tag this commit as v$version." >&2
+            exit 1
+          fi
+          echo "VERSION=$version" >>"$GITHUB_ENV"
+      # On Debian 12, because the runner's newer C library would exclude that system and the image's base.
+      - name: Build the Debian package
+        run: >-
+          docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/src" --workdir /src
+          --env CARGO_HOME=/src/target/cargo-home --env SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)"
+          rust:1.95-bookworm packaging/debian/build --output target/dist
+      - name: Build the tarball
+        run: |
+          tarball=$(packaging/tarball target/dist/*.deb)
+          mkdir -p target/release
+          tar --extract --file "$tarball" --directory target/release --strip-components 2 --wildcards '*/bin/vedette'
+      - name: Build the image
+        run: |
+          docker build --file Containerfile --build-arg BINARY_FROM=prebuilt --tag "vedette:$VERSION" .
+          docker run --rm "vedette:$VERSION" --version
+          docker save --output "target/dist/vedette-image_${VERSION}_$ARCHITECTURE.tar" "vedette:$VERSION"
+          gzip -9 --no-name target/dist/vedette-image_*.tar
+      # CI runs only on x86-64, so this is the only run of the Arm program before its release.
+      - name: Run a failover drill
+        run: target/release/vedette drill kill --durability sync
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.architecture }}
+          path: target/dist/*
+          if-no-files-found: error
+
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          merge-multiple: true
+      - name: Write the checksums
+        run: sha256sum vedette* >SHA256SUMS
+      - name: Draft the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: >-
+          gh release create "$GITHUB_REF_NAME" --verify-tag --draft --title "Vedette ${GITHUB_REF_NAME#v}"
+          --notes "CHANGELOG.md lists the changes, and what to do before an upgrade." vedette* SHA256SUMS
