@@ -85,6 +85,14 @@ impl Now {
     pub const fn at_millis(ms: u64) -> Self {
         Now { mono: Instant::from_millis(ms), wall: Wall(1_700_000_000_000 + ms) }
     }
+
+    /// The moment at which the monotonic clock shows `mono`, unless that is earlier. The wall time is rounded down, so
+    /// that it is never ahead of the next real reading.
+    #[inline]
+    pub(crate) fn advanced_to(self, mono: Instant) -> Now {
+        let mono = mono.max(self.mono);
+        Now { mono, wall: Wall(self.wall.0.saturating_add((mono.0 - self.mono.0) / 1000)) }
+    }
 }
 
 #[cfg(test)]

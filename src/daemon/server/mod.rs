@@ -237,6 +237,8 @@ async fn run_loop(
         let resident_bytes = if now.mono >= memory_at { resident_bytes() } else { 0 };
         let (wakeup, oom_now) = {
             let mut server = engine.server.lock();
+            // A slow command may have held the lock.
+            let now = clock::now();
             server.handle(now, input, &mut actions);
             for input in waiting {
                 server.handle(now, input, &mut actions);

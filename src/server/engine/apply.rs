@@ -1,6 +1,7 @@
 //! The calls of the link to the master: applies its stream and installs its snapshots.
 
 use super::Server;
+use super::batch_time::BatchTime;
 use crate::base::model::carrier::StateRecord;
 use crate::base::model::cluster::SlotSet;
 use crate::base::model::restore::RestoreId;
@@ -88,8 +89,9 @@ impl Server {
     ) -> Result<(), LinkFault> {
         let mut scratch = Vec::new();
         let clock = self.scripting.clock().unwrap_or(|| Instant::ZERO);
-        let mut lap = clock();
+        let mut time = BatchTime::new(now, &clock);
         while let Some(end) = progress.next_unit(&self.cx, batch, buffer)? {
+            let now = time.now();
             let name = batch.word(progress.done, 0, buffer).unwrap_or_default();
             if self.replication.is_loading() && !needs_no_data(name) {
                 break;
@@ -107,9 +109,7 @@ impl Server {
                 match self.apply_one(now, session, &argv, &mut scratch, progress) {
                     Ok(None) => {}
                     Ok(Some(command)) => {
-                        let done_at = clock();
-                        self.cx.recorder().record_call(now, session, command, done_at.since(lap), &argv);
-                        lap = done_at;
+                        self.cx.recorder().record_call(now, session, command, time.lap(), &argv)
                     }
                     Err(fault) => {
                         let Err(fault) = progress.skip(session.db, &argv, fault) else { continue };

@@ -91,10 +91,14 @@ impl Server {
     /// Serves clients blocked on keys modified since the last call, in arrival order.
     pub(crate) fn serve_ready(&mut self, now: Now) {
         self.blocking.end_forbidden_waits(&mut self.cx);
+        if !self.blocking.has_ready() {
+            return;
+        }
+        // The command that changed the keys may have been slow.
+        let now = self.cx.metrics.clock().map_or(now, |clock| now.advanced_to(clock()));
         // Serving a blocked client is a write, so it needs the write lease and must not be refused. The keys
         // stay queued until the first tick at which it can run.
-        if !self.blocking.has_ready()
-            || self.restore.holds_clients()
+        if self.restore.holds_clients()
             || self.replication.lacks_lease(now.mono)
             || self.commits.is_refusing()
         {

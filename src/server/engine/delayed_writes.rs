@@ -1,11 +1,11 @@
 //! Runs the requests of an attached link, whose writes may have to wait until the proxy confirms earlier replies.
 
 use super::Server;
+use super::batch_time::BatchTime;
 use super::execute::Requests;
 use crate::base::resp::proxy::{self, Request};
 use crate::base::session::outbox::Hold;
 use crate::base::session::{Close, Session, Stop, Turn};
-use crate::base::stdx::time::{Instant, Now};
 use crate::server::Level;
 
 /// A proxy may send this much besides one request of the largest size.
@@ -14,16 +14,15 @@ const PIPELINE_BYTES_MAX: u64 = 16 << 20;
 impl Server {
     pub(super) fn run_link_batch(
         &mut self,
-        now: Now,
+        time: &mut BatchTime<'_>,
         session: &mut Session,
         mut input: Requests<'_>,
-        stopwatch: &dyn Fn() -> Instant,
         out: &mut Vec<u8>,
     ) -> Turn {
         let (mut stop, mut gated) = (Stop::No, None);
         while stop == Stop::No {
             if session.link.delayed.is_empty() {
-                let turn = self.run_batch::<true>(now, session, input, stopwatch, out);
+                let turn = self.run_batch::<true>(time, session, input, out);
                 (input.next, stop, gated) = (turn.executed, turn.stop, Hold::join(gated, turn.gated));
                 if !std::mem::take(&mut session.link.needs_ack) {
                     break;
@@ -40,7 +39,7 @@ impl Server {
                 && let Some((batch, next)) = session.link.delayed.pop_front()
             {
                 let delayed = Requests { batch: &batch, buffer: &[], next };
-                let turn = self.run_batch::<true>(now, session, delayed, stopwatch, out);
+                let turn = self.run_batch::<true>(time, session, delayed, out);
                 (stop, gated) = (turn.stop, Hold::join(gated, turn.gated));
                 session.link.delayed.push_front(batch, turn.executed);
                 if std::mem::take(&mut session.link.needs_ack) {

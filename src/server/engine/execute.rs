@@ -1,5 +1,6 @@
 //! The hot path: a batch of requests of one session, run in one call under the engine's lock.
 
+use super::batch_time::BatchTime;
 use super::proxy::ProxyOutcome;
 use super::role_loss::is_role_error;
 use crate::base::resp::spec::{MAY_REPLICATE, READONLY, RUNS_SCRIPT, SUPERVISOR, WRITE};
@@ -37,8 +38,8 @@ pub(super) struct Requests<'a> {
 }
 
 impl Server {
-    /// Runs the requests of `batch`, parsed from `buffer`, and appends their replies to `out`. All requests
-    /// share one `now`. `stopwatch` is used only for SLOWLOG and command statistics.
+    /// Runs the requests of `batch`, parsed from `buffer`, and appends their replies to `out`. The first
+    /// request runs at `now`. `stopwatch` reads the monotonic clock, and is called after each request.
     pub fn execute_batch(
         &mut self,
         now: Now,
@@ -53,36 +54,35 @@ impl Server {
             return Turn { executed: 0, stop, gated: None, authenticated: false };
         };
         let requests = Requests { batch, buffer, next: 0 };
+        let mut time = BatchTime::new(now, stopwatch);
         let mut turn =
             Turn { executed: 0, stop: Stop::No, gated: None, authenticated: session.authenticated };
         if !session.is_attached {
-            turn = self.run_batch::<false>(now, &mut session, requests, stopwatch, out);
+            turn = self.run_batch::<false>(&mut time, &mut session, requests, out);
         }
         // The batch may have begun with VPROXY ATTACH.
         if session.is_attached && turn.stop == Stop::No {
             let rest = Requests { next: turn.executed, ..requests };
-            let last = self.run_link_batch(now, &mut session, rest, stopwatch, out);
+            let last = self.run_link_batch(&mut time, &mut session, rest, out);
             turn = Turn { gated: Hold::join(turn.gated, last.gated), ..last };
         }
         self.cx.hub.put_back(session);
-        self.end_of_turn(now);
+        self.end_of_turn(time.now());
         turn
     }
 
     /// Compiled twice, so that other clients pay nothing per request for the links of a proxy.
     pub(super) fn run_batch<const IS_ATTACHED: bool>(
         &mut self,
-        now: Now,
+        time: &mut BatchTime<'_>,
         session: &mut Session,
         Requests { batch, buffer, next }: Requests<'_>,
-        stopwatch: &dyn Fn() -> Instant,
         out: &mut Vec<u8>,
     ) -> Turn {
         let id = session.id;
         if !IS_ATTACHED {
-            session.last_interaction = now.mono;
+            session.last_interaction = time.now().mono;
         }
-        let mut lap = now.mono;
         let out_before = out.len();
         // Messages already queued for this session precede its replies.
         let drained = drain_before_reply(session, out);
@@ -103,6 +103,7 @@ impl Server {
             if argv.is_empty() {
                 continue;
             }
+            let now = time.now();
             if IS_ATTACHED {
                 if proxy::is_command(argv[0]) {
                     match self.proxy_command(now, session, &argv, out) {
@@ -177,14 +178,12 @@ impl Server {
                         gated,
                         self.commits.reply_hold(&self.cx, &self.persistence, session, wrote, shown),
                     );
-                    let end = stopwatch();
                     let call =
-                        Call { command, took: end.since(lap), request_bytes, reply_bytes: out.len() - mark };
+                        Call { command, took: time.lap(), request_bytes, reply_bytes: out.len() - mark };
                     match session.blocked {
                         true => self.cx.recorder().record_blocked_call(now, id, call, &argv),
                         false => self.cx.recorder().record_client_call(now, session, call, &argv),
                     }
-                    lap = end;
                 }
                 // CLIENT CACHING NO must not pass on to the next request, whose keys the client will cache.
                 RequestOutcome::Refused if session.multi.is_none() || session.link.is_halted => {

@@ -5,6 +5,7 @@ pub(super) mod admin;
 mod admit;
 pub(super) mod aof;
 mod apply;
+mod batch_time;
 pub(super) mod blocking;
 mod call;
 pub(super) mod cluster;

@@ -24,7 +24,7 @@ pub(crate) struct Metrics {
     large_requests: slowlog::Slowlog,
     large_replies: slowlog::Slowlog,
     pending_calls: calls::PendingCalls,
-    /// Measures the duration of background work.
+    /// Measures how long work takes.
     clock: Option<fn() -> Instant>,
     /// Microsecond clock, for display only. Decisions use the millisecond time in `Now`.
     wall_clock: Option<fn() -> u64>,
