@@ -26,7 +26,7 @@ use crate::sentinel::replicas::lease::LeaseTracker;
 use crate::sentinel::replicas::master_sample::MasterSample;
 use crate::sentinel::replicas::refusals::Refusals;
 use crate::sentinel::roles::{Delivery, RoleSender, Wanted, persist_role};
-use crate::sentinel::rule::{GroupView, Output, PROPAGATION_POLL};
+use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
 
 const RECHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -166,9 +166,18 @@ impl FailoverAttempt {
         self.epoch
     }
 
-    /// Records the master's reply to CLIENT PAUSE.
-    pub(crate) fn record_pause_reply(&mut self, now: Instant, reply: &Reply) {
-        self.switchover.pause.record_reply(now, reply);
+    /// Records the master's reply to a CLIENT PAUSE that was sent at `asked_at`. A late reply from an earlier attempt is
+    /// ignored, because the rollback has ended that pause.
+    pub(crate) fn record_pause_reply(
+        &mut self,
+        now: Instant,
+        asked_at: Instant,
+        last_info: Option<&InstanceInfo>,
+        reply: &Reply,
+    ) {
+        if asked_at >= self.since {
+            self.switchover.pause.record_reply(now, asked_at, last_info.map(|info| info.asked_at), reply);
+        }
     }
 
     /// The stopped old master, if any, and the frozen replicas.
@@ -371,9 +380,7 @@ impl FailoverAttempt {
         roles: &mut RoleSender,
         failover: &Failover,
     ) {
-        if view.switch_propagating {
-            out.check_again_at(view.now + PROPAGATION_POLL);
-        } else if failover.cause.planned() {
+        if failover.cause.planned() && !view.switch_propagating {
             self.switchover.pause.release(view, out, roles, failover, self.inherited);
         }
         if !view.group.bundled && !self.role_written && view.master_matches_ledger() {

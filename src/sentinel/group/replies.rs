@@ -8,7 +8,7 @@ use crate::base::stdx::time::Instant;
 use crate::sentinel::failover::pre_hook::Verdict;
 use crate::sentinel::injected_bugs::InjectedBugs;
 use crate::sentinel::ledger::Group;
-use crate::sentinel::monitor::instances::Instance;
+use crate::sentinel::monitor::instances::{Instance, PendingRequest};
 use crate::sentinel::monitor::request::Request;
 use crate::sentinel::replicas::lease::LeaseReply;
 
@@ -44,13 +44,13 @@ impl GroupRuntime {
         &mut self,
         now: Instant,
         from: Sender,
-        request: &Request,
+        asked: &PendingRequest,
         reply: &Reply,
         bugs: InjectedBugs,
     ) -> bool {
         let Sender { address, instance, group } = from;
         let (leader, generation) = (&mut self.leader, instance.generation);
-        match request {
+        match &asked.request {
             Request::Lease { .. } if bugs.any_stamp_counts => {
                 leader.lease.accept_any_reply(now, address, generation, reply);
             }
@@ -67,7 +67,7 @@ impl GroupRuntime {
             }
             Request::PauseWrites { .. } => {
                 if let Some(attempt) = leader.failover.attempt_mut() {
-                    attempt.record_pause_reply(now, reply);
+                    attempt.record_pause_reply(now, asked.at, instance.latest_info(), reply);
                 }
             }
             Request::ReadMinReplicas | Request::SetMinReplicas { .. } | Request::SetMinReplicasLag { .. } => {

@@ -35,16 +35,11 @@ use crate::sentinel::roles::min_replicas::MinReplicasManager;
 use crate::sentinel::roles::retired::RetiredWatcher;
 use crate::sentinel::roles::{OutageWatch, Repointer, RoleSender};
 
-/// Time for connected sentinels to learn of a new master.
-const SWITCH_PROPAGATION_LIMIT: Duration = Duration::from_millis(20);
-
 /// This sentinel's in-memory state for one group. Everything except `leader` outlasts a change of term.
 #[derive(Debug)]
 pub(crate) struct GroupRuntime {
     /// The addresses that this sentinel's configuration file gives for the group.
     pub(super) configured: Vec<Address>,
-    /// Index and local apply time of the last master switch, while other sentinels may not have it yet.
-    recent_switch: Option<(u64, Instant)>,
     pub(super) health: GroupHealth,
     pub(crate) problems_checked_at: Option<Instant>,
     pub(super) offsets: OffsetHistory,
@@ -116,7 +111,6 @@ impl GroupRuntime {
     pub(crate) fn new(now: Instant, configured: Vec<Address>) -> Self {
         GroupRuntime {
             configured,
-            recent_switch: None,
             problems_checked_at: None,
             health: GroupHealth::default(),
             offsets: OffsetHistory::default(),
@@ -188,25 +182,6 @@ impl GroupRuntime {
     pub(crate) fn may_propose(&mut self, now: Instant, timeout: Duration) -> bool {
         self.leader.in_flight.take_if(|(_, at)| now.since(*at) > timeout);
         self.leader.in_flight.is_none()
-    }
-
-    /// Records that the entry at `index` switched the master.
-    pub(crate) fn note_switch(&mut self, index: u64, now: Instant) {
-        self.recent_switch = Some((index, now));
-    }
-
-    /// Returns whether a sentinel may still name the previous master. That ends when all connected sentinels have
-    /// the log index of the switch, or after a time limit.
-    pub(crate) fn update_switch_propagation(
-        &mut self,
-        now: Instant,
-        fleet_round_trip: Duration,
-        is_known_to_all: impl Fn(u64) -> bool,
-    ) -> bool {
-        let limit = SWITCH_PROPAGATION_LIMIT.max(fleet_round_trip * 2);
-        self.recent_switch =
-            self.recent_switch.filter(|(index, at)| now.since(*at) < limit && !is_known_to_all(*index));
-        self.recent_switch.is_some()
     }
 
     /// Records replicas that returned while SENTINEL RESET was removing them.

@@ -139,8 +139,9 @@ impl Sentinel {
             if let Some(runtime) = self.groups.get_mut(group) {
                 runtime.applied(index);
                 let switches = |d: &Decision| matches!(d, Decision::Switch { group: of, .. } if of == group);
-                if !replayed && entry.decisions.iter().any(switches) {
-                    runtime.note_switch(index, now.mono);
+                if self.consensus.role() == consensus::Role::Leader && entry.decisions.iter().any(switches) {
+                    let round_trip = self.leadership.heartbeats().round_trip();
+                    self.recent_switches.push(now.mono, group, index, round_trip);
                 }
             }
         }

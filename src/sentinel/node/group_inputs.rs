@@ -5,7 +5,7 @@ use crate::base::model::{Address, Epoch, NodeId};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::Instant;
 use crate::sentinel::group::Sender;
-use crate::sentinel::monitor::request::Request;
+use crate::sentinel::monitor::instances::PendingRequest;
 use crate::sentinel::replicas::lease::relay::{self, RelayRequest};
 use crate::sentinel::{Action, Verdict};
 
@@ -17,7 +17,7 @@ impl Sentinel {
         now: Instant,
         name: &str,
         address: &Address,
-        request: &Request,
+        asked: &PendingRequest,
         reply: &Reply,
     ) -> bool {
         let Some(runtime) = self.groups.get_mut(name) else { return false };
@@ -25,7 +25,7 @@ impl Sentinel {
         else {
             return false;
         };
-        runtime.on_command_reply(now, Sender { address, instance, group }, request, reply, self.bugs)
+        runtime.on_command_reply(now, Sender { address, instance, group }, asked, reply, self.bugs)
     }
 
     pub(super) fn on_push_message(&mut self, now: Instant, address: &Address, message: &[Reply]) {

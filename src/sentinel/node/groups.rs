@@ -34,10 +34,6 @@ impl Sentinel {
             return;
         };
 
-        let connected = |id| self.peers.get(&id).is_some_and(|peer| peer.connected);
-        let is_known_to_all = |index| self.consensus.is_known_to(index, connected);
-        let switch_propagating =
-            runtime.update_switch_propagation(now.mono, fleet_round_trip, is_known_to_all);
         if let (Some(since), Some(authority)) = (self.leadership.since(), authority)
             && !self.bugs.old_leases_forgotten
         {
@@ -61,7 +57,7 @@ impl Sentinel {
             voter_count: self.consensus.members().voters.len(),
             is_standby_sentinel: self.ledger.admissions.standby.contains(&self.config.id),
             fleet_round_trip,
-            switch_propagating,
+            switch_propagating: self.recent_switches.contains(name),
             has_transparent_proxy: group.failover.is_some()
                 && (self.problem_inputs.proxied_groups().contains(name)
                     || self.readiness.may_have_transparent_proxy(&self.ledger, name)),
@@ -106,6 +102,15 @@ impl Sentinel {
         self.update_fleet_guard(now, fleet.blast.filter(|_| hold_fleet), actions);
         if may_propose && !decisions.is_empty() {
             self.proposals.add_to_batch(name, decisions);
+        }
+    }
+
+    /// Checks a group as soon as every connected sentinel has its new master, because clients are waiting for that.
+    pub(super) fn wake_switched_groups(&mut self, now: Instant) {
+        let connected = |id| self.peers.get(&id).is_some_and(|peer| peer.connected);
+        let is_known_to_all = |index| self.consensus.is_known_to(index, connected);
+        while let Some(group) = self.recent_switches.pop_propagated(now, is_known_to_all) {
+            self.monitor.wake_group(&group, now);
         }
     }
 

@@ -113,7 +113,7 @@ impl Sentinel {
                 self.relay_lease_reply(*to, &group, address, reply, actions);
                 false
             }
-            request => self.on_command_reply(now, &group, address, request, reply),
+            _ => self.on_command_reply(now, &group, address, &asked, reply),
         };
         // During a failover, the next step may be waiting for this reply.
         if changed || self.ledger.group(&group).is_some_and(|group| group.failing_over()) {

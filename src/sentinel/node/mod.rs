@@ -39,6 +39,7 @@ mod peers;
 mod problems;
 mod propose;
 mod queries;
+mod recent_switches;
 pub mod recovery;
 mod setting_checks;
 mod settings;
@@ -75,6 +76,7 @@ use crate::sentinel::consensus::{self, Consensus};
 use apply::ApplyState;
 use durability::DurabilityChanges;
 pub(crate) use problems::ProcessReport;
+use recent_switches::RecentSwitches;
 pub use start::StartError;
 use std::collections::BTreeMap;
 
@@ -100,6 +102,7 @@ pub struct Sentinel {
     proposals: Proposals,
     monitor: Monitor,
     groups: BTreeMap<String, Box<GroupRuntime>>,
+    recent_switches: RecentSwitches,
     guard: FleetGuard,
     releases: Releases,
     setting_checks: SettingChecks,
@@ -195,6 +198,7 @@ impl Sentinel {
         self.expire_releases(now.mono, actions);
         self.run_fleet_duties(now, actions);
         for _ in 0..TURNS_MAX {
+            self.wake_switched_groups(now.mono);
             match self.monitor.pop_due(now.mono) {
                 Some(Timer::Instance(address)) => self.probe_instance(now.mono, &address, actions),
                 Some(Timer::Samples(name)) => {
@@ -224,6 +228,7 @@ impl Sentinel {
             self.monitor.next_deadline(),
             self.leadership.next_deadline(&self.consensus),
             self.proposals.next_deadline(),
+            self.recent_switches.next_deadline(),
             self.releases.next_deadline(),
             self.setting_checks.next_deadline(),
             self.durability.replies.next_deadline(),

@@ -87,6 +87,7 @@ impl Sentinel {
             consensus,
             ledger: Ledger::default(),
             applying: ApplyState::default(),
+            recent_switches: Default::default(),
             leadership: Leadership::new(now.mono),
             peers: Peers::new(config),
             membership: MembershipManager::default(),

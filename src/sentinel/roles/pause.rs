@@ -20,7 +20,7 @@ const REFUSAL_CHARS_MAX: usize = 200;
 #[derive(Debug, Default)]
 pub(crate) struct WritePause {
     sent_at: Option<Instant>,
-    /// When the master first answered, and its error if it refused.
+    /// Set by the master's first reply: see [`Self::shown_since`], and its error if it refused.
     reply: Option<(Instant, Option<String>)>,
     pings_suspended: bool,
     /// The switch is committed, and the old master's clients were let go.
@@ -28,7 +28,8 @@ pub(crate) struct WritePause {
 }
 
 impl WritePause {
-    /// Pauses the master, or renews its pause, unless it has refused.
+    /// Pauses the master, or renews its pause, unless it has refused. INFO follows the first pause in the same
+    /// pipeline, because clients wait for every round trip from here on.
     pub(crate) fn renew(&mut self, view: &GroupView, out: &mut Output, length: Duration) {
         let master = &view.group.master;
         let is_due = self.sent_at.is_none_or(|at| view.now.since(at) >= RENEWAL_INTERVAL);
@@ -36,19 +37,31 @@ impl WritePause {
             && self.refusal().is_none()
             && send_all(view, out, master, Wanted::Paused { length }.commands(view, master))
         {
-            self.sent_at = Some(view.now);
             if !self.pings_suspended && may_suspend_pings(view) {
                 self.pings_suspended = out.send(view, master, Request::SuspendPings);
+            }
+            if self.sent_at.replace(view.now).is_none() {
+                out.request_info(view, master);
             }
         }
     }
 
-    pub(crate) fn record_reply(&mut self, now: Instant, reply: &Reply) {
+    /// `asked_at` is when the pause was sent, and `last_info_at` the same for the last INFO that was answered before it.
+    pub(crate) fn record_reply(
+        &mut self,
+        now: Instant,
+        asked_at: Instant,
+        last_info_at: Option<Instant>,
+        reply: &Reply,
+    ) {
+        // An INFO can precede the pause at the same instant. Its time then does not tell it from one that follows.
+        let shown_since = if last_info_at < Some(asked_at) { asked_at } else { now };
         let refusal = || reply.error().map(|error| error.chars().take(REFUSAL_CHARS_MAX).collect());
-        self.reply.get_or_insert_with(|| (now, refusal()));
+        self.reply.get_or_insert_with(|| (shown_since, refusal()));
     }
 
-    pub(crate) fn answered_at(&self) -> Option<Instant> {
+    /// An INFO that was requested at or after this time ran after the pause. `None` until the master has answered.
+    pub(crate) fn shown_since(&self) -> Option<Instant> {
         self.reply.as_ref().map(|(at, _)| *at)
     }
 

@@ -14,7 +14,7 @@ use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
 use crate::sentinel::replicas::rogue_master::report_rogue_masters;
-use crate::sentinel::rule::{GroupView, Output, PROPAGATION_POLL};
+use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeSet;
 
 /// How long a failover waits for a repointed replica to connect, as in Redis Sentinel.
@@ -66,7 +66,6 @@ impl Repointer {
                 Err(Untouched::GroupInMaintenance) => {
                     held_actions.push(format!("{address} would be made a replica of {}", view.group.master));
                 }
-                Err(Untouched::SwitchPropagating) => out.check_again_at(view.now + PROPAGATION_POLL),
                 _ => {}
             }
         }
@@ -171,9 +170,8 @@ impl<'a> Progress<'a> {
             .phase_since
             .is_some_and(|since| view.now.since(since) > view.group.settings.failover_timeout());
         // After the failover ends, nothing would unpause the old master's clients.
-        if !self.awaits_replica && view.switch_propagating {
-            out.check_again_at(view.now + PROPAGATION_POLL);
-        } else if !self.awaits_replica || is_late {
+        let can_end = if self.awaits_replica { is_late } else { !view.switch_propagating };
+        if can_end {
             out.propose(Decision::End { group, epoch, timeout: self.awaits_replica });
         }
     }

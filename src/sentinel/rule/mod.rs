@@ -14,4 +14,4 @@ mod output;
 mod view;
 
 pub(crate) use output::{CheckResult, Effect, Output};
-pub(crate) use view::{GroupView, LeaderAuthority, PROPAGATION_POLL};
+pub(crate) use view::{GroupView, LeaderAuthority};

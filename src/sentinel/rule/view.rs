@@ -21,9 +21,6 @@ use crate::sentinel::monitor::slow_master::SlowMasters;
 use crate::sentinel::monitor::wanted_durability;
 use std::collections::BTreeMap;
 
-/// Poll interval while waiting for all sentinels to learn of the new master.
-pub(crate) const PROPAGATION_POLL: Duration = Duration::from_millis(1);
-
 /// What a leader with quorum contact may rely on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaderAuthority {

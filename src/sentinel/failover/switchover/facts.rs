@@ -55,7 +55,7 @@ impl SwitchoverAttempt {
     }
 
     fn final_offset(&self, view: &GroupView) -> Option<Offset> {
-        let info = view.master()?.since(self.pause.answered_at()?)?;
+        let info = view.master()?.since(self.pause.shown_since()?)?;
         // A master that restarted meanwhile is no longer paused.
         (info.run_id == view.group.run_id && is_master_or_frozen(info)).then_some(info.offset)
     }

@@ -213,11 +213,11 @@ impl SwitchoverAttempt {
         } else if self.state.master_keeps_role() {
             self.pause.renew(view, out, facts.limits.pause + facts.limits.promotion + PAUSE_SPARE);
         }
-        if self.pause.answered_at().is_some() {
+        if self.pause.shown_since().is_some() {
             roles.demotions.look_for_slow_readers(view, out, cx.failover.epoch);
         }
         let Some(stop) = self.state.stop() else {
-            if let Some(paused_at) = self.pause.answered_at() {
+            if let Some(paused_at) = self.pause.shown_since() {
                 out.ensure_info_requested_since(view, master, paused_at);
             }
             return;
