@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 
 /// Candidates remembered from one choice to the next.
 const POOL_MAX: usize = 16;
-/// Random attempts to find a key with an expiry before falling back to a scan.
+/// Rounds of sampling before giving up, if each finds only keys that must not be evicted now.
 const TRIES: usize = 64;
 const SEGMENT_KEYS_MIN: usize = 32;
 
@@ -112,11 +112,9 @@ impl Keyspace {
                 while let Some(db) = self.next_opened(from).filter(|&db| db < end) {
                     from = db + 1;
                     for _ in 0..TRIES {
-                        let Some(key) =
-                            self.sample(db, volatile, rng).map(|entry| SmallBytes::new(entry.key()))
-                        else {
-                            break;
-                        };
+                        let mut key = None;
+                        self.sample(db, volatile, 1, rng, |entry| key = Some(SmallBytes::new(entry.key())));
+                        let Some(key) = key else { break };
                         if !self.is_frozen(&key) {
                             pool.next_db = from;
                             return Some((db, key));
@@ -131,18 +129,10 @@ impl Keyspace {
             while let Some(db) = self.next_opened(from) {
                 from = db + 1;
                 let (tracking, loaded_s) = (self.tracking(), self.loaded_s());
-                let mut missing = samples.max(1);
-                for entry in self.sample_segment(db, missing, rng) {
-                    if !volatile || entry.expire_at_ms().is_some() {
-                        (seen, missing) = (true, missing - 1);
-                        pool.offer(score(policy, entry, tracking, loaded_s, now_ms), db, entry.key());
-                    }
-                }
-                for _ in 0..missing {
-                    let Some(entry) = self.sample(db, volatile, rng) else { break };
+                self.sample(db, volatile, samples.max(1), rng, |entry| {
                     seen = true;
                     pool.offer(score(policy, entry, tracking, loaded_s, now_ms), db, entry.key());
-                }
+                });
             }
             if !seen {
                 return None;
@@ -172,25 +162,22 @@ impl Keyspace {
             .collect()
     }
 
-    /// Returns a random eligible key.
-    fn sample(&mut self, db: usize, volatile: bool, rng: &mut Rng) -> Option<&Entry> {
-        if !volatile {
-            return self.random(db, rng);
+    /// Passes `count` random eligible keys to `visit`, if there are any.
+    fn sample(
+        &mut self,
+        db: usize,
+        volatile: bool,
+        count: usize,
+        rng: &mut Rng,
+        mut visit: impl FnMut(&Entry),
+    ) {
+        if volatile {
+            return self.sample_volatile(db, count, rng, visit);
         }
-        let (with_time, all) = (self.visible_expires_len(db), self.visible_len(db));
-        if with_time == 0 {
-            return None;
-        }
-        // If more than 1% of keys have an expiry, random sampling is faster than a scan.
-        if with_time > all / 100 {
-            for _ in 0..TRIES {
-                let found = self.random_visible_spot(db, rng)?;
-                if self.table(db).at(found).is_some_and(|entry| entry.expire_at_ms().is_some()) {
-                    return self.table(db).at(found);
-                }
-            }
-        }
-        self.next_volatile(db, rng)
+        let together = if count > 1 { self.sample_segment(db, count, rng) } else { SmallVec::new() };
+        let missing = count - together.len();
+        together.into_iter().for_each(&mut visit);
+        (0..missing).map_while(|_| self.random(db, rng)).for_each(visit);
     }
 }
 
@@ -260,6 +247,30 @@ mod tests {
         let gone = victims(Policy::AllKeysRandom, 4000, 1000);
         let old = gone.iter().filter(|&&n| n <= 2000).count();
         assert!((400..600).contains(&old), "{old}");
+    }
+
+    #[test]
+    fn oldest_volatile_keys_are_found_among_permanent_keys() {
+        // Volatile keys are either adjacent in their segments or scattered.
+        for (volatile, is_scattered) in [(60, true), (400, false), (400, true), (4000, true)] {
+            let (mut keyspace, mut pool, mut rng) = (Keyspace::new(5), Pool::default(), Rng::with_seed(9));
+            let step = if is_scattered { 20_000 / volatile } else { 1 };
+            for n in 0..20_000_u32 {
+                keyspace.set_clock(n + 1);
+                let expires = n % step == 0 && n / step < volatile;
+                keyspace.insert(0, &n.to_be_bytes(), value(), expires.then_some(1 << 41));
+            }
+            let mut old = 0;
+            for _ in 0..volatile / 4 {
+                let (db, key) =
+                    keyspace.choose_victim(Policy::VolatileLru, 5, 30_000_000, &mut pool, &mut rng).unwrap();
+                assert!(
+                    keyspace.entry(db, &key).unwrap().has_expire() && keyspace.remove(db, &key).is_some()
+                );
+                old += u32::from(*key < (volatile / 2 * step).to_be_bytes()[..]);
+            }
+            assert!(old + 1 >= volatile / 4 * 97 / 100, "{old} with {volatile} volatile keys");
+        }
     }
 
     #[test]

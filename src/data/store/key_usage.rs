@@ -1,10 +1,8 @@
-//! Key access data for OBJECT and eviction, and the scan for keys with an expiry. Does not depend on the
-//! eviction policy.
+//! Key access data for OBJECT and eviction. Does not depend on the eviction policy.
 
 use super::access::{AccessClock, KeyUsage, Tracking};
-use super::entry::{Entry, NEVER};
-use super::keyspace::{Db, DbTable, Keyspace, Place};
-use crate::base::stdx::Rng;
+use super::entry::Entry;
+use super::keyspace::{DbTable, Keyspace, Place};
 
 impl Keyspace {
     /// Sets the tracking mode. As in Redis, existing access bits are reinterpreted until each key is next
@@ -52,34 +50,6 @@ impl Keyspace {
 
     pub(super) fn table(&self, db: usize) -> &DbTable {
         &self.dbs[db].table
-    }
-
-    /// Returns the next visible key with an expiry in table order, resuming from the previous call.
-    pub(super) fn next_volatile(&mut self, db: usize, rng: &mut Rng) -> Option<&Entry> {
-        let Db { table, volatile_walk, .. } = &mut self.dbs[db];
-        let segments = table.segment_count();
-        for step in 0..=segments {
-            let number = (*volatile_walk + step) % segments;
-            if table.segment(number).mark.earliest_expire_ms == NEVER
-                || self.hidden.has_segment(table, number)
-            {
-                continue;
-            }
-            let segment = table.segment_mut(number);
-            let start = rng.usize(..segment.len().max(1));
-            let entries = segment.iter().enumerate().filter(|(_, entry)| entry.has_expire());
-            let entries = entries.filter(|(_, entry)| !self.hidden.has_key(entry.key()));
-            // Start at a random position, so that adjacent keys are not all evicted together.
-            let found = entries.map(|(at, _)| at).min_by_key(|&at| (at < start, at));
-            match found {
-                Some(at) => {
-                    *volatile_walk = number + 1;
-                    return table.segment(number).get(at);
-                }
-                None => segment.mark.earliest_expire_ms = NEVER,
-            }
-        }
-        None
     }
 
     /// Approximate memory of a database's table, excluding heap-allocated keys and values.

@@ -1,4 +1,4 @@
-//! What the keyspace stores for each segment, so that expiry and snapshots need not read all its entries.
+//! What the keyspace stores for each segment, so that expiry, eviction and snapshots need not read all its entries.
 
 use crate::data::store::entry::{Entry, NEVER};
 use crate::data::store::format_needs::FormatNeeds;
@@ -87,6 +87,16 @@ impl Mark {
     #[inline]
     pub(super) fn note_volatile(&mut self, place: usize) {
         self.volatile_places |= 1 << (place / PLACES_PER_BIT).min(63);
+    }
+
+    #[inline]
+    pub(super) fn may_be_volatile(&self, place: usize) -> bool {
+        self.volatile_places >> (place / PLACES_PER_BIT).min(63) & 1 == 1
+    }
+
+    /// The number of positions for which [`Mark::may_be_volatile`] holds.
+    pub(super) fn volatile_place_count(&self) -> usize {
+        self.volatile_places.count_ones() as usize * PLACES_PER_BIT
     }
 
     /// Returns whether this snapshot still has to write the segment, and if so initializes its flags.

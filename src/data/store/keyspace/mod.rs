@@ -20,6 +20,7 @@ mod slots;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod volatile_sample;
 
 use super::access::{self, Tracking};
 use super::defrag::{Cycle, Defrag};
@@ -53,8 +54,8 @@ pub(super) struct Db {
     expiring_hashes: ExpiringHashes,
     /// The database's index when the running snapshot began.
     snapshot_db: usize,
-    /// Cursor of the scan for keys with an expiry.
-    pub(super) volatile_walk: usize,
+    /// The last segment that was sampled for keys with an expiry.
+    volatile_walk: usize,
     /// Cursor of the search for segments to merge.
     merge_walk: usize,
 }

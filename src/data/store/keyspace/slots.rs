@@ -261,7 +261,7 @@ impl Keyspace {
         table.at(self.random_visible_spot(db, rng)?)
     }
 
-    pub(in crate::data::store) fn random_visible_spot(&self, db: usize, rng: &mut Rng) -> Option<Spot> {
+    fn random_visible_spot(&self, db: usize, rng: &mut Rng) -> Option<Spot> {
         let table = &self.dbs[db].table;
         if self.visible_len(db) == 0 {
             return None;
