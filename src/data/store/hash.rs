@@ -1,6 +1,9 @@
 //! A hash value: packed pairs in insertion order while small, otherwise a hash table. Once a field has
 //! an expiry time, the hash uses the representations in [`super::hash_expiry`] instead.
 //!
+//! A long name or value changes the encoding to `hashtable`, as in Redis. A hash with few fields then stays packed all
+//! the same, because the fixed size of a table would exceed its contents.
+//!
 //! A hash has no clock: expired fields are present until the caller removes them.
 
 use super::cow::Retained;
@@ -12,12 +15,21 @@ use super::hash_expiry::tables::Tables;
 use super::hash_expiry::triples::{TRIPLES_MAX, Triples};
 use super::hash_expiry::{FieldWithExpiry, optional};
 use super::listpack::Element;
-use super::packed::{ElementBytes, PAIRS_MAX, Packed, encode};
+use super::packed::{ElementBytes, PAIRS_MAX, Packed, encode, encode_in_parts};
 use super::pieces::Piece;
 use super::seed::HashSeed;
 use super::table::{Keyed, Table};
 use super::unaligned::UnalignedBox;
 use crate::base::stdx::Rng;
+
+/// Limits of a packed hash with the encoding `hashtable`. Within them, a search or a change takes about as long as in a
+/// table.
+const FLAT_FIELDS_MAX: usize = 16;
+const FLAT_BYTES_MAX: usize = 2048;
+
+fn fits_flat(seed: &HashSeed, fields: usize, bytes: usize) -> bool {
+    fields <= FLAT_FIELDS_MAX.min(seed.limits().get().hash_entries as usize) && bytes <= FLAT_BYTES_MAX
+}
 
 /// A hash in 15 bytes. The seed and limits needed to convert it to a table are passed in.
 #[derive(Clone, Default)]
@@ -31,6 +43,10 @@ enum Repr {
     SmallExpiring(Triples),
     /// Has at least one field that expires.
     LargeExpiring(UnalignedBox<Tables>),
+    /// Like `Small`, but with the encoding `hashtable`.
+    Flat(Packed),
+    /// Like `SmallExpiring`, but with the encoding `hashtable`.
+    FlatExpiring(Triples),
 }
 
 impl Default for Repr {
@@ -55,17 +71,26 @@ impl Hash {
                 || fields
                     .clone()
                     .all(|(name, value, _)| name.len().max(value.len()) <= limits.hash_bytes as usize));
-        if is_small && seed.are_distinct(fields.clone().map(|field| field.0)) {
+        let is_flat = !is_small
+            && fields.len() <= FLAT_FIELDS_MAX
+            && fits_flat(
+                seed,
+                fields.len(),
+                fields.clone().map(|(name, value, _)| name.len() + value.len()).sum(),
+            );
+        if (is_small || is_flat) && seed.are_distinct(fields.clone().map(|field| field.0)) {
             if expiring == 0 {
-                return Hash(Repr::Small(Packed::from_tuples(
+                let pairs = Packed::from_tuples(
                     fields.map(|(name, value, _)| [Element::parse(name), Element::parse(value)]),
-                )));
+                );
+                return Hash(if is_flat { Repr::Flat(pairs) } else { Repr::Small(pairs) });
             }
             let mut triples = Vec::from_iter(fields.map(|(name, value, at_ms)| {
                 (Element::parse(name), Element::parse(value), at_ms.unwrap_or(NEVER))
             }));
             triples.sort_by_key(|triple| triple.2);
-            return Hash(Repr::SmallExpiring(Triples::of(triples.into_iter())));
+            let triples = Triples::of(triples.into_iter());
+            return Hash(if is_flat { Repr::FlatExpiring(triples) } else { Repr::SmallExpiring(triples) });
         }
         let mut hash = match is_small {
             true => Hash::default(),
@@ -84,9 +109,9 @@ impl Hash {
 
     pub fn len(&self) -> usize {
         match &self.0 {
-            Repr::Small(pairs) => pairs.len() / 2,
+            Repr::Small(pairs) | Repr::Flat(pairs) => pairs.len() / 2,
             Repr::Large(table) => table.len(),
-            Repr::SmallExpiring(triples) => triples.len(),
+            Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => triples.len(),
             Repr::LargeExpiring(tables) => tables.len(),
         }
     }
@@ -97,12 +122,14 @@ impl Hash {
 
     pub fn get(&self, name: &[u8]) -> Option<ElementBytes<'_>> {
         match &self.0 {
-            Repr::Small(pairs) => {
+            Repr::Small(pairs) | Repr::Flat(pairs) => {
                 let (at, _) = pairs.find_pair(&encode(name))?;
                 pairs.get(pairs.skip(at, 1)?).map(|(value, _)| value)
             }
             Repr::Large(table) => table.get(name).map(|field| ElementBytes::Text(field.value())),
-            Repr::SmallExpiring(triples) => triples.get(name).map(|(value, _)| value),
+            Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => {
+                triples.get(name).map(|(value, _)| value)
+            }
             Repr::LargeExpiring(tables) => tables.get(name).map(|(value, _)| value),
         }
     }
@@ -110,8 +137,8 @@ impl Hash {
     /// The value and expiry time of a field.
     pub fn get_with_expiry(&self, name: &[u8]) -> Option<(ElementBytes<'_>, Option<u64>)> {
         let (value, at_ms) = match &self.0 {
-            Repr::Small(_) | Repr::Large(_) => (self.get(name)?, NEVER),
-            Repr::SmallExpiring(triples) => triples.get(name)?,
+            Repr::Small(_) | Repr::Flat(_) | Repr::Large(_) => (self.get(name)?, NEVER),
+            Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => triples.get(name)?,
             Repr::LargeExpiring(tables) => tables.get(name)?,
         };
         Some((value, optional(at_ms)))
@@ -127,8 +154,8 @@ impl Hash {
     #[inline]
     pub fn earliest_expiry(&self) -> Option<u64> {
         match &self.0 {
-            Repr::Small(_) | Repr::Large(_) => None,
-            Repr::SmallExpiring(triples) => optional(triples.earliest()),
+            Repr::Small(_) | Repr::Flat(_) | Repr::Large(_) => None,
+            Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => optional(triples.earliest()),
             Repr::LargeExpiring(tables) => optional(tables.earliest()),
         }
     }
@@ -142,8 +169,8 @@ impl Hash {
     /// the size of the hash.
     pub fn expired_fields(&self, now_ms: u64) -> Box<dyn Iterator<Item = ElementBytes<'_>> + '_> {
         match &self.0 {
-            Repr::Small(_) | Repr::Large(_) => Box::new(std::iter::empty()),
-            Repr::SmallExpiring(triples) => Box::new(triples.expired(now_ms)),
+            Repr::Small(_) | Repr::Flat(_) | Repr::Large(_) => Box::new(std::iter::empty()),
+            Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => Box::new(triples.expired(now_ms)),
             Repr::LargeExpiring(tables) => Box::new(tables.expired(now_ms)),
         }
     }
@@ -152,9 +179,12 @@ impl Hash {
     /// keyspace, call [`super::Keyspace::note_format_needs`] after setting a time.
     pub fn set_expiry(&mut self, seed: &HashSeed, name: &[u8], at_ms: Option<u64>) -> bool {
         let at_ms = at_ms.and_then(optional);
-        if let (Repr::LargeExpiring(tables), Some(at_ms)) = (&mut self.0, at_ms)
-            && tables.reschedule(name, at_ms)
-        {
+        let is_rescheduled = match (&mut self.0, at_ms) {
+            (Repr::LargeExpiring(tables), Some(at_ms)) => tables.reschedule(name, at_ms),
+            (Repr::FlatExpiring(triples), Some(at_ms)) => triples.reschedule(name, at_ms),
+            _ => false,
+        };
+        if is_rescheduled {
             return true;
         }
         let Some((value, old_ms)) = self.get_with_expiry(name) else { return false };
@@ -185,13 +215,13 @@ impl Hash {
         at_ms: Option<u64>,
     ) -> bool {
         let Some(at_ms) = at_ms.and_then(optional) else { return self.set_as_it_is(seed, name, value) };
-        if let Some(pairs) = self.packed().filter(|_| self.len() < TRIPLES_MAX) {
-            let mut elements = pairs.elements();
-            self.0 = Repr::SmallExpiring(Triples::of(std::iter::from_fn(move || {
-                Some((elements.next()?, elements.next()?, NEVER))
-            })));
-        } else if matches!(self.0, Repr::Small(_)) {
-            self.grow(seed);
+        match &self.0 {
+            Repr::Small(pairs) if self.len() < TRIPLES_MAX => {
+                self.0 = Repr::SmallExpiring(Triples::of_pairs(pairs))
+            }
+            Repr::Small(_) => self.grow(seed),
+            Repr::Flat(pairs) => self.0 = Repr::FlatExpiring(Triples::of_pairs(pairs)),
+            _ => {}
         }
         if let Repr::Large(table) = &mut self.0 {
             let table = std::mem::replace(&mut **table, Table::new(seed.clone()));
@@ -204,14 +234,12 @@ impl Hash {
     /// Sets a field in one of the representations with expiry times.
     fn put_expiring(&mut self, seed: &HashSeed, name: &[u8], value: &[u8], at_ms: u64) -> bool {
         match &mut self.0 {
-            Repr::Small(_) | Repr::Large(_) => {
+            Repr::Small(_) | Repr::Flat(_) | Repr::Large(_) => {
                 self.set_as_it_is_with_expiry(seed, name, value, optional(at_ms))
             }
-            Repr::SmallExpiring(triples) => {
+            Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => {
                 let is_new = triples.put(name, value, at_ms);
-                if triples.len() > (seed.limits().get().hash_entries as usize).min(TRIPLES_MAX) {
-                    self.grow(seed);
-                }
+                self.grow_if_full(seed);
                 is_new
             }
             Repr::LargeExpiring(tables) => {
@@ -241,7 +269,7 @@ impl Hash {
     /// Shares the fields of a large hash copy-on-write.
     pub(super) fn lend(&mut self, retained: &Retained) -> Option<Vec<Piece>> {
         match &mut self.0 {
-            Repr::Small(_) | Repr::SmallExpiring(_) => None,
+            Repr::Small(_) | Repr::Flat(_) | Repr::SmallExpiring(_) | Repr::FlatExpiring(_) => None,
             Repr::Large(table) => Some(table.lend(retained).map(Piece::HashEntries).collect()),
             Repr::LargeExpiring(tables) => Some(tables.lend(retained)),
         }
@@ -257,17 +285,16 @@ impl Hash {
     /// loads a listpack.
     pub fn set_as_it_is(&mut self, seed: &HashSeed, name: &[u8], value: &[u8]) -> bool {
         match &mut self.0 {
-            Repr::Small(pairs) => {
-                let (name, value) = (encode(name), encode(value));
+            Repr::Small(pairs) | Repr::Flat(pairs) => {
+                let (name, (head, value)) = (encode(name), encode_in_parts(value));
                 let found = pairs.find_pair(&name).map(|(at, _)| at + name.len());
                 match found {
-                    Some(from) => pairs.replace(from, pairs.skip(from, 1).unwrap_or(from), &[&value], 0),
-                    None => pairs.replace(pairs.end(), pairs.end(), &[&name, &value], 2),
+                    Some(from) => {
+                        pairs.replace(from, pairs.skip(from, 1).unwrap_or(from), &[&head, value], 0)
+                    }
+                    None => pairs.replace(pairs.end(), pairs.end(), &[&name, &head, value], 2),
                 }
-                // As in Redis, check even if no field was added, because the limit may have been lowered.
-                if pairs.len() / 2 > (seed.limits().get().hash_entries as usize).min(PAIRS_MAX) {
-                    self.grow(seed);
-                }
+                self.grow_if_full(seed);
                 found.is_none()
             }
             Repr::Large(table) => {
@@ -275,21 +302,23 @@ impl Hash {
                 !table.at_mut(spot).is_some_and(|entry| entry.overwrite(value))
                     && table.put_at(spot, HashEntry::new(name, value)).is_none()
             }
-            Repr::SmallExpiring(_) | Repr::LargeExpiring(_) => self.put_expiring(seed, name, value, NEVER),
+            Repr::SmallExpiring(_) | Repr::FlatExpiring(_) | Repr::LargeExpiring(_) => {
+                self.put_expiring(seed, name, value, NEVER)
+            }
         }
     }
 
     /// Removes a field and returns whether it existed.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         match &mut self.0 {
-            Repr::Small(pairs) => {
+            Repr::Small(pairs) | Repr::Flat(pairs) => {
                 let Some((at, _)) = pairs.find_pair(&encode(name)) else { return false };
                 let Some(end) = pairs.skip(at, 2) else { return false };
                 pairs.replace(at, end, &[], -2);
                 true
             }
             Repr::Large(table) => table.remove_and_shrink(name).is_some(),
-            Repr::SmallExpiring(triples) => triples.remove(name),
+            Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => triples.remove(name),
             Repr::LargeExpiring(tables) => {
                 let is_removed = tables.remove(name);
                 self.drop_unused_expiry();
@@ -298,23 +327,52 @@ impl Hash {
         }
     }
 
-    /// Converts to a table if `bytes` exceeds the limit. A long argument has this effect even if it is not
-    /// stored.
+    /// Changes the encoding to `hashtable` if `bytes` exceeds the limit. A long argument has this effect even if it is
+    /// not stored.
     pub fn grow_for(&mut self, seed: &HashSeed, bytes: usize) {
-        if self.is_small() && bytes > seed.limits().get().hash_bytes as usize {
+        if self.is_small() && bytes <= seed.limits().get().hash_bytes as usize {
+            return;
+        }
+        let fits = |fields, packed_bytes: usize| fits_flat(seed, fields, packed_bytes.max(bytes));
+        match &mut self.0 {
+            Repr::Large(_) | Repr::LargeExpiring(_) => {}
+            Repr::Flat(_) | Repr::FlatExpiring(_) if bytes <= FLAT_BYTES_MAX => {}
+            Repr::Small(pairs) if fits(pairs.len() / 2, pairs.heap_bytes()) => {
+                self.0 = Repr::Flat(std::mem::take(pairs));
+            }
+            Repr::SmallExpiring(triples) if fits(triples.len(), triples.heap_bytes()) => {
+                self.0 = Repr::FlatExpiring(std::mem::take(triples));
+            }
+            _ => self.grow(seed),
+        }
+    }
+
+    /// As in Redis, this also follows writes that add no field, because the limit may have been lowered.
+    #[inline]
+    fn grow_if_full(&mut self, seed: &HashSeed) {
+        let fields_max = seed.limits().get().hash_entries as usize;
+        let fits = match &self.0 {
+            Repr::Small(pairs) => pairs.len() / 2 <= fields_max.min(PAIRS_MAX),
+            Repr::SmallExpiring(triples) => triples.len() <= fields_max.min(TRIPLES_MAX),
+            Repr::Flat(pairs) => fits_flat(seed, pairs.len() / 2, pairs.heap_bytes()),
+            Repr::FlatExpiring(triples) => fits_flat(seed, triples.len(), triples.heap_bytes()),
+            Repr::Large(_) | Repr::LargeExpiring(_) => true,
+        };
+        if !fits {
             self.grow(seed);
         }
     }
 
+    /// Converts a packed hash to a table.
     fn grow(&mut self, seed: &HashSeed) {
-        if let Repr::SmallExpiring(triples) = &self.0 {
+        if let Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) = &self.0 {
             let mut tables = Tables::new(seed, None);
             for (name, value, at_ms) in triples.iter() {
                 tables.put(&name, &value, at_ms.unwrap_or(NEVER));
             }
             self.0 = Repr::LargeExpiring(UnalignedBox::new(tables));
             self.drop_unused_expiry();
-        } else if matches!(self.0, Repr::Small(_)) {
+        } else if matches!(self.0, Repr::Small(_) | Repr::Flat(_)) {
             let mut table = Table::with_capacity(seed, self.len());
             for (name, value) in self.iter() {
                 table.insert(HashEntry::new(&name, &value));
@@ -325,12 +383,14 @@ impl Hash {
 
     pub fn iter(&self) -> Box<dyn Iterator<Item = (ElementBytes<'_>, ElementBytes<'_>)> + '_> {
         match &self.0 {
-            Repr::Small(pairs) => {
+            Repr::Small(pairs) | Repr::Flat(pairs) => {
                 let mut elements = pairs.words(Packed::FIRST);
                 Box::new(std::iter::from_fn(move || Some((elements.next()?, elements.next()?))))
             }
             Repr::Large(table) => Box::new(table.iter().map(HashEntry::pair)),
-            Repr::SmallExpiring(triples) => Box::new(triples.iter().map(|(name, value, _)| (name, value))),
+            Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => {
+                Box::new(triples.iter().map(|(name, value, _)| (name, value)))
+            }
             Repr::LargeExpiring(tables) => Box::new(tables.iter().map(|(name, value, _)| (name, value))),
         }
     }
@@ -338,8 +398,10 @@ impl Hash {
     /// The name, value and expiry time of each field, in the order of [`Hash::iter`].
     pub fn iter_with_expiry(&self) -> Box<dyn Iterator<Item = FieldWithExpiry<'_>> + '_> {
         match &self.0 {
-            Repr::Small(_) | Repr::Large(_) => Box::new(self.iter().map(|(name, value)| (name, value, None))),
-            Repr::SmallExpiring(triples) => Box::new(triples.iter()),
+            Repr::Small(_) | Repr::Flat(_) | Repr::Large(_) => {
+                Box::new(self.iter().map(|(name, value)| (name, value, None)))
+            }
+            Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => Box::new(triples.iter()),
             Repr::LargeExpiring(tables) => Box::new(tables.iter()),
         }
     }
@@ -362,12 +424,12 @@ impl Hash {
             }
         };
         match &self.0 {
-            Repr::Small(_) => {
+            Repr::Small(_) | Repr::Flat(_) => {
                 self.iter().for_each(|(name, value)| visit(&name, &value));
                 0
             }
             Repr::Large(table) => table.scan(cursor, count, |f| visit(f.key(), f.value())),
-            Repr::SmallExpiring(triples) => {
+            Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => {
                 triples.iter().for_each(&mut visit_unexpired);
                 0
             }
@@ -377,34 +439,36 @@ impl Hash {
 
     pub fn random(&self, rng: &mut Rng) -> Option<(ElementBytes<'_>, ElementBytes<'_>)> {
         match &self.0 {
-            Repr::Small(pairs) if pairs.is_empty() => None,
-            Repr::Small(pairs) => {
+            Repr::Small(pairs) | Repr::Flat(pairs) if pairs.is_empty() => None,
+            Repr::Small(pairs) | Repr::Flat(pairs) => {
                 let at = pairs.skip(Packed::FIRST, 2 * rng.usize(..pairs.len() / 2))?;
                 let (name, next) = pairs.get(at)?;
                 Some((name, pairs.get(next)?.0))
             }
             Repr::Large(table) => table.random(rng).map(HashEntry::pair),
-            Repr::SmallExpiring(triples) => triples.nth(rng.usize(..triples.len().max(1))),
+            Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => {
+                triples.nth(rng.usize(..triples.len().max(1)))
+            }
             Repr::LargeExpiring(tables) => tables.random(rng).map(|(name, value, _)| (name, value)),
         }
     }
 
     /// Approximate number of allocations.
     pub fn parts(&self) -> usize {
-        if self.is_small() { 1 } else { self.len() }
+        if matches!(self.0, Repr::Large(_) | Repr::LargeExpiring(_)) { self.len() } else { 1 }
     }
 
     /// Heap memory in bytes. It needs no samples.
     pub fn heap_bytes(&self, _samples: usize) -> usize {
         match &self.0 {
-            Repr::Small(pairs) => pairs.heap_bytes(),
+            Repr::Small(pairs) | Repr::Flat(pairs) => pairs.heap_bytes(),
             Repr::Large(table) => size_of_val(&**table) + table.total_bytes(),
-            Repr::SmallExpiring(triples) => triples.heap_bytes(),
+            Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => triples.heap_bytes(),
             Repr::LargeExpiring(tables) => tables.heap_bytes(),
         }
     }
 
-    /// Whether the hash uses the packed encoding.
+    /// Whether the encoding is `listpack` or `listpackex`.
     pub fn is_small(&self) -> bool {
         matches!(self.0, Repr::Small(_) | Repr::SmallExpiring(_))
     }
@@ -413,7 +477,7 @@ impl Hash {
         match self.0 {
             Repr::Small(_) => "listpack",
             Repr::SmallExpiring(_) => "listpackex",
-            Repr::Large(_) | Repr::LargeExpiring(_) => "hashtable",
+            Repr::Large(_) | Repr::LargeExpiring(_) | Repr::Flat(_) | Repr::FlatExpiring(_) => "hashtable",
         }
     }
 }
@@ -427,9 +491,9 @@ impl std::fmt::Debug for Hash {
 impl Defrag for Hash {
     fn defrag(&mut self, cycle: &mut Cycle) {
         match &mut self.0 {
-            Repr::Small(packed) => packed.defrag(cycle),
+            Repr::Small(packed) | Repr::Flat(packed) => packed.defrag(cycle),
             Repr::Large(table) => table.defrag(cycle),
-            Repr::SmallExpiring(triples) => triples.defrag(cycle),
+            Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) => triples.defrag(cycle),
             Repr::LargeExpiring(tables) => tables.defrag(cycle),
         }
     }
@@ -456,6 +520,32 @@ mod tests {
         assert_eq!(hash.get(b"5").unwrap().as_slice(), b"y");
         assert!(hash.remove(b"5") && !hash.remove(b"5"));
         assert_eq!((hash.len(), hash.encoding()), (512, "hashtable"));
+    }
+
+    #[test]
+    fn few_fields_with_a_long_value_stay_packed_as_a_hashtable() {
+        let (mut hash, seed, token) = (Hash::default(), HashSeed::new(1), [b't'; 120]);
+        hash.set(&seed, b"user", b"12345");
+        hash.set(&seed, b"token", &token);
+        for at_ms in [None, Some(1 << 41), Some(1 << 42), None] {
+            assert!(hash.set_expiry(&seed, b"token", at_ms));
+            let fields = [(&b"user"[..], &b"12345"[..], None), (&b"token"[..], &token[..], at_ms)];
+            for hash in [&hash, &Hash::from_fields(&seed, fields.into_iter(), false)] {
+                assert_eq!(
+                    (hash.encoding(), hash.is_small(), hash.expiry(b"token")),
+                    ("hashtable", false, at_ms)
+                );
+                assert!(hash.heap_bytes(0) < 160, "{}", hash.heap_bytes(0));
+            }
+        }
+        for (fields, bytes) in [(FLAT_FIELDS_MAX - 1, 1), (2, FLAT_BYTES_MAX / 2), (1, FLAT_BYTES_MAX + 1)] {
+            let mut hash = hash.clone();
+            for n in 0..fields {
+                assert_eq!(hash.parts(), 1);
+                hash.set(&seed, &n.to_le_bytes(), &vec![b'v'; bytes]);
+            }
+            assert_eq!((hash.parts(), hash.get(b"token").unwrap().as_slice()), (fields + 2, &token[..]));
+        }
     }
 
     #[test]

@@ -79,6 +79,15 @@ pub fn encode(word: &[u8]) -> Encoded {
     }
 }
 
+/// Like [`encode`], in two parts, so that a long element is not copied.
+#[inline]
+pub(super) fn encode_in_parts(word: &[u8]) -> (Encoded, &[u8]) {
+    match parse_i64(word) {
+        Some(value) => (encode_integer(value), &[]),
+        None => (Encoded::from_slice(&listpack::text_head(word.len())), word),
+    }
+}
+
 pub fn encode_integer(value: i64) -> Encoded {
     Encoded::from_slice(&listpack::integer_bytes(value))
 }
@@ -198,31 +207,30 @@ impl Packed {
 
     /// Replaces the bytes from `at` to `end` with `parts` and adjusts the element count by `elements`.
     pub fn replace(&mut self, at: usize, end: usize, parts: &[&[u8]], elements: isize) {
-        if let [part] = parts
-            && elements == 0
-            && part.len() == end - at
-            && at < end
-        {
-            return self.0[at..end].copy_from_slice(part);
+        let (old, new) = (end - at, parts.iter().map(|part| part.len()).sum::<usize>());
+        let write = |bytes: &mut [u8]| {
+            let mut to = at;
+            for part in parts {
+                bytes[to..to + part.len()].copy_from_slice(part);
+                to += part.len();
+            }
+        };
+        if elements == 0 && new == old && old > 0 {
+            return write(&mut self.0);
         }
         let mut bytes = std::mem::take(&mut self.0).into_vec();
         if bytes.is_empty() {
-            bytes.reserve_exact(HEAD_BYTES + parts.iter().map(|part| part.len()).sum::<usize>());
+            bytes.reserve_exact(HEAD_BYTES + new);
             bytes.extend_from_slice(&[0; HEAD_BYTES]);
         }
-        let (old, new) = (end - at, parts.iter().map(|part| part.len()).sum::<usize>());
         let tail = bytes.len() - end;
         if new > old {
             bytes.reserve_exact(new - old);
             bytes.resize(bytes.len() + new - old, 0);
         }
         bytes.copy_within(end..end + tail, at + new);
-        let mut to = at;
-        for part in parts {
-            bytes[to..to + part.len()].copy_from_slice(part);
-            to += part.len();
-        }
-        bytes.truncate(to + tail);
+        write(&mut bytes);
+        bytes.truncate(at + new + tail);
         let count = u16::from_le_bytes([bytes[0], bytes[1]]).wrapping_add_signed(elements as i16);
         bytes[..HEAD_BYTES].copy_from_slice(&count.to_le_bytes());
         self.0 = bytes.into();

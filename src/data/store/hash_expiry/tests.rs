@@ -40,9 +40,14 @@ fn change(hash: &mut Hash, model: &mut Model, seed: &HashSeed, rng: &mut Rng, na
 
 #[test]
 fn hash_matches_model() {
-    for (names, encoding) in [(3, "listpackex"), (60, "listpackex"), (3000, "hashtable")] {
+    for (names, encoding) in
+        [(3, "listpackex"), (12, "hashtable"), (20, "hashtable"), (60, "listpackex"), (3000, "hashtable")]
+    {
         let (seed, mut rng) = (HashSeed::new(4), Rng::with_seed(names.into()));
         let (mut hash, mut model) = (Hash::default(), Model::new());
+        if encoding == "hashtable" && names < 512 {
+            hash.grow_for(&seed, 65);
+        }
         for step in 0..12_000 {
             change(&mut hash, &mut model, &seed, &mut rng, names);
             if step % names.min(200) == 0 {

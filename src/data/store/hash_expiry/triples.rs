@@ -7,7 +7,7 @@ use super::{FieldWithExpiry, optional};
 use crate::data::store::defrag::{Cycle, Defrag};
 use crate::data::store::entry::NEVER;
 use crate::data::store::listpack::Element;
-use crate::data::store::packed::{ElementBytes, PAIRS_MAX, Packed, encode, encode_integer};
+use crate::data::store::packed::{ElementBytes, PAIRS_MAX, Packed, encode, encode_in_parts, encode_integer};
 
 /// Hard limit on fields, so that the element count fits in the header of a `Packed`.
 pub(in crate::data::store) const TRIPLES_MAX: usize = PAIRS_MAX * 2 / 3;
@@ -32,6 +32,12 @@ impl Triples {
         Triples(Packed::from_tuples(
             fields.map(|(name, value, at_ms)| [name, value, Element::Integer(at_ms.cast_signed())]),
         ))
+    }
+
+    /// The fields of a packed hash, none of which expires.
+    pub(in crate::data::store) fn of_pairs(pairs: &Packed) -> Self {
+        let mut elements = pairs.elements();
+        Triples::of(std::iter::from_fn(move || Some((elements.next()?, elements.next()?, NEVER))))
     }
 
     #[inline(always)]
@@ -75,8 +81,8 @@ impl Triples {
     /// Sets the value and time of a field and returns whether it is new.
     pub(in crate::data::store) fn put(&mut self, name: &[u8], value: &[u8], at_ms: u64) -> bool {
         let old = self.find(name).map(|triple| (triple.start, triple.end, triple.at_ms));
-        let (name, value, time) = (encode(name), encode(value), encode_integer(at_ms.cast_signed()));
-        let parts: [&[u8]; 3] = [&name, &value, &time];
+        let (name, (head, value)) = (encode(name), encode_in_parts(value));
+        let parts: [&[u8]; 4] = [&name, &head, value, &encode_integer(at_ms.cast_signed())];
         match old {
             Some((start, end, old_ms)) if old_ms == at_ms => self.0.replace(start, end, &parts, 0),
             _ => {
@@ -89,6 +95,16 @@ impl Triples {
             }
         }
         old.is_none()
+    }
+
+    /// Changes the time of a field without copying its value. Returns false if it does not exist or has to move.
+    pub(in crate::data::store) fn reschedule(&mut self, name: &[u8], at_ms: u64) -> bool {
+        let Some(Triple { start, end, .. }) = self.find(name) else { return false };
+        let stays = self.triple_at(end).is_none_or(|next| next.at_ms >= at_ms)
+            && self.triples().take_while(|it| it.start < start).all(|it| it.at_ms < at_ms);
+        let Some(time_start) = self.0.skip(start, 2).filter(|_| stays) else { return false };
+        self.0.replace(time_start, end, &[&encode_integer(at_ms.cast_signed())], 0);
+        true
     }
 
     pub(in crate::data::store) fn remove(&mut self, name: &[u8]) -> bool {
