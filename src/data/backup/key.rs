@@ -208,7 +208,7 @@ impl Key {
     /// The sink creates a stream's groups before its entries, and Redis then drops or lowers their read counters.
     fn read_counter_commands(&self) -> impl Iterator<Item = Vec<u8>> {
         let groups = match &self.value {
-            Value::Stream(stream) => Some(stream.groups()),
+            Value::Stream(stream) => Some(stream.consumer_groups().iter()),
             _ => None,
         };
         groups.into_iter().flatten().filter_map(|(name, group)| {

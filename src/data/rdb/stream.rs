@@ -46,8 +46,8 @@ pub(super) fn put_marks_and_groups(out: &mut Output, stream: &Stream, kind: u8) 
     put_id(out, stream.first_id());
     put_id(out, marks.max_deleted_id);
     put_length(out, marks.entries_added);
-    put_length(out, stream.groups().len() as u64);
-    for (name, group) in stream.groups() {
+    put_length(out, stream.consumer_groups().len() as u64);
+    for (name, group) in stream.consumer_groups().iter() {
         out.put_string(name);
         put_group(out, group, kind);
     }
@@ -76,21 +76,21 @@ fn put_idempotence(out: &mut Output, idempotence: &Idempotence) {
 fn put_group(out: &mut Output, group: &Group, kind: u8) {
     put_id(out, group.last_id);
     put_length(out, group.entries_read.unwrap_or(UNKNOWN));
-    put_length(out, group.pending().len() as u64);
-    for (id, pending) in group.pending() {
+    put_length(out, group.pending_entries().len() as u64);
+    for (id, pending) in group.pending_entries().iter() {
         out.extend_from_slice(&id.to_bytes());
         out.extend_from_slice(&pending.delivered_at_ms.to_le_bytes());
         put_length(out, pending.deliveries);
     }
     put_length(out, group.consumer_count() as u64);
-    for consumer in group.consumers() {
+    for consumer in group.consumer_states() {
         out.put_string(&consumer.name);
         out.extend_from_slice(&consumer.seen_at_ms.to_le_bytes());
         if kind >= kind::STREAM_3 {
             out.extend_from_slice(&consumer.active_at_ms.to_le_bytes());
         }
         put_length(out, consumer.pending.len() as u64);
-        consumer.pending.iter().for_each(|id| out.extend_from_slice(&id.to_bytes()));
+        consumer.pending.keys().for_each(|id| out.extend_from_slice(&id.to_bytes()));
     }
     if kind >= kind::STREAM_5 {
         put_length(out, group.released_count() as u64);
@@ -200,7 +200,7 @@ fn read_group<R: Read>(source: &mut Source<R>, kind: u8, stream: &Stream) -> Res
         for _ in 0..source.length()? {
             let id = raw_id(source)?;
             let Some((delivered_at_ms, deliveries)) = delivered.remove(&id) else {
-                return Err(source.malformed(if group.pending().contains_key(&id) {
+                return Err(source.malformed(if group.pending_entries().contains_key(&id) {
                     "a pending entry has two consumers"
                 } else {
                     "a consumer's pending entry is missing from its group"

@@ -72,7 +72,7 @@ impl Checksum {
     pub(crate) fn needs_steps(value: &Value) -> bool {
         match value {
             Value::Str(string) => string.len() > STRING_CHUNK_BYTES,
-            Value::Stream(stream) => !stream.groups().is_empty(),
+            Value::Stream(stream) => !stream.consumer_groups().is_empty(),
             _ => false,
         }
     }
@@ -104,9 +104,9 @@ impl Checksum {
         if self.elements == 0 {
             self.add(hash_id(1, stream.last_id()), b"");
         }
-        for (name, group) in stream.groups().iter().skip(self.next_part) {
+        for (name, group) in stream.consumer_groups().iter().skip(self.next_part) {
             let seed = hash(2, name);
-            for (&id, pending) in group.pending().range(self.next_pending..) {
+            for (&id, pending) in group.pending_entries().iter_from(self.next_pending) {
                 if self.cost >= cost_max {
                     self.next_pending = id;
                     return false;

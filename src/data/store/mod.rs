@@ -38,6 +38,7 @@ pub mod set;
 mod set_table;
 mod shared_string;
 pub mod snapshot;
+pub(crate) mod sorted_map;
 pub mod stream;
 pub mod string;
 pub mod table;

@@ -116,16 +116,17 @@ impl StreamCopy {
     pub(super) fn new(stream: &Stream, pieces: VecDeque<Piece>, target: Target) -> Self {
         let (mut groups, mut setup, mut pending) = (Vec::new(), VecDeque::new(), Vec::new());
         let mut released = VecDeque::new();
-        for (index, (name, group)) in stream.groups().iter().enumerate() {
-            let consumers =
-                group.consumers().filter_map(|it| Some((group.consumer_id(&it.name)?, it.name.clone())));
+        for (index, (name, group)) in stream.consumer_groups().iter().enumerate() {
+            let consumers = group
+                .consumer_states()
+                .filter_map(|it| Some((group.consumer_id(&it.name)?, Box::from(it.name.as_slice()))));
             let consumers: BTreeMap<_, _> = consumers.collect();
             setup.push_back((index, None));
             setup.extend(consumers.keys().map(|&consumer| (index, Some(consumer))));
-            pending.extend(group.pending().iter().map(|(&id, &entry)| (id, index, entry)));
+            pending.extend(group.pending_entries().iter().map(|(&id, &entry)| (id, index, entry)));
             released.extend(group.released().map(|(id, entry)| (id, index, entry)));
             let (last_id, entries_read) = (group.last_id, group.entries_read);
-            groups.push(GroupCopy { name: name.clone(), last_id, entries_read, consumers });
+            groups.push(GroupCopy { name: name.as_slice().into(), last_id, entries_read, consumers });
         }
         // The stable sort only has to merge one sorted run per group.
         pending.sort_by_key(|&(id, ..)| id);

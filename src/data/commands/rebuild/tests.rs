@@ -59,7 +59,10 @@ fn describe(keyspace: &Keyspace) -> BTreeMap<Vec<u8>, Description> {
                 });
             }
             Value::Stream(stream) => {
-                all.push(format!("{:?} {} {:?}", stream.marks(), stream.first_id(), stream.groups()).into());
+                all.push(
+                    format!("{:?} {} {:?}", stream.marks(), stream.first_id(), stream.consumer_groups())
+                        .into(),
+                );
                 let entries = stream.range(StreamId::ZERO, StreamId::MAX);
                 all.extend(entries.map(|it| format!("{} {:?}", it.id, Vec::from_iter(it.pairs())).into()));
             }

@@ -21,7 +21,7 @@ pub(in crate::data::commands) fn one_more_delivery(deliveries: u64) -> u64 {
 /// Builds the XCLAIM that propagates a change of owner. If the entry was deleted from the stream, the command
 /// makes the replica drop it from the pending list.
 pub fn xclaim_args(key: &[u8], name: &[u8], group: &Group, id: StreamId) -> Vec<Vec<u8>> {
-    let pending = group.pending().get(&id).copied().unwrap_or(Pending::released(0));
+    let pending = group.pending_entries().get(&id).copied().unwrap_or(Pending::released(0));
     owned(&[
         b"XCLAIM",
         key,
@@ -123,7 +123,7 @@ fn check_entry_exists(
         return true;
     }
     if let Some(group) = stream.group_mut(name)
-        && let Some(pending) = group.pending().get(&id)
+        && let Some(pending) = group.pending_entries().get(&id)
     {
         // XCLAIM needs the name of a consumer, and would create it.
         commands.push(match pending.is_released() {
@@ -201,7 +201,7 @@ fn xclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) 
             continue;
         }
         let Some(group) = stream.group_mut(name) else { break };
-        let old = group.pending().get(&id).copied();
+        let old = group.pending_entries().get(&id).copied();
         if old.is_none() && !claim.force
             || old.is_some_and(|old| is_below_min_idle(&old, now_ms, min_idle_ms))
         {
@@ -268,8 +268,12 @@ fn xautoclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
     let Some(group) = stream.group(name) else { return Ok(()) };
     // Fetch one extra ID as the cursor for the next call.
     let attempts = count.saturating_mul(ATTEMPTS_PER_CLAIM);
-    let looked_at: Vec<StreamId> =
-        group.pending().range(start..).map(|(id, _)| *id).take(attempts.saturating_add(1)).collect();
+    let looked_at: Vec<StreamId> = group
+        .pending_entries()
+        .iter_from(start)
+        .map(|(id, _)| *id)
+        .take(attempts.saturating_add(1))
+        .collect();
     let (mut claimed, mut deleted, mut next) = (Vec::new(), Vec::new(), StreamId::ZERO);
     for (at, id) in looked_at.into_iter().enumerate() {
         if at == attempts || claimed.len() + deleted.len() == count {
@@ -281,7 +285,7 @@ fn xautoclaim(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
             continue;
         }
         let Some(group) = stream.group_mut(name) else { break };
-        let Some(&old) = group.pending().get(&id) else { continue };
+        let Some(&old) = group.pending_entries().get(&id) else { continue };
         if is_below_min_idle(&old, now_ms, min_idle_ms) {
             continue;
         }

@@ -5,7 +5,7 @@ use crate::base::resp::Writer;
 use crate::base::resp::command::prelude::*;
 use crate::data::commands::args::{check_subcommand, int, is};
 use crate::data::commands::{CommandContext, CommandError, CommandResult, DataRow};
-use crate::data::store::stream::group::{Consumer, Group};
+use crate::data::store::stream::group::{ConsumerState, Group};
 use crate::data::store::stream::idempotence::IdempotenceSettings;
 use crate::data::store::stream::progress::Progress;
 use crate::data::store::{Stream, StreamId};
@@ -79,7 +79,7 @@ fn reply_progress(stream: &Stream, group: &Group, reply: &mut Writer<'_>) {
 
 fn reply_summary(stream: &Stream, server: IdempotenceSettings, reply: &mut Writer<'_>) {
     reply_common_fields(stream, server, 3, reply);
-    number(reply, "groups", stream.groups().len() as i64);
+    number(reply, "groups", stream.consumer_groups().len() as i64);
     let first = stream.range(StreamId::ZERO, StreamId::MAX).next();
     for (name, entry) in [("first-entry", first), ("last-entry", stream.newest())] {
         reply.bulk(name.as_bytes());
@@ -96,19 +96,19 @@ fn full(stream: &Stream, server: IdempotenceSettings, count: i64, reply: &mut Wr
     reply.bulk(b"entries");
     reply_entries(reply, stream.range(StreamId::ZERO, StreamId::MAX).take(count));
     reply.bulk(b"groups");
-    reply.array(stream.groups().len());
-    for (name, group) in stream.groups() {
+    reply.array(stream.consumer_groups().len());
+    for (name, group) in stream.consumer_groups().iter() {
         reply.map(7 + usize::from(reply.has_latest_forms()));
         reply.bulk(b"name");
         reply.bulk(name);
         reply_progress(stream, group, reply);
-        number(reply, "pel-count", group.pending().len() as i64);
+        number(reply, "pel-count", group.pending_entries().len() as i64);
         if reply.has_latest_forms() {
             number(reply, "nacked-count", group.released_count() as i64);
         }
         reply.bulk(b"pending");
-        reply.array(group.pending().len().min(count));
-        for (&id, pending) in group.pending().iter().take(count) {
+        reply.array(group.pending_entries().len().min(count));
+        for (&id, pending) in group.pending_entries().iter().take(count) {
             reply.array(4);
             reply_id(reply, id);
             reply.bulk(group.name_of(pending.consumer));
@@ -117,11 +117,11 @@ fn full(stream: &Stream, server: IdempotenceSettings, count: i64, reply: &mut Wr
         }
         reply.bulk(b"consumers");
         reply.array(group.consumer_count());
-        group.consumers().for_each(|consumer| full_consumer(group, consumer, count, reply));
+        group.consumer_states().for_each(|consumer| full_consumer(group, consumer, count, reply));
     }
 }
 
-fn full_consumer(group: &Group, consumer: &Consumer, count: usize, reply: &mut Writer<'_>) {
+fn full_consumer(group: &Group, consumer: &ConsumerState, count: usize, reply: &mut Writer<'_>) {
     reply.map(4 + usize::from(reply.has_latest_forms()));
     reply.bulk(b"name");
     reply.bulk(&consumer.name);
@@ -132,8 +132,8 @@ fn full_consumer(group: &Group, consumer: &Consumer, count: usize, reply: &mut W
     number(reply, "pel-count", consumer.pending.len() as i64);
     reply.bulk(b"pending");
     reply.array(consumer.pending.len().min(count));
-    for id in consumer.pending.iter().take(count) {
-        let pending = group.pending().get(id);
+    for id in consumer.pending.keys().take(count) {
+        let pending = group.pending_entries().get(id);
         reply.array(3);
         reply_id(reply, *id);
         reply.integer(pending.map_or(0, |pending| pending.delivered_at_ms as i64));
@@ -142,20 +142,20 @@ fn full_consumer(group: &Group, consumer: &Consumer, count: usize, reply: &mut W
 }
 
 fn groups(stream: &Stream, reply: &mut Writer<'_>) {
-    reply.array(stream.groups().len());
-    for (name, group) in stream.groups() {
+    reply.array(stream.consumer_groups().len());
+    for (name, group) in stream.consumer_groups().iter() {
         reply.map(6);
         reply.bulk(b"name");
         reply.bulk(name);
         number(reply, "consumers", group.consumer_count() as i64);
-        number(reply, "pending", group.pending().len() as i64);
+        number(reply, "pending", group.pending_entries().len() as i64);
         reply_progress(stream, group, reply);
     }
 }
 
 fn consumers(group: &Group, now_ms: u64, reply: &mut Writer<'_>) {
     reply.array(group.consumer_count());
-    for consumer in group.consumers() {
+    for consumer in group.consumer_states() {
         reply.map(3 + usize::from(reply.has_latest_forms()));
         reply.bulk(b"name");
         reply.bulk(&consumer.name);

@@ -39,10 +39,10 @@ impl<'a> Slice<'a> {
 }
 
 fn summary(group: &Group, reply: &mut Writer<'_>) {
-    let pending = group.pending();
+    let pending = group.pending_entries();
     reply.array(4);
     reply.integer(pending.len() as i64);
-    let (Some((&first, _)), Some((&last, _))) = (pending.first_key_value(), pending.last_key_value()) else {
+    let (Some(&first), Some(&last)) = (pending.first_key(), pending.last_key()) else {
         reply.null();
         reply.null();
         reply.null_array();
@@ -50,7 +50,7 @@ fn summary(group: &Group, reply: &mut Writer<'_>) {
     };
     reply_id(reply, first);
     reply_id(reply, last);
-    let busy: Vec<_> = group.consumers().filter(|consumer| !consumer.pending.is_empty()).collect();
+    let busy: Vec<_> = group.consumer_states().filter(|consumer| !consumer.pending.is_empty()).collect();
     reply.array(busy.len());
     for consumer in busy {
         reply.array(2);
@@ -74,17 +74,18 @@ fn xpending(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>
         slice.min_idle_ms == 0 || pending.is_released() || idle_ms(pending) >= slice.min_idle_ms
     };
     let wanted = if slice.count <= 0 || slice.start > slice.end { 0 } else { limit(slice.count) };
-    let end = slice.end.max(slice.start);
     let found: Vec<(StreamId, Pending)> = match slice.consumer.map(|name| group.consumer_id(name)) {
         // An unknown consumer has no pending entries.
         Some(None) => Vec::new(),
         Some(Some(id)) => {
-            let ids = group.consumer(id).map(|consumer| consumer.pending.range(slice.start..=end));
-            let all = ids.into_iter().flatten().filter_map(|id| Some((*id, *group.pending().get(id)?)));
+            let ids = group.consumer_state(id).map(|consumer| consumer.pending.iter_from(slice.start));
+            let ids = ids.into_iter().flatten().take_while(|(id, _)| **id <= slice.end);
+            let all = ids.filter_map(|(id, _)| Some((*id, *group.pending_entries().get(id)?)));
             all.filter(|(_, pending)| is_idle_enough(pending)).take(wanted).collect()
         }
         None => {
-            let all = group.pending().range(slice.start..=end).map(|(id, pending)| (*id, *pending));
+            let all = group.pending_entries().iter_from(slice.start).take_while(|(id, _)| **id <= slice.end);
+            let all = all.map(|(id, pending)| (*id, *pending));
             all.filter(|(_, pending)| is_idle_enough(pending)).take(wanted).collect()
         }
     };

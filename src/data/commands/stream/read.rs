@@ -387,8 +387,9 @@ fn history(
         commands.push(create_consumer_args(key, name, consumer));
     }
     let start = after.next().unwrap_or(StreamId::ZERO);
-    let pending = group.consumer(consumer_id).map(|consumer| consumer.pending.range(start..));
-    let ids: Vec<StreamId> = pending.into_iter().flatten().take(limit(request.count)).copied().collect();
+    let pending = group.consumer_state(consumer_id).map(|consumer| consumer.pending.iter_from(start));
+    let ids: Vec<StreamId> =
+        pending.into_iter().flatten().take(limit(request.count)).map(|(id, _)| *id).collect();
     reply.array(ids.len());
     for id in ids {
         let Some(entry) = stream.range(id, id).next() else {
@@ -399,7 +400,7 @@ fn history(
         };
         reply_entry(reply, &entry);
         let Some(group) = stream.group_mut(name) else { continue };
-        if let Some(&old) = group.pending().get(&id) {
+        if let Some(&old) = group.pending_entries().get(&id) {
             group.assign(
                 id,
                 Pending { delivered_at_ms: now_ms, deliveries: one_more_delivery(old.deliveries), ..old },

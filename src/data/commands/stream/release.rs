@@ -75,7 +75,7 @@ fn xnack(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
     let stream = ctx.change_stream(place)?.ok_or(CommandError::NoSuchKey)?;
     let mut released = 0;
     for id in release.ids {
-        let before = match stream.group(name).and_then(|group| group.pending().get(&id)) {
+        let before = match stream.group(name).and_then(|group| group.pending_entries().get(&id)) {
             Some(pending) => pending.deliveries,
             None if release.force && stream.contains(id) => 0,
             None => continue,

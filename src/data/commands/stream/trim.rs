@@ -134,8 +134,8 @@ pub(in crate::data::commands) fn trim_and_propagate(
 }
 
 fn trim_and_acknowledge(stream: &mut Stream, key: &[u8], trim: Trim, commands: &mut Vec<Vec<Vec<u8>>>) {
-    let pending = stream.groups().values().filter_map(|group| group.pending().last_key_value());
-    let last_pending = pending.map(|(&id, _)| id).max();
+    let pending = stream.consumer_groups().values().filter_map(|group| group.pending_entries().last_key());
+    let last_pending = pending.copied().max();
     let mut removed = Vec::new();
     stream.trim_entries(trim, false, |id| removed.extend((Some(id) <= last_pending).then_some(id)));
     for (name, group) in stream.groups_mut() {

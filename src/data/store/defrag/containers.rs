@@ -3,23 +3,7 @@
 
 use super::{Block, Cycle, Defrag};
 use crate::data::store::unaligned::reallocate_box;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-
-/// The nodes of a standard B-tree can only be moved by rebuilding it in one step, so larger trees stay.
-const TREE_ENTRIES_MAX: usize = 2048;
-const TREE_NODE_ENTRIES: usize = 11;
-const TREE_NODE_HEADER_BYTES: usize = 16;
-
-/// Estimates the nodes of a B-tree from its keys, which are adjacent within a node.
-fn tree_nodes<'a, K: 'a>(
-    keys: impl Iterator<Item = &'a K>,
-    value_bytes: usize,
-) -> impl Iterator<Item = Block> {
-    let bytes = TREE_NODE_HEADER_BYTES + TREE_NODE_ENTRIES * (size_of::<K>() + value_bytes);
-    let mut next = 0;
-    keys.map(move |key| Block { bytes, ..Block::of(key) })
-        .filter(move |node| std::mem::replace(&mut next, node.address + size_of::<K>()) != node.address)
-}
+use std::collections::VecDeque;
 
 impl Cycle {
     #[inline]
@@ -40,53 +24,25 @@ impl Cycle {
             vec.append(&mut old);
         });
     }
+}
 
-    /// `key_heap` returns the allocation that a key points to, if it has one.
-    pub(in crate::data::store) fn map<K: Clone + Ord, V>(
-        &mut self,
-        map: &mut BTreeMap<K, V>,
-        key_heap: fn(&K) -> Option<&[u8]>,
-    ) {
-        let blocks = |map: &BTreeMap<K, V>| {
-            tree_nodes(map.keys(), size_of::<V>())
-                .chain(map.keys().filter_map(key_heap).map(Block::of))
-                .collect()
-        };
-        self.tree(map.len(), map, blocks, |map| {
-            map.into_iter().map(|(key, value)| (key.clone(), value)).collect()
-        });
-    }
+impl Defrag for () {
+    fn defrag(&mut self, _: &mut Cycle) {}
+}
 
-    pub(in crate::data::store) fn set<K: Ord>(&mut self, set: &mut BTreeSet<K>) {
-        self.tree(set.len(), set, |set| tree_nodes(set.iter(), 0).collect(), |set| set.into_iter().collect());
-    }
+impl Defrag for u32 {
+    fn defrag(&mut self, _: &mut Cycle) {}
+}
 
-    fn tree<T: Default>(
-        &mut self,
-        len: usize,
-        tree: &mut T,
-        blocks: impl Fn(&T) -> Vec<Block>,
-        rebuild: fn(T) -> T,
-    ) {
-        if len > TREE_ENTRIES_MAX || self.is_resuming() {
-            return;
-        }
-        self.charge(len);
-        if blocks(tree).into_iter().filter(|&block| self.should_move(block)).count() > 0 {
-            *tree = rebuild(std::mem::take(tree));
-            blocks(tree).into_iter().for_each(|block| self.moved(block));
-        }
-    }
+impl Defrag for u64 {
+    fn defrag(&mut self, _: &mut Cycle) {}
+}
 
-    /// Visits the first values of a map. Resuming has to skip the earlier ones, which limits their number.
-    pub(in crate::data::store) fn values<K, V: Defrag>(&mut self, map: &mut BTreeMap<K, V>) {
-        let len = map.len().min(TREE_ENTRIES_MAX);
-        let mut values = map.values_mut().enumerate();
-        self.each(len, |cycle, index| {
-            if let Some((_, value)) = values.find(|(at, _)| *at == index) {
-                value.defrag(cycle);
-            }
-        });
+/// A key and its value. Only the value may suspend the scan.
+impl<K: Defrag, V: Defrag> Defrag for (K, V) {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        self.0.defrag(cycle);
+        self.1.defrag(cycle);
     }
 }
 

@@ -25,9 +25,7 @@ fn values(len: u64) -> Vec<Value> {
         expiring.set(&seed, &word, &word);
         expiring.set_expiry(&seed, &word, (number % 2 == 0).then_some(number));
         stream.push(id, &[b"field", &word], Default::default());
-        if number < 30 {
-            group.assign(id, Pending { consumer, delivered_at_ms: 1, deliveries: 1 });
-        }
+        group.assign(id, Pending { consumer, delivered_at_ms: 1, deliveries: 1 });
     }
     stream.add_group(b"group", group);
     vec![
@@ -77,8 +75,7 @@ fn every_type_is_moved_in_short_steps_and_keeps_its_contents() {
 #[test]
 fn resuming_visits_each_key_and_block_once() {
     let mut keyspace = Keyspace::new(1);
-    // Rebuilding the trees of a stream changes their number of nodes.
-    for (db, value) in values(600).into_iter().filter(|value| value.type_name() != "stream").enumerate() {
+    for (db, value) in values(600).into_iter().enumerate() {
         keyspace.insert(2 * db, &[b'k'; 40], value, Some(1));
     }
     let visited = [usize::MAX, 1, 7].map(|budget| {
@@ -86,7 +83,7 @@ fn resuming_visits_each_key_and_block_once() {
         (counts.key_hits + counts.key_misses, counts.hits + counts.misses)
     });
     assert!(visited[0].1 > 4 * 600);
-    assert_eq!(visited, [(7, visited[0].1); 3]);
+    assert_eq!(visited, [(8, visited[0].1); 3]);
 }
 
 #[test]

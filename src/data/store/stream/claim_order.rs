@@ -3,15 +3,15 @@
 
 use super::id::StreamId;
 use crate::data::store::defrag::{Cycle, Defrag};
-use std::collections::BTreeMap;
+use crate::data::store::sorted_map::SortedMap;
 
 /// A time, and a sequence number that keeps equal times in insertion order.
 type Position = (u64, u64);
 
 #[derive(Clone, Default)]
 struct Queue {
-    ids: BTreeMap<Position, StreamId>,
-    positions: BTreeMap<StreamId, Position>,
+    ids: SortedMap<Position, StreamId>,
+    positions: SortedMap<StreamId, Position>,
     next_sequence: u64,
 }
 
@@ -92,9 +92,8 @@ impl ClaimOrder {
 
     pub(in crate::data::store) fn heap_bytes(&self) -> usize {
         let Some(queues) = &self.0 else { return 0 };
-        let ids = queues.released.ids.len() + queues.delivered.as_ref().map_or(0, |queue| queue.ids.len());
-        // Each ID is in two trees, whose nodes are about two thirds full.
-        size_of::<Queues>() + ids * 3 * size_of::<(Position, StreamId)>()
+        let of_queue = |queue: &Queue| queue.ids.heap_bytes() + queue.positions.heap_bytes();
+        size_of::<Queues>() + of_queue(&queues.released) + queues.delivered.as_ref().map_or(0, of_queue)
     }
 }
 
@@ -109,14 +108,13 @@ impl Defrag for ClaimOrder {
     fn defrag(&mut self, cycle: &mut Cycle) {
         let Some(queues) = &mut self.0 else { return };
         cycle.boxed(queues);
-        queues.released.defrag(cycle);
-        queues.delivered.defrag(cycle);
+        let Queues { released, delivered } = &mut **queues;
+        cycle.all(&mut [released, delivered]);
     }
 }
 
 impl Defrag for Queue {
     fn defrag(&mut self, cycle: &mut Cycle) {
-        cycle.map(&mut self.ids, |_| None);
-        cycle.map(&mut self.positions, |_| None);
+        cycle.all(&mut [&mut self.ids, &mut self.positions]);
     }
 }

@@ -3,8 +3,13 @@
 
 use super::claim_order::ClaimOrder;
 use super::id::StreamId;
+use crate::data::store::bytes::SmallBytes;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::data::store::compat::in_group::Consumer;
+use crate::data::store::compat::in_group::{CopyOnRead, GroupTrees};
 use crate::data::store::defrag::{Cycle, Defrag};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::data::store::sorted_map::SortedMap;
 use std::fmt;
 
 /// A consumer within its group.
@@ -33,13 +38,13 @@ impl Pending {
 }
 
 #[derive(Clone, PartialEq)]
-pub struct Consumer {
-    pub name: Box<[u8]>,
+pub(crate) struct ConsumerState {
+    pub(crate) name: SmallBytes,
     /// Time of the consumer's last request.
-    pub seen_at_ms: u64,
+    pub(crate) seen_at_ms: u64,
     /// Time at which the consumer last read or claimed an entry, or -1 if it never did.
-    pub active_at_ms: i64,
-    pub pending: BTreeSet<StreamId>,
+    pub(crate) active_at_ms: i64,
+    pub(crate) pending: SortedMap<StreamId, ()>,
 }
 
 #[derive(Clone, Default, PartialEq)]
@@ -47,11 +52,13 @@ pub struct Group {
     pub last_id: StreamId,
     /// Total entries read by the group, or `None` if unknown.
     pub entries_read: Option<u64>,
-    pending: BTreeMap<StreamId, Pending>,
-    consumers: BTreeMap<ConsumerId, Consumer>,
-    by_name: BTreeMap<Box<[u8]>, ConsumerId>,
+    pending: SortedMap<StreamId, Pending>,
+    consumers: SortedMap<ConsumerId, ConsumerState>,
+    by_name: SortedMap<SmallBytes, ConsumerId>,
     next_consumer: ConsumerId,
     claim_order: ClaimOrder,
+    /// Must be cleared when the consumers or the pending entries change.
+    pub(in crate::data::store) trees: CopyOnRead<GroupTrees>,
 }
 
 impl Group {
@@ -60,12 +67,13 @@ impl Group {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        // Each pending entry is stored in two trees.
-        let entry = 2 * size_of::<StreamId>() + size_of::<Pending>();
-        let consumers = self.consumers.values().map(|one| size_of::<Consumer>() + 2 * one.name.len());
+        let consumers =
+            self.consumers.values().map(|one| one.pending.heap_bytes() + 2 * one.name.heap_bytes());
         size_of::<Group>()
             + self.claim_order.heap_bytes()
-            + self.pending.len() * entry * 3 / 2
+            + self.pending.heap_bytes()
+            + self.consumers.heap_bytes()
+            + self.by_name.heap_bytes()
             + consumers.sum::<usize>()
     }
 
@@ -73,7 +81,7 @@ impl Group {
         self.by_name.get(name).copied()
     }
 
-    pub fn consumer(&self, id: ConsumerId) -> Option<&Consumer> {
+    pub(crate) fn consumer_state(&self, id: ConsumerId) -> Option<&ConsumerState> {
         self.consumers.get(&id)
     }
 
@@ -82,16 +90,17 @@ impl Group {
     }
 
     /// Consumers in the order of their names.
-    pub fn consumers(&self) -> impl Iterator<Item = &Consumer> {
+    pub(crate) fn consumer_states(&self) -> impl Iterator<Item = &ConsumerState> {
         self.by_name.values().filter_map(|id| self.consumers.get(id))
     }
 
     pub fn name_of(&self, id: ConsumerId) -> &[u8] {
-        self.consumers.get(&id).map_or(&[], |consumer| &consumer.name)
+        self.consumers.get(&id).map_or(&[], |consumer| consumer.name.as_slice())
     }
 
     /// Gets or creates the named consumer and updates its seen time. Also returns whether it was created.
     pub fn meet(&mut self, name: &[u8], now_ms: u64) -> (ConsumerId, bool) {
+        self.trees.clear();
         if let Some(id) = self.consumer_id(name) {
             if let Some(consumer) = self.consumers.get_mut(&id) {
                 consumer.seen_at_ms = now_ms;
@@ -101,13 +110,14 @@ impl Group {
         let id = self.next_consumer;
         self.next_consumer += 1;
         self.by_name.insert(name.into(), id);
-        let pending = BTreeSet::new();
+        let pending = SortedMap::new();
         self.consumers
-            .insert(id, Consumer { name: name.into(), seen_at_ms: now_ms, active_at_ms: -1, pending });
+            .insert(id, ConsumerState { name: name.into(), seen_at_ms: now_ms, active_at_ms: -1, pending });
         (id, true)
     }
 
     pub(crate) fn set_active_time(&mut self, id: ConsumerId, active_at_ms: i64) {
+        self.trees.clear();
         if let Some(consumer) = self.consumers.get_mut(&id) {
             consumer.active_at_ms = active_at_ms;
         }
@@ -115,15 +125,16 @@ impl Group {
 
     /// Removes a consumer and its pending entries. Returns the number of those entries.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
+        self.trees.clear();
         let consumer = self.by_name.remove(name).and_then(|id| self.consumers.remove(&id))?;
-        for id in &consumer.pending {
+        for id in consumer.pending.keys() {
             self.pending.remove(id);
             self.claim_order.remove(*id);
         }
         Some(consumer.pending.len())
     }
 
-    pub fn pending(&self) -> &BTreeMap<StreamId, Pending> {
+    pub(crate) fn pending_entries(&self) -> &SortedMap<StreamId, Pending> {
         &self.pending
     }
 
@@ -165,6 +176,7 @@ impl Group {
 
     /// Assigns a pending entry to `pending.consumer` or releases it, removing it from its previous owner.
     pub fn assign(&mut self, id: StreamId, pending: Pending) {
+        self.trees.clear();
         if pending.is_released() {
             self.claim_order.release(id);
         } else {
@@ -177,13 +189,14 @@ impl Group {
             consumer.pending.remove(&id);
         }
         if let Some(consumer) = self.consumers.get_mut(&pending.consumer) {
-            consumer.pending.insert(id);
+            consumer.pending.insert(id, ());
         }
     }
 
     /// Removes a pending entry and returns whether it was pending.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(pending) = self.pending.remove(&id) else { return false };
+        self.trees.clear();
         self.claim_order.remove(id);
         if let Some(consumer) = self.consumers.get_mut(&pending.consumer) {
             consumer.pending.remove(&id);
@@ -206,7 +219,7 @@ impl fmt::Debug for Group {
             .field(
                 "consumers",
                 &self
-                    .consumers()
+                    .consumer_states()
                     .map(|c| (c.name.escape_ascii().to_string(), c.pending.len()))
                     .collect::<Vec<_>>(),
             )
@@ -216,17 +229,34 @@ impl fmt::Debug for Group {
 
 impl Defrag for Group {
     fn defrag(&mut self, cycle: &mut Cycle) {
-        cycle.map(&mut self.pending, |_| None);
-        cycle.map(&mut self.by_name, |name| Some(name));
-        cycle.map(&mut self.consumers, |_| None);
-        self.claim_order.defrag(cycle);
-        cycle.values(&mut self.consumers);
+        cycle.all(&mut [&mut self.pending, &mut self.by_name, &mut self.consumers, &mut self.claim_order]);
     }
 }
 
-impl Defrag for Consumer {
+impl Defrag for ConsumerState {
     fn defrag(&mut self, cycle: &mut Cycle) {
-        cycle.slice(&mut self.name);
-        cycle.set(&mut self.pending);
+        self.name.defrag(cycle);
+        self.pending.defrag(cycle);
+    }
+}
+
+impl Defrag for Pending {
+    fn defrag(&mut self, _: &mut Cycle) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_small_again_once_its_entries_are_acknowledged() {
+        let mut group = Group::default();
+        let (consumer, _) = group.meet(b"worker", 1);
+        let (idle_bytes, ids) = (group.heap_bytes(), (1..=1000).map(|ms| StreamId::new(ms, 0)));
+        assert!(idle_bytes <= 256, "{idle_bytes}");
+        ids.clone().for_each(|id| group.assign(id, Pending { consumer, delivered_at_ms: 1, deliveries: 1 }));
+        assert!(group.heap_bytes() < 60 * 1000, "{}", group.heap_bytes());
+        ids.for_each(|id| assert!(group.acknowledge(id)));
+        assert_eq!(group.heap_bytes(), idle_bytes);
     }
 }

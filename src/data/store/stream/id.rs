@@ -1,11 +1,16 @@
 //! Stream entry IDs: a millisecond timestamp and a sequence number.
 
+use crate::data::store::defrag::{Cycle, Defrag};
 use std::fmt;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
     pub ms: u64,
     pub seq: u64,
+}
+
+impl Defrag for StreamId {
+    fn defrag(&mut self, _: &mut Cycle) {}
 }
 
 impl StreamId {

@@ -10,14 +10,16 @@ pub mod nodes;
 pub(crate) mod progress;
 
 use super::FormatNeeds;
+use super::bytes::SmallBytes;
+use super::compat::in_group::{CopyOnRead, GroupsByName};
 use super::cow::{CowView, Retained};
 use super::defrag::{Cycle, Defrag};
+use super::sorted_map::SortedMap;
 use group::{Group, Pending};
 use id::StreamId;
 use idempotence::{Idempotence, IdempotenceSettings};
 use node::{EntryView, Node, NodeLimits};
 use nodes::Nodes;
-use std::collections::BTreeMap;
 use std::fmt;
 
 #[derive(Clone, Default, PartialEq)]
@@ -34,15 +36,23 @@ pub struct Stream {
 }
 
 #[derive(Clone, Default, PartialEq)]
-struct Groups(BTreeMap<Box<[u8]>, Group>);
+struct Groups {
+    by_name: SortedMap<SmallBytes, Group>,
+    tree: CopyOnRead<GroupsByName>,
+}
 
 impl Groups {
+    fn by_name_mut(&mut self) -> &mut SortedMap<SmallBytes, Group> {
+        self.tree.clear();
+        &mut self.by_name
+    }
+
     fn refer_to(&self, id: StreamId) -> bool {
-        self.0.values().any(|group| group.last_id < id || group.pending().contains_key(&id))
+        self.by_name.values().any(|group| group.last_id < id || group.pending_entries().contains_key(&id))
     }
 }
 
-static NO_GROUPS: Groups = Groups(BTreeMap::new());
+static NO_GROUPS: Groups = Groups { by_name: SortedMap::new(), tree: CopyOnRead::new() };
 
 impl Defrag for Stream {
     fn defrag(&mut self, cycle: &mut Cycle) {
@@ -53,8 +63,7 @@ impl Defrag for Stream {
 
 impl Defrag for Groups {
     fn defrag(&mut self, cycle: &mut Cycle) {
-        cycle.map(&mut self.0, |name| Some(name));
-        cycle.values(&mut self.0);
+        self.by_name.defrag(cycle);
     }
 }
 
@@ -131,13 +140,19 @@ impl Stream {
 
     /// The number of nodes, consumers, pending entries and idempotence records.
     pub(super) fn free_effort(&self) -> usize {
-        let groups = self.groups().values().map(|group| 1 + group.consumer_count() + group.pending().len());
+        let groups = self
+            .consumer_groups()
+            .values()
+            .map(|group| 1 + group.consumer_count() + group.pending_entries().len());
         self.nodes.len() + groups.sum::<usize>() + self.idempotence.record_count()
     }
 
     /// Estimates the heap size from the first `samples` nodes.
     pub(super) fn sampled_bytes(&self, samples: usize) -> usize {
-        let groups = self.groups().iter().map(|(name, group)| name.len() + group.heap_bytes());
+        let groups = self
+            .consumer_groups()
+            .iter()
+            .map(|(name, group)| size_of::<SmallBytes>() + name.heap_bytes() + group.heap_bytes());
         self.nodes.sampled_bytes(samples) + groups.sum::<usize>() + self.idempotence.heap_bytes()
     }
 
@@ -145,7 +160,7 @@ impl Stream {
     pub fn format_needs(&self) -> FormatNeeds {
         FormatNeeds {
             stream_idempotence: self.idempotence.is_used(),
-            released_entries: self.groups().values().any(|group| group.released_count() > 0),
+            released_entries: self.consumer_groups().values().any(|group| group.released_count() > 0),
             ..FormatNeeds::default()
         }
     }
@@ -293,7 +308,7 @@ impl Stream {
         mut on_removed: impl FnMut(StreamId),
     ) {
         let groups = self.groups.as_deref().filter(|_| keep_referenced).unwrap_or(&NO_GROUPS);
-        let read_by_all = groups.0.values().map(|group| group.last_id).min().unwrap_or(StreamId::MAX);
+        let read_by_all = groups.by_name.values().map(|group| group.last_id).min().unwrap_or(StreamId::MAX);
         let (len_before, mut next) = (self.len, self.nodes.first().map(Node::id));
         // Stopping at the first unread node keeps XADD fast while a group is far behind.
         while let Some(node_id) = next.filter(|&id| id <= read_by_all) {
@@ -381,12 +396,19 @@ impl Stream {
         Ok(())
     }
 
-    pub fn groups(&self) -> &BTreeMap<Box<[u8]>, Group> {
-        &self.groups.as_deref().unwrap_or(&NO_GROUPS).0
+    pub(crate) fn consumer_groups(&self) -> &SortedMap<SmallBytes, Group> {
+        &self.groups.as_deref().unwrap_or(&NO_GROUPS).by_name
+    }
+
+    pub(super) fn group_tree(&self) -> &CopyOnRead<GroupsByName> {
+        &self.groups.as_deref().unwrap_or(&NO_GROUPS).tree
     }
 
     pub(crate) fn groups_mut(&mut self) -> impl Iterator<Item = (&[u8], &mut Group)> {
-        self.groups.iter_mut().flat_map(|groups| &mut groups.0).map(|(name, group)| (&**name, group))
+        self.groups
+            .iter_mut()
+            .flat_map(|groups| groups.by_name_mut().iter_mut())
+            .map(|(name, group)| (&**name, group))
     }
 
     /// Whether a group has this entry pending or has not read it yet.
@@ -427,25 +449,25 @@ impl Stream {
     }
 
     pub fn group(&self, name: &[u8]) -> Option<&Group> {
-        self.groups().get(name)
+        self.consumer_groups().get(name)
     }
 
     pub fn group_mut(&mut self, name: &[u8]) -> Option<&mut Group> {
-        self.groups.as_mut()?.0.get_mut(name)
+        self.groups.as_mut()?.by_name_mut().get_mut(name)
     }
 
     /// Adds a group. Returns false if the name is taken.
     pub fn add_group(&mut self, name: &[u8], group: Group) -> bool {
-        if self.groups().contains_key(name) {
+        if self.consumer_groups().contains_key(name) {
             return false;
         }
-        self.groups.get_or_insert_default().0.insert(name.into(), group);
+        self.groups.get_or_insert_default().by_name_mut().insert(name.into(), group);
         true
     }
 
     pub fn remove_group(&mut self, name: &[u8]) -> bool {
-        let removed = self.groups.as_mut().is_some_and(|groups| groups.0.remove(name).is_some());
-        self.groups.take_if(|groups| groups.0.is_empty());
+        let removed = self.groups.as_mut().is_some_and(|groups| groups.by_name_mut().remove(name).is_some());
+        self.groups.take_if(|groups| groups.by_name.is_empty());
         removed
     }
 
@@ -505,7 +527,7 @@ impl fmt::Debug for Stream {
             .field(
                 "groups",
                 &self
-                    .groups()
+                    .consumer_groups()
                     .iter()
                     .map(|(name, g)| (name.escape_ascii().to_string(), g))
                     .collect::<Vec<_>>(),
