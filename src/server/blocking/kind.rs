@@ -94,23 +94,24 @@ impl Kind {
         result
     }
 
-    /// Rewrites the command to name only `key`.
-    pub(crate) fn for_single_key<'a>(self, argv: &'a [Box<[u8]>], key: &'a [u8]) -> Argv<'a> {
+    /// The command that runs when `key` has woken its client. Current Redis repeats the whole command. In the forms of
+    /// Redis 7.0 a pop names only `key`, but a stream read is whole too, or a reader with `$` would miss entries.
+    pub(crate) fn retry_argv<'a>(
+        self,
+        argv: &'a [Box<[u8]>],
+        key: &'a [u8],
+        has_latest_forms: bool,
+    ) -> Argv<'a> {
         let from = |at: usize| argv[at..].iter().map(|word| &**word);
         match self {
-            Kind::Pop(_) | Kind::ZPop(_) => [&argv[0], key, &argv[argv.len() - 1]].into_iter().collect(),
-            Kind::Many(_) => {
+            Kind::Pop(_) | Kind::ZPop(_) if !has_latest_forms => {
+                [&argv[0], key, &argv[argv.len() - 1]].into_iter().collect()
+            }
+            Kind::Many(_) if !has_latest_forms => {
                 let count = parse_i64(&argv[2]).map_or(0, |count| count as usize);
                 [&*argv[0], &argv[1], b"1", key].into_iter().chain(from(3 + count)).collect()
             }
-            Kind::Move => from(0).collect(),
-            Kind::Read { .. } => {
-                let args: Argv<'a> = from(0).collect();
-                let keys = read::key_positions(&args);
-                let at = args[keys.clone()].iter().position(|&word| word == key).unwrap_or(0);
-                let head = args[..keys.start].iter().copied();
-                head.chain([key, args[keys.end + at]]).collect()
-            }
+            _ => from(0).collect(),
         }
     }
 

@@ -1,8 +1,8 @@
 //! Commands that block on keys: BLPOP and related commands, and the stream reads in `reads`.
 //!
 //! Each first tries its non-blocking counterpart (LPOP, LMOVE, LMPOP, ZPOPMIN, ZMPOP). When a key is
-//! modified, its blocked clients are retried in arrival order against that key alone, so a client is served
-//! from the key that was written first. Inside EXEC these commands never block.
+//! modified, the clients that wait for its type run their commands again, in arrival order. Inside EXEC these
+//! commands never block.
 
 mod cluster;
 pub(crate) mod commands;
@@ -175,22 +175,20 @@ impl ReadyKey {
         &mut self,
         cx: &Context,
         kind: Kind,
+        argv: &[&[u8]],
         result: Result<bool, CommandError>,
         out: &mut Writer<'_>,
     ) -> bool {
-        match (result, kind) {
-            (Ok(true), _) => {}
-            (Ok(false), _) => {
+        match result {
+            Ok(true) => {}
+            Ok(false) => {
                 self.is_empty |= !kind.is_read();
                 return false;
             }
-            // A destination of the wrong type, or a deleted group or stream, is reported to the client. A
-            // source key of the wrong type leaves it blocked.
-            (Err(error), Kind::Move) => out.error(&error.to_string()),
-            (Err(error), Kind::Read { group: true }) => {
-                out.error(&reads::missing_group_error(cx, self.db, &self.key, &error));
+            Err(error) if kind == (Kind::Read { group: true }) => {
+                out.error(&reads::missing_group_error(cx, self.db, argv, &error));
             }
-            (Err(_), _) => return false,
+            Err(error) => out.error(&error.to_string()),
         }
         true
     }

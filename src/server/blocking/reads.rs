@@ -44,13 +44,14 @@ pub(super) fn resolve_last_ids(keyspace: &Keyspace, now: Now, db: usize, argv: &
 
 /// The error for a consumer whose group or stream was deleted while it was blocked.
 /// Current Redis reports `error`, which the retried command returned.
-pub(super) fn missing_group_error(cx: &Context, db: usize, key: &[u8], error: &CommandError) -> String {
+pub(super) fn missing_group_error(cx: &Context, db: usize, argv: &[&[u8]], error: &CommandError) -> String {
     if cx.config.compatibility.has_latest_forms() {
         return error.to_string();
     }
-    let text = match cx.keyspace.entry(db, key).map(Entry::value) {
-        Some(Value::Stream(_)) => "NOGROUP the consumer group this client was blocked on no longer exists",
-        _ => "UNBLOCKED the stream key no longer exists",
+    let is_stream = |key: &&[u8]| matches!(cx.keyspace.get(db, key), Some(Value::Stream(_)));
+    let text = match argv[read::key_positions(argv)].iter().all(is_stream) {
+        true => "NOGROUP the consumer group this client was blocked on no longer exists",
+        false => "UNBLOCKED the stream key no longer exists",
     };
     text.to_owned()
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 const POP: Kind = Kind::Pop("RPOP");
 const READ: Kind = Kind::Read { group: false };
+const READ_GROUP: Kind = Kind::Read { group: true };
 
 fn block(blocking: &mut Blocking, cx: &mut Context, kind: Kind, line: &str) -> SessionId {
     let (now, address) = (cx.started, SocketAddr::from((Ipv4Addr::LOCALHOST, 5)));
@@ -35,11 +36,12 @@ fn timeout_releases_only_the_keys_of_its_client() {
 }
 
 #[test]
-fn missing_key_retries_only_stream_readers() {
+fn missing_key_retries_only_consumers_of_groups() {
     let (mut blocking, mut cx) = (Blocking::default(), Context::for_test());
-    let first = block(&mut blocking, &mut cx, READ, "XREAD BLOCK 0 STREAMS a $");
+    let first = block(&mut blocking, &mut cx, READ_GROUP, "XREADGROUP GROUP g c BLOCK 0 STREAMS a >");
+    block(&mut blocking, &mut cx, READ, "XREAD BLOCK 0 STREAMS a $");
     block(&mut blocking, &mut cx, POP, "BRPOP a 0");
-    let second = block(&mut blocking, &mut cx, READ, "XREAD BLOCK 0 STREAMS a a $ $");
+    let second = block(&mut blocking, &mut cx, READ_GROUP, "XREADGROUP GROUP g c BLOCK 0 STREAMS a a > >");
     for db in [0, 0, 1] {
         blocking.signal(db, b"a");
     }

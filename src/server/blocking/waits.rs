@@ -40,6 +40,7 @@ struct Queue {
     list: Waiters,
     sorted_set: Waiters,
     stream: Waiters,
+    consumer_group: Waiters,
     is_ready: bool,
 }
 
@@ -48,12 +49,13 @@ impl Queue {
         match kind {
             Kind::Pop(_) | Kind::Move | Kind::Many("LMPOP") => &mut self.list,
             Kind::ZPop(_) | Kind::Many(_) => &mut self.sorted_set,
-            Kind::Read { .. } => &mut self.stream,
+            Kind::Read { group: false } => &mut self.stream,
+            Kind::Read { group: true } => &mut self.consumer_group,
         }
     }
 
     fn is_empty(&self) -> bool {
-        self.list.is_empty() && self.sorted_set.is_empty() && self.stream.is_empty()
+        [&self.list, &self.sorted_set, &self.stream, &self.consumer_group].into_iter().all(Waiters::is_empty)
     }
 }
 
@@ -109,13 +111,10 @@ impl Blocking {
 
     /// Number of keys whose deletion unblocks a client, that is, keys with a blocked XREADGROUP.
     pub fn keys_missed(&self) -> usize {
-        let is_group_reader = |id: &SessionId| {
-            self.waits.get(id).is_some_and(|wait| wait.command.kind == Kind::Read { group: true })
-        };
         self.queues
             .values()
             .flat_map(BTreeMap::values)
-            .filter(|queue| queue.stream.values().any(is_group_reader))
+            .filter(|queue| !queue.consumer_group.is_empty())
             .count()
     }
 
@@ -182,13 +181,15 @@ impl Blocking {
     /// The next client that the key may be able to serve, in arrival order.
     pub(crate) fn next_retry(&self, keyspace: &Keyspace, ready: &mut ReadyKey) -> Option<BlockedCommand> {
         let queue = self.queues.get(&ready.db)?.get(&ready.key)?;
-        let pops = match keyspace.entry(ready.db, &ready.key).filter(|_| !ready.is_empty).map(Entry::value) {
-            Some(Value::List(_)) => Some(&queue.list),
-            Some(Value::ZSet(_)) => Some(&queue.sorted_set),
-            _ => None,
-        };
-        // Stream readers are always tried, because they must learn that a stream was deleted.
-        let candidates = pops.into_iter().chain([&queue.stream]);
+        let for_type =
+            match keyspace.entry(ready.db, &ready.key).filter(|_| !ready.is_empty).map(Entry::value) {
+                Some(Value::List(_)) => Some(&queue.list),
+                Some(Value::ZSet(_)) => Some(&queue.sorted_set),
+                Some(Value::Stream(_)) => Some(&queue.stream),
+                _ => None,
+            };
+        // Consumers are always tried, because they must learn that a stream was deleted.
+        let candidates = for_type.into_iter().chain([&queue.consumer_group]);
         let (arrival, id) =
             candidates.filter_map(|waiters| waiters.range(ready.next_arrival..).next()).min()?;
         ready.next_arrival = arrival + 1;

@@ -6,6 +6,7 @@ use crate::base::resp::Writer;
 use crate::base::session::Session;
 use crate::base::stdx::time::{Instant, Now};
 use crate::data::commands::CommandError;
+use crate::data::commands::stream::read;
 use crate::server::blocking::{BlockedCommand, Kind, ReadyKey, Request, commands};
 use crate::server::cluster::routing::Access;
 use crate::server::proxied::link;
@@ -123,9 +124,10 @@ impl Server {
         let mut reply = Vec::new();
         let mut out = Writer::new(&mut reply, protocol);
         let (is_nested, writes) = (self.begin_deferred_recording(id), self.propagation.writes);
-        let result =
-            self.try_without_blocking(now, ready.db, kind, &kind.for_single_key(&argv, &ready.key), &mut out);
-        let is_served = ready.complete_retry(&self.cx, kind, result, &mut out);
+        let key = ready.key.clone();
+        let argv = kind.retry_argv(&argv, &key, self.cx.config.compatibility.has_latest_forms());
+        let result = self.try_without_blocking(now, ready.db, kind, &argv, &mut out);
+        let is_served = ready.complete_retry(&self.cx, kind, &argv, result, &mut out);
         if self.propagation.is_recording {
             if is_served && self.propagation.writes != writes {
                 self.cx.completions.push_deferred_write(id, &reply);
@@ -133,9 +135,9 @@ impl Server {
             self.end_deferred_recording(id, ready.db, is_nested);
         }
         if is_served {
-            // The write that woke the client has removed the key from the tracking table.
+            // The writes that woke the client have removed their keys from the tracking table.
             if is_tracked {
-                self.cx.hub.keys_were_read(id, std::iter::once(&*ready.key));
+                self.cx.hub.keys_were_read(id, argv[read::key_positions(&argv)].iter().copied());
             }
             self.blocking.forget(id);
             // A supervised replica never has a lease, so a gated reply to XREAD would never be sent.

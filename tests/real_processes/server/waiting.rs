@@ -1,6 +1,6 @@
-//! A client blocked on several keys is served from the first one written, on both servers.
+//! Blocked clients, with the reply forms of Redis 7.0. `differential::blocking` compares the latest forms.
 
-use crate::support::{Process, eventually};
+use crate::support::{DEADLINE, Process, Wire, eventually};
 use vedette::base::resp::Reply;
 
 /// All elements of a possibly nested reply, joined by spaces.
@@ -20,15 +20,13 @@ const CASES: &[(&str, &[&str], &str)] = &[
     ("BLMPOP 0 2 a b LEFT COUNT 2", &["SET a x", "RPUSH b 1 2 3"], "b 1 2"),
     ("BZPOPMIN a b 0", &["SET a x", "ZADD b 1 m"], "b m 1"),
     ("BZMPOP 0 2 a b MAX", &["RPUSH a x", "ZADD b 1 m"], "b m 1"),
-    ("XREAD COUNT 1 BLOCK 0 STREAMS a b 0 0", &["SET a x", "XADD b 1-1 f v"], "b 1-1 f v"),
     ("BLMOVE a b LEFT RIGHT 0", &["SET a x", "DEL a", "RPUSH a 1"], "1"),
     ("BLPOP a b c 0", &["EVAL"], "c c"),
     ("BLPOP a b c 0", &["MULTI", "RPUSH c 3", "RPUSH b 2", "RPUSH a 1", "EXEC"], "c 3"),
-    ("XREAD BLOCK 0 STREAMS a b $ $", &["MULTI", "XADD b 1-1 f v", "XADD a 1-1 f v", "EXEC"], "b 1-1 f v"),
 ];
 
 #[test]
-fn blocked_client_is_served_from_first_written_key() {
+fn blocked_pop_is_served_from_first_written_key() {
     for server in [Process::vedette(&[]), Process::redis(&[])] {
         let (mut waiting, mut writer) = (server.connect(), server.connect());
         for (command, others, want) in CASES {
@@ -51,21 +49,59 @@ fn blocked_client_is_served_from_first_written_key() {
     }
 }
 
+fn await_blocked(wire: &mut Wire, count: usize) {
+    let want = format!("blocked_clients:{count}\r\n");
+    eventually(&want, || wire.line("INFO clients").as_str().unwrap_or_default().contains(&want));
+}
+
+/// Redis 7.0 returns only the first stream, so a reader that continues with `$` misses the entry of the other.
+#[test]
+fn woken_reader_gets_all_its_streams() {
+    let server = Process::vedette(&[]);
+    let (mut reader, mut writer) = (server.connect(), server.connect());
+    reader.send(&["XREAD", "BLOCK", "0", "STREAMS", "a", "b", "$", "$"]);
+    await_blocked(&mut writer, 1);
+    for line in ["MULTI", "XADD b 1-1 f v", "XADD a 2-1 f v", "EXEC"] {
+        assert_eq!(writer.line(line).error(), None);
+    }
+    assert_eq!(flat(&reader.next().unwrap()), "a 2-1 f v b 1-1 f v");
+}
+
+/// A client that reads only after it has sent everything may also be the one that ends the wait.
+#[test]
+fn pipeline_behind_a_blocked_command_is_received_and_runs_in_order() {
+    let server = Process::vedette(&[]);
+    let (mut waiting, mut other) = (Wire::with_timeout(server.port, DEADLINE).unwrap(), server.connect());
+    let value = "v".repeat(40_000);
+    for round in 0..2 {
+        waiting.send(&["BLPOP", "jobs", "0"]).unwrap();
+        for number in round * 250..(round + 1) * 250 {
+            waiting.send(&["SET", "key", &format!("{number} {value}"), "GET"]).expect("the server reads on");
+        }
+    }
+    await_blocked(&mut other, 1);
+    assert_eq!(other.line("EXISTS key"), Reply::Integer(0));
+    for round in 0..2 {
+        other.line("RPUSH jobs job");
+        assert_eq!(flat(&waiting.next().unwrap()), "jobs job");
+        for number in round * 250..(round + 1) * 250 {
+            let previous = if number == 0 { "nil".to_owned() } else { format!("{} {value}", number - 1) };
+            assert!(flat(&waiting.next().unwrap()) == previous, "reply {number}");
+        }
+    }
+}
+
 /// A client blocked on a list is queued ahead of a consumer of the stream at the same key, and consumes
 /// nothing.
 #[test]
 fn consumer_is_notified_of_deleted_stream_behind_other_waiters() {
     for server in [Process::vedette(&[]), Process::redis(&[])] {
         let (mut first, mut second, mut writer) = (server.connect(), server.connect(), server.connect());
-        let blocked = |writer: &mut crate::support::Wire, count: usize| {
-            let want = format!("blocked_clients:{count}\r\n");
-            eventually(&want, || writer.line("INFO clients").as_str().unwrap_or_default().contains(&want));
-        };
         first.send(&["BLPOP", "s", "0"]);
-        blocked(&mut writer, 1);
+        await_blocked(&mut writer, 1);
         assert!(writer.line("XGROUP CREATE s g $ MKSTREAM").is_ok());
         second.send(&["XREADGROUP", "GROUP", "g", "c", "BLOCK", "0", "STREAMS", "s", ">"]);
-        blocked(&mut writer, 2);
+        await_blocked(&mut writer, 2);
         writer.line("DEL s");
         let reply = second.next().expect("a reply");
         assert_eq!(reply.error(), Some("UNBLOCKED the stream key no longer exists"));
