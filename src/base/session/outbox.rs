@@ -100,6 +100,8 @@ struct Inner {
     resumed: bool,
     /// See [`Outbox::defer_reply`].
     has_deferred_reply: bool,
+    /// See [`Outbox::allow_read_ahead`].
+    read_ahead_bytes_max: usize,
     closed: Option<Close>,
     announces_kills: bool,
     is_killed: bool,
@@ -180,6 +182,7 @@ impl Outbox {
             inner.append(None, |queue| queue.push(reply));
             inner.gated = Hold::join(inner.gated, gated);
             inner.resumed = true;
+            inner.read_ahead_bytes_max = 0;
         });
     }
 
@@ -190,6 +193,16 @@ impl Outbox {
 
     pub(crate) fn has_deferred_reply(&self) -> bool {
         self.inner.lock().has_deferred_reply
+    }
+
+    /// Lets the connection buffer this much input until the next [`Outbox::resume`]. A client that waits for a key may
+    /// have to finish sending before it can write that key. Other waits end by themselves, so they need no memory.
+    pub(crate) fn allow_read_ahead(&self, bytes_max: usize) {
+        self.inner.lock().read_ahead_bytes_max = bytes_max;
+    }
+
+    pub(crate) fn read_ahead_bytes_max(&self) -> usize {
+        self.inner.lock().read_ahead_bytes_max
     }
 
     /// Records traffic that the engine does not see as a request, so that the client does not count as idle.

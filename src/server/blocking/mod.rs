@@ -65,6 +65,9 @@ impl Blocking {
             self.claimers.insert(session.id);
         }
         cx.block(session);
+        session
+            .outbox
+            .allow_read_ahead(usize::try_from(cx.config.query_buffer_bytes_max).unwrap_or(usize::MAX));
         session.memory.blocked_command = argv_bytes + key_bytes;
     }
 

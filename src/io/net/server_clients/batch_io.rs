@@ -99,6 +99,7 @@ impl Connection {
         let is_at_rest =
             self.input.is_empty() && self.out.is_empty() && !self.blocked && !self.has_runnable_input;
         is_at_rest
+            && self.read_ahead.is_empty()
             && self.authenticated
             && self.socket.is_plain()
             && self.wants_read()

@@ -10,6 +10,7 @@
 
 pub(super) mod batch_io;
 mod graceful_close;
+mod read_ahead;
 mod replies;
 
 use super::ring::Ring;
@@ -21,6 +22,7 @@ use crate::base::resp::{Batch, Limits, Parser, Protocol, ProtocolError, Writer};
 use crate::base::session::outbox::Hold;
 use crate::base::session::{Close, GateDecision, Outbox, SessionId, Stop};
 use graceful_close::GracefulClose;
+use read_ahead::ReadAhead;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -34,7 +36,7 @@ const IDLE_BYTES_MAX: usize = 64 * 1024;
 /// Reply buffers that a thread keeps. One message to thousands of subscribers needs a buffer for each, and no
 /// client is charged for them afterwards.
 const POOLED_OUTPUT_BYTES_MAX: usize = 2 << 20;
-/// How far to read past a blocked request, in order to detect a disconnect.
+/// How far to read past any blocked request, in order to detect a disconnect. See also [`Outbox::allow_read_ahead`].
 const AHEAD_BYTES_MAX: usize = 64 * 1024;
 /// Above this size, a buffer of unsent replies grows in steps instead of doubling.
 const UNSENT_GROWTH_STEP_BYTES: usize = 1 << 20;
@@ -55,7 +57,9 @@ pub(super) struct Connection {
     parser: Parser,
     /// A partial request, or complete requests that cannot run yet.
     input: Vec<u8>,
-    /// The capacity of `input` and `parser` that was last reported to the outbox.
+    /// Follows `input`.
+    read_ahead: ReadAhead,
+    /// The capacity of `input`, `read_ahead` and `parser` that was last reported to the outbox.
     reported_input_capacity: usize,
     out: Vec<u8>,
     /// Number of bytes of `out` that were already sent.
@@ -149,6 +153,7 @@ impl Connection {
             waker,
             parser: Parser::default(),
             input: Vec::new(),
+            read_ahead: ReadAhead::default(),
             reported_input_capacity: 0,
             out: Vec::new(),
             written: 0,
@@ -221,7 +226,8 @@ impl Connection {
             // Logins that arrive in several packets must not use up the budget of unauthenticated connections.
             self.input.shrink_to_fit();
         }
-        let input_capacity = self.input.capacity() + self.parser.partial_request_bytes();
+        let input_capacity =
+            self.input.capacity() + self.read_ahead.memory_bytes() + self.parser.partial_request_bytes();
         if self.reported_input_capacity != input_capacity {
             self.reported_input_capacity = input_capacity;
             self.outbox.note_input(self.reported_input_capacity);
@@ -267,12 +273,20 @@ impl Connection {
         if !self.wants_read() {
             return Ok(false);
         }
+        if self.blocked && (self.input.len() >= AHEAD_BYTES_MAX || !self.read_ahead.is_empty()) {
+            let read = self.read_ahead.read_from(&mut self.socket);
+            return self.handle_read_result(read);
+        }
         if self.input.is_empty() {
             self.input = buffers.inputs.pop().unwrap_or_default();
         } else {
             self.outbox.note_activity();
         }
         self.make_room();
+        if let Some(chunk) = self.read_ahead.pop() {
+            self.input.extend_from_slice(&chunk);
+            return Ok(true);
+        }
         let read = self.socket.read(&mut self.input);
         self.handle_read_result(read)
     }
@@ -306,13 +320,17 @@ impl Connection {
         }
     }
 
-    /// Whether the socket is readable and more input is wanted now.
+    /// Whether more input is available and wanted now.
     fn wants_read(&self) -> bool {
         // If the client has disconnected, read to EOF, so that it is not handed the element that it was
         // blocked on.
-        let is_read_ahead_full =
-            self.blocked && self.input.len() >= AHEAD_BYTES_MAX && !self.socket.is_peer_closed();
-        self.socket.is_readable()
+        let is_read_ahead_full = self.blocked && {
+            let bytes = self.input.len() + self.read_ahead.memory_bytes();
+            bytes >= AHEAD_BYTES_MAX
+                && bytes >= self.outbox.read_ahead_bytes_max()
+                && !self.socket.is_peer_closed()
+        };
+        (self.socket.is_readable() || (!self.read_ahead.is_empty() && !self.blocked))
             && !self.closing
             && self.graceful_close.is_none()
             && !is_read_ahead_full
