@@ -206,21 +206,16 @@ impl Server {
             None => return Ok(()),
             Some(debug::Request::HoldMove(point)) => self.cluster.set_hold_point(point)?,
             Some(debug::Request::ActiveExpiry(is_on)) => self.memory.set_active_expiry(is_on),
-            Some(debug::Request::Reload) => self.reload(now)?,
+            Some(debug::Request::Reload) => self.reload()?,
         }
         out.ok();
         Ok(())
     }
 
-    fn reload(&mut self, now: Now) -> Done {
-        if self.persistence.snapshot().is_walking() || self.cx.keyspace.is_snapshot_running() {
-            return Err("ERR a snapshot is being written, try again when it is done".into());
-        }
-        let mut fresh = debug::reloaded(&mut self.cx)?;
+    fn reload(&mut self) -> Done {
+        let fresh = debug::reloaded(&mut self.cx)?;
         self.cluster.fail_moves(&mut self.cx, "ran DEBUG RELOAD");
-        fresh.inherit_slot_copy(&mut self.cx.keyspace);
-        let old = std::mem::replace(&mut self.cx.keyspace, fresh);
-        self.cx.keyspace.inherit(&old, (now.wall.as_millis() / 1000) as u32);
+        self.cx.keyspace.replace_data(fresh);
         Ok(())
     }
 }

@@ -224,6 +224,19 @@ mod tests {
     }
 
     #[test]
+    fn debug_reload_does_not_disturb_a_running_snapshot() {
+        let mut fixture = Fixture::new(ServerConfig::default());
+        fixture.send(&[b"DEBUG", b"POPULATE", b"100"]);
+        fixture.send(&[b"BGSAVE"]);
+        assert_eq!(fixture.send(&[b"DEBUG", b"RELOAD"]).0, "+OK\r\n");
+        fixture.send(&[b"SET", b"newer", b"1"]);
+        let keyspace = &mut fixture.server.cx.keyspace;
+        while !keyspace.step_snapshot(crate::data::store::SliceSize::of_entries(10)) {}
+        assert_eq!((keyspace.snapshot_written(), keyspace.total_len()), (100, 101));
+        assert_eq!(fixture.snapshot_steps(), ["begin", "end"]);
+    }
+
+    #[test]
     fn flushall_abandons_or_replaces_running_snapshot() {
         let mut fixture = Fixture::new(ServerConfig::default());
         fixture.send(&[b"SET", b"a", b"1"]);

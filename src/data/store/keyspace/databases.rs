@@ -179,7 +179,7 @@ impl Keyspace {
     }
 
     /// Replaces all data with that of `other`, which must have the same layout. Used for a replica's full
-    /// sync. A running snapshot continues with the old data, and hidden slots stay hidden.
+    /// sync and for DEBUG RELOAD. A running snapshot continues with the old data, and hidden slots stay hidden.
     pub fn replace_data(&mut self, other: Keyspace) {
         debug_assert_eq!(self.layout(), other.layout());
         let Keyspace { dbs, opened, seed, scan_tag, loaded_records, slot_counts, mut garbage, .. } = other;

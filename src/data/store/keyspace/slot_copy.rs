@@ -68,8 +68,8 @@ impl SlotCopy {
         self.skip(table, key);
     }
 
-    /// Writes entries until the slice ends or, without a slice, until none is left.
-    fn advance(&mut self, table: &mut DbTable, mut slice: Option<Slice>) {
+    /// Writes entries until the slice ends.
+    fn advance(&mut self, table: &mut DbTable, mut slice: Slice) {
         let slot_end = positions_of(self.slot, self.slot).end;
         while self.remaining > 0 && self.cursor < slot_end {
             let (segment, end) = table.segment_and_end(self.cursor);
@@ -81,7 +81,7 @@ impl SlotCopy {
             found.sort_unstable();
             // The cursor cannot separate entries with equal positions.
             for equal in found.chunk_by(|one, other| one.0 == other.0) {
-                if slice.as_ref().is_some_and(|slice| slice.is_over(&*self.sink)) {
+                if slice.is_over(&*self.sink) {
                     return;
                 }
                 for &(position, at) in equal {
@@ -92,7 +92,7 @@ impl SlotCopy {
                         self.write(entry);
                     }
                     self.cursor = position + 1;
-                    slice.iter_mut().for_each(|slice| slice.finish_entry(&mut *self.sink));
+                    slice.finish_entry(&mut *self.sink);
                 }
             }
             self.cursor = end;
@@ -122,7 +122,7 @@ impl Keyspace {
         let Some(copy) = &mut self.slot_copy else { return true };
         let slice = Slice::begin(&mut *copy.sink, size);
         if !slice.is_over(&*copy.sink) {
-            copy.advance(&mut self.dbs[0].table, Some(slice));
+            copy.advance(&mut self.dbs[0].table, slice);
         }
         copy.remaining == 0 && !copy.sink.is_behind()
     }
@@ -141,15 +141,6 @@ impl Keyspace {
     /// Ends the copy, complete or not, and returns its sink.
     pub fn end_slot_copy(&mut self) -> Option<Box<dyn SnapshotSink>> {
         self.slot_copy.take().map(|copy| copy.sink)
-    }
-
-    /// Takes over the running copy of a keyspace with the same data, for DEBUG RELOAD. The remaining entries are
-    /// written first, because positions depend on the hash seed.
-    pub(crate) fn inherit_slot_copy(&mut self, old: &mut Keyspace) {
-        self.slot_copy = old.slot_copy.take();
-        if let Some(copy) = &mut self.slot_copy {
-            copy.advance(&mut old.dbs[0].table, None);
-        }
     }
 
     pub(super) fn interrupt_slot_copy(&mut self, is_removed: impl Fn(Slot) -> bool) {

@@ -258,24 +258,19 @@ proptest! {
 }
 
 #[test]
-fn flush_and_full_sync_interrupt_a_slot_copy_but_a_reload_completes_it() {
-    for event in 0..3 {
+fn flush_and_full_sync_interrupt_a_slot_copy() {
+    for is_flush in [true, false] {
         let Fixture { mut keyspace, .. } = Fixture::new(1, 3000);
-        let keys = keyspace.slot_len(tag_slot(0));
         keyspace.begin_slot_copy(tag_slot(0), Box::new(Collect::default()));
         assert!(!keyspace.step_slot_copy(SliceSize::of_entries(10)));
-        match event {
-            0 => _ = keyspace.clear_all(),
-            1 => keyspace.replace_data(Fixture::new(2, 3000).keyspace),
-            _ => {
-                let mut old = std::mem::replace(&mut keyspace, Fixture::new(2, 3000).keyspace);
-                keyspace.inherit_slot_copy(&mut old);
-            }
+        match is_flush {
+            true => _ = keyspace.clear_all(),
+            false => keyspace.replace_data(Fixture::new(2, 3000).keyspace),
         }
         fill(&mut keyspace, TAGS[0], 3000, None);
         assert!(keyspace.step_slot_copy(SliceSize::of_entries(10)));
-        assert_eq!(keyspace.is_slot_copy_interrupted(), event < 2);
-        assert_eq!(collected(keyspace.end_slot_copy()).len(), if event < 2 { 10 } else { keys });
+        assert!(keyspace.is_slot_copy_interrupted());
+        assert_eq!(collected(keyspace.end_slot_copy()).len(), 10);
     }
 }
 
