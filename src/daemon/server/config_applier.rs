@@ -70,6 +70,10 @@ impl ConfigApplier for ProcessConfigApplier {
         self.claims.upgrade().map_or(Ok(()), |claims| claims.take_log(config))
     }
 
+    fn reload_certificates(&self, change: &Change<'_>) -> Result<(), String> {
+        self.credentials.reload_if_same(change.old, change.new)
+    }
+
     fn read_password_file(&self, path: &Path) -> Option<String> {
         // The watcher of the file reports its faults.
         let logger = slog::Logger::root(slog::Discard, slog::o!());

@@ -1,5 +1,5 @@
 //! A data server's TLS certificates and passwords. They are reloaded when their files change or CONFIG SET
-//! names other files. An invalid file changes nothing.
+//! names a file. An invalid file changes nothing.
 //!
 //! Lock order: callers may hold the engine lock, so never take the engine lock while holding this one.
 
@@ -93,12 +93,15 @@ impl Credentials {
 
     /// Loads the TLS state for `new`; `None` if the TLS settings are unchanged.
     pub(crate) fn plan(&self, old: &ServerConfig, new: &ServerConfig) -> Result<Option<Tls>, String> {
-        let same = old.tls_server() == new.tls_server()
-            && old.tls_dialling() == new.tls_dialling()
-            && old.tls_auth_clients == new.tls_auth_clients
-            && old.tls.allow_plaintext == new.tls.allow_plaintext
-            && (old.tls_replication, old.tls_cluster) == (new.tls_replication, new.tls_cluster);
-        if same { Ok(None) } else { Tls::read(new, &self.logger).map(Some) }
+        if has_same_tls(old, new) { Ok(None) } else { Tls::read(new, &self.logger).map(Some) }
+    }
+
+    /// Reads the files again if [`Self::plan`] would not.
+    pub(crate) fn reload_if_same(&self, old: &ServerConfig, new: &ServerConfig) -> Result<(), String> {
+        if has_same_tls(old, new) {
+            self.adopt(Tls::read(new, &self.logger)?);
+        }
+        Ok(())
     }
 
     /// Uses `tls` for new connections, including those on existing listeners.
@@ -174,6 +177,14 @@ impl Credentials {
         let results = serving.chain(tls.client_files.iter_mut().map(TlsClientFiles::reload)).collect();
         tls_files::log_reload_results(results, log);
     }
+}
+
+fn has_same_tls(old: &ServerConfig, new: &ServerConfig) -> bool {
+    old.tls_server() == new.tls_server()
+        && old.tls_dialling() == new.tls_dialling()
+        && old.tls_auth_clients == new.tls_auth_clients
+        && old.tls.allow_plaintext == new.tls.allow_plaintext
+        && (old.tls_replication, old.tls_cluster) == (new.tls_replication, new.tls_cluster)
 }
 
 fn load_users(engine: &Engine, path: &std::path::Path, log: &Logger) {

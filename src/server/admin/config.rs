@@ -37,6 +37,12 @@ pub trait ConfigApplier: Send + Sync {
     /// Replaces the file's text atomically. On error the file is unchanged.
     fn edit_file(&self, edit: &Edit<'_>) -> Result<(), String>;
 
+    /// Reads the certificates and keys again, unless [`Self::adjust`] will, because the change has other TLS settings.
+    #[doc(hidden)]
+    fn reload_certificates(&self, _change: &Change<'_>) -> Result<(), String> {
+        Ok(())
+    }
+
     /// The password that a start would now read from this file. `None` if that is not known.
     #[doc(hidden)]
     fn read_password_file(&self, _path: &std::path::Path) -> Option<String> {
@@ -46,6 +52,16 @@ pub trait ConfigApplier: Send + Sync {
 
 /// Directives without a value to show.
 const NOT_SHOWN: [&str; 3] = ["user", "rename-command", "loadmodule"];
+
+/// As in Redis, setting one of these reads the files at once, even if the path is the same.
+const TLS_FILES: [&str; 6] = [
+    "tls-cert-file",
+    "tls-key-file",
+    "tls-client-cert-file",
+    "tls-client-key-file",
+    "tls-ca-cert-file",
+    "tls-ca-cert-dir",
+];
 
 pub(crate) fn get(config: &ServerConfig, patterns: &[&[u8]], out: &mut Writer<'_>) {
     let patterns: Vec<Vec<u8>> = patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).collect();
@@ -120,6 +136,9 @@ pub(crate) fn prepare(
     }
     if let Some(applier) = applier {
         let change = Change { old: &cx.config, new: &next, is_replica };
+        if let Some(name) = seen.iter().find(|name| TLS_FILES.contains(name)) {
+            applier.reload_certificates(&change).map_err(|reason| failed(name, &reason))?;
+        }
         applier.adjust(&change).map_err(|(name, reason)| failed(name, &reason))?;
     }
     let known = cx.config.warnings();

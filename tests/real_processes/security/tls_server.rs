@@ -169,6 +169,18 @@ fn tls_is_enabled_renewed_and_restricted_at_runtime() {
     assert!(set(&["tls-cert-file", &files[0], "tls-key-file", &files[1]]).is_ok());
     assert_eq!(redis_cli(port, &flags, &["PING"]), "PONG");
 
+    // Files that were replaced at the same paths are read before the reply.
+    let originals = [&own.certificate, &own.key].map(|path| fs::read(path).unwrap());
+    fs::copy(&other.certificate, &own.certificate).unwrap();
+    assert!(set(&["tls-cert-file", &files[0]]).error().is_some(), "it does not belong to the key");
+    fs::copy(&other.key, &own.key).unwrap();
+    assert!(set(&["tls-key-file", &files[1]]).is_ok());
+    assert_ne!(redis_cli(port, &flags, &["PING"]), "PONG");
+    fs::write(&own.certificate, &originals[0]).unwrap();
+    fs::write(&own.key, &originals[1]).unwrap();
+    assert!(set(&["tls-cert-file", &files[0]]).is_ok());
+    assert_eq!(redis_cli(port, &flags, &["PING"]), "PONG");
+
     // Client certificates are verified against a directory of CAs.
     let (cas, member) = (dir.path().join("cas"), ca.issue("member"));
     fs::create_dir(&cas).unwrap();
