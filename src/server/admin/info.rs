@@ -10,9 +10,6 @@ use crate::base::stdx::time::Now;
 use crate::server::context::Context;
 use crate::server::memory::Memory;
 
-/// Number of keys per database that INFO samples for the average TTL.
-const TTL_SAMPLES: usize = 200;
-
 pub(crate) fn rotation_info(cx: &Context, asking: &Session, now: Now) -> RotationInfo {
     let config = &cx.config;
     let mut info = RotationInfo {
@@ -165,20 +162,11 @@ pub(crate) fn errorstats(cx: &Context, out: &mut InfoWriter) {
     }
 }
 
-/// Average TTL of a sample of keys. Redis also reports an estimate, based on the keys its expiry cycle
-/// visits.
-fn mean_ttl_ms(cx: &Context, db: usize, now: Now) -> u64 {
-    let now_ms = now.wall.as_millis();
-    let times = cx.keyspace.iter_visible(db).take(TTL_SAMPLES).filter_map(|entry| entry.expire_at_ms());
-    let (count, sum) = times.fold((0, 0u64), |(count, sum), at| (count + 1, sum + at.saturating_sub(now_ms)));
-    sum.checked_div(count).unwrap_or(0)
-}
-
 pub(crate) fn keyspace(cx: &Context, now: Now, out: &mut InfoWriter) {
     out.section("Keyspace");
     for db in cx.keyspace.occupied().filter(|&db| cx.keyspace.visible_len(db) > 0) {
         let (keys, expires) = (cx.keyspace.visible_len(db), cx.keyspace.visible_expires_len(db));
-        let ttl_ms = if expires == 0 { 0 } else { mean_ttl_ms(cx, db, now) };
+        let ttl_ms = if expires == 0 { 0 } else { cx.keyspace.mean_ttl_ms(db, now.wall.as_millis()) };
         let mut line = format!("keys={keys},expires={expires},avg_ttl={ttl_ms}");
         if cx.config.compatibility.has_latest_forms() {
             line += &format!(",subexpiry={}", cx.keyspace.visible_expiring_hashes(db));

@@ -11,6 +11,12 @@ use crate::data::store::entry::NEVER;
 /// A budget counts removals. Reading this many entries takes about as long as one.
 pub(super) const READS_PER_REMOVAL: usize = 16;
 
+/// [`Keyspace::mean_ttl_ms`] reads segments until it has this many times or one time and `SAMPLED_SEGMENTS` segments.
+const SAMPLED_TIMES: usize = 200;
+const SAMPLED_SEGMENTS: usize = 4;
+/// Limits its work if segments are still marked for expiry times that have since been removed.
+const SAMPLED_SEGMENTS_MAX: usize = 256;
+
 /// The database and name of an expired key.
 pub type Expired = (usize, Box<[u8]>);
 
@@ -27,6 +33,31 @@ impl Keyspace {
             .any(|segment| {
                 segment.iter().any(|entry| entry.is_expired(now_ms) && !self.hidden.has_key(entry.key()))
             })
+    }
+
+    /// The average time to live of a sample of the visible keys that have one, or 0.
+    pub(crate) fn mean_ttl_ms(&self, db: usize, now_ms: u64) -> u64 {
+        let table = &self.dbs[db].table;
+        let may_have_times = |&index: &usize| {
+            table.segment(index).mark.earliest_expire_ms != NEVER && !self.hidden.has_segment(table, index)
+        };
+        let wanted = self.visible_expires_len(db).min(SAMPLED_TIMES) as u128;
+        let (mut count, mut sum) = (0, 0);
+        for (read, index) in
+            (0..table.segment_count()).filter(may_have_times).take(SAMPLED_SEGMENTS_MAX).enumerate()
+        {
+            if count >= wanted || (count > 0 && read >= SAMPLED_SEGMENTS) {
+                break;
+            }
+            let entries = table
+                .segment(index)
+                .iter()
+                .filter(|entry| entry.has_expire() && !self.hidden.has_key(entry.key()));
+            for at_ms in entries.filter_map(|entry| entry.expire_at_ms()) {
+                (count, sum) = (count + 1, sum + u128::from(at_ms.saturating_sub(now_ms)));
+            }
+        }
+        sum.checked_div(count).unwrap_or(0) as u64
     }
 
     /// Removes expired keys, doing about the work of `budget` removals at most and resuming where the last call
@@ -91,6 +122,17 @@ mod tests {
         insert(&mut keyspace, 0..100_000, None);
         insert(&mut keyspace, 100_000..100_300, Some(5));
         assert_eq!(keyspace.expire_some(6, 1000).0.len(), 300);
+    }
+
+    #[test]
+    fn mean_ttl_finds_few_keys_with_an_expiry_among_many() {
+        let mut keyspace = Keyspace::new(1);
+        insert(&mut keyspace, 0..30_000, None);
+        assert_eq!(keyspace.mean_ttl_ms(0, 1000), 0);
+        insert(&mut keyspace, 30_000..30_002, Some(6000));
+        assert_eq!(keyspace.mean_ttl_ms(0, 1000), 5000);
+        insert(&mut keyspace, 0..30_002, Some(i64::MAX as u64));
+        assert_eq!(keyspace.mean_ttl_ms(0, 0), i64::MAX as u64, "the sum exceeds 64 bits");
     }
 
     #[test]
