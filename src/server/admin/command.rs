@@ -39,6 +39,9 @@ pub(crate) fn command(table: &Table, renames: &Renames, argv: &[&[u8]], out: &mu
             out.map(commands.len());
             commands.into_iter().for_each(|command| command_reply::docs(command, out));
         }
+        name @ (b"getkeys" | b"getkeysandflags") if args.len() < 2 && !out.has_latest_forms() => {
+            return Err(CommandError::Arity(format!("command|{}", name.escape_ascii())));
+        }
         b"getkeys" => {
             let (_, positions) = keys_of(table, args)?;
             out.array(positions.len());
@@ -160,11 +163,11 @@ const SUBCOMMANDS: &[Command] = &[
         .acl(acl::CONNECTION)
         .docs(DocGroup::Server, "7.0.0", "O(N)").args("[command-name...]")
         .tips("nondeterministic_output_order"),
-    Command::new("command|getkeys", AtLeast(4), LOADING | STALE,
+    Command::new("command|getkeys", AtLeast(3), LOADING | STALE,
         "Returns the keys that a request would use.")
         .acl(acl::CONNECTION)
         .docs(DocGroup::Server, "2.8.13", "O(N)").usage("<command> <arg> [<arg> ...]"),
-    Command::new("command|getkeysandflags", AtLeast(4), LOADING | STALE,
+    Command::new("command|getkeysandflags", AtLeast(3), LOADING | STALE,
         "Returns the keys that a request would use, and how it would access each.")
         .acl(acl::CONNECTION)
         .docs(DocGroup::Server, "7.0.0", "O(N)").usage("<command> <arg> [<arg> ...]"),

@@ -1,5 +1,5 @@
 //! Writes a command's row in the formats of COMMAND INFO and COMMAND DOCS. Client libraries use them for routing
-//! and completion, so they match Redis 7.0 for every command that it has.
+//! and completion, so they match Redis 7.0 for every command that it has, or Redis 8.8 with the latest forms.
 
 use crate::base::resp::Writer;
 use crate::base::resp::command::arguments::{self, Argument};
@@ -33,6 +33,21 @@ const REPORTED_FLAGS: &[(Flags, &str)] = &[
     (ALLOW_BUSY, "allow_busy"),
 ];
 
+/// The tips that have changed since Redis 7.0.
+fn latest_tips(name: &str) -> Option<&'static str> {
+    Some(match name {
+        "acl|deluser" | "acl|save" | "acl|setuser" | "client|setname" | "config|resetstat"
+        | "config|rewrite" => "request_policy:all_nodes response_policy:all_succeeded",
+        "cluster|myshardid" => "nondeterministic_output",
+        "latency|reset" => "request_policy:all_nodes response_policy:agg_sum",
+        // It is not atomic if a client splits it by shard.
+        "msetnx" => "",
+        "randomkey" => "request_policy:all_shards response_policy:special nondeterministic_output",
+        "scan" => "nondeterministic_output request_policy:special response_policy:special",
+        _ => return None,
+    })
+}
+
 pub(super) fn write_names(names: impl Iterator<Item = impl AsRef<str>> + Clone, out: &mut Writer<'_>) {
     out.set(names.clone().count());
     names.for_each(|name| out.simple(name.as_ref()));
@@ -60,15 +75,24 @@ pub(super) fn categories(command: &Command) -> Vec<&'static str> {
 pub(super) fn info(command: &Command, out: &mut Writer<'_>) {
     out.array(10);
     out.bulk(command.spec.name.as_bytes());
-    out.integer(command.spec.arity.as_redis());
+    let is_latest = out.has_latest_forms();
+    out.integer(match command.spec.name {
+        "command|getkeys" | "command|getkeysandflags" if !is_latest => Arity::AtLeast(4).as_redis(),
+        _ => command.spec.arity.as_redis(),
+    });
     let movable = if command.key_specs.iter().any(KeySpec::is_movable) { MOVABLE_KEYS } else { 0 };
-    let flags = command.reported_flags() | movable;
+    let mut flags = command.reported_flags() | movable;
+    if is_latest && command.spec.has(BLOCKING) {
+        // Redis 7.0 refused these commands in scripts, and did not flag WAIT as blocking.
+        flags = (flags & !NO_SCRIPT) | BLOCKING;
+    }
     let names = if command.is_documented() { REPORTED_FLAGS } else { FLAG_NAMES };
     write_names(names.iter().filter(|(flag, _)| flags & flag != 0).map(|(_, name)| name), out);
     let Keys { first, last, step } = keys::fixed_range(command.key_specs);
     [first as i64, last as i64, step as i64].into_iter().for_each(|number| out.integer(number));
     write_names(categories(command).iter().map(|name| format!("@{name}")), out);
-    let tips = command.docs.tips.split_whitespace();
+    let tips =
+        latest_tips(command.spec.name).filter(|_| is_latest).unwrap_or(command.docs.tips).split_whitespace();
     out.set(tips.clone().count());
     tips.for_each(|tip| out.bulk(tip.as_bytes()));
     out.set(command.key_specs.len());

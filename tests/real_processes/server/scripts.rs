@@ -53,7 +53,7 @@ fn blocking_commands_do_not_block_in_scripts() {
     assert_eq!(call("'wait', 1, 0"), Reply::Integer(0));
     assert!(call("'rpush', 'list', 'a'").error().is_none());
     assert_eq!(call("'brpoplpush', 'list', 'other', 0").as_str(), Some("a"));
-    assert!(call("'waitaof', 0, 0, 0").error().is_some_and(|text| text.contains("not allowed from script")));
+    assert_eq!(call("'waitaof', 0, 1, 0"), Reply::Array(vec![Reply::Integer(0); 2]));
 }
 
 const WRITES: &[&str] = &[

@@ -155,8 +155,8 @@ impl Aof {
 
 #[rustfmt::skip]
 pub(crate) const WAITAOF: Command =
-    Command::new("waitaof", Exactly(4), NO_SCRIPT | BLOCKING,
+    Command::new("waitaof", Exactly(4), BLOCKING,
         "Blocks until earlier writes are fsynced locally and on replicas.")
-        .report_without(BLOCKING).acl(acl::CONNECTION)
+        .report_with(NO_SCRIPT).report_without(BLOCKING).acl(acl::CONNECTION)
         .docs(DocGroup::Generic, "7.2.0", "O(1)").args("numlocal:int numreplicas:int timeout:int")
         .tips("request_policy:all_shards response_policy:agg_min");
