@@ -203,6 +203,12 @@ fn dry_run(hub: &Hub, session: &Session, argv: &[&[u8]], out: &mut Writer<'_>) -
     };
     let index = catalogue::of_request(argv).filter(|index| known && !is_unknown_subcommand(*index));
     let index = index.ok_or_else(|| error(format!("Command '{}' not found", text(argv[0]))))?;
+    if let Some(command) = catalogue::command(index).filter(|_| hub.auth.acl.has_latest_forms)
+        && command.is_documented()
+        && !command.spec.arity.accepts(argv.len())
+    {
+        return Err(error(format!("wrong number of arguments for '{}' command", command.spec.name)));
+    }
     let keys = match hub.settings.port.keys {
         Some(keys) => keys(argv).map_err(SessionError::Text)?,
         None => Vec::new(),
