@@ -7,7 +7,7 @@ use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::ledger::policy::Guard;
 use crate::sentinel::ledger::{Ancestor, IDENTITY_LEVEL};
-use crate::sentinel::monitor::info::BundledRole;
+use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::servers::{group_id, records};
 use crate::sentinel::replicas::discovery::{commit_records, undiscovered};
 use crate::sentinel::rule::hold::Hold;
@@ -47,7 +47,7 @@ impl EpochRaiser {
             view.group.instances().filter_map(|a| view.registry.get(a)?.current()?.bundled.as_ref());
         let reachable = reported.map(|bundled| bundled.epoch).filter(|epoch| *epoch <= EPOCH_MAX / 2);
         let Some(above) = reachable.max() else { return false };
-        if above <= view.group.last_epoch || view.group.failover.is_some() {
+        if (above <= view.group.last_epoch && !shares_epoch(view)) || view.group.failover.is_some() {
             return false;
         }
         let known = view.group.run_id.is_some();
@@ -88,6 +88,17 @@ impl EpochRaiser {
         }
         yields
     }
+}
+
+/// Whether the master has the group's epoch from another log. Epochs are log indexes, so reinstalled sentinels often
+/// repeat one. Within an epoch a master keeps the sync set with the highest version, and would ignore this ledger's.
+fn shares_epoch(view: &GroupView) -> bool {
+    let group = view.group;
+    view.master_info().and_then(InstanceInfo::supervised).is_some_and(|master| {
+        master.role == BundledRole::Master
+            && master.epoch == group.epoch
+            && (group.run_id.is_none() || master.set_version > group.sync_set().version)
+    })
 }
 
 /// The reason for a hold, if `epoch` may be that of a fleet that was recovered from one of our sentinels. Its servers

@@ -355,6 +355,21 @@ fn older_version_is_preferred_as_leader() {
     assert!(![0, old].contains(&world.leader()), "{}", world.leader());
 }
 
+/// Regression: the master kept the newer sync set that it had in the same epoch, so it confirmed writes through a
+/// replica that no failover would have read.
+#[test]
+fn master_takes_the_sync_set_of_restored_sentinels() {
+    let mut world = None;
+    let script = "world; run 3000; copy disks; kill 6381; run 2000; restart 6381; run 3000; restore disks; \
+                  kill 6381; run 5000";
+    for line in script.split(';') {
+        step(&mut world, line);
+    }
+    let world = world.unwrap();
+    assert_eq!(world.group_status().sync_set, [Address::new("127.0.0.1", 6380)]);
+    assert_eq!(world.nodes[&Address::new("127.0.0.1", 6379)].peers, ["127.0.0.1:6380"]);
+}
+
 /// Our epochs must exceed those that an earlier fleet left on a server. Exceeding an epoch near the maximum
 /// would leave none for any group.
 #[test]

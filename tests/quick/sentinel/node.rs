@@ -329,6 +329,10 @@ impl Node {
         if self.older_release && durability.is_some() {
             return Reply::Error("ERR syntax error".into());
         }
+        // Sync set versions are compared only within an epoch.
+        if epoch > self.epoch {
+            self.set_version = 0;
+        }
         match args[1].as_str() {
             "LEASE" if !self.master => Reply::Error("NOTMASTER".into()),
             "LEASE" => {
@@ -336,8 +340,10 @@ impl Node {
                 if number(5) > 0 {
                     self.lease_until = number(5) + number(4);
                 }
-                self.set_version = number(7);
-                self.peers = split_list(args.get(8));
+                if number(7) >= self.set_version {
+                    self.set_version = number(7);
+                    self.peers = split_list(args.get(8));
+                }
                 let attached =
                     self.attached.iter().filter(|(at, ..)| self.peers.contains(&at.to_string())).count();
                 self.renewed_by_replicas = durability.is_some() && (1..=attached as u64).contains(&number(6));
@@ -346,7 +352,7 @@ impl Node {
                     int(now),
                     int(epoch),
                     int(if self.renewed_by_replicas { 2 } else { u64::from(self.lease_until > now) }),
-                    int(number(7)),
+                    int(self.set_version),
                 ])
             }
             "FENCE" => {

@@ -76,9 +76,9 @@ impl LeaseTracker {
         self.end
     }
 
-    /// When this leader learned that the master uses this version of the sync set or a later one.
+    /// When this leader learned that the master uses this version of the sync set. A higher one is from another log.
     pub fn adopted_at(&self, version: u64) -> Option<Instant> {
-        self.adopted_set.filter(|(adopted, _)| *adopted >= version).map(|(_, at)| at)
+        self.adopted_set.filter(|(adopted, _)| *adopted == version).map(|(_, at)| at)
     }
 
     /// When the master last answered a LEASE.
@@ -482,6 +482,15 @@ mod tests {
         tracker.unanswered_since = Some(at(5000));
         assert!(tracker.has_lease(at(5099), timeout));
         assert!(!tracker.has_lease(at(5100), timeout));
+    }
+
+    #[test]
+    fn only_the_same_version_counts_as_adopted() {
+        let now = Instant::from_millis(10);
+        let mut tracker = LeaseTracker::new(now);
+        tracker
+            .record_reply(now, LeaseReply { stamp: 1, vouched: true, renewed_by_replicas: true, version: 3 });
+        assert_eq!([2, 3, 4].map(|version| tracker.adopted_at(version)), [None, Some(now), None]);
     }
 
     #[test]

@@ -126,6 +126,10 @@ impl DataNode {
             true => {}
             false => self.stale_state_file = None,
         }
+        // Sync set versions are compared only within an epoch.
+        if epoch > self.epoch {
+            self.set_version = 0;
+        }
         match verb.as_str() {
             "LEASE" => {
                 if self.role != Role::Master {
