@@ -13,6 +13,7 @@ use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::lost_data;
 use crate::sentinel::monitor::servers::records::displaced_node;
 use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
@@ -83,6 +84,10 @@ fn obsolete_reason(view: &GroupView, configured: &[Address], replica: &Address) 
     // It would be discovered again, and the verdict would be lost.
     let is_listed = || view.group.instances().filter_map(|at| view.info(at)).any(|info| info.lists(replica));
     if instance.ownership.is_duplicate() && (instance.up() || is_listed()) {
+        return None;
+    }
+    // It stays reported until an operator has decided about its data.
+    if instance.latest_info().is_some_and(|info| lost_data::is_held_by(view.group, info)) {
         return None;
     }
     if instance.ownership.is_alias() {

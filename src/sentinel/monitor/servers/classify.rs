@@ -7,7 +7,7 @@
 //! `holds_foreign_data`.
 
 use super::ownership::Verdict;
-use super::{aliases, duplicates, misplaced};
+use super::{aliases, duplicates, lost_data, misplaced};
 use crate::base::model::{Address, GroupId, ReplId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::ledger::{Group, IDENTITY_LEVEL, Ledger};
@@ -115,7 +115,9 @@ impl Rules<'_> {
         }
         if let Some((ours, theirs)) = self.id.zip(supervised.and_then(|bundled| bundled.group_id.as_ref())) {
             return match ours == theirs {
-                true => proven,
+                // At the master's address, a failover compares its data with the others'.
+                true if *address == self.group.master => proven,
+                true => lost_data::verdict(self.group, facts).map_or(proven, Classification::from),
                 false => of_other_group()
                     .unwrap_or_else(|| foreign(format!("it has the group id {theirs}, not {ours}"))),
             };

@@ -8,6 +8,7 @@
 //! | `aliases` | one server under several addresses |
 //! | `standing` | whether a server may be counted, promoted, copied from, frozen or overwritten |
 //! | `duplicates` | two live processes with one node uuid |
+//! | `lost_data` | a server that returns with data that its group has lost |
 //! | `misplaced` | a server of the fleet at the address or host name of another |
 //! | `group_id` | the id that bundled servers store |
 //! | `records` | what the leader commits about each address |
@@ -20,6 +21,7 @@ pub(crate) mod coverage;
 mod duplicates;
 pub(crate) mod group_id;
 mod lineage;
+pub(crate) mod lost_data;
 pub(crate) mod misplaced;
 pub(crate) mod naming;
 mod ownership;

@@ -19,14 +19,17 @@ pub(super) fn swapped_master<'a>(
     replicas: &Copies,
 ) -> Option<&'a Address> {
     let node = master?.node.as_deref()?;
-    let is_other_server = master?.had_role && node_of(group, &group.master).is_some_and(|own| own != node);
+    // A lost directory leaves no data, so a new node with data is a replica. Keeping it would be a promotion.
+    let needs_master = group.may_have_acknowledged_alone() && master?.holds(group) > Some(0);
+    let is_other_server =
+        (master?.had_role || needs_master) && node_of(group, &group.master).is_some_and(|own| own != node);
     let left = group.replicas.iter().find(|address| node_of(group, address) == Some(node));
     let left = left.or(is_other_server.then_some(&group.master))?;
     // If every address was read and one has no data, the master has returned there without its directory. Otherwise it
     // may be at an address that has left the group.
     let has_lost_directory = group.replicas.iter().all(|address| replicas.contains_key(address))
         && replicas.values().any(|copy| copy.holds(group).is_none());
-    (!has_lost_directory && !master_moved(group, replicas)).then_some(left)
+    ((needs_master || !has_lost_directory) && !master_moved(group, replicas)).then_some(left)
 }
 
 pub(super) fn was_read(

@@ -140,6 +140,23 @@ fn the_members_before_an_empty_sync_set_replace_a_lost_master() {
 }
 
 #[test]
+fn a_degraded_master_is_awaited_if_a_new_node_with_data_has_its_address() {
+    let mut group = group(Durability::Sync);
+    group.sets[0].members.clear();
+    let awaited = |group: &Group, node: u16, offset: Offset| {
+        let master = FrozenReplica { offset, ..copy(node, Server::Crashed).unwrap() };
+        let empty = |port| FrozenReplica { synced: false, ..copy(port, Server::Crashed).unwrap() };
+        let replicas = [2, 3].map(|port| (address(port), empty(port))).into();
+        assess(group, &Evidence::new(group, &Registry::default(), Some(&master), &replicas)).unread.awaited
+    };
+    assert_eq!(awaited(&group, 4, 10), [], "the master confirmed nothing alone");
+    group.sets[0].degraded = true;
+    assert_eq!(awaited(&group, 4, 10), [address(1)]);
+    assert_eq!(awaited(&group, 4, 0), [], "the master may have lost its directory");
+    assert_eq!(awaited(&group, 1, 10), [], "it is the master");
+}
+
+#[test]
 fn a_moved_master_does_not_count_as_the_member_whose_address_it_took() {
     let mut group = group(Durability::Async);
     group.servers.remove(&address(2));
