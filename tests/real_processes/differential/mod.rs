@@ -9,6 +9,8 @@
 //! - `SDIFFSTORE` can leave a small set of integers encoded as a hash table.
 //! - `EXPIRE` with `GT` or `LT` and equal times depends on the current millisecond.
 
+mod blocking;
+mod command_table;
 mod compare;
 mod exchange;
 mod executor;

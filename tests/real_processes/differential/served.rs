@@ -7,7 +7,7 @@ use super::compare::{self, Mode};
 use super::generator::Generator;
 use super::stock::Stock;
 use super::{BATCH, modern_templates, show};
-use crate::support::Process;
+use crate::support::{Peer, Process};
 use std::collections::{BTreeSet, VecDeque};
 use vedette::base::resp::reply::parse;
 use vedette::base::resp::{Protocol, Reply};
@@ -484,6 +484,13 @@ fn compare_servers(
 fn full_server_replies_match_stock_redis() {
     let own = Process::vedette(&[]);
     compare_with_stock(own.port, 4);
+}
+
+/// Starts a server with the latest reply forms, and Redis 8.8 if it is installed.
+#[track_caller]
+pub(super) fn start_latest() -> Option<[Process; 2]> {
+    let redis = Process::peer(Peer::Redis8, &[])?;
+    Some([Process::vedette(&["--redis-compatibility", "latest"]), redis])
 }
 
 /// Compares whatever listens on `port` with stock Redis.
