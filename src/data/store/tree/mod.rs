@@ -275,8 +275,13 @@ impl Node {
                     insert_in_leaf(entries, place, entry);
                     return None;
                 }
-                // Split at the end for ascending inserts, so that leaves stay full.
-                let cut = if place == entries.len() { place } else { LEAF_MAX / 2 };
+                // Split at the end for ascending inserts, so that leaves stay full. Other splits are uneven: equal
+                // halves would all pass through the allocator's size classes together, and leave each one sparse.
+                let cut = if place == entries.len() {
+                    place
+                } else {
+                    place.clamp(LEAF_MAX * 3 / 8, LEAF_MAX * 5 / 8)
+                };
                 let mut right = Vec::with_capacity(leaf_capacity(entries.len() - cut + 1));
                 right.extend(entries.drain(cut..));
                 entries.shrink_to(leaf_capacity(cut + 1));
@@ -483,6 +488,30 @@ mod tests {
         rng.shuffle(&mut all);
         assert!(all.iter().all(|entry| tree.remove(entry.score, &entry.member)));
         assert!(tree.is_empty());
+    }
+
+    /// The allocator keeps the pages of a size class at about the most that was ever in use.
+    #[test]
+    fn evenly_spread_inserts_do_not_move_all_leaves_between_size_classes() {
+        fn add_capacities(node: &Node, capacities: &mut [usize; LEAF_MAX + 1]) {
+            match node {
+                Node::Leaf(entries) => capacities[entries.capacity()] += entries.capacity(),
+                Node::Inner(inner) => {
+                    inner.branches.iter().for_each(|branch| add_capacities(&branch.node, capacities))
+                }
+            }
+        }
+        let (mut tree, mut peaks) = (Tree::default(), [0_usize; LEAF_MAX + 1]);
+        for n in 0..40_000_u32 {
+            tree.insert(Scored { score: f64::from(n * 7919 % 100_003), member: SmallBytes::new(b"") });
+            if n % 100 == 99 {
+                let mut capacities = [0; LEAF_MAX + 1];
+                add_capacities(&tree.root, &mut capacities);
+                peaks = std::array::from_fn(|at| peaks[at].max(capacities[at]));
+            }
+        }
+        let slots: usize = peaks.iter().sum();
+        assert!(slots < tree.len() * 3 / 2, "{slots}");
     }
 
     #[test]
