@@ -180,11 +180,11 @@ fn zscan(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -
                 false if is_packed && reply.has_latest_forms() => short_double::format(score),
                 false => format_f64(score),
             };
-            zset.scan(from.table_cursor(), options.count, |entry| {
-                if options.matches(&entry.member) {
-                    elements.push(&entry.member);
+            zset.scan_members(from.table_cursor(), options.count, |member, score| {
+                if options.matches(member) {
+                    elements.push(member);
                     if !options.names_only {
-                        elements.push(shown(entry.score).as_bytes());
+                        elements.push(shown(score).as_bytes());
                     }
                 }
             })

@@ -8,7 +8,6 @@ use super::{kind, payload, stream};
 use crate::base::stdx::number::{exact_integer, format_f64};
 use crate::data::store::listpack::Elements;
 use crate::data::store::pieces::Piece;
-use crate::data::store::tree::Scored;
 use crate::data::store::{Hash, Value};
 
 /// Returns the RDB type. As in Redis, small collections are written as one listpack, which is compressed as a
@@ -99,15 +98,15 @@ pub(super) fn put_value(out: &mut Output, value: &Value, kind: u8) {
         Value::ZSet(zset) => {
             put_length(out, zset.len() as u64);
             // Written in descending order as in Redis, whose loader then inserts without searching.
-            zset.visit_back(0..zset.len(), &mut |scored| put_scored(out, scored));
+            zset.visit_back(0..zset.len(), &mut |scored| put_scored(out, (&scored.member, scored.score)));
         }
         Value::Stream(stream) => stream::put(out, stream, kind),
     }
 }
 
-fn put_scored(out: &mut Output, scored: &Scored) {
-    out.put_string(&scored.member);
-    out.extend_from_slice(&scored.score.to_le_bytes());
+fn put_scored(out: &mut Output, (member, score): (&[u8], f64)) {
+    out.put_string(member);
+    out.extend_from_slice(&score.to_le_bytes());
 }
 
 /// Writes about 64 KiB of a piece of a large value, after its first `skip` elements. Returns the number of elements
@@ -141,7 +140,7 @@ pub(super) fn put_piece(out: &mut Output, piece: &Piece, skip: usize, layout: Fi
                 layout.put_field(out, &name, &value, at_ms)
             })
         }
-        Piece::ZSet(members) => put_some(out, members.iter().skip(skip), put_scored),
+        Piece::ZSet(_) | Piece::LongZSet(_) => put_some(out, piece.scored_members().skip(skip), put_scored),
         Piece::Stream(nodes) => {
             put_some(out, nodes.iter().skip(skip), |out, node| stream::put_nodes(out, std::iter::once(node)))
         }

@@ -9,10 +9,10 @@ use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 use triomphe::Arc;
 
-const INLINE_BYTES_MAX: usize = 22;
+pub(super) const INLINE_BYTES_MAX: usize = 22;
 const REFERENCE_COUNT_BYTES: usize = size_of::<usize>();
 /// Copying a shorter element is about as fast as counting references to it.
-const SHARED_ELEMENT_BYTES_MIN: usize = 128;
+pub(super) const SHARED_ELEMENT_BYTES_MIN: usize = 128;
 
 /// An immutable byte string of size 24 that stores up to 22 bytes inline.
 pub struct SmallBytes(Repr);
@@ -73,7 +73,23 @@ impl SmallBytes {
         SmallBytes(self.0.clone())
     }
 
-    pub(super) fn block(&self) -> Block {
+    #[inline]
+    pub(super) fn from_arc(bytes: Arc<[u8]>) -> Self {
+        SmallBytes(Repr::Shared(bytes))
+    }
+
+    /// Copies the bytes unless they are shareable.
+    #[inline]
+    pub(super) fn to_arc(&self) -> Arc<[u8]> {
+        if let Repr::Shared(bytes) = &self.0 { bytes.clone() } else { self.as_slice().into() }
+    }
+
+    /// The heap memory of a shareable string that is not inline.
+    pub(super) fn shared_bytes(len: usize) -> usize {
+        REFERENCE_COUNT_BYTES + len
+    }
+
+    fn block(&self) -> Block {
         Block { bytes: self.heap_bytes(), ..Block::of(self.as_slice()) }
     }
 
@@ -91,7 +107,7 @@ impl SmallBytes {
         match &self.0 {
             Repr::Inline { .. } => 0,
             Repr::Heap(bytes) => bytes.len(),
-            Repr::Shared(bytes) => REFERENCE_COUNT_BYTES + bytes.len(),
+            Repr::Shared(bytes) => SmallBytes::shared_bytes(bytes.len()),
         }
     }
 }

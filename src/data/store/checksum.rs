@@ -7,7 +7,6 @@
 use super::hash_expiry::FieldWithExpiry;
 use super::pieces::Piece;
 use super::stream::node::EntryView;
-use super::tree::Scored;
 use super::{Stream, StreamId, Value, hyperloglog};
 use std::borrow::Cow;
 use twox_hash::XxHash3_64;
@@ -126,7 +125,9 @@ impl Checksum {
             Value::List(list) => list.iter().for_each(|item| self.add(self.elements, item.as_slice())),
             Value::Set(set) => set.iter().for_each(|member| self.add(0, &member)),
             Value::Hash(fields) => fields.iter_with_expiry().for_each(|field| self.add_field(field)),
-            Value::ZSet(zset) => zset.visit(0..zset.len(), &mut |scored| self.add_scored(scored)),
+            Value::ZSet(zset) => {
+                zset.visit(0..zset.len(), &mut |scored| self.add_scored(&scored.member, scored.score))
+            }
             Value::Stream(stream) => {
                 stream.range(StreamId::default(), StreamId::MAX).for_each(|entry| self.add_entry(&entry));
             }
@@ -140,7 +141,9 @@ impl Checksum {
             Piece::Hash(_) | Piece::HashEntries(_) | Piece::ExpiringHash(_) => {
                 piece.hash_fields().for_each(|field| self.add_field(field))
             }
-            Piece::ZSet(members) => members.iter().for_each(|scored| self.add_scored(scored)),
+            Piece::ZSet(_) | Piece::LongZSet(_) => {
+                piece.scored_members().for_each(|(member, score)| self.add_scored(member, score))
+            }
             Piece::Stream(nodes) => {
                 let entries = nodes.iter().flat_map(|node| node.entries());
                 entries.filter(|entry| !entry.deleted).for_each(|entry| self.add_entry(&entry));
@@ -156,9 +159,9 @@ impl Checksum {
         }
     }
 
-    fn add_scored(&mut self, scored: &Scored) {
+    fn add_scored(&mut self, member: &[u8], score: f64) {
         // The addition turns -0 into 0, as the compact encoding does.
-        self.add((scored.score + 0.0).to_bits(), &scored.member);
+        self.add((score + 0.0).to_bits(), member);
     }
 
     fn add_entry(&mut self, entry: &EntryView<'_>) {

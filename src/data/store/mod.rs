@@ -33,6 +33,7 @@ pub mod pieces;
 mod prefetch;
 mod rows;
 mod saved_expiry;
+mod score_table;
 pub mod seed;
 pub mod set;
 mod set_table;

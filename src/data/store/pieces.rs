@@ -9,7 +9,8 @@ use super::hash_entry::{Field, HashEntry};
 use super::hash_expiry::{ExpiringField, FieldWithExpiry};
 use super::list_node::LentNode;
 use super::rows::Rows;
-use super::set_table::ShortMember;
+use super::score_table::LongScored;
+use super::set_table::CompactMember;
 use super::stream::node;
 use super::table::Keyed;
 use super::tree::Scored;
@@ -31,9 +32,11 @@ pub enum Piece {
     Stream(CowView<Vec<node::Node>>),
     /// Fields with expiry times. The other fields of the same hash are in [`Piece::HashEntries`].
     ExpiringHash(CowView<Rows<ExpiringField>>),
-    /// Short members. The other members of the same set are in [`Piece::Set`].
-    ShortSet(CowView<Rows<ShortMember>>),
+    /// Members in compact entries. The other members of the same set are in [`Piece::Set`].
+    ShortSet(CowView<Rows<CompactMember>>),
     HashEntries(CowView<Rows<HashEntry>>),
+    /// Long members. The other members of the same sorted set are in [`Piece::ZSet`].
+    LongZSet(CowView<Rows<LongScored>>),
 }
 
 impl Piece {
@@ -42,6 +45,15 @@ impl Piece {
         match self {
             Piece::Set(members) => Box::new(members.iter().map(Keyed::key)),
             Piece::ShortSet(members) => Box::new(members.iter().map(Keyed::key)),
+            _ => Box::new(std::iter::empty()),
+        }
+    }
+
+    /// The members and scores in a piece of a sorted set. Empty for other pieces.
+    pub(crate) fn scored_members(&self) -> Box<dyn Iterator<Item = (&[u8], f64)> + '_> {
+        match self {
+            Piece::ZSet(members) => Box::new(members.iter().map(|scored| (scored.key(), scored.score))),
+            Piece::LongZSet(members) => Box::new(members.iter().map(LongScored::parts)),
             _ => Box::new(std::iter::empty()),
         }
     }
@@ -76,7 +88,7 @@ impl Value {
             Value::List(list) => list.lend(retained).map(Piece::List).collect(),
             Value::Set(set) => set.table_mut()?.lend(retained),
             Value::Hash(hash) => hash.lend(retained)?,
-            Value::ZSet(zset) => zset.table_mut()?.lend(retained).map(Piece::ZSet).collect(),
+            Value::ZSet(zset) => zset.table_mut()?.lend(retained),
             Value::Stream(stream) => stream.lend(retained).map(Piece::Stream).collect(),
         })
     }

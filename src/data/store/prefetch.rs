@@ -5,9 +5,9 @@
 
 use super::hash_entry::HashEntry;
 use super::keyspace::{Keyspace, Place};
+use super::score_table::ScoreTable;
 use super::set_table::SetTable;
 use super::table::{AHEAD_MAX, Spot, Table};
-use super::tree::Scored;
 use super::value::Value;
 use crate::base::stdx::prefetch::prefetch_front;
 use smallvec::SmallVec;
@@ -36,7 +36,7 @@ impl Value {
 enum LargeTable<'t> {
     Hash(&'t Table<HashEntry>),
     Set(&'t SetTable),
-    ZSet(&'t Table<Scored>),
+    ZSet(&'t ScoreTable),
 }
 
 impl<'t> LargeTable<'t> {
@@ -60,7 +60,7 @@ impl<'t> LargeTable<'t> {
             LargeTable::ZSet(table) => {
                 // The member follows a score, or is the only argument after the key.
                 let member = |&n: &usize| Some((n, arg(n, 3).or_else(|| arg(n, 2))?));
-                table.look_ahead(of.iter().filter_map(member), |_, _, scored| prefetch_bytes(&scored.member));
+                table.look_ahead(of.iter().filter_map(member), prefetch_bytes);
             }
         }
     }

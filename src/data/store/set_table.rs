@@ -1,77 +1,109 @@
 //! The hash table encoding of a set.
 //!
-//! A general entry takes 24 bytes, which is wasteful for numbers. A set that starts with many short members keeps
-//! those in a second table with entries of 12 bytes. A member's length selects its table, so a lookup searches only
-//! one, and a long member never forces a conversion of the whole set.
+//! A general entry takes 24 bytes, which is wasteful for numbers and for members on the heap. A set with many such
+//! members keeps them in a second table with entries of 12 bytes. A member's length selects its table, so a lookup
+//! searches only one, and no member forces a conversion of a large set.
 
-use super::bytes::SmallBytes;
+use super::bytes::{INLINE_BYTES_MAX, SHARED_ELEMENT_BYTES_MIN, SmallBytes};
 use super::cow::Retained;
 use super::defrag::{Cycle, Defrag};
 use super::pieces::Piece;
 use super::seed::HashSeed;
 use super::table::{CowEntry, Keyed, Table};
+use super::unaligned::UnalignedBytes;
 use crate::base::stdx::Rng;
 
 /// Enough for every 32-bit integer.
 const SHORT_BYTES_MAX: usize = 11;
-/// With fewer short members, a second table would save little or nothing.
-const SHORT_MEMBERS_MIN: usize = 64;
+/// With fewer compact members, a second table would save little or nothing.
+const COMPACT_MEMBERS_MIN: usize = 64;
+/// A set that became a table while it was small gets the second table at this length.
+const REVIEW_LEN: usize = 128;
+
+/// The unused values of this byte mark a member on the heap.
+#[derive(Clone, Copy)]
+#[repr(u8)]
+#[rustfmt::skip]
+enum ShortLen { L0, L1, L2, L3, L4, L5, L6, L7, L8, L9, L10, L11 }
 
 #[derive(Clone)]
-pub struct ShortMember {
-    len: u8,
-    data: [u8; SHORT_BYTES_MAX],
+pub struct CompactMember(Repr);
+
+#[derive(Clone)]
+enum Repr {
+    Short { data: [u8; SHORT_BYTES_MAX], len: ShortLen },
+    Heap(UnalignedBytes<1>),
 }
 
-impl ShortMember {
+const _: () = assert!(size_of::<CompactMember>() == 12);
+
+impl CompactMember {
+    #[inline]
     fn new(member: &[u8]) -> Self {
+        use ShortLen::{L0, L1, L2, L3, L4, L5, L6, L7, L8, L9, L10, L11};
+        const LENGTHS: [ShortLen; SHORT_BYTES_MAX + 1] = [L0, L1, L2, L3, L4, L5, L6, L7, L8, L9, L10, L11];
+        let Some(&len) = LENGTHS.get(member.len()) else { return CompactMember(Repr::Heap(member.into())) };
         let mut data = [0; SHORT_BYTES_MAX];
         data[..member.len()].copy_from_slice(member);
-        ShortMember { len: member.len() as u8, data }
+        CompactMember(Repr::Short { data, len })
     }
 }
 
-impl Keyed for ShortMember {
+impl Keyed for CompactMember {
+    #[inline]
+    fn counted_bytes(&self) -> usize {
+        self.heap_bytes()
+    }
+
     #[inline]
     fn key(&self) -> &[u8] {
-        &self.data[..usize::from(self.len)]
+        match &self.0 {
+            Repr::Short { data, len } => &data[..*len as usize],
+            Repr::Heap(bytes) => bytes,
+        }
     }
 }
 
-impl CowEntry for ShortMember {
+impl CowEntry for CompactMember {
+    #[inline]
     fn heap_bytes(&self) -> usize {
-        0
+        if let Repr::Heap(bytes) = &self.0 { bytes.len() } else { 0 }
     }
 }
 
-fn is_short(member: &[u8]) -> bool {
+/// The others are either inline only in a general entry, or long enough for a snapshot to share.
+#[inline]
+fn is_compact(member: &[u8]) -> bool {
     member.len() <= SHORT_BYTES_MAX
+        || (INLINE_BYTES_MAX + 1..SHARED_ELEMENT_BYTES_MIN).contains(&member.len())
 }
 
 #[derive(Clone)]
 pub(super) struct SetTable {
     general: Table<SmallBytes>,
-    /// If it exists, it has all short members.
-    short: Option<Box<Table<ShortMember>>>,
+    /// If it exists, it has all compact members.
+    compact: Option<Box<Table<CompactMember>>>,
 }
 
 impl SetTable {
     pub(super) fn new(seed: &HashSeed, members: &[impl std::ops::Deref<Target = [u8]>]) -> Self {
-        let short_len = members.iter().filter(|member| is_short(member)).count();
-        let short = (short_len >= SHORT_MEMBERS_MIN).then(|| Box::new(Table::with_capacity(seed, short_len)));
-        let general = Table::with_capacity(seed, members.len() - if short.is_some() { short_len } else { 0 });
-        let mut table = SetTable { general, short };
+        let compact_len = members.iter().filter(|member| is_compact(member)).count();
+        let compact =
+            (compact_len >= COMPACT_MEMBERS_MIN).then(|| Box::new(Table::with_capacity(seed, compact_len)));
+        let general =
+            Table::with_capacity(seed, members.len() - if compact.is_some() { compact_len } else { 0 });
+        let mut table = SetTable { general, compact };
         members.iter().for_each(|member| _ = table.insert(member));
         table
     }
 
     pub(super) fn len(&self) -> usize {
-        self.general.len() + self.short.as_ref().map_or(0, |short| short.len())
+        self.general.len() + self.compact.as_ref().map_or(0, |compact| compact.len())
     }
 
     pub(super) fn contains(&self, member: &[u8]) -> bool {
-        match &self.short {
-            Some(short) if is_short(member) => short.get(member).is_some(),
+        match &self.compact {
+            Some(compact) if is_compact(member) => compact.get(member).is_some(),
             _ => self.general.get(member).is_some(),
         }
     }
@@ -85,40 +117,60 @@ impl SetTable {
             }
             spot.bucket.is_none()
         }
-        match &mut self.short {
-            Some(short) if is_short(member) => insert_into(short, member, ShortMember::new),
-            _ => insert_into(&mut self.general, member, SmallBytes::element),
+        match &mut self.compact {
+            Some(compact) if is_compact(member) => insert_into(compact, member, CompactMember::new),
+            Some(_) => insert_into(&mut self.general, member, SmallBytes::element),
+            None => {
+                let is_new = insert_into(&mut self.general, member, SmallBytes::element);
+                if is_new && self.general.len() == REVIEW_LEN {
+                    self.add_compact_table();
+                }
+                is_new
+            }
+        }
+    }
+
+    #[cold]
+    fn add_compact_table(&mut self) {
+        if self.iter().filter(|member| is_compact(member)).count() >= COMPACT_MEMBERS_MIN {
+            *self = SetTable::new(self.general.seed(), &Vec::from_iter(self.iter()));
         }
     }
 
     pub(super) fn remove(&mut self, member: &[u8]) -> bool {
-        match &mut self.short {
-            Some(short) if is_short(member) => short.remove_and_shrink(member).is_some(),
+        match &mut self.compact {
+            Some(compact) if is_compact(member) => compact.remove_and_shrink(member).is_some(),
             _ => self.general.remove_and_shrink(member).is_some(),
         }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        let short = self.short.iter().flat_map(|short| short.iter().map(Keyed::key));
-        short.chain(self.general.iter().map(Keyed::key))
+        let compact = self.compact.iter().flat_map(|compact| compact.iter().map(Keyed::key));
+        compact.chain(self.general.iter().map(Keyed::key))
     }
 
     pub(super) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
-        match self.short.as_deref().filter(|short| !short.is_empty()) {
+        match self.compact.as_deref().filter(|compact| !compact.is_empty()) {
             None => self.general.scan(cursor, count, |member| visit(member)),
-            Some(short) if self.general.is_empty() => short.scan(cursor, count, |member| visit(member.key())),
-            Some(short) => {
-                let (short, general, next) = short.scan_with(&self.general, cursor, count);
-                short.into_iter().map(Keyed::key).chain(general.into_iter().map(Keyed::key)).for_each(visit);
+            Some(compact) if self.general.is_empty() => {
+                compact.scan(cursor, count, |member| visit(member.key()))
+            }
+            Some(compact) => {
+                let (compact, general, next) = compact.scan_with(&self.general, cursor, count);
+                compact
+                    .into_iter()
+                    .map(Keyed::key)
+                    .chain(general.into_iter().map(Keyed::key))
+                    .for_each(visit);
                 next
             }
         }
     }
 
     pub(super) fn random(&self, rng: &mut Rng) -> Option<&[u8]> {
-        match &self.short {
-            Some(short) if self.general.is_empty() || rng.usize(..self.len()) < short.len() => {
-                short.random(rng).map(Keyed::key)
+        match &self.compact {
+            Some(compact) if self.general.is_empty() || rng.usize(..self.len()) < compact.len() => {
+                compact.random(rng).map(Keyed::key)
             }
             _ => self.general.random(rng).map(Keyed::key),
         }
@@ -126,9 +178,9 @@ impl SetTable {
 
     pub(super) fn pop_random(&mut self, rng: &mut Rng, mut take: impl FnMut(&[u8])) {
         let len = self.len();
-        match &mut self.short {
-            Some(short) if self.general.is_empty() || rng.usize(..len) < short.len() => {
-                short.pop_random(rng).iter().for_each(|member| take(member.key()))
+        match &mut self.compact {
+            Some(compact) if self.general.is_empty() || rng.usize(..len) < compact.len() => {
+                compact.pop_random(rng).iter().for_each(|member| take(member.key()))
             }
             _ => self.general.pop_random(rng).iter().for_each(|member| take(member)),
         }
@@ -136,7 +188,7 @@ impl SetTable {
 
     /// Whether the set is large enough to benefit from prefetching.
     pub(super) fn is_large(&self) -> bool {
-        self.general.is_far() || self.short.as_ref().is_some_and(|short| short.is_far())
+        self.general.is_far() || self.compact.as_ref().is_some_and(|compact| compact.is_far())
     }
 
     /// As [`Table::look_ahead`], in the table that has most members.
@@ -145,34 +197,38 @@ impl SetTable {
         members: impl Iterator<Item = (usize, &'k [u8])>,
         look: impl Fn(&[u8]),
     ) {
-        match &self.short {
-            Some(short) if short.len() > self.general.len() => {
-                short.look_ahead(members, |_, _, member| look(member.key()))
+        match &self.compact {
+            Some(compact) if compact.len() > self.general.len() => {
+                compact.look_ahead(members, |_, _, member| look(member.key()))
             }
             _ => self.general.look_ahead(members, |_, _, member| look(member)),
         }
     }
 
     pub(super) fn lend(&mut self, retained: &Retained) -> Vec<Piece> {
-        let short = self.short.iter_mut().flat_map(|short| short.lend(retained).map(Piece::ShortSet));
-        short.chain(self.general.lend(retained).map(Piece::Set)).collect()
+        let compact = self.compact.iter_mut().flat_map(|compact| compact.lend(retained).map(Piece::ShortSet));
+        compact.chain(self.general.lend(retained).map(Piece::Set)).collect()
     }
 
     /// Heap memory, including that of the members.
     pub(super) fn heap_bytes(&self) -> usize {
-        self.short.as_deref().map_or(0, |short| size_of_val(short) + short.total_bytes())
+        self.compact.as_deref().map_or(0, |compact| size_of_val(compact) + compact.total_bytes())
             + self.general.total_bytes()
     }
 }
 
 impl Defrag for SetTable {
     fn defrag(&mut self, cycle: &mut Cycle) {
-        cycle.all(&mut [&mut self.general, &mut self.short]);
+        cycle.all(&mut [&mut self.general, &mut self.compact]);
     }
 }
 
-impl Defrag for ShortMember {
-    fn defrag(&mut self, _: &mut Cycle) {}
+impl Defrag for CompactMember {
+    fn defrag(&mut self, cycle: &mut Cycle) {
+        if let Repr::Heap(bytes) = &mut self.0 {
+            bytes.defrag(cycle);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -195,13 +251,23 @@ mod tests {
     }
 
     #[test]
+    fn a_set_that_starts_small_gets_compact_entries_for_members_on_the_heap() {
+        let (mut table, member) = (numbers(0), |n: usize| format!("{n:036}").into_bytes());
+        assert!((0..5000).all(|n| table.insert(&member(n))));
+        assert!(table.heap_bytes() < (36 + 18) * 5000, "{}", table.heap_bytes());
+        assert!((0..300).all(|len| table.insert(&vec![b'x'; len])));
+        assert!((0..300).all(|len| table.remove(&vec![b'x'; len])));
+        assert!(table.len() == 5000 && (0..5000).all(|n| table.contains(&member(n))));
+    }
+
+    #[test]
     fn scans_snapshots_and_random_members_cover_both_tables() {
         let mut table = numbers(1500);
         (0..500).for_each(|n| assert!(table.insert(format!("{n:012}").as_bytes())));
         let all: BTreeSet<Vec<u8>> = table.iter().map(<[u8]>::to_vec).collect();
         assert_eq!(all.len(), 2000);
         let mut rng = Rng::with_seed(1);
-        let long = (0..2000).filter(|_| !is_short(table.random(&mut rng).unwrap())).count();
+        let long = (0..2000).filter(|_| !is_compact(table.random(&mut rng).unwrap())).count();
         assert!((420..580).contains(&long), "{long}");
         let (pieces, mut cursor) = (table.lend(&Retained::default()), 0);
         loop {

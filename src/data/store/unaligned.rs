@@ -2,7 +2,7 @@
 //!
 //! An enum that holds a `Box` takes 16 bytes, 7 of them padding, and an enclosing enum cannot use that padding
 //! for its own tag. With these pointers a collection takes at most 15 bytes, so a [`Value`](super::Value)
-//! takes 16. Only the pointers are unaligned. The allocations are those of an ordinary `Box`.
+//! takes 16. Only the pointers are unaligned. The allocations are those of an ordinary `Box` or `Arc`.
 
 #![allow(unsafe_code, reason = "a Box in a packed struct cannot be borrowed, so raw pointers are stored")]
 
@@ -11,6 +11,7 @@ use std::marker::PhantomData;
 use std::mem::ManuallyDrop;
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
+use triomphe::Arc;
 
 /// A `Box<T>` with alignment 1.
 #[repr(C, packed)]
@@ -161,6 +162,68 @@ impl<const LEN_BYTES: usize> Clone for UnalignedBytes<LEN_BYTES> {
     }
 }
 
+/// An `Arc<[u8]>` in 12 bytes.
+#[repr(C, packed)]
+pub(super) struct UnalignedArc {
+    /// From `Arc::into_raw`. It owns one reference.
+    pointer: *const u8,
+    len: u32,
+}
+
+// SAFETY: this is an `Arc<[u8]>`, which is `Send`.
+unsafe impl Send for UnalignedArc {}
+// SAFETY: this is an `Arc<[u8]>`, which is `Sync`.
+unsafe impl Sync for UnalignedArc {}
+
+impl UnalignedArc {
+    pub(super) const LEN_MAX: usize = u32::MAX as usize;
+
+    #[inline(always)]
+    fn raw_slice(&self) -> *const [u8] {
+        std::ptr::slice_from_raw_parts(self.pointer, self.len as usize)
+    }
+
+    #[inline]
+    pub(super) fn to_arc(&self) -> Arc<[u8]> {
+        // SAFETY: the slice is the one that `Arc::into_raw` returned. The `Arc` is not dropped, so `self` keeps its
+        // reference.
+        let own = ManuallyDrop::new(unsafe { Arc::from_raw_slice(self.raw_slice()) });
+        Arc::clone(&own)
+    }
+}
+
+impl From<Arc<[u8]>> for UnalignedArc {
+    #[inline]
+    fn from(bytes: Arc<[u8]>) -> Self {
+        assert!(bytes.len() <= Self::LEN_MAX, "the buffer is too long for its length field");
+        UnalignedArc { len: bytes.len() as u32, pointer: Arc::into_raw(bytes).cast() }
+    }
+}
+
+impl Deref for UnalignedArc {
+    type Target = [u8];
+
+    #[inline(always)]
+    fn deref(&self) -> &[u8] {
+        // SAFETY: the reference that `self` owns keeps the bytes alive, and shared bytes are never changed.
+        unsafe { &*self.raw_slice() }
+    }
+}
+
+impl Drop for UnalignedArc {
+    #[inline]
+    fn drop(&mut self) {
+        // SAFETY: the slice is the one that `Arc::into_raw` returned, and its reference is released only here.
+        drop(unsafe { Arc::from_raw_slice(self.raw_slice()) });
+    }
+}
+
+impl Clone for UnalignedArc {
+    fn clone(&self) -> Self {
+        self.to_arc().into()
+    }
+}
+
 /// Moves the value to a new allocation without cloning it.
 pub(super) fn reallocate_box<T>(boxed: &mut Box<T>) {
     let new = Box::new_uninit();
@@ -244,6 +307,16 @@ mod tests {
     #[should_panic(expected = "too long for its length field")]
     fn a_length_is_never_truncated() {
         drop(UnalignedBytes::<1>::from(vec![0; 256]));
+    }
+
+    #[test]
+    fn an_arc_holds_one_reference() {
+        let bytes = Arc::<[u8]>::from(&b"member"[..]);
+        let copies = vec![Odd(0, UnalignedArc::from(bytes.clone())); 3];
+        assert!(copies.iter().all(|odd| *odd.1 == *b"member" && Arc::ptr_eq(&odd.1.to_arc(), &bytes)));
+        assert_eq!(Arc::count(&bytes), 4);
+        drop(copies);
+        assert!(bytes.is_unique());
     }
 
     #[test]

@@ -6,36 +6,14 @@ use super::defrag::{Cycle, Defrag};
 use super::footprint::SAMPLES;
 use super::listpack::Element;
 use super::packed::{self, ElementBytes, Encoded, PAIRS_MAX, Packed};
+use super::score_table::ScoreTable;
 use super::seed::HashSeed;
-use super::table::{CowEntry, Keyed, Table};
 use super::tree::{Scored, Tree};
 use super::unaligned::UnalignedBox;
 use crate::base::stdx::Rng;
 use crate::base::stdx::number::exact_integer;
 use std::cmp::Ordering;
 use std::ops::Range;
-
-impl Keyed for Scored {
-    #[inline]
-    fn counted_bytes(&self) -> usize {
-        self.heap_bytes()
-    }
-
-    #[inline]
-    fn key(&self) -> &[u8] {
-        &self.member
-    }
-}
-
-impl CowEntry for Scored {
-    fn share(&self) -> Self {
-        Scored::share(self)
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.member.heap_bytes()
-    }
-}
 
 /// A sorted set in 15 bytes. The seed and limits needed for the large encoding are passed in.
 #[derive(Clone, Default)]
@@ -50,56 +28,27 @@ enum Repr {
 
 /// The table and the tree point to the same copy of each long member.
 struct Large {
-    scores: Table<Scored>,
+    scores: ScoreTable,
     tree: Tree,
 }
 
 impl Large {
-    fn with_capacity(seed: &HashSeed, len: usize) -> Self {
-        Large { scores: Table::with_capacity(seed, len), tree: Tree::default() }
+    fn with_capacity<'a>(seed: &HashSeed, len: usize, members: impl Iterator<Item = Element<'a>>) -> Self {
+        let texts =
+            members.filter_map(|member| if let Element::Text(text) = member { Some(text) } else { None });
+        Large { scores: ScoreTable::with_capacity(seed, len, texts), tree: Tree::default() }
     }
 
     /// Returns the previous score.
     fn insert(&mut self, score: f64, member: &[u8]) -> Option<f64> {
-        let spot = self.scores.locate(member);
-        if let Some(entry) = self.scores.at_mut(spot) {
-            let old = entry.score;
-            // 0 and -0 compare equal, so neither replaces the other.
-            if old != score {
-                entry.score = score;
-                self.tree.remove(old, member);
-                self.tree.insert(entry.share());
-            }
-            return Some(old);
-        }
-        let entry = Scored { score, member: SmallBytes::shareable(member) };
-        self.scores.insert_at(spot, entry.share());
-        self.tree.insert(entry);
-        None
-    }
-
-    /// Neither the table nor the tree can move a member by itself.
-    fn defrag_members(&mut self, cycle: &mut Cycle) {
-        cycle.each(self.scores.segment_count(), |cycle, segment| {
-            let Some(entries) = self.scores.unshared_entries(segment) else { return };
-            cycle.each(entries.len(), |cycle, at| {
-                let Some(entry) = entries.get_mut(at) else { return };
-                let reallocate = |entry: &mut Scored| {
-                    *entry = entry.clone();
-                    self.tree.share_member(entry);
-                };
-                cycle.block(entry, |entry| entry.member.block(), reallocate);
-            });
-        });
+        self.scores.insert(&mut self.tree, score, member)
     }
 }
 
 impl Clone for Large {
     fn clone(&self) -> Self {
-        let (mut scores, tree) =
-            (Table::with_capacity(self.scores.seed(), self.tree.len()), self.tree.clone());
-        tree.visit(0..tree.len(), &mut |entry| _ = scores.insert(entry.share()));
-        Large { scores, tree }
+        let tree = self.tree.clone();
+        Large { scores: self.scores.clone_for(&tree), tree }
     }
 }
 
@@ -202,15 +151,12 @@ impl ZSet {
         if let Some(small) = pack(seed, &members, was_packed) {
             return ZSet(Repr::Small(small));
         }
-        let mut large = Large::with_capacity(seed, members.len());
+        let mut large = Large::with_capacity(seed, members.len(), members.iter().map(|&(member, _)| member));
         let (mut sorted, mut digits) = (Vec::with_capacity(members.len()), itoa::Buffer::new());
         for (member, score) in members {
-            let member = member.bytes(&mut digits);
-            let spot = large.scores.locate(member);
-            if spot.bucket.is_none() {
-                let entry = Scored { score, member: SmallBytes::shareable(member) };
-                sorted.push(entry.share());
-                large.scores.insert_at(spot, entry);
+            let entry = Scored { score, member: SmallBytes::shareable(member.bytes(&mut digits)) };
+            if large.scores.add(&entry) {
+                sorted.push(entry);
             }
         }
         large.tree = Tree::from_sorted(sorted);
@@ -285,7 +231,7 @@ impl ZSet {
             }
             Repr::Large(large) => {
                 let Large { scores, tree } = &mut **large;
-                tree.drain(range, &mut |entry| _ = scores.remove_and_shrink(&entry.member));
+                tree.drain(range, &mut |entry| _ = scores.remove(&entry.member));
             }
         }
     }
@@ -302,15 +248,15 @@ impl ZSet {
     }
 
     /// Returns the score table if it is large enough to benefit from prefetching.
-    pub(super) fn large_table(&self) -> Option<&Table<Scored>> {
+    pub(super) fn large_table(&self) -> Option<&ScoreTable> {
         match &self.0 {
-            Repr::Large(large) if large.scores.is_far() => Some(&large.scores),
+            Repr::Large(large) if large.scores.is_large() => Some(&large.scores),
             _ => None,
         }
     }
 
     /// Mutable access for copy-on-write sharing only. The contents must not be changed.
-    pub(super) fn table_mut(&mut self) -> Option<&mut Table<Scored>> {
+    pub(super) fn table_mut(&mut self) -> Option<&mut ScoreTable> {
         match &mut self.0 {
             Repr::Large(large) => Some(&mut large.scores),
             Repr::Small(_) => None,
@@ -323,7 +269,7 @@ impl ZSet {
                 let (at, _) = small.find_pair(&packed::encode(member))?;
                 pairs(small, at).next().map(|pair| pair.score)
             }
-            Repr::Large(large) => large.scores.get(member).map(|e| e.score),
+            Repr::Large(large) => large.scores.get(member),
         }
     }
 
@@ -379,9 +325,9 @@ impl ZSet {
                 Some(score)
             }
             Repr::Large(large) => {
-                let entry = large.scores.remove_and_shrink(member)?;
-                large.tree.remove(entry.score, member);
-                Some(entry.score)
+                let score = large.scores.remove(member)?;
+                large.tree.remove(score, member);
+                Some(score)
             }
         }
     }
@@ -389,7 +335,8 @@ impl ZSet {
     /// Converts to the large encoding.
     pub(crate) fn grow(&mut self, seed: &HashSeed) {
         if let Repr::Small(small) = &self.0 {
-            let mut large = Large::with_capacity(seed, small.len() / 2);
+            let members = pairs(small, Packed::FIRST).map(|pair| pair.member);
+            let mut large = Large::with_capacity(seed, small.len() / 2, members);
             pairs(small, Packed::FIRST)
                 .for_each(|pair| _ = large.insert(pair.score, &ElementBytes::from(pair.member)));
             self.0 = Repr::Large(UnalignedBox::new(large));
@@ -415,7 +362,7 @@ impl ZSet {
     pub fn rank(&self, member: &[u8]) -> Option<usize> {
         match &self.0 {
             Repr::Small(small) => small.find_pair(&packed::encode(member)).map(|(_, number)| number),
-            Repr::Large(large) => large.scores.get(member).map(|e| large.tree.rank(e.score, member)),
+            Repr::Large(large) => large.scores.get(member).map(|score| large.tree.rank(score, member)),
         }
     }
 
@@ -463,9 +410,17 @@ impl ZSet {
     }
 
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&Scored)) -> u64 {
+        self.scan_members(cursor, count, |member, score| {
+            visit(&Scored { score, member: SmallBytes::new(member) })
+        })
+    }
+
+    /// Like [`ZSet::scan`], but copies no member.
+    pub(crate) fn scan_members(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], f64)) -> u64 {
         match &self.0 {
-            Repr::Small(_) => {
-                self.visit(0..self.len(), &mut visit);
+            Repr::Small(small) => {
+                pairs(small, Packed::FIRST)
+                    .for_each(|pair| visit(pair.member.bytes(&mut itoa::Buffer::new()), pair.score));
                 0
             }
             Repr::Large(large) => large.scores.scan(cursor, count, visit),
@@ -480,7 +435,7 @@ impl ZSet {
     pub fn parts(&self) -> usize {
         match &self.0 {
             Repr::Small(_) => 1,
-            Repr::Large(large) => large.scores.len(),
+            Repr::Large(large) => large.tree.len(),
         }
     }
 
@@ -489,7 +444,7 @@ impl ZSet {
         match &self.0 {
             Repr::Small(small) => small.heap_bytes(),
             Repr::Large(large) => {
-                size_of_val(&**large) + large.scores.total_bytes() + large.tree.sampled_bytes(SAMPLES)
+                size_of_val(&**large) + large.scores.heap_bytes() + large.tree.sampled_bytes(SAMPLES)
             }
         }
     }
@@ -529,7 +484,7 @@ impl Defrag for ZSet {
 impl Defrag for Large {
     fn defrag(&mut self, cycle: &mut Cycle) {
         cycle.each(3, |cycle, part| match part {
-            0 => self.defrag_members(cycle),
+            0 => self.scores.defrag_members(&mut self.tree, cycle),
             1 => self.scores.defrag(cycle),
             _ => self.tree.defrag(cycle),
         });

@@ -14,7 +14,6 @@ use crate::data::store::cow::Retained;
 use crate::data::store::hash_expiry::FieldWithExpiry;
 use crate::data::store::packed::PAIRS_MAX;
 use crate::data::store::pieces::Piece;
-use crate::data::store::tree::Scored;
 use crate::data::store::{SmallBytes, SnapshotSink, StringView, Value, footprint};
 use std::collections::VecDeque;
 use stream::StreamCopy;
@@ -108,11 +107,11 @@ impl<'a> Batch<'a> {
         is_full
     }
 
-    fn push_scored(&mut self, scored: &Scored, zeros: &mut NegativeZeros) -> bool {
-        if scored.score == 0.0 && scored.score.is_sign_negative() && zeros.0.len() <= PAIRS_MAX {
-            zeros.0.push(scored.member.clone());
+    fn push_scored(&mut self, member: &[u8], score: f64, zeros: &mut NegativeZeros) -> bool {
+        if score == 0.0 && score.is_sign_negative() && zeros.0.len() <= PAIRS_MAX {
+            zeros.0.push(member.into());
         }
-        self.push(&[format_f64(scored.score).as_bytes(), &scored.member])
+        self.push(&[format_f64(score).as_bytes(), member])
     }
 
     /// Completes the current command, if there is one.
@@ -220,7 +219,9 @@ fn write_value(out: &mut Vec<u8>, key: &[u8], value: &mut Value, expire_at_ms: O
         Value::ZSet(zset) => {
             let mut zeros = NegativeZeros::default();
             Batch::write(out, b"ZADD", key, |batch| {
-                zset.visit(0..zset.len(), &mut |scored| _ = batch.push_scored(scored, &mut zeros));
+                zset.visit(0..zset.len(), &mut |scored| {
+                    _ = batch.push_scored(&scored.member, scored.score, &mut zeros)
+                });
             });
             zeros.write(out, key);
         }
@@ -255,8 +256,11 @@ fn write_piece(
             }
             last
         }
-        Piece::ZSet(members) => Batch::write(out, b"ZADD", key, |batch| {
-            members.iter().skip(skip).position(|scored| batch.push_scored(scored, zeros))
+        Piece::ZSet(_) | Piece::LongZSet(_) => Batch::write(out, b"ZADD", key, |batch| {
+            piece
+                .scored_members()
+                .skip(skip)
+                .position(|(member, score)| batch.push_scored(member, score, zeros))
         }),
         // `StreamCopy` writes these.
         Piece::Stream(_) => None,
