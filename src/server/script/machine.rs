@@ -107,12 +107,9 @@ impl Machine {
     /// Compiles source text, or returns the parser's error. Bytecode is rejected.
     pub fn compile(&self, name: &str, text: &[u8]) -> Result<Function, String> {
         let lua = &self.sandbox.lua;
-        // The Lua 5.1 parser does not protect the chunk name from garbage collection (CVE-2025-49844).
-        lua.gc_stop();
         let bytes_before = lua.used_memory();
         let function = lua.load(text).set_name(name).set_mode(mlua::chunk::ChunkMode::Text).into_function();
-        lua.gc_restart();
-        // A restart forgets the work that these allocations owe, so compiling would outpace the collector.
+        // The collector takes one step however large an allocation is, so compiling would outpace it.
         let owed_kib = i32::try_from(lua.used_memory().saturating_sub(bytes_before) >> 10).unwrap_or(0);
         // SAFETY: the closure runs in a protected call and leaves the stack unchanged. A step that fails for lack of
         // memory is repeated by a later allocation.
@@ -270,9 +267,9 @@ impl Failure {
     fn of(error: mlua::Result<Value>) -> Self {
         match error {
             Ok(Value::Table(table)) => {
-                let text = match table.raw_get("err") {
-                    Ok(Value::String(text)) => text.to_string_lossy(),
-                    _ => "ERR unknown error".to_owned(),
+                let text = match table.raw_get::<mlua::LuaString>("err") {
+                    Ok(text) => text.to_string_lossy(),
+                    Err(_) => "ERR unknown error".to_owned(),
                 };
                 let source = table.raw_get::<Option<mlua::LuaString>>("source").ok().flatten();
                 let line = table.raw_get::<Option<i64>>("line").ok().flatten();

@@ -14,6 +14,8 @@ pub mod libraries;
 mod patches;
 mod readonly;
 pub(super) mod stack;
+#[cfg(test)]
+mod tests;
 
 pub(super) use entry::push_list;
 pub use entry::{guard, list, set_lists};
