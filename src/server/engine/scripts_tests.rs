@@ -105,8 +105,7 @@ fn sandbox_is_isolated_and_immutable() {
         ("return {unpack({1}, 1, 2147483647)}", "too many results to unpack"),
         ("return {unpack({1}, 0, 9007199254740992)}", ""),
         ("return ('x'):rep(2000000000)", "not enough memory"),
-        // Use distinct contents: Lua hashes only a few bytes of a long string, and compares it with every
-        // string that has the same hash.
+        // Lua stores equal strings only once.
         ("local t = {} for i = 1, 1e9 do t[i] = (i .. ','):rep(200000) end", "not enough memory"),
         ("local function f() return f() + 1 end return f()", "stack overflow"),
     ] {
@@ -124,6 +123,26 @@ fn sandbox_is_isolated_and_immutable() {
             ":1\r\n",
         ),
         ("return #{unpack({1, 2, 3})}", ":3\r\n"),
+    ] {
+        assert_eq!(fixture.eval(id, script), want, "{script}");
+    }
+}
+
+/// The replies are those of Redis 8.8.
+#[test]
+fn unusual_source_and_arguments_work_as_in_redis() {
+    let mut fixture = Fixture::new();
+    let id = fixture.connect();
+    for (script, want) in [
+        ("--[[ a [[ b ]] return [[a[[b]]", "$4\r\na[[b\r\n"),
+        ("collectgarbage() return collectgarbage('step', 100000)", ":1\r\n"),
+        ("return redis.error_reply('-CODE \\ntext\\r\\n')", "-CODE text\r\n"),
+        ("return redis.error_reply('text\\n')", "-ERR text\r\n"),
+        ("redis.log('0', 'text', 1, {}) redis.setresp(2.5) return 1", ":1\r\n"),
+        ("return select(2, pcall(error, setmetatable({}, {__index = {err = 'x'}})))", "$1\r\nx\r\n"),
+        ("error({err=1})", "-1 script: 70f082e4ab042f55a6e12465953fb84757fb372f, on @user_script:1.\r\n"),
+        ("return select('#', struct.unpack(('b'):rep(7990), ('a'):rep(9000)))", ":7991\r\n"),
+        ("return {redis.acl_check_cmd('get', 1), redis.sha1hex(12):sub(1, 4)}", "*2\r\n:1\r\n$4\r\n7b52\r\n"),
     ] {
         assert_eq!(fixture.eval(id, script), want, "{script}");
     }

@@ -101,12 +101,10 @@ fn log(lua: &Lua, arguments: &Arguments<'_>, compatibility: Compatibility) -> Re
     if arguments.len() < 2 {
         return fail(lua, "redis.log() requires two arguments or more.");
     }
-    let level = match arguments.get(1) {
-        Some(Value::Integer(level)) => *level,
-        Some(Value::Number(level)) => *level as i64,
-        _ => return fail(lua, "First argument must be a number (log level)."),
+    let Some(level) = arguments.number_or_none(1)? else {
+        return fail(lua, "First argument must be a number (log level).");
     };
-    let Some(level) = u8::try_from(level).ok().filter(|level| *level <= 3) else {
+    let Some(level) = u8::try_from(level as i64).ok().filter(|level| *level <= 3) else {
         let kind = if compatibility.has_latest_forms() { "log" } else { "debug" };
         return fail(lua, &format!("Invalid {kind} level."));
     };

@@ -1,22 +1,23 @@
 //! The `redis` and `os` tables of scripts. Functions that need the server reach it through the [`Link`].
 //!
-//! A Rust closure must be wrapped with `raising`, never passed to `Lua::create_function` directly, because the
-//! wrapper disables the block cache before `mlua` runs.
+//! They are C functions, so the rule in `lua` applies: while Lua may raise an error, they own nothing that needs
+//! dropping. A Rust closure must be wrapped with `raising`, never passed to `Lua::create_function` directly,
+//! because the wrapper disables the block cache before `mlua` runs.
 
 #![allow(unsafe_code, reason = "calls Lua's C API")]
 
 use super::channel::{Link, ScriptRequest, ScriptResponse};
-use super::convert;
-use super::exchange::{self, NOT_RUNNING};
+use super::exchange::{self, link, link_upvalue, push_error, push_table_and_key};
+use super::lua::libraries::native::text_at;
+use super::lua::stack::{push_bytes, string_at};
 use super::lua::{ReadonlyProxies, closure, raising};
 use crate::base::config::server::compatibility::Compatibility;
 use crate::base::stdx::sha1;
 use crate::server::pipeline::capture::{TO_AOF, TO_REPLICAS};
-use mlua::{Function, LightUserData, Lua, MultiValue, Table, Value, ffi};
+use mlua::ffi::*;
+use mlua::{Function, Lua, MultiValue, Table, Value};
 use std::ffi::c_int;
 use std::rc::Rc;
-
-type Raised = mlua::Result<Result<MultiValue, Value>>;
 
 /// Sets the constants that a library can also use while it loads.
 pub(crate) fn set_constants(redis: &Table, compatibility: Compatibility) -> mlua::Result<()> {
@@ -45,17 +46,22 @@ pub fn table(lua: &Lua, link: &Rc<Link>, compatibility: Compatibility) -> mlua::
     }
     redis.raw_set("call", exchange::function(lua, link, true)?)?;
     redis.raw_set("pcall", exchange::function(lua, link, false)?)?;
-    redis.raw_set("error_reply", reply_constructor(lua, "err")?)?;
-    redis.raw_set("status_reply", reply_constructor(lua, "ok")?)?;
-    redis.raw_set("sha1hex", raising(lua, sha1hex)?)?;
-    redis.raw_set("log", log(lua, link)?)?;
-    redis.raw_set("setresp", setresp(lua, link)?)?;
-    redis.raw_set("set_repl", set_repl(lua, link)?)?;
-    redis.raw_set("acl_check_cmd", acl_check_cmd(lua, link)?)?;
+    redis.raw_set("acl_check_cmd", exchange::acl_check_function(lua, link)?)?;
+    let functions: [(&str, lua_CFunction); 6] = [
+        ("error_reply", error_reply),
+        ("status_reply", status_reply),
+        ("sha1hex", sha1hex),
+        ("log", log),
+        ("setresp", setresp),
+        ("set_repl", set_repl),
+    ];
+    for (name, function) in functions {
+        redis.raw_set(name, closure(lua, function, link_upvalue(link))?)?;
+    }
     redis.raw_set("replicate_commands", closure(lua, constant, true)?)?;
     // The Lua debugger is not supported, so these do nothing.
     redis.raw_set("breakpoint", closure(lua, constant, false)?)?;
-    redis.raw_set("debug", raising(lua, |_, _| Ok(Ok(MultiValue::new())))?)?;
+    redis.raw_set("debug", closure(lua, nothing, ())?)?;
     Ok(redis)
 }
 
@@ -65,173 +71,174 @@ fn version_number(version: &str) -> u32 {
 }
 
 /// Returns upvalue 1.
-unsafe extern "C-unwind" fn constant(state: *mut ffi::lua_State) -> c_int {
+unsafe extern "C-unwind" fn constant(state: *mut lua_State) -> c_int {
     // SAFETY: stack operations only.
-    unsafe { ffi::lua_pushvalue(state, ffi::lua_upvalueindex(1)) };
+    unsafe { lua_pushvalue(state, lua_upvalueindex(1)) };
     1
+}
+
+extern "C-unwind" fn nothing(_: *mut lua_State) -> c_int {
+    0
 }
 
 /// `os`, which has only `clock`. The link must live as long as the Lua state.
 pub fn os_table(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Table> {
     let os = lua.create_table()?;
-    os.raw_set("clock", closure(lua, clock, LightUserData(Rc::as_ptr(link).cast_mut().cast()))?)?;
+    os.raw_set("clock", closure(lua, clock, link_upvalue(link))?)?;
     Ok(os)
 }
 
-unsafe extern "C-unwind" fn clock(state: *mut ffi::lua_State) -> c_int {
+unsafe extern "C-unwind" fn clock(state: *mut lua_State) -> c_int {
     // SAFETY: upvalue 1 is the link. Nothing here raises a Lua error.
     unsafe {
-        let link = &*ffi::lua_touserdata(state, ffi::lua_upvalueindex(1)).cast::<Link>();
-        let seconds = match link.ask(ScriptRequest::Clock) {
+        let seconds = match link(state).ask(ScriptRequest::Clock) {
             Some(ScriptResponse::Seconds(seconds)) => seconds,
             _ => 0.0,
         };
-        ffi::lua_pushnumber(state, seconds);
+        lua_pushnumber(state, seconds);
         1
     }
 }
 
-fn fail(lua: &Lua, text: &str) -> Raised {
-    Ok(Err(Value::Table(convert::error(lua, text.as_bytes())?)))
-}
-
-fn single_value(value: Value) -> Raised {
-    Ok(Ok(MultiValue::from_vec(vec![value])))
-}
-
-fn request_with_args(
-    link: &Link,
-    args: &MultiValue,
-    ask: impl FnOnce(Vec<Vec<u8>>) -> ScriptRequest,
-) -> Result<ScriptResponse, &'static str> {
-    if args.is_empty() {
-        return Err("ERR Please specify at least one argument for this redis lib call");
+/// Raises an error table. `text` starts with the error code.
+unsafe fn raise(state: *mut lua_State, text: &str) -> ! {
+    // SAFETY: stack operations only.
+    unsafe {
+        push_error(state, text.as_bytes());
+        lua_error(state)
     }
-    let argv = convert::command_args(args)
-        .ok_or("ERR Lua redis lib command arguments must be strings or integers")?;
-    link.ask(ask(argv)).ok_or(NOT_RUNNING)
 }
 
-/// `redis.error_reply` and `redis.status_reply`.
-fn reply_constructor(lua: &Lua, field: &'static str) -> mlua::Result<Function> {
-    raising(lua, move |lua, args| {
-        let table = lua.create_table_with_capacity(0, 1)?;
-        let text = match args.front() {
-            Some(Value::String(text)) if args.len() == 1 => text.as_bytes().to_vec(),
-            _ => {
-                let table = lua.create_table_with_capacity(0, 1)?;
-                table.raw_set("err", "ERR wrong number or type of arguments")?;
-                return single_value(Value::Table(table));
-            }
-        };
-        let text = match (field, text.split_first()) {
-            ("ok", _) => text,
-            // Text that contains a space already starts with an error code, with or without a leading dash.
-            (_, first) => {
-                let text = if let Some((b'-', rest)) = first { rest } else { text.as_slice() };
-                if text.contains(&b' ') { text.to_vec() } else { [b"ERR ", text].concat() }
-            }
-        };
-        table.raw_set(field, lua.create_string(text)?)?;
-        single_value(Value::Table(table))
-    })
+/// Whether the running function has exactly one argument, which is a string.
+unsafe fn has_one_string(state: *mut lua_State) -> bool {
+    // SAFETY: stack operations only.
+    unsafe { lua_gettop(state) == 1 && lua_type(state, 1) == LUA_TSTRING }
 }
 
-fn sha1hex(lua: &Lua, args: MultiValue) -> Raised {
-    if args.len() != 1 {
-        return fail(lua, "ERR wrong number of arguments");
-    }
-    // Any value other than a string or a number is hashed as the empty string.
-    let text = match args.front() {
-        Some(value @ (Value::String(_) | Value::Number(_) | Value::Integer(_))) => {
-            lua.coerce_string(value.clone())?.map(|text| text.as_bytes().to_vec()).unwrap_or_default()
-        }
-        _ => Vec::new(),
-    };
-    single_value(Value::String(lua.create_string(sha1::hex(&text))?))
-}
-
-fn log(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
-    let link = link.clone();
-    raising(lua, move |lua, args| {
-        if args.len() < 2 {
-            return fail(lua, "ERR redis.log() requires two arguments or more.");
-        }
-        let level = match args.front() {
-            Some(Value::Number(level)) => *level as i64,
-            Some(Value::Integer(level)) => *level,
-            _ => return fail(lua, "ERR First argument must be a number (log level)."),
-        };
-        let Some(level) = u8::try_from(level).ok().filter(|&level| level <= 3) else {
-            let kind = if link.has_latest_forms() { "log" } else { "debug" };
-            return fail(lua, &format!("ERR Invalid {kind} level."));
-        };
-        let mut parts = Vec::new();
-        for value in args.iter().skip(1) {
-            if let Some(text) = lua.coerce_string(value.clone())? {
-                parts.push(text.as_bytes().to_vec());
-            }
-        }
-        link.ask(ScriptRequest::Log { level, message: parts.join(&b' ') });
-        Ok(Ok(MultiValue::new()))
-    })
-}
-
-fn setresp(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
-    let link = link.clone();
-    raising(lua, move |lua, args| {
-        if args.len() != 1 {
-            return fail(lua, "ERR redis.setresp() requires one argument.");
-        }
-        let version = match args.front() {
-            Some(value) => lua.coerce_number(value.clone())?.unwrap_or(0.0),
-            None => 0.0,
-        };
-        let version = if version == 2.0 {
-            2
-        } else if version == 3.0 {
-            3
+unsafe extern "C-unwind" fn error_reply(state: *mut lua_State) -> c_int {
+    // SAFETY: the argument stays on the stack while it is read.
+    unsafe {
+        let text = if has_one_string(state) {
+            string_at(state, 1)
         } else {
-            return fail(lua, "ERR RESP version must be 2 or 3.");
+            b"ERR wrong number or type of arguments"
         };
-        link.ask(ScriptRequest::Protocol { version });
-        Ok(Ok(MultiValue::new()))
-    })
+        let text = text.strip_prefix(b"-").unwrap_or(text);
+        // Text that contains a space already starts with an error code.
+        let (code, mut message) = match memchr::memchr(b' ', text) {
+            Some(space) => text.split_at(space + 1),
+            None => (&b"ERR "[..], text),
+        };
+        while let [b'\r' | b'\n', rest @ ..] | [rest @ .., b'\r' | b'\n'] = message {
+            message = rest;
+        }
+        push_table_and_key(state, b"err");
+        push_bytes(state, code);
+        push_bytes(state, message);
+        lua_concat(state, 2);
+        lua_rawset(state, -3);
+        1
+    }
 }
 
-fn set_repl(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
-    let link = link.clone();
-    raising(lua, move |lua, args| {
-        if args.len() != 1 {
-            let count = if link.has_latest_forms() { "one argument" } else { "two arguments" };
-            return fail(lua, &format!("ERR redis.set_repl() requires {count}."));
+unsafe extern "C-unwind" fn status_reply(state: *mut lua_State) -> c_int {
+    // SAFETY: stack operations only.
+    unsafe {
+        if !has_one_string(state) {
+            // Both functions return the same error for such arguments.
+            return error_reply(state);
         }
-        let targets = match args.front() {
-            Some(value) => lua.coerce_number(value.clone())?.unwrap_or(0.0) as i64,
-            None => 0,
-        };
-        match u8::try_from(targets) {
-            Ok(targets) if targets & !(TO_AOF | TO_REPLICAS) == 0 => {
-                link.ask(ScriptRequest::Replicate { targets });
-                Ok(Ok(MultiValue::new()))
-            }
-            _ => {
-                fail(lua, "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.")
-            }
-        }
-    })
+        push_table_and_key(state, b"ok");
+        lua_pushvalue(state, 1);
+        lua_rawset(state, -3);
+        1
+    }
 }
 
-fn acl_check_cmd(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
-    let link = link.clone();
-    raising(lua, move |lua, args| {
-        match request_with_args(&link, &args, |argv| ScriptRequest::Permitted { argv }) {
-            Ok(ScriptResponse::Yes) => single_value(Value::Boolean(true)),
-            Ok(ScriptResponse::Refused(text)) => fail(lua, &text),
-            Ok(_) => single_value(Value::Boolean(false)),
-            Err(text) => fail(lua, text),
+/// Converts the argument at `position` in place if it is a number. `None` if it is neither a string nor a number.
+unsafe fn to_text<'a>(state: *mut lua_State, position: c_int) -> Option<&'a [u8]> {
+    // SAFETY: the caller keeps the argument on the stack while it uses the result.
+    unsafe {
+        lua_tolstring(state, position, std::ptr::null_mut());
+        text_at(state, position)
+    }
+}
+
+unsafe extern "C-unwind" fn sha1hex(state: *mut lua_State) -> c_int {
+    // SAFETY: the argument stays on the stack while it is read.
+    unsafe {
+        if lua_gettop(state) != 1 {
+            raise(state, "ERR wrong number of arguments");
         }
-    })
+        // Any value other than a string or a number is hashed as the empty string.
+        let digest = sha1::bytes(to_text(state, 1).unwrap_or_default());
+        let mut text = [0; 40];
+        // This fails only for a buffer of the wrong size.
+        let _ = hex::encode_to_slice(digest, &mut text);
+        push_bytes(state, &text);
+        1
+    }
+}
+
+unsafe extern "C-unwind" fn log(state: *mut lua_State) -> c_int {
+    // SAFETY: upvalue 1 is the link. Numbers are converted before the message is built, because that can raise an
+    // error.
+    unsafe {
+        let (link, count) = (link(state), lua_gettop(state));
+        if count < 2 {
+            raise(state, "ERR redis.log() requires two arguments or more.");
+        }
+        if lua_isnumber(state, 1) == 0 {
+            raise(state, "ERR First argument must be a number (log level).");
+        }
+        let level = match u8::try_from(lua_tonumber(state, 1) as i64) {
+            Ok(level @ 0..=3) => level,
+            _ if link.has_latest_forms() => raise(state, "ERR Invalid log level."),
+            _ => raise(state, "ERR Invalid debug level."),
+        };
+        for position in 2..=count {
+            to_text(state, position);
+        }
+        let parts: Vec<&[u8]> = (2..=count).filter_map(|position| text_at(state, position)).collect();
+        link.ask(ScriptRequest::Log { level, message: parts.join(&b' ') });
+        0
+    }
+}
+
+unsafe extern "C-unwind" fn setresp(state: *mut lua_State) -> c_int {
+    // SAFETY: upvalue 1 is the link.
+    unsafe {
+        if lua_gettop(state) != 1 {
+            raise(state, "ERR redis.setresp() requires one argument.");
+        }
+        let version = lua_tonumber(state, 1) as u8;
+        if !matches!(version, 2 | 3) {
+            raise(state, "ERR RESP version must be 2 or 3.");
+        }
+        link(state).ask(ScriptRequest::Protocol { version });
+        0
+    }
+}
+
+unsafe extern "C-unwind" fn set_repl(state: *mut lua_State) -> c_int {
+    // SAFETY: upvalue 1 is the link.
+    unsafe {
+        let link = link(state);
+        match lua_gettop(state) {
+            1 => {}
+            _ if link.has_latest_forms() => raise(state, "ERR redis.set_repl() requires one argument."),
+            _ => raise(state, "ERR redis.set_repl() requires two arguments."),
+        }
+        let targets = match u8::try_from(lua_tonumber(state, 1) as i64) {
+            Ok(targets) if targets & !(TO_AOF | TO_REPLICAS) == 0 => targets,
+            _ => raise(
+                state,
+                "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.",
+            ),
+        };
+        link.ask(ScriptRequest::Replicate { targets });
+        0
+    }
 }
 
 /// The Lua error handler: converts the raised value to a table and records its source and line.
@@ -271,6 +278,6 @@ pub fn error_handler(lua: &Lua, proxies: &ReadonlyProxies) -> mlua::Result<Funct
             table.raw_set("source", source)?;
             table.raw_set("line", line)?;
         }
-        single_value(Value::Table(table))
+        Ok(Ok(MultiValue::from_vec(vec![Value::Table(table)])))
     })
 }

@@ -10,9 +10,8 @@ use super::lua::closure;
 use super::lua::libraries::native::text_at;
 use super::lua::stack::string_at;
 use crate::base::resp::{Protocol, Writer};
-use crate::base::stdx::number::format_f64;
 use mlua::ffi::*;
-use mlua::{Function, Lua, MultiValue, Table, Value};
+use mlua::{Function, Lua};
 use std::borrow::Cow;
 use std::ffi::c_int;
 
@@ -20,14 +19,6 @@ use std::ffi::c_int;
 const DEPTH_MAX: usize = 1000;
 /// Maximum Lua stack slots used per nesting level.
 const SLOTS: c_int = 6;
-
-/// Builds the error table that scripts see. `text` starts with the error code.
-pub fn error(lua: &Lua, text: &[u8]) -> mlua::Result<Table> {
-    let table = lua.create_table_with_capacity(0, 2)?;
-    table.raw_set("err", lua.create_string(text)?)?;
-    table.raw_set("ignore_error_stats_update", true)?;
-    Ok(table)
-}
 
 /// The table fields that select a reply type. Their names are upvalues of the reply writer, in this order, so
 /// that a lookup does not have to hash them.
@@ -313,23 +304,12 @@ unsafe fn write_verbatim(state: *mut lua_State, out: &mut Writer<'_>) -> bool {
     }
 }
 
-/// Converts the arguments of `redis.call`: strings unchanged, numbers at full precision. Returns `None` for
-/// any other type.
-pub fn command_args(args: &MultiValue) -> Option<Vec<Vec<u8>>> {
-    args.iter()
-        .map(|value| match value {
-            Value::String(text) => Some(text.as_bytes().to_vec()),
-            Value::Integer(value) => Some(value.to_string().into_bytes()),
-            Value::Number(value) => Some(format_f64(*value).into_bytes()),
-            _ => None,
-        })
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::exchange::value;
     use super::*;
+    use crate::base::stdx::number::format_f64;
+    use mlua::Value;
 
     fn to_reply(lua: &Lua, value: &Value, script: Protocol, out: &mut Writer<'_>) {
         let writer = lua.create_registry_value(reply_writer(lua).unwrap()).unwrap();

@@ -1,5 +1,5 @@
-//! `redis.call` and `redis.pcall` as C functions that read arguments from the Lua stack and push the reply
-//! directly. Through `mlua`, each value would cost as much as the command that produced it.
+//! `redis.call`, `redis.pcall` and `redis.acl_check_cmd` as C functions that read arguments from the Lua stack and
+//! push the reply directly. Through `mlua`, each value would cost as much as the command that produced it.
 //!
 //! As in `lua`, a function that can raise a Lua error must own nothing that needs dropping. The arguments
 //! and the reply therefore stay in the [`Link`] while Lua may run out of memory.
@@ -36,20 +36,54 @@ impl Exchange {
 const NO_ARGS: &str = "ERR Please specify at least one argument for this redis lib call";
 const BAD_ARG_TYPE: &str = "ERR Lua redis lib command arguments must be strings or integers";
 /// The error for a call made outside a running script.
-pub const NOT_RUNNING: &str = "ERR redis.call/pcall can only be called inside a script invocation";
+const NOT_RUNNING: &str = "ERR redis.call/pcall can only be called inside a script invocation";
 
 /// Creates `redis.call` if `raises` is set, otherwise `redis.pcall`, which returns errors. The link must live
 /// as long as the Lua state.
 pub fn function(lua: &Lua, link: &Rc<Link>, raises: bool) -> mlua::Result<Function> {
-    closure(lua, call, (LightUserData(Rc::as_ptr(link).cast_mut().cast()), raises))
+    closure(lua, call, (link_upvalue(link), raises))
+}
+
+/// Creates `redis.acl_check_cmd`. The link must live as long as the Lua state.
+pub(super) fn acl_check_function(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Function> {
+    closure(lua, acl_check_cmd, (link_upvalue(link), true))
+}
+
+/// The value that [`link`] expects as upvalue 1.
+pub(super) fn link_upvalue(link: &Rc<Link>) -> LightUserData {
+    LightUserData(Rc::as_ptr(link).cast_mut().cast())
+}
+
+/// The link of the running C function, whose upvalue 1 must be a [`link_upvalue`].
+pub(super) unsafe fn link<'a>(state: *mut lua_State) -> &'a Link {
+    // SAFETY: the link lives as long as the state.
+    unsafe { &*lua_touserdata(state, lua_upvalueindex(1)).cast::<Link>() }
 }
 
 unsafe extern "C-unwind" fn call(state: *mut lua_State) -> c_int {
-    // SAFETY: upvalue 1 is the link, which lives as long as the state. Its reply does not change before the
-    // next call, because no script code runs while the values are built.
+    // SAFETY: `function` sets the upvalues.
     unsafe {
-        let link = &*lua_touserdata(state, lua_upvalueindex(1)).cast::<Link>();
+        let link = link(state);
         send_command(state, link);
+        return_reply(state, link)
+    }
+}
+
+unsafe extern "C-unwind" fn acl_check_cmd(state: *mut lua_State) -> c_int {
+    // SAFETY: `acl_check_function` sets the upvalues.
+    unsafe {
+        let link = link(state);
+        send_acl_check(state, link);
+        return_reply(state, link)
+    }
+}
+
+/// Returns the link's reply from a C function. Raises it instead if it is an error and upvalue 2 is true.
+#[inline]
+unsafe fn return_reply(state: *mut lua_State, link: &Link) -> c_int {
+    // SAFETY: the reply does not change before the next call, because no script code runs while the values are
+    // built.
+    unsafe {
         lua_settop(state, 0);
         let mut reply = link.reply();
         let failed = reply.first() == Some(&b'-');
@@ -59,6 +93,26 @@ unsafe extern "C-unwind" fn call(state: *mut lua_State) -> c_int {
         }
         1
     }
+}
+
+/// Asks whether the command is permitted, and stores the answer as a reply. It raises no Lua error, so it may own
+/// values.
+unsafe fn send_acl_check(state: *mut lua_State, link: &Link) {
+    let mut exchange = link.take_exchange();
+    exchange.words.clear();
+    exchange.reply.clear();
+    // SAFETY: the arguments are on the stack.
+    let response = unsafe { read(state, &mut exchange.words, link.has_latest_forms()) }.and_then(|()| {
+        let argv = exchange.words.argv().iter().map(|word| word.to_vec()).collect();
+        link.ask(ScriptRequest::Permitted { argv }).ok_or(NOT_RUNNING)
+    });
+    match response {
+        Ok(ScriptResponse::Yes) => exchange.reply.extend_from_slice(b"#t\r\n"),
+        Ok(ScriptResponse::Refused(text)) => exchange.refuse(&text),
+        Ok(_) => exchange.reply.extend_from_slice(b"#f\r\n"),
+        Err(text) => exchange.refuse(text),
+    }
+    link.put_exchange(exchange);
 }
 
 /// Sends the command to the server. It raises no Lua error, so it may own values.
@@ -158,15 +212,7 @@ unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
                 push_bytes(state, rest);
                 lua_rawset(state, -3);
             }
-            b'-' => {
-                lua_createtable(state, 0, 2);
-                push_bytes(state, b"err");
-                push_bytes(state, rest);
-                lua_rawset(state, -3);
-                push_bytes(state, b"ignore_error_stats_update");
-                lua_pushboolean(state, 1);
-                lua_rawset(state, -3);
-            }
+            b'-' => push_error(state, rest),
             b'*' | b'>' => {
                 let length = capacity();
                 lua_createtable(state, length, 0);
@@ -224,8 +270,22 @@ unsafe fn push(state: *mut lua_State, reply: &mut &[u8]) {
     }
 }
 
+/// Pushes the error table that scripts see. `text` starts with the error code.
+pub(super) unsafe fn push_error(state: *mut lua_State, text: &[u8]) {
+    // SAFETY: the caller has three free stack slots.
+    unsafe {
+        lua_createtable(state, 0, 2);
+        push_bytes(state, b"err");
+        push_bytes(state, text);
+        lua_rawset(state, -3);
+        push_bytes(state, b"ignore_error_stats_update");
+        lua_pushboolean(state, 1);
+        lua_rawset(state, -3);
+    }
+}
+
 /// Pushes a new table and a field name. The caller pushes the value.
-unsafe fn push_table_and_key(state: *mut lua_State, name: &[u8]) {
+pub(super) unsafe fn push_table_and_key(state: *mut lua_State, name: &[u8]) {
     // SAFETY: stack operations only.
     unsafe {
         lua_createtable(state, 0, 1);

@@ -201,6 +201,8 @@ impl Run {
 /// Logs a message of `redis.log`.
 pub(crate) fn log(cx: &mut Context, prefix: &str, level: u8, message: &[u8]) {
     let level = match level {
+        // A script may log in a loop, and every line would be queued for a logger that drops it.
+        0 | 1 if !matches!(cx.config.loglevel.as_str(), "debug" | "verbose") => return,
         0 | 1 => Level::Debug,
         2 => Level::Info,
         _ => Level::Warning,

@@ -108,7 +108,7 @@ pub(crate) fn build_for(
     missing.raw_set("__index", lua::nonexistent_global(&lua)?)?;
     proxies.metas.raw_set(&proxy, proxies.face(&lua, &missing)?)?;
     globals.set_metatable(Some(missing))?;
-    protect_string_metatable(&lua, &proxies, &globals.raw_get("string")?)?;
+    protect_string_metatable(&lua, &proxies, &stock.raw_get("string")?, &globals.raw_get("string")?)?;
     lua.set_globals(proxy)?;
 
     lua::set_hook(&lua, &link)?;
@@ -125,11 +125,17 @@ fn proxy_if_table(lua: &Lua, proxies: &ReadonlyProxies, value: Value) -> mlua::R
 }
 
 /// All strings share one metatable, so a change by one script would affect all others (CVE-2025-46818).
-fn protect_string_metatable(lua: &Lua, proxies: &ReadonlyProxies, string: &Table) -> mlua::Result<()> {
+fn protect_string_metatable(
+    lua: &Lua,
+    proxies: &ReadonlyProxies,
+    real: &Table,
+    proxy: &Table,
+) -> mlua::Result<()> {
     let getmetatable: mlua::Function = lua.load("return function(s) return getmetatable(s) end").eval()?;
     let meta: Table = getmetatable.call("")?;
-    meta.raw_set("__index", string)?;
+    // Scripts cannot reach this metatable, so method calls need not pass through the proxy.
+    meta.raw_set("__index", real)?;
     let shown = lua.create_table()?;
-    shown.raw_set("__index", string)?;
+    shown.raw_set("__index", proxy)?;
     meta.raw_set("__metatable", proxies.face(lua, &shown)?)
 }

@@ -37,3 +37,15 @@ fn compiling_large_scripts_keeps_memory_bounded() {
         }
     }
 }
+
+#[test]
+fn debug_lines_are_queued_only_if_the_log_level_shows_them() {
+    for (loglevel, lines) in [("debug", 3), ("verbose", 3), ("notice", 1)] {
+        let mut cx = Context::for_test();
+        cx.config.loglevel = loglevel.into();
+        for level in 0..=2 {
+            log(&mut cx, "script", level, b"text");
+        }
+        assert_eq!(cx.actions.len(), lines, "{loglevel}");
+    }
+}

@@ -1,5 +1,5 @@
-//! Working memory of `cjson` and `cmsgpack`, one set per Lua state. A Lua error skips destructors, so their
-//! functions cannot own buffers. Reuse also saves the allocations of each call.
+//! Working memory of `cjson`, `cmsgpack` and `struct`, one set per Lua state. A Lua error skips destructors, so
+//! their functions cannot own buffers. Reuse also saves the allocations of each call.
 
 use mlua::ffi::*;
 use mlua::{LightUserData, Lua};

@@ -1,24 +1,33 @@
 //! `struct`: packs and unpacks C structures, compatible with Roberto Ierusalimschy's library 0.2 as bundled
 //! with Redis. It has the same limits (integers of at most 32 bytes) and follows x86-64 where C leaves
 //! behavior to the platform.
+//!
+//! Nothing here owns a value, so any function may raise a Lua error.
 
-use super::native::{Arguments, Failure, argument, function, message, to_signed};
-use super::{OUTPUT_BYTES_MAX, STACK_SLOTS};
-use mlua::{Lua, MultiValue, Table, Value};
+use super::super::stack::{push_bytes, string_argument};
+use super::super::{closure, fail};
+use super::OUTPUT_BYTES_MAX;
+use super::buffers::{self, Buffers};
+use super::native::to_signed;
+use mlua::ffi::*;
+use mlua::{Lua, Table};
+use std::ffi::c_int;
 
-const INTEGER_BYTES_MAX: usize = 32;
-const ALIGNMENT_DEFAULT: i64 = 8;
+const INTEGER_BYTES_MAX: c_int = 32;
+const ALIGNMENT_DEFAULT: c_int = 8;
 
 pub fn table(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
-    table.raw_set("pack", function(lua, |lua, arguments| Ok(lua.create_string(pack(arguments)?)?))?)?;
-    table.raw_set("unpack", function(lua, unpack)?)?;
-    table.raw_set("size", function(lua, |_, arguments| size(arguments))?)?;
+    let functions: [(&str, lua_CFunction); 3] = [("pack", pack), ("unpack", unpack), ("size", size)];
+    for (name, function) in functions {
+        table.raw_set(name, closure(lua, function, Buffers::upvalue(lua))?)?;
+    }
     Ok(table)
 }
 
-/// Parser state of a format string.
+/// Parser of the format string of the running function.
 struct Format<'a> {
+    state: *mut lua_State,
     rest: &'a [u8],
     big: bool,
     alignment: usize,
@@ -32,31 +41,34 @@ struct Item {
     padding: usize,
 }
 
-impl<'a> Format<'a> {
-    /// As in C, the format ends at its first NUL byte.
-    fn new(text: &'a [u8]) -> Self {
-        let end = text.iter().position(|&byte| byte == 0).unwrap_or(text.len());
-        Format { rest: text.get(..end).unwrap_or_default(), big: false, alignment: 1 }
+impl Format<'_> {
+    /// # Safety
+    /// The result is used only by the running C function, which keeps argument 1 on the stack.
+    unsafe fn new(state: *mut lua_State) -> Self {
+        // SAFETY: guaranteed by the caller.
+        Format { state, rest: unsafe { string_argument(state, 1) }, big: false, alignment: 1 }
     }
 
     /// The next option, for a structure that is `at` bytes long so far.
-    fn next(&mut self, at: usize) -> Result<Option<Item>, Failure> {
-        let Some((&option, rest)) = self.rest.split_first() else { return Ok(None) };
+    #[inline]
+    fn next(&mut self, at: usize) -> Option<Item> {
+        // As in C, the format ends at its first NUL byte.
+        let (&option, rest) = self.rest.split_first().filter(|(option, _)| **option != 0)?;
         self.rest = rest;
         let size = match option {
             b'b' | b'B' | b'x' => 1,
             b'h' | b'H' => 2,
             b'f' => 4,
             b'l' | b'L' | b'T' | b'd' => 8,
-            b'c' => self.number(1)? as usize,
+            b'c' => self.number(1) as usize,
             b'i' | b'I' => {
-                let size = self.number(4)? as usize;
+                let size = self.number(4);
                 if size > INTEGER_BYTES_MAX {
-                    return message(format!(
-                        "integral size {size} is larger than limit of {INTEGER_BYTES_MAX}"
-                    ));
+                    let text = c"integral size %d is larger than limit of %d";
+                    // SAFETY: the state is running, and the text matches its arguments.
+                    unsafe { luaL_error(self.state, text.as_ptr(), size, INTEGER_BYTES_MAX) };
                 }
-                size
+                size as usize
             }
             _ => 0,
         };
@@ -66,45 +78,51 @@ impl<'a> Format<'a> {
             let unit = size.min(self.alignment);
             unit.wrapping_sub(at & (unit - 1)) & (unit - 1)
         };
-        Ok(Some(Item { option, size, padding }))
+        Some(Item { option, size, padding })
     }
 
-    /// Parses the following digits, which must fit in a C `int`.
-    fn number(&mut self, default: i64) -> Result<i64, Failure> {
+    /// Parses the following digits.
+    fn number(&mut self, default: c_int) -> c_int {
         if !self.rest.first().is_some_and(u8::is_ascii_digit) {
-            return Ok(default);
+            return default;
         }
-        let mut number: i64 = 0;
+        let mut number: c_int = 0;
         while let Some((&digit, rest)) = self.rest.split_first()
             && digit.is_ascii_digit()
         {
-            number = number * 10 + i64::from(digit - b'0');
-            if number > i64::from(i32::MAX) {
-                return message("integral size overflow");
-            }
+            number = match c_int::try_from(i64::from(number) * 10 + i64::from(digit - b'0')) {
+                Ok(number) => number,
+                // SAFETY: the state is running.
+                Err(_) => unsafe { fail(self.state, c"integral size overflow") },
+            };
             self.rest = rest;
         }
-        Ok(number)
+        number
     }
 
     /// Applies an option that controls endianness or alignment.
-    fn control(&mut self, option: u8) -> Result<(), Failure> {
+    fn control(&mut self, option: u8) {
         match option {
             b' ' => {}
             b'>' => self.big = true,
             b'<' => self.big = false,
             b'!' => {
-                let alignment = self.number(ALIGNMENT_DEFAULT)?;
-                match usize::try_from(alignment) {
-                    Ok(power) if power.is_power_of_two() => self.alignment = power,
-                    _ => return message(format!("alignment {alignment} is not a power of 2")),
+                let alignment = self.number(ALIGNMENT_DEFAULT);
+                self.alignment = alignment as usize;
+                if !self.alignment.is_power_of_two() {
+                    // SAFETY: the state is running, and the text matches its argument.
+                    unsafe {
+                        luaL_error(self.state, c"alignment %d is not a power of 2".as_ptr(), alignment)
+                    };
                 }
             }
-            // The C library prints a byte above 127 raw. Messages here are UTF-8, so it is shown as a
-            // character.
-            other => return argument(1, format!("invalid format option '{}'", char::from(other))),
+            // SAFETY: the state is running, and the text matches its argument.
+            other => unsafe {
+                let text =
+                    lua_pushfstring(self.state, c"invalid format option '%c'".as_ptr(), c_int::from(other));
+                luaL_argerror(self.state, 1, text);
+            },
         }
-        Ok(())
     }
 }
 
@@ -112,78 +130,68 @@ fn is_integer(option: u8) -> bool {
     matches!(option, b'b' | b'B' | b'h' | b'H' | b'l' | b'L' | b'T' | b'i' | b'I')
 }
 
-fn pack(arguments: &Arguments<'_>) -> Result<Vec<u8>, Failure> {
-    let text = arguments.string(1)?;
-    let text = text.as_bytes();
-    let mut format = Format::new(&text);
-    let mut out = Vec::new();
-    let mut position = 2;
-    while let Some(item) = format.next(out.len())? {
-        out.resize(out.len() + item.padding, 0);
-        let mut next = || {
-            position += 1;
-            position - 1
-        };
-        match item.option {
-            option if is_integer(option) => {
-                let number = number(arguments, next())?;
-                let start = out.len();
-                let low = to_unsigned(number).to_le_bytes();
-                out.extend((0..item.size).map(|index| low.get(index).copied().unwrap_or(0)));
-                if format.big
-                    && let Some(written) = out.get_mut(start..)
-                {
-                    written.reverse();
+unsafe extern "C-unwind" fn pack(state: *mut lua_State) -> c_int {
+    // SAFETY: upvalue 1 is the buffers, and the arguments stay on the stack. The first missing one raises an error,
+    // so no index is above the top.
+    unsafe {
+        let mut format = Format::new(state);
+        let out = &mut buffers::borrow(state).bytes;
+        // The C library reports a missing argument as nil.
+        lua_pushnil(state);
+        let mut position = 1;
+        while let Some(item) = format.next(out.len()) {
+            out.resize(out.len() + item.padding, 0);
+            match item.option {
+                option if is_integer(option) => {
+                    position += 1;
+                    put(out, to_unsigned(luaL_checknumber(state, position)), item.size, format.big);
                 }
-            }
-            b'x' => out.push(0),
-            b'f' => {
-                let number = number(arguments, next())? as f32;
-                out.extend(if format.big { number.to_be_bytes() } else { number.to_le_bytes() });
-            }
-            b'd' => {
-                let number = number(arguments, next())?;
-                out.extend(if format.big { number.to_be_bytes() } else { number.to_le_bytes() });
-            }
-            b'c' | b's' => {
-                let position = next();
-                let text = match arguments.string(position) {
-                    Err(Failure::Argument { .. }) => {
-                        return argument(position, expected(arguments, "string", position));
+                b'x' => out.push(0),
+                b'f' => {
+                    position += 1;
+                    put(
+                        out,
+                        (luaL_checknumber(state, position) as f32).to_bits().into(),
+                        item.size,
+                        format.big,
+                    );
+                }
+                b'd' => {
+                    position += 1;
+                    put(out, luaL_checknumber(state, position).to_bits(), item.size, format.big);
+                }
+                b'c' | b's' => {
+                    position += 1;
+                    let text = string_argument(state, position);
+                    let size = if item.size == 0 { text.len() } else { item.size };
+                    let Some(part) = text.get(..size) else {
+                        // The C library increments the argument index before it reports this error.
+                        return luaL_argerror(state, position + 1, c"string too short".as_ptr());
+                    };
+                    out.extend_from_slice(part);
+                    if item.option == b's' {
+                        out.push(0);
                     }
-                    other => other?,
-                };
-                let text = text.as_bytes();
-                let size = if item.size == 0 { text.len() } else { item.size };
-                let Some(part) = text.get(..size) else {
-                    // The C library increments the argument index before it reports this error.
-                    return argument(position + 1, "string too short");
-                };
-                out.extend_from_slice(part);
-                if item.option == b's' {
-                    out.push(0);
                 }
+                control => format.control(control),
             }
-            control => format.control(control)?,
+            if out.len() > OUTPUT_BYTES_MAX {
+                return fail(state, c"result is too large");
+            }
         }
-        if out.len() > OUTPUT_BYTES_MAX {
-            return message("result is too large");
-        }
-    }
-    Ok(out)
-}
-
-fn number(arguments: &Arguments<'_>, position: usize) -> Result<f64, Failure> {
-    match arguments.number_or_none(position)? {
-        Some(number) => Ok(number),
-        None => argument(position, expected(arguments, "number", position)),
+        push_bytes(state, out);
+        1
     }
 }
 
-/// The C library pushes a nil after the arguments, so the first missing argument is reported as nil.
-fn expected(arguments: &Arguments<'_>, wanted: &str, position: usize) -> String {
-    let absent = if position == arguments.len() + 1 { "nil" } else { "no value" };
-    arguments.expected(wanted, position, absent)
+/// Appends `value`, truncated or extended with zeros to `size` bytes.
+fn put(out: &mut Vec<u8>, value: u64, size: usize, big: bool) {
+    let start = out.len();
+    out.extend_from_slice(&value.to_le_bytes());
+    out.resize(start + size, 0);
+    if big {
+        out[start..].reverse();
+    }
 }
 
 /// Casts a double to an unsigned long as C does. Negative values go through the signed type.
@@ -192,84 +200,67 @@ fn to_unsigned(number: f64) -> u64 {
     if number >= TOP { (to_signed(number - TOP) as u64) ^ (1 << 63) } else { to_signed(number) as u64 }
 }
 
-fn unpack(lua: &Lua, arguments: &Arguments<'_>) -> Result<MultiValue, Failure> {
-    let text = arguments.string(1)?;
-    let text = text.as_bytes();
-    let data = arguments.string(2)?;
-    let data = data.as_bytes();
-    let mut at = arguments.integer_or(3, 1)? as u64 as usize;
-    if at == 0 {
-        return argument(3, "offset must be 1 or greater");
-    }
-    at -= 1;
-    let mut format = Format::new(&text);
-    let mut results: Vec<Value> = Vec::new();
-    while let Some(item) = format.next(at)? {
-        at = at.wrapping_add(item.padding);
-        let Some(bytes) = part(&data, at, item.size) else { return argument(2, "data string too short") };
-        if arguments.len() + results.len() + 2 > STACK_SLOTS {
-            return message("stack overflow (too many results)");
-        }
-        let mut size = item.size;
-        match item.option {
-            option if is_integer(option) => {
-                results.push(Value::Number(integer(bytes, format.big, option.is_ascii_lowercase())));
+unsafe extern "C-unwind" fn unpack(state: *mut lua_State) -> c_int {
+    // SAFETY: the format and the data stay on the stack, and a slot is reserved for each result and the final offset.
+    unsafe {
+        let mut format = Format::new(state);
+        let data = string_argument(state, 2);
+        let Some(mut at) = (to_signed(luaL_optnumber(state, 3, 1.0)) as usize).checked_sub(1) else {
+            return luaL_argerror(state, 3, c"offset must be 1 or greater".as_ptr());
+        };
+        let part = |at: usize, size: usize| {
+            let bytes = at.checked_add(size).and_then(|end| data.get(at..end));
+            if bytes.is_none() {
+                luaL_argerror(state, 2, c"data string too short".as_ptr());
             }
-            b'x' => {}
-            b'f' => {
-                let bytes = bytes.try_into().unwrap_or_default();
-                let number = if format.big { f32::from_be_bytes(bytes) } else { f32::from_le_bytes(bytes) };
-                results.push(Value::Number(f64::from(number)));
-            }
-            b'd' => {
-                let bytes = bytes.try_into().unwrap_or_default();
-                let number = if format.big { f64::from_be_bytes(bytes) } else { f64::from_le_bytes(bytes) };
-                results.push(Value::Number(number));
-            }
-            b'c' => {
-                let mut bytes = bytes;
-                if size == 0 {
-                    let before = match results.pop() {
-                        Some(value) => lua.coerce_number(value)?,
-                        None => None,
-                    };
-                    let Some(before) = before else { return message("format 'c0' needs a previous size") };
-                    size = to_unsigned(before) as usize;
-                    let Some(found) = part(&data, at, size) else {
-                        return argument(2, "data string too short");
-                    };
-                    bytes = found;
+            bytes.unwrap_or_default()
+        };
+        let arguments = lua_gettop(state);
+        while let Some(item) = format.next(at) {
+            at = at.wrapping_add(item.padding);
+            let mut bytes = part(at, item.size);
+            luaL_checkstack_(state, 2, c"too many results".as_ptr());
+            match item.option {
+                option if is_integer(option) => {
+                    lua_pushnumber(state, integer(bytes, format.big, option.is_ascii_lowercase()));
                 }
-                results.push(Value::String(lua.create_string(bytes)?));
+                b'x' => {}
+                b'f' => lua_pushnumber(state, f32::from_bits(unsigned(bytes, format.big) as u32).into()),
+                b'd' => lua_pushnumber(state, f64::from_bits(unsigned(bytes, format.big))),
+                b'c' => {
+                    if item.size == 0 {
+                        if lua_gettop(state) == arguments || lua_isnumber(state, -1) == 0 {
+                            return fail(state, c"format 'c0' needs a previous size");
+                        }
+                        bytes = part(at, to_unsigned(lua_tonumber(state, -1)) as usize);
+                        lua_pop(state, 1);
+                    }
+                    push_bytes(state, bytes);
+                }
+                b's' => {
+                    let Some(length) = memchr::memchr(0, &data[at..]) else {
+                        return fail(state, c"unfinished string in data");
+                    };
+                    bytes = part(at, length + 1);
+                    push_bytes(state, &bytes[..length]);
+                }
+                control => format.control(control),
             }
-            b's' => {
-                let rest = data.get(at..).unwrap_or_default();
-                let Some(end) = rest.iter().position(|&byte| byte == 0) else {
-                    return message("unfinished string in data");
-                };
-                size = end + 1;
-                results.push(Value::String(lua.create_string(rest.get(..end).unwrap_or_default())?));
-            }
-            control => format.control(control)?,
+            at += bytes.len();
         }
-        at = at.wrapping_add(size);
+        lua_pushnumber(state, at.wrapping_add(1) as i64 as f64);
+        lua_gettop(state) - arguments
     }
-    results.push(Value::Number(at.wrapping_add(1) as i64 as f64));
-    Ok(MultiValue::from_vec(results))
 }
 
-fn part(data: &[u8], at: usize, size: usize) -> Option<&[u8]> {
-    data.get(at..at.checked_add(size)?)
+/// The low 64 bits of an integer.
+fn unsigned(bytes: &[u8], big: bool) -> u64 {
+    let append = |value: u64, byte: &u8| (value << 8) | u64::from(*byte);
+    if big { bytes.iter().fold(0, append) } else { bytes.iter().rfold(0, append) }
 }
 
 fn integer(bytes: &[u8], big: bool, signed: bool) -> f64 {
-    let mut value: u64 = 0;
-    let mut take = |byte: &u8| value = (value << 8) | u64::from(*byte);
-    if big {
-        bytes.iter().for_each(&mut take);
-    } else {
-        bytes.iter().rev().for_each(&mut take);
-    }
+    let mut value = unsigned(bytes, big);
     if !signed {
         return value as f64;
     }
@@ -281,20 +272,23 @@ fn integer(bytes: &[u8], big: bool, signed: bool) -> f64 {
     value as i64 as f64
 }
 
-fn size(arguments: &Arguments<'_>) -> Result<f64, Failure> {
-    let text = arguments.string(1)?;
-    let text = text.as_bytes();
-    let mut format = Format::new(&text);
-    let mut at: usize = 0;
-    while let Some(item) = format.next(at)? {
-        at = at.wrapping_add(item.padding);
-        match item.option {
-            b's' => return argument(1, "option 's' has no fixed size"),
-            b'c' if item.size == 0 => return argument(1, "option 'c0' has no fixed size"),
-            option if option.is_ascii_alphanumeric() => {}
-            option => format.control(option)?,
+unsafe extern "C-unwind" fn size(state: *mut lua_State) -> c_int {
+    // SAFETY: the format stays on the stack.
+    unsafe {
+        let mut format = Format::new(state);
+        let mut at: usize = 0;
+        while let Some(item) = format.next(at) {
+            match item.option {
+                b's' => return luaL_argerror(state, 1, c"option 's' has no fixed size".as_ptr()),
+                b'c' if item.size == 0 => {
+                    return luaL_argerror(state, 1, c"option 'c0' has no fixed size".as_ptr());
+                }
+                option if option.is_ascii_alphanumeric() => {}
+                option => format.control(option),
+            }
+            at = at.wrapping_add(item.padding).wrapping_add(item.size);
         }
-        at = at.wrapping_add(item.size);
+        lua_pushnumber(state, at as i64 as f64);
+        1
     }
-    Ok(at as i64 as f64)
 }
