@@ -294,6 +294,103 @@ pub(super) mod in_replication_replicas {
     pub use crate::server::replication::replicas::ReplicaDisconnect as Cut;
 }
 
+pub(super) mod in_replication_stream {
+    use crate::base::model::{Offset, ReplId};
+    use crate::base::stdx::block::{Block, BlockSlice};
+    use crate::base::stdx::buffer::{BufferCounter, BufferKind};
+    use crate::server::replication::backlog::{BLOCK_BYTES, Backlog};
+    use crate::server::replication::replica::{OutputLimit, Replica};
+    use crate::server::replication::replicas::Replicas;
+    use crate::server::replication::stream::Stream;
+    use bytes::Bytes;
+
+    #[deprecated = "the server shares the backlog's blocks instead of copying them"]
+    #[derive(Debug, PartialEq, Eq)]
+    pub enum Resume {
+        Continue(Vec<u8>),
+        Full,
+    }
+
+    impl Stream {
+        #[deprecated = "the server counts all its buffers together"]
+        pub fn new(replid: ReplId, backlog_bytes: usize) -> Self {
+            Stream::counted_in(BufferCounter::default(), replid, backlog_bytes)
+        }
+
+        #[deprecated = "the server counts all its buffers together"]
+        pub fn transit_bytes(&self) -> usize {
+            self.buffers().bytes_of(BufferKind::Stream).saturating_sub(self.backlog_used())
+        }
+
+        #[deprecated = "the server shares the backlog's blocks instead of copying them"]
+        pub fn take_fresh(&mut self) -> Bytes {
+            let mut bytes = Vec::new();
+            self.send_fresh(|slice| bytes.extend_from_slice(&slice));
+            bytes.into()
+        }
+
+        #[deprecated = "the server shares the backlog's blocks instead of copying them"]
+        pub fn resume(&self, replid: &str, wanted: Offset) -> Resume {
+            let missed =
+                self.resume_offset(replid, wanted).and_then(|offset| self.backlog()?.copy_after(offset));
+            missed.map_or(Resume::Full, Resume::Continue)
+        }
+    }
+
+    impl Backlog {
+        #[deprecated = "the stream manages its backlog"]
+        pub fn new(bytes_max: usize, end: Offset) -> Self {
+            Backlog::starting_at(end, bytes_max, BufferCounter::default())
+        }
+
+        #[deprecated = "the stream manages its backlog"]
+        pub fn append(&mut self, bytes: &[u8]) {
+            self.write(bytes);
+            self.trim(self.end());
+        }
+
+        #[deprecated = "the stream manages its backlog"]
+        pub fn resize(&mut self, bytes_max: usize) {
+            self.set_bytes_max(bytes_max);
+            self.trim(self.end());
+        }
+
+        #[deprecated = "the server shares the backlog's blocks instead of copying them"]
+        pub fn since(&self, offset: Offset) -> Option<Vec<u8>> {
+            self.copy_after(offset)
+        }
+    }
+
+    impl Replica {
+        #[deprecated = "the server sends slices of the backlog's blocks"]
+        pub fn stream(&mut self, bytes: &Bytes, limit: &OutputLimit) {
+            copy_to_blocks(bytes).for_each(|slice| self.forward(&slice, limit));
+        }
+    }
+
+    impl Replicas {
+        #[deprecated = "the server sends slices of the backlog's blocks"]
+        pub fn stream(&mut self, bytes: &Bytes, limit: &OutputLimit) {
+            copy_to_blocks(bytes).for_each(|slice| self.forward(&slice, limit));
+        }
+    }
+
+    impl BufferCounter {
+        #[deprecated = "the server counts its buffers by kind"]
+        pub fn carry(&self, bytes: Vec<u8>) -> Bytes {
+            self.buffer(BufferKind::Snapshot, bytes).freeze()
+        }
+    }
+
+    fn copy_to_blocks(bytes: &[u8]) -> impl Iterator<Item = BlockSlice> {
+        bytes.chunks(BLOCK_BYTES).map(|part| {
+            let mut block = Block::new(&BufferCounter::default(), BufferKind::Stream, part.len());
+            block.try_append(part);
+            block.slice_from(0)
+        })
+    }
+}
+
 pub(super) mod in_script {
     #[deprecated = "the server passes scripts their arguments on the Lua stack"]
     pub struct Call {

@@ -5,6 +5,7 @@ use crate::base::model::RunId;
 use crate::base::session::outbox::Hold;
 use crate::base::session::{Hub, HubSettings, PortCallbacks, Session, SessionId};
 use crate::base::stdx::Rng;
+use crate::base::stdx::buffer::BufferCounter;
 use crate::base::stdx::time::{Duration, Now};
 use crate::data::store::Keyspace;
 use crate::server::common::logins::{self, Logins};
@@ -21,6 +22,7 @@ pub(crate) struct Context {
     pub logins: Logins,
     pub keyspace: Keyspace,
     pub gate: Arc<Gate>,
+    pub buffers: BufferCounter,
     pub rng: Rng,
     /// Actions that the I/O layer has not yet collected.
     pub actions: Vec<Action>,
@@ -37,6 +39,7 @@ impl Context {
         config: ServerConfig,
         keyspace: Keyspace,
         gate: Arc<Gate>,
+        buffers: BufferCounter,
         mut rng: Rng,
         port: PortCallbacks,
         started: Now,
@@ -69,6 +72,7 @@ impl Context {
             logins: Logins::default(),
             keyspace,
             gate,
+            buffers,
             rng,
             actions: Vec::new(),
             table,
@@ -139,7 +143,15 @@ mod tests {
             let config = ServerConfig::default();
             let keyspace = Keyspace::with_databases(1, config.databases);
             let port = crate::server::pipeline::permissions::port_callbacks();
-            Context::new(config, keyspace, Arc::default(), Rng::with_seed(1), port, Now::at_millis(1_000_000))
+            Context::new(
+                config,
+                keyspace,
+                Arc::default(),
+                BufferCounter::default(),
+                Rng::with_seed(1),
+                port,
+                Now::at_millis(1_000_000),
+            )
         }
     }
 }

@@ -6,8 +6,10 @@
 
 use super::memory::Growth;
 use super::open_batch::{BatchNumber, OpenBatch};
-use super::output_queue::{CHUNK_BYTES_MAX, OutputQueue};
+use super::output_queue::{CHUNK_BYTES_MAX, Chunk, OutputQueue};
 use crate::base::resp::proxy::Notice;
+use crate::base::stdx::block::BlockSlice;
+use crate::base::stdx::buffer::{BufferCounter, BufferKind, Charge};
 use crate::base::stdx::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -78,6 +80,8 @@ pub struct Outbox {
     input: AtomicUsize,
     /// Size of the connection's reply buffer, if it is large.
     output_capacity: AtomicUsize,
+    /// See [`Outbox::count_output_buffer`].
+    output_charge: OnceLock<Mutex<Charge>>,
     growth: OnceLock<Growth>,
     open_batch: OnceLock<Arc<OpenBatch>>,
     inner: Mutex<Inner>,
@@ -134,9 +138,19 @@ impl Outbox {
         self.push_with(self.open_batch.get().and_then(|batch| batch.hold()), bytes, bytes_max);
     }
 
-    /// Like [`Outbox::push`], for the replication stream and control messages, which never wait for a commit.
+    /// Like [`Outbox::push`], for snapshots and control messages, which never wait for a commit.
     pub(crate) fn push_at_once(&self, bytes: Bytes, bytes_max: usize) {
         self.push_with(None, bytes, bytes_max);
+    }
+
+    /// Like [`Outbox::push_at_once`], for a part of the replication stream, which must not be empty.
+    pub(crate) fn push_stream(&self, slice: &BlockSlice, bytes_max: usize) {
+        self.change(|inner| {
+            if inner.queue.len() + slice.len() > bytes_max {
+                return inner.kill(Close::Now);
+            }
+            inner.append(None, |queue| queue.push_stream(slice));
+        });
     }
 
     fn push_with(&self, hold: Option<Hold>, bytes: Bytes, bytes_max: usize) {
@@ -291,6 +305,7 @@ impl Outbox {
     /// Records the reply bytes that the peer has not read, for output limits and CLIENT LIST.
     pub fn note_untaken(&self, bytes: usize) {
         self.note_growth(self.unsent.swap(bytes, Ordering::Relaxed), bytes);
+        self.update_output_charge();
     }
 
     /// Records the size of the connection's input buffer, for memory limits and CLIENT LIST.
@@ -302,6 +317,18 @@ impl Outbox {
     pub(crate) fn note_output_capacity(&self, bytes: usize) {
         if self.output_capacity.load(Ordering::Relaxed) != bytes {
             self.note_growth(self.output_capacity.swap(bytes, Ordering::Relaxed), bytes);
+            self.update_output_charge();
+        }
+    }
+
+    /// Counts the connection's reply buffer as a buffer of `kind`, because the queued bytes are copied there.
+    pub(crate) fn count_output_buffer(&self, buffers: &BufferCounter, kind: BufferKind) {
+        self.output_charge.get_or_init(|| Mutex::new(buffers.charge(kind, self.output_buffer_bytes())));
+    }
+
+    fn update_output_charge(&self) {
+        if let Some(charge) = self.output_charge.get() {
+            charge.lock().set(self.output_buffer_bytes());
         }
     }
 
@@ -314,11 +341,6 @@ impl Outbox {
     pub(super) fn memory_bytes(&self) -> usize {
         let queued = if self.has_pending() { self.inner.lock().memory_bytes() } else { 0 };
         queued + self.output_buffer_bytes() + self.input()
-    }
-
-    /// Memory of the queue in addition to the queued bytes.
-    pub(crate) fn overhead_bytes(&self) -> usize {
-        if self.has_pending() { self.inner.lock().queue.overhead_bytes() } else { 0 }
     }
 
     /// Bytes that were drained, but that the peer has not read.
@@ -396,7 +418,7 @@ impl Outbox {
     pub fn take(&self) -> (Bytes, Drained) {
         let whole = {
             let mut inner = self.inner.lock();
-            if inner.queue.has_one_chunk() { inner.queue.pop() } else { None }
+            if inner.queue.has_one_chunk() { inner.queue.pop().map(Chunk::into_bytes) } else { None }
         };
         let mut rest = Vec::new();
         let drained = self.drain(&mut rest);

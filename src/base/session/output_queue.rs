@@ -3,8 +3,10 @@
 //! A message is shared between its receivers. A short one needs several times its length in that form, so it is
 //! copied into a block if the receiver has a backlog.
 
+use crate::base::stdx::block::BlockSlice;
 use crate::base::stdx::queue::Queue;
 use bytes::Bytes;
+use std::ops::Deref;
 
 /// Larger buffers are split, so that one drain does not copy everything.
 pub(super) const CHUNK_BYTES_MAX: usize = 64 * 1024;
@@ -15,14 +17,39 @@ const BLOCK_BYTES: usize = 16 * 1024;
 /// The reference count and the spare capacity of a shared message.
 const SHARING_BYTES: usize = 96;
 
+pub(super) enum Chunk {
+    Bytes(Bytes),
+    Stream(BlockSlice),
+}
+
+impl Chunk {
+    pub(super) fn into_bytes(self) -> Bytes {
+        match self {
+            Chunk::Bytes(bytes) => bytes,
+            Chunk::Stream(slice) => Bytes::from_owner(slice),
+        }
+    }
+}
+
+impl Deref for Chunk {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            Chunk::Bytes(bytes) => bytes,
+            Chunk::Stream(slice) => slice,
+        }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct OutputQueue {
-    chunks: Queue<Bytes>,
+    chunks: Queue<Chunk>,
     chunk_count: usize,
     /// The block that is being filled. It follows all chunks.
     block: Vec<u8>,
     len: usize,
-    /// The sum of [`allocation_overhead`] for all chunks.
+    /// The sum of [`allocation_overhead`] for all chunks that are not part of the stream.
     allocation_overhead: usize,
     /// Messages have their own allocations, whereas the replication stream consists of slices of larger ones.
     has_messages: bool,
@@ -54,7 +81,7 @@ impl OutputQueue {
     /// Memory in addition to [`OutputQueue::len`].
     pub(super) fn overhead_bytes(&self) -> usize {
         let allocations = if self.has_messages { self.allocation_overhead } else { 0 };
-        allocations + self.chunk_count * size_of::<Bytes>() + self.block.capacity() - self.block.len()
+        allocations + self.chunk_count * size_of::<Chunk>() + self.block.capacity() - self.block.len()
     }
 
     /// Appends without copying.
@@ -66,6 +93,20 @@ impl OutputQueue {
         }
         if !bytes.is_empty() {
             self.push_chunk(bytes);
+        }
+    }
+
+    /// Appends without copying. A replica that lags behind many small batches needs only one entry for each block.
+    pub(super) fn push_stream(&mut self, slice: &BlockSlice) {
+        self.end_block();
+        self.len += slice.len();
+        let is_joined = match self.chunks.back_mut() {
+            Some(Chunk::Stream(last)) => last.try_join(slice),
+            _ => false,
+        };
+        if !is_joined {
+            self.chunk_count += 1;
+            self.chunks.push_back(Chunk::Stream(slice.clone()));
         }
     }
 
@@ -94,14 +135,16 @@ impl OutputQueue {
         self.has_messages |= other.has_messages;
     }
 
-    pub(super) fn pop(&mut self) -> Option<Bytes> {
+    pub(super) fn pop(&mut self) -> Option<Chunk> {
         if self.chunks.is_empty() {
             self.end_block();
         }
         let chunk = self.chunks.pop_front()?;
         self.chunk_count -= 1;
         self.len -= chunk.len();
-        self.allocation_overhead -= allocation_overhead(chunk.len());
+        if let Chunk::Bytes(bytes) = &chunk {
+            self.allocation_overhead -= allocation_overhead(bytes.len());
+        }
         if self.is_empty() {
             self.chunks.shrink_to(BACKLOG_CHUNKS_MIN);
         }
@@ -119,7 +162,7 @@ impl OutputQueue {
     fn push_chunk(&mut self, chunk: Bytes) {
         self.chunk_count += 1;
         self.allocation_overhead += allocation_overhead(chunk.len());
-        self.chunks.push_back(chunk);
+        self.chunks.push_back(Chunk::Bytes(chunk));
     }
 }
 
@@ -142,7 +185,7 @@ mod tests {
                 queue.push_message(&bytes)
             }
             if rng.u8(..8) == 0 {
-                popped.extend_from_slice(&queue.pop().unwrap_or_default());
+                popped.extend_from_slice(queue.pop().as_deref().unwrap_or_default());
             }
             assert_eq!(queue.len(), pushed.len() - popped.len());
         }

@@ -2,6 +2,8 @@
 //! randomness.
 
 pub mod bits;
+pub(crate) mod block;
+pub(crate) mod buffer;
 pub(crate) mod byte_text;
 pub mod c_number;
 pub mod calendar;
@@ -19,6 +21,8 @@ pub(crate) mod short_double;
 pub(crate) mod size_class;
 pub mod split_args;
 pub mod tally;
+#[cfg(test)]
+pub(crate) mod test_allocator;
 pub(crate) mod text;
 pub mod time;
 pub(crate) mod version;

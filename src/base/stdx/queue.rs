@@ -36,6 +36,10 @@ impl<T> Queue<T> {
         }
     }
 
+    pub(crate) fn back_mut(&mut self) -> Option<&mut T> {
+        self.later.back_mut().unwrap_or(&mut self.first).back_mut()
+    }
+
     pub fn pop_front(&mut self) -> Option<T> {
         let item = self.first.pop_front();
         if self.first.is_empty()

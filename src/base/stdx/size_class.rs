@@ -1,5 +1,14 @@
 //! The block and page sizes of the allocator, mimalloc 3. Only estimates depend on them.
 
+/// Above this size the allocator rounds up to whole pages.
+const PAGED_BYTES: usize = 64 << 10;
+
+/// The memory that a request occupies.
+#[inline]
+pub(crate) const fn allocated_bytes(bytes: usize) -> usize {
+    if bytes <= PAGED_BYTES { block_bytes(bytes) } else { (bytes + 4095) & !4095 }
+}
+
 /// The size class for a request: 16-byte steps, then 4 classes per doubling.
 #[inline]
 pub(crate) const fn block_bytes(bytes: usize) -> usize {

@@ -4,7 +4,7 @@
 
 #![allow(unsafe_code, reason = "implements GlobalAlloc and calls mimalloc")]
 
-use crate::base::stdx::size_class;
+use crate::base::stdx::size_class::allocated_bytes as size_class_bytes;
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::ffi::{c_int, c_long};
@@ -12,8 +12,6 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 /// Limit of a thread's unflushed count.
 const FLUSH_BYTES: i64 = 16 << 10;
-/// Above this size the allocator rounds up to whole pages.
-const PAGED_BYTES: usize = 64 << 10;
 
 static ALLOCATED: AtomicI64 = AtomicI64::new(0);
 /// Peak since the last call to `take_peak_bytes`.
@@ -28,12 +26,6 @@ thread_local! {
 
 /// An allocator whose use is counted.
 pub struct Counting<A>(pub A);
-
-/// The memory that a request occupies.
-#[inline]
-const fn size_class_bytes(bytes: usize) -> usize {
-    if bytes <= PAGED_BYTES { size_class::block_bytes(bytes) } else { (bytes + 4095) & !4095 }
-}
 
 #[inline]
 fn record(bytes: i64) {

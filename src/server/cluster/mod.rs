@@ -118,7 +118,7 @@ impl Cluster {
     pub(crate) fn write_info(&self, cx: &Context, out: &mut InfoWriter) {
         out.section("Cluster").field("cluster_enabled", u8::from(cx.config.cluster.enabled));
         if cx.config.cluster.enabled {
-            self.moves.write_info(out);
+            self.moves.write_info(cx, out);
         }
     }
 

@@ -16,27 +16,21 @@ impl Server {
         self.memory.set_meter(meter, machine_bytes);
     }
 
-    /// Bytes that await a lazy free, or are buffered for replicas, proxies, the disk and the next tracking broadcast.
-    /// They are excluded from the limit, because evicting would not shrink them.
+    /// Memory that is excluded from the limit, because evicting would not shrink it. A buffer for another process
+    /// needs no term here: it counts itself.
     pub(crate) fn not_counted_bytes(&self) -> u64 {
-        let replication = &self.replication;
-        let waiting = replication.replicas().readers().map(|replica| replica.waiting_bytes()).max();
-        let queues = replication.replicas().readers().map(|replica| replica.queue_overhead_bytes());
-        let stream = queues.sum::<usize>() + waiting.unwrap_or(0).max(replication.stream().transit_bytes());
-        // Snapshot buffers: serialized data, the part being compressed, and data not yet sent to replicas.
-        let snapshots = self.cx.keyspace.snapshot_bytes()
+        // As in Redis, the backlog counts against the limit. It never exceeds its configured size.
+        let buffers = self.cx.buffers.bytes().saturating_sub(self.replication.stream().backlog_used());
+        // Old values and output of a running snapshot or verification, and data that awaits a lazy free.
+        let old_data = self.cx.keyspace.snapshot_bytes()
             + self.verification.result_bytes()
             + self.persistence.snapshot().ahead_bytes()
-            + replication.snapshot_transit_bytes();
-        self.persistence.aof().waiting_bytes()
-            + self.restore.staging_bytes()
-            + (stream
-                + snapshots
-                + self.cx.keyspace.garbage_counters().pending_bytes()
-                + self.cx.completions.memory_bytes()
-                + self.messages.memory_bytes()
-                + self.cluster.moves().buffer_bytes()
-                + self.cx.hub.tracking.pending_bytes()) as u64
+            + self.cx.keyspace.garbage_counters().pending_bytes();
+        // The tables for proxies and for the next tracking broadcast.
+        let tables = self.cx.completions.memory_bytes()
+            + self.messages.memory_bytes()
+            + self.cx.hub.tracking.pending_bytes();
+        self.restore.staging_bytes() + (buffers + old_data + tables) as u64
     }
 
     /// Call it after flushing a database or dropping slots. The size of the removed keys is estimated from a sample, which

@@ -7,6 +7,8 @@ pub(super) mod aof;
 mod apply;
 mod batch_time;
 pub(super) mod blocking;
+#[cfg(test)]
+mod buffer_tests;
 mod call;
 pub(super) mod cluster;
 pub(super) mod commands;

@@ -94,7 +94,7 @@ impl Server {
             return Response::TryAgain(obstacle.to_owned());
         }
         self.delete_imported_keys(now, &attempt.slots);
-        let memory = self.import_memory(0);
+        let memory = self.import_memory();
         self.cluster.begin_import(&mut self.cx, session, handshake, (cluster_id, attempt), &memory)
     }
 
@@ -117,12 +117,11 @@ impl Server {
         })
     }
 
-    /// `buffer_bytes`: the import's own buffers, which the cluster cannot report during a step.
-    fn import_memory(&self, buffer_bytes: usize) -> ImportMemory {
+    fn import_memory(&self) -> ImportMemory {
         let used = self.memory.used_bytes(&self.cx);
         ImportMemory {
             used,
-            counted: used.saturating_sub(self.not_counted_bytes() + buffer_bytes as u64),
+            counted: used.saturating_sub(self.not_counted_bytes()),
             maxmemory: self.cx.config.memory.max_bytes,
             machine: self.memory.machine_bytes(),
             startup: self.memory.eviction().startup_bytes,
@@ -143,7 +142,7 @@ impl Server {
         let obstacle = self.import_obstacle(now).or_else(|| {
             apply::backpressure(&self.replication, &self.persistence, &import.standby_nodes, now.mono)
         });
-        let memory = self.import_memory(import.memory_bytes());
+        let memory = self.import_memory();
         let Some(chunk) = import.next_chunk(&self.cx, obstacle, &memory)? else {
             return import.poll_save(self.save_progress(), now.mono);
         };
@@ -362,8 +361,8 @@ mod tests {
         let mut server = Server::new(config, 7, now);
         server.cx.keyspace.insert_loaded(0, b"key", Value::Str(Str::text(b"value")), None, None);
         assert!(server.cx.keyspace.begin_snapshot(Box::new(CommandSink::new())));
-        assert!(!server.import_memory(0).holds_deleted_keys);
+        assert!(!server.import_memory().holds_deleted_keys);
         server.delete_imported_keys(now, &SlotSet::all());
-        assert!(server.import_memory(0).holds_deleted_keys);
+        assert!(server.import_memory().holds_deleted_keys);
     }
 }

@@ -119,6 +119,10 @@ impl Server {
             self.commits.note_write(&self.cx, argv);
         }
         if let Some(capture) = &mut self.propagation.capture {
+            // A stream or an AOF that starts later begins with a snapshot, which has this write.
+            if !self.replication.stream().is_active() && self.persistence.aof().is_off() {
+                return;
+            }
             // A synchronous master overrides `redis.set_repl`, because every acknowledged write must survive.
             let targets = if self.commits.is_active() { TO_AOF | TO_REPLICAS } else { capture.targets };
             return capture.effects.push(Captured::new(db, argv, targets));

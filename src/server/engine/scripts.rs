@@ -348,29 +348,29 @@ impl Server {
         if out.is_full() { Err("ERR the reply exceeds the memory limit for scripts".into()) } else { Ok(()) }
     }
 
-    fn finish_script(&mut self, run: Run, outcome: Outcome, out: &mut Writer<'_>) {
+    fn finish_script(&mut self, mut run: Run, outcome: Outcome, out: &mut Writer<'_>) {
         run.write_reply(&mut self.cx, outcome, out);
-        self.propagate_script_effects(&run.effects);
+        self.propagate_script_effects(&mut run.effects);
         let (kind, machine) = (run.kind, self.scripting.finish(run));
         self.put_machine_back(kind, machine);
     }
 
-    /// Propagates a script's effects atomically.
-    fn propagate_script_effects(&mut self, effects: &[Captured]) {
+    /// Propagates a script's effects atomically, and frees each one as soon as it is encoded.
+    fn propagate_script_effects(&mut self, effects: &mut Vec<Captured>) {
         let Some(last) = effects.last() else { return };
         let db = last.db;
         let needs_multi = effects.len() > 1 && !self.propagation.in_exec;
         if needs_multi {
             self.begin_exec();
         }
-        for Captured { db, args: packed_args, targets } in effects {
+        for Captured { db, args: packed_args, targets } in effects.drain(..) {
             let argv = packed_args.argv();
-            self.propagate_reads_before(*db, &argv);
+            self.propagate_reads_before(db, &argv);
             if targets & TO_REPLICAS != 0 {
-                self.feed_replicas(*db, &argv);
+                self.feed_replicas(db, &argv);
             }
             if targets & TO_AOF != 0 {
-                self.feed_log(*db, &argv);
+                self.feed_log(db, &argv);
             }
         }
         self.log_messages();

@@ -26,7 +26,8 @@ impl Server {
         };
         let gate = Arc::new(Gate::default());
         let replication = replication::Replicator::new(&config, &mut rng, gate.clone());
-        let cx = Context::new(config, keyspace, gate, rng, permissions::port_callbacks(), now);
+        let buffers = replication.buffers().clone();
+        let cx = Context::new(config, keyspace, gate, buffers, rng, permissions::port_callbacks(), now);
         let mut server = Server {
             memory: Default::default(),
 
@@ -36,7 +37,7 @@ impl Server {
             readiness: Default::default(),
             group_state: crate::server::shared_state::GroupState::new(&cx),
 
-            persistence: crate::server::persistence::Persistence::new(now),
+            persistence: crate::server::persistence::Persistence::new(now, &cx.buffers),
             commits: durability::Commits::new(seed),
             verification: Default::default(),
             shutdown: Default::default(),

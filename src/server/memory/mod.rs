@@ -4,7 +4,6 @@ pub(crate) mod clients;
 mod defrag;
 pub mod evict;
 pub(crate) mod expiry;
-pub(crate) mod in_flight;
 
 use crate::base::stdx::time::Now;
 use crate::server::context::Context;

@@ -9,6 +9,7 @@ pub mod snapshot;
 
 use crate::base::config::server::ServerConfig;
 use crate::base::model::persistence::Persistence as Kind;
+use crate::base::stdx::buffer::BufferCounter;
 use crate::base::stdx::time::Now;
 use crate::data::commands::CommandError;
 use crate::data::rdb::RdbWriteOptions;
@@ -30,8 +31,8 @@ pub(crate) struct Persistence {
 }
 
 impl Persistence {
-    pub(crate) fn new(now: Now) -> Self {
-        let mut persistence = Persistence::default();
+    pub(crate) fn new(now: Now, buffers: &BufferCounter) -> Self {
+        let mut persistence = Persistence { aof: Aof::counted_in(buffers), ..Persistence::default() };
         // Save points count from the start, not from 1970.
         persistence.snapshot.last_saved = now.wall;
         persistence

@@ -9,6 +9,7 @@ use crate::base::config::server::ServerConfig;
 use crate::base::model::{Durability, Offset};
 use crate::base::resp::Writer;
 use crate::base::session::SessionId;
+use crate::base::stdx::buffer::BufferCounter;
 use crate::base::stdx::time::{Instant, Now};
 use crate::data::commands::CommandError;
 use crate::server::supervision::state::Supervision;
@@ -155,8 +156,8 @@ impl Replicator {
         self.state.image.is_some()
     }
 
-    pub(crate) fn snapshot_transit_bytes(&self) -> usize {
-        self.state.image_transit.bytes()
+    pub(crate) fn buffers(&self) -> &BufferCounter {
+        self.state.stream.buffers()
     }
 
     pub(crate) fn is_failing_over(&self) -> bool {

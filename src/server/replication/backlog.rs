@@ -1,83 +1,121 @@
-//! The replication backlog: the most recent bytes of the stream, kept for partial resynchronization. Blocks
-//! are allocated on demand, so growth neither copies data nor leaves outgrown buffers behind.
+//! The replication backlog: the most recent blocks of the stream, kept for partial resynchronization. Commands are
+//! encoded directly into them, and the queues of all replicas share them.
 
 use crate::base::model::Offset;
+use crate::base::stdx::block::{Block, BlockSlice};
+use crate::base::stdx::buffer::{BufferCounter, BufferKind};
 use std::collections::VecDeque;
 
-const BLOCK_BYTES: usize = 64 << 10;
+pub(crate) const BLOCK_BYTES: usize = 64 << 10;
+/// The list of blocks is not shrunk below this capacity.
+const ENTRIES_KEPT: usize = 64;
 
 #[derive(Debug)]
 pub struct Backlog {
-    /// All but the last are full.
-    blocks: VecDeque<Vec<u8>>,
-    /// Bytes at the front of the first block that were already evicted.
-    evicted_prefix: usize,
-    len: usize,
+    /// The blocks before `open`, oldest first. Each is completely filled.
+    full: VecDeque<Block>,
+    open: Block,
+    /// The replication offset just before the first byte of `open`.
+    open_start: Offset,
+    /// Bytes up to this offset are not served, whatever the size.
+    floor: Offset,
     bytes_max: usize,
-    /// Replication offset of the last byte held.
-    end: Offset,
+    buffers: BufferCounter,
 }
 
 impl Backlog {
-    pub fn new(bytes_max: usize, end: Offset) -> Self {
-        Backlog { blocks: VecDeque::new(), evicted_prefix: 0, len: 0, bytes_max: bytes_max.max(1), end }
-    }
-
-    pub fn append(&mut self, bytes: &[u8]) {
-        self.end += bytes.len() as u64;
-        let mut rest = &bytes[bytes.len().saturating_sub(self.bytes_max)..];
-        while !rest.is_empty() {
-            let Some(last) = self.blocks.back_mut().filter(|block| block.len() < BLOCK_BYTES) else {
-                self.blocks.push_back(Vec::with_capacity(BLOCK_BYTES));
-                continue;
-            };
-            let (fits, more) = rest.split_at(rest.len().min(BLOCK_BYTES - last.len()));
-            last.extend_from_slice(fits);
-            self.len += fits.len();
-            rest = more;
-            self.evict_oldest();
+    pub(crate) fn starting_at(end: Offset, bytes_max: usize, buffers: BufferCounter) -> Self {
+        Backlog {
+            full: VecDeque::new(),
+            open: Block::new(&buffers, BufferKind::Stream, BLOCK_BYTES),
+            open_start: end,
+            floor: end,
+            bytes_max: bytes_max.max(1),
+            buffers,
         }
     }
 
-    pub fn resize(&mut self, bytes_max: usize) {
+    /// Appends without freeing older blocks, which [`Backlog::trim`] does.
+    #[inline(always)]
+    pub(crate) fn write(&mut self, bytes: &[u8]) {
+        if !self.open.try_append(bytes) {
+            self.write_across_blocks(bytes);
+        }
+    }
+
+    #[cold]
+    fn write_across_blocks(&mut self, mut bytes: &[u8]) {
+        while !self.open.try_append(bytes) {
+            let (fitting, rest) = bytes.split_at(self.open.room());
+            self.open.try_append(fitting);
+            bytes = rest;
+            let next = Block::new(&self.buffers, BufferKind::Stream, BLOCK_BYTES);
+            self.full.push_back(std::mem::replace(&mut self.open, next));
+            self.open_start += BLOCK_BYTES as u64;
+        }
+    }
+
+    pub(crate) fn set_bytes_max(&mut self, bytes_max: usize) {
+        self.floor = self.start();
         self.bytes_max = bytes_max.max(1);
-        self.evict_oldest();
     }
 
-    fn evict_oldest(&mut self) {
-        let over = self.len.saturating_sub(self.bytes_max);
-        self.len -= over;
-        self.evicted_prefix += over;
-        while self.evicted_prefix >= BLOCK_BYTES {
-            self.blocks.pop_front();
-            self.evicted_prefix -= BLOCK_BYTES;
+    /// Drops the blocks that have left the backlog, except those with bytes after the offset `sent`.
+    pub(crate) fn trim(&mut self, sent: Offset) {
+        let surplus = self.full.len().saturating_sub(self.full_blocks_after(self.start().min(sent)));
+        if surplus > 0 {
+            self.full.drain(..surplus);
+            if self.full.capacity() > 4 * self.full.len() {
+                self.full.shrink_to(ENTRIES_KEPT.max(2 * self.full.len()));
+            }
         }
     }
 
-    /// Returns all stream bytes after `offset`, or `None` if some have been evicted or `offset` is beyond the
-    /// end of the stream.
-    pub fn since(&self, offset: Offset) -> Option<Vec<u8>> {
-        let missing = usize::try_from(self.end.checked_sub(offset)?).ok()?;
-        let from = self.evicted_prefix + self.len.checked_sub(missing)?;
-        let mut bytes = Vec::with_capacity(missing);
-        let mut skip = from % BLOCK_BYTES;
-        for block in self.blocks.iter().skip(from / BLOCK_BYTES) {
-            bytes.extend_from_slice(&block[skip..]);
-            skip = 0;
-        }
-        Some(bytes)
+    fn full_blocks_after(&self, offset: Offset) -> usize {
+        self.open_start.saturating_sub(offset).div_ceil(BLOCK_BYTES as u64) as usize
     }
 
+    /// Whether a replica at `offset` can get all later bytes.
+    pub(crate) fn covers(&self, offset: Offset) -> bool {
+        (self.start()..=self.end()).contains(&offset)
+    }
+
+    /// The bytes after `offset`, which must be covered or not yet trimmed.
+    pub(crate) fn slices_after(&self, offset: Offset) -> impl Iterator<Item = BlockSlice> {
+        let count = self.full_blocks_after(offset).min(self.full.len());
+        let mut skipped = offset.saturating_sub(self.open_start - (count * BLOCK_BYTES) as u64) as usize;
+        let blocks = self.full.range(self.full.len() - count..).chain([&self.open]);
+        blocks
+            .map(move |block| block.slice_from(std::mem::take(&mut skipped)))
+            .filter(|slice| !slice.is_empty())
+    }
+
+    /// A contiguous copy of the bytes after `offset`, if it is covered. Replicas get slices instead.
+    pub(crate) fn copy_after(&self, offset: Offset) -> Option<Vec<u8>> {
+        self.covers(offset).then(|| {
+            let mut bytes = Vec::with_capacity((self.end() - offset) as usize);
+            self.slices_after(offset).for_each(|slice| bytes.extend_from_slice(&slice));
+            bytes
+        })
+    }
+
+    /// The replication offset just before the first byte held.
+    fn start(&self) -> Offset {
+        self.end().saturating_sub(self.bytes_max as u64).max(self.floor)
+    }
+
+    /// Replication offset of the last byte held.
+    #[inline]
     pub fn end(&self) -> Offset {
-        self.end
+        self.open_start + self.open.len() as u64
     }
 
     pub fn len(&self) -> usize {
-        self.len
+        (self.end() - self.start()) as usize
     }
 
     pub fn is_empty(&self) -> bool {
-        self.len == 0
+        self.len() == 0
     }
 
     pub fn bytes_max(&self) -> usize {
@@ -86,7 +124,7 @@ impl Backlog {
 
     /// Offset of the first byte held, counted from 1 as in INFO.
     pub fn first_byte_offset(&self) -> Offset {
-        self.end - self.len as u64 + 1
+        self.start() + 1
     }
 }
 
@@ -94,17 +132,22 @@ impl Backlog {
 mod tests {
     use super::*;
 
+    fn append(backlog: &mut Backlog, bytes: &[u8]) {
+        backlog.write(bytes);
+        backlog.trim(backlog.end());
+    }
+
     #[test]
     fn serves_only_offsets_in_range() {
-        let mut backlog = Backlog::new(8, 100);
-        assert_eq!(backlog.since(100), Some(vec![]));
-        assert_eq!(backlog.since(99), None);
-        backlog.append(b"0123456");
-        assert_eq!(backlog.since(100).as_deref(), Some(&b"0123456"[..]));
-        backlog.append(b"789");
-        assert_eq!(backlog.since(100), None);
-        assert_eq!(backlog.since(102).as_deref(), Some(&b"23456789"[..]));
-        assert_eq!(backlog.since(111), None);
+        let mut backlog = Backlog::starting_at(100, 8, BufferCounter::default());
+        assert_eq!(backlog.copy_after(100), Some(vec![]));
+        assert_eq!(backlog.copy_after(99), None);
+        append(&mut backlog, b"0123456");
+        assert_eq!(backlog.copy_after(100).as_deref(), Some(&b"0123456"[..]));
+        append(&mut backlog, b"789");
+        assert_eq!(backlog.copy_after(100), None);
+        assert_eq!(backlog.copy_after(102).as_deref(), Some(&b"23456789"[..]));
+        assert_eq!(backlog.copy_after(111), None);
         assert_eq!((backlog.first_byte_offset(), backlog.len()), (103, 8));
     }
 
@@ -112,38 +155,41 @@ mod tests {
     #[test]
     fn memory_is_bounded_and_content_matches_stream_tail() {
         let size = 5 * BLOCK_BYTES / 2;
-        let mut backlog = Backlog::new(size, 0);
+        let mut backlog = Backlog::starting_at(0, size, BufferCounter::default());
         let mut all = Vec::new();
         for number in 1..60_usize {
             let piece: Vec<u8> = (0..number * 997).map(|at| (at * 31 + number) as u8).collect();
-            backlog.append(&piece);
+            append(&mut backlog, &piece);
             all.extend(piece);
-            assert!(backlog.blocks.iter().map(Vec::capacity).sum::<usize>() <= size + 2 * BLOCK_BYTES);
+            assert!(backlog.buffers.bytes() <= size + 2 * BLOCK_BYTES);
             let held = all.len().min(size);
             assert_eq!(backlog.len(), held);
             for missing in [0, 1, held / 3, held] {
                 let tail = &all[all.len() - missing..];
                 assert!(
-                    backlog.since((all.len() - missing) as u64).as_deref() == Some(tail),
+                    backlog.copy_after((all.len() - missing) as u64).as_deref() == Some(tail),
                     "{number} {missing}"
                 );
             }
-            assert!(all.len() <= size || backlog.since((all.len() - held - 1) as u64).is_none());
+            assert!(all.len() <= size || !backlog.covers((all.len() - held - 1) as u64));
         }
-        backlog.resize(BLOCK_BYTES / 2);
-        assert!(backlog.blocks.len() <= 2);
+        backlog.set_bytes_max(BLOCK_BYTES / 2);
+        backlog.trim(backlog.end());
+        assert!(backlog.full.len() <= 1);
         let tail = &all[all.len() - BLOCK_BYTES / 2..];
-        assert!(backlog.since((all.len() - BLOCK_BYTES / 2) as u64).as_deref() == Some(tail));
+        assert!(backlog.copy_after((all.len() - BLOCK_BYTES / 2) as u64).as_deref() == Some(tail));
+        backlog.set_bytes_max(size);
+        assert_eq!(backlog.len(), BLOCK_BYTES / 2, "trimmed bytes do not return");
     }
 
     #[test]
-    fn one_append_may_be_larger_than_the_ring() {
-        let mut backlog = Backlog::new(4, 0);
-        backlog.append(b"0123456789");
-        assert_eq!(backlog.since(6).as_deref(), Some(&b"6789"[..]));
-        assert_eq!(backlog.since(5), None);
-        backlog.resize(2);
-        assert_eq!(backlog.since(8).as_deref(), Some(&b"89"[..]));
-        assert_eq!(backlog.since(7), None);
+    fn one_append_may_be_larger_than_the_backlog() {
+        let mut backlog = Backlog::starting_at(0, 4, BufferCounter::default());
+        append(&mut backlog, b"0123456789");
+        assert_eq!(backlog.copy_after(6).as_deref(), Some(&b"6789"[..]));
+        assert_eq!(backlog.copy_after(5), None);
+        backlog.set_bytes_max(2);
+        assert_eq!(backlog.copy_after(8).as_deref(), Some(&b"89"[..]));
+        assert_eq!(backlog.copy_after(7), None);
     }
 }

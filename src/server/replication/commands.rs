@@ -3,7 +3,6 @@
 use super::handshake::{CLUSTER_NODE_CAPABILITY, FORK_OPTION, RDB_VERSION_CAPABILITY};
 use super::replica::{Phase, Replica, WithoutKeys};
 use super::snapshot_channel::ChannelProtocol;
-use super::stream::Resume;
 use super::{Replicator, Role, Settings};
 use crate::base::model::readiness::PSYNC_CHECK_CAPABILITY;
 use crate::base::model::timestamp::{ARCHIVER_CAPABILITY, TIMESTAMPS_OPTION};
@@ -11,6 +10,7 @@ use crate::base::model::{Address, ReplId};
 use crate::base::resp::Writer;
 use crate::base::resp::command::prelude::*;
 use crate::base::session::{Class, Session, SessionId};
+use crate::base::stdx::buffer::BufferKind;
 use crate::base::stdx::number::parse_i64;
 use crate::base::stdx::split_args::split_words;
 use crate::base::stdx::time::{Duration, Now};
@@ -391,23 +391,22 @@ impl Replicator {
         let marker_at = self.restore_marker_at.filter(|_| !replica.takes_restore_marker);
         let resumable =
             wanted.filter(|(_, first_missing)| marker_at.is_none_or(|at| *first_missing > at + 1));
-        let resume =
-            resumable.map_or(Resume::Full, |(replid, wanted)| self.state.stream.resume(replid, wanted));
+        let resume = resumable.and_then(|(replid, wanted)| self.state.stream.resume_offset(replid, wanted));
         // The sentinels sent this replica to a master, but this server has since been demoted and may be
         // behind it. A full sync could erase writes that only the replica and the new master have. The
         // replica will soon be given the new master.
         let demoted = own_epoch > 0 && !matches!(self.state.role, Role::Master);
         let is_assigned = replica.epoch.is_some_and(|epoch| epoch > 0);
         let is_supplied = is_supplying && replica.epoch.is_none_or(|epoch| epoch == own_epoch);
-        if !is_supplied && demoted && is_assigned && resume == Resume::Full {
+        if !is_supplied && demoted && is_assigned && resume.is_none() {
             return Err(NO_MASTER_LINK.into());
         }
-        if !is_supplied && is_fenced && (replica.epoch != Some(own_epoch) || resume == Resume::Full) {
+        if !is_supplied && is_fenced && (replica.epoch != Some(own_epoch) || resume.is_none()) {
             return Err(NO_MASTER_LINK.into());
         }
         let without_keys = replica.without_keys;
         let address = replica.address.clone();
-        if resume == Resume::Full && without_keys.is_none() {
+        if resume.is_none() && without_keys.is_none() {
             // This master may have lost its directory, and an unsupervised replica has no epoch that protects its
             // data. New replicas are served, so that a new group starts at once.
             let has_data = wanted.is_some_and(|(_, first_missing)| first_missing > 1);
@@ -421,6 +420,7 @@ impl Replicator {
         let Some(replica) = self.state.replicas.get_mut(session.id) else { return Ok(Resync::Ignored) };
         session.class = Class::Replica;
         session.outbox.mark_as_replica();
+        session.outbox.count_output_buffer(&cx.buffers, BufferKind::Stream);
         replica.heard_at = now.mono;
         replica.is_of_old = wanted.is_none();
         if let Some(holds) = without_keys {
@@ -428,15 +428,16 @@ impl Replicator {
             return Ok(Resync::WithoutKeys(holds));
         }
         match resume {
-            Resume::Continue(missed) => {
-                let mut bytes = match replica.takes_new_id {
-                    true => format!("+CONTINUE {}\r\n", self.state.stream.replid()).into_bytes(),
-                    false => b"+CONTINUE\r\n".to_vec(),
+            Some(offset) => {
+                let stream = &self.state.stream;
+                let reply = match replica.takes_new_id {
+                    true => format!("+CONTINUE {}\r\n", stream.replid()),
+                    false => "+CONTINUE\r\n".to_owned(),
                 };
-                let count = missed.len();
-                bytes.extend_from_slice(&missed);
+                let count = stream.offset() - offset;
                 replica.go_online(&limit);
-                replica.send(Bytes::from(bytes), &limit);
+                replica.send(reply.into(), &limit);
+                stream.slices_after(offset).for_each(|slice| replica.forward(&slice, &limit));
                 cx.metrics.stats.sync_partial_ok += 1;
                 cx.log(
                     Level::Info,
@@ -444,7 +445,7 @@ impl Replicator {
                 );
                 Ok(Resync::Partial)
             }
-            Resume::Full => {
+            None => {
                 replica.phase = Phase::WaitingImage;
                 replica.asked_at = now.mono;
                 replica.offer_channel(session.peer.ip(), &limit);

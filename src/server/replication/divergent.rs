@@ -106,7 +106,7 @@ impl Replicator {
         if *stream.replid() != fork.history || to <= fork.offset {
             return;
         }
-        let tail = stream.backlog().and_then(|backlog| backlog.since(fork.offset));
+        let tail = stream.backlog().and_then(|backlog| backlog.copy_after(fork.offset));
         let name = |extension| file_name(fork, to, extension);
         let mut report = Diverged {
             fork: fork.clone(),

@@ -14,6 +14,7 @@ use super::{Replicator, Role};
 use crate::base::model::Address;
 use crate::base::model::carrier::StateRecord;
 use crate::base::session::SessionId;
+use crate::base::stdx::buffer::BufferKind;
 use crate::base::stdx::time::Now;
 use crate::data::commands::CommandError;
 use crate::data::rdb::{RdbWriteOptions, RdbWriter};
@@ -68,7 +69,7 @@ impl Replicator {
         match event {
             Event::Written { offset, len } => image.spill_mut().on_written(offset, len),
             Event::Read { offset, bytes } => {
-                image.spill_mut().on_read(offset, self.state.image_transit.carry(bytes))
+                image.spill_mut().on_read(offset, cx.buffers.buffer(BufferKind::Snapshot, bytes).freeze())
             }
             Event::WriteFailed(reason) => {
                 if image.spill_mut().on_write_failed() {
@@ -164,7 +165,6 @@ impl Replicator {
         let writer = writer.with_records(records).with_functions(functions);
         cx.keyspace.begin_snapshot(Box::new(writer));
         let mark = new_eof_mark(cx);
-        let transit = self.state.image_transit.clone();
         let stream = &mut self.state.stream;
         if matches!(self.state.role, Role::Master) {
             stream.forget_selected();
@@ -177,7 +177,7 @@ impl Replicator {
                 None => format!("+FULLRESYNC {replid} {offset}\r\n"),
             })
         };
-        self.state.image = Some(SyncSnapshot::new(offset, mark, transit));
+        self.state.image = Some(SyncSnapshot::new(offset, mark, cx.buffers.clone()));
         self.state.pacer.sync_started();
         self.state.replicas.join_snapshot(announce, &limit, needs, dialect);
         cx.log(

@@ -6,7 +6,7 @@
 use super::replica::{OutputLimit, Phase, Replica};
 use super::spill::{Job, SnapshotId, Spill};
 use crate::base::model::Offset;
-use crate::server::memory::in_flight::Transit;
+use crate::base::stdx::buffer::{BufferCounter, BufferKind};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -29,7 +29,7 @@ pub struct SyncSnapshot {
     /// The replication offset of the snapshot.
     pub offset: Offset,
     mark: [u8; MARK_BYTES],
-    transit: Transit,
+    buffers: BufferCounter,
     chunks: VecDeque<Bytes>,
     /// The output that follows `chunks`.
     spill: Spill,
@@ -42,11 +42,11 @@ pub struct SyncSnapshot {
 }
 
 impl SyncSnapshot {
-    pub fn new(offset: Offset, mark: [u8; MARK_BYTES], transit: Transit) -> Self {
+    pub fn new(offset: Offset, mark: [u8; MARK_BYTES], buffers: BufferCounter) -> Self {
         SyncSnapshot {
             offset,
             mark,
-            transit,
+            buffers,
             chunks: VecDeque::new(),
             spill: Spill::default(),
             first: 0,
@@ -60,7 +60,7 @@ impl SyncSnapshot {
     /// buffer.
     pub fn push(&mut self, bytes: Vec<u8>) {
         self.produced_bytes += bytes.len() as u64;
-        let mut rest = self.transit.carry(bytes);
+        let mut rest = self.buffers.buffer(BufferKind::Snapshot, bytes).freeze();
         while !rest.is_empty() {
             let chunk = rest.split_to(rest.len().min(CHUNK_BYTES_MAX));
             if self.spill.is_empty() && self.bytes < WINDOW_BYTES {
@@ -180,7 +180,7 @@ mod tests {
     /// replica and restart its sync.
     #[test]
     fn large_push_is_split_into_chunks() {
-        let mut image = SyncSnapshot::new(0, [b'x'; MARK_BYTES], Transit::default());
+        let mut image = SyncSnapshot::new(0, [b'x'; MARK_BYTES], BufferCounter::default());
         image.push(vec![1; 3 * CHUNK_BYTES_MAX + 1]);
         image.push(Vec::new());
         let lengths: Vec<usize> = image.chunks.iter().map(Bytes::len).collect();

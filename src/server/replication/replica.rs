@@ -3,6 +3,7 @@
 use super::snapshot_channel::{ChannelOptions, SnapshotChannel};
 use crate::base::model::{Address, Epoch, Offset};
 use crate::base::session::{Close, Outbox, SessionId};
+use crate::base::stdx::block::BlockSlice;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::data::commands::CommandError;
 use crate::data::rdb::Dialect;
@@ -241,11 +242,6 @@ impl Replica {
         self.held.len() + self.outbox.len()
     }
 
-    /// Memory of its queue entries. Unlike the queued bytes, they are not shared with other replicas.
-    pub(crate) fn queue_overhead_bytes(&self) -> usize {
-        self.held.overhead_bytes() + self.outbox.overhead_bytes()
-    }
-
     /// Bytes queued on the connection that carries its snapshot.
     pub fn outbox_bytes(&self) -> usize {
         self.channel_outbox().unwrap_or(&self.outbox).len()
@@ -257,12 +253,16 @@ impl Replica {
 
     /// Queues bytes on its connection.
     pub fn send(&mut self, bytes: Bytes, limit: &OutputLimit) {
-        self.sent_bytes += bytes.len() as u64;
-        self.queued_bytes += bytes.len() as u64;
-        self.push(|outbox| outbox.push_at_once(bytes, limit.bytes_max()));
+        self.push(bytes.len(), |outbox| outbox.push_at_once(bytes, limit.bytes_max()));
     }
 
-    fn push(&mut self, push: impl FnOnce(&Outbox)) {
+    fn send_stream(&mut self, slice: &BlockSlice, limit: &OutputLimit) {
+        self.push(slice.len(), |outbox| outbox.push_stream(slice, limit.bytes_max()));
+    }
+
+    fn push(&mut self, len: usize, push: impl FnOnce(&Outbox)) {
+        self.sent_bytes += len as u64;
+        self.queued_bytes += len as u64;
         if self.outbox.is_closed_now() {
             return self.connection_closed();
         }
@@ -309,15 +309,15 @@ impl Replica {
     }
 
     /// Sends stream bytes, or buffers them until the snapshot has been sent.
-    pub fn stream(&mut self, bytes: &Bytes, limit: &OutputLimit) {
+    pub(crate) fn forward(&mut self, slice: &BlockSlice, limit: &OutputLimit) {
         match self.phase {
             _ if self.reads_image_only || (self.is_closed && self.phase != Phase::Online) => {}
-            Phase::Online => self.send(bytes.clone(), limit),
+            Phase::Online => self.send_stream(slice, limit),
             Phase::Image { .. } | Phase::Loading if self.channel.is_some() && !self.awaits_psync() => {
-                self.send(bytes.clone(), limit);
+                self.send_stream(slice, limit);
             }
             Phase::Image { .. } | Phase::Loading => {
-                self.held.push(bytes.clone(), usize::MAX);
+                self.held.push_stream(slice, usize::MAX);
                 if limit.hard_bytes != 0 && self.waiting_bytes() > limit.hard_bytes {
                     self.close_because(OVER_LIMIT_IN_SYNC);
                 }
@@ -338,9 +338,7 @@ impl Replica {
             channel.awaits_psync = false;
         }
         let held = std::mem::take(&mut self.held);
-        self.sent_bytes += held.len() as u64;
-        self.queued_bytes += held.len() as u64;
-        self.push(|outbox| outbox.push_all(held, limit.bytes_max()));
+        self.push(held.len(), |outbox| outbox.push_all(held, limit.bytes_max()));
     }
 
     fn close_channel(&mut self, how: Close) {

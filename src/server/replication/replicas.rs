@@ -6,6 +6,7 @@ use super::rdb_transfer::SyncSnapshot;
 use super::replica::{OutputLimit, Phase, Progress, Replica};
 use crate::base::model::{Address, Epoch, Offset};
 use crate::base::session::{Outbox, SessionId};
+use crate::base::stdx::block::BlockSlice;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::data::rdb::Dialect;
 use crate::data::store::FormatNeeds;
@@ -135,9 +136,9 @@ impl Replicas {
     }
 
     /// Sends new stream bytes to all.
-    pub fn stream(&mut self, bytes: &Bytes, limit: &OutputLimit) {
+    pub(crate) fn forward(&mut self, slice: &BlockSlice, limit: &OutputLimit) {
         for replica in self.by_session.values_mut() {
-            replica.stream(bytes, limit);
+            replica.forward(slice, limit);
         }
     }
 

@@ -8,6 +8,7 @@ use super::commands::Resync;
 use super::replica::{OutputLimit, Phase, Replica};
 use crate::base::config::server::sync::ChannelConfig;
 use crate::base::session::{Class, Outbox, Session, SessionId};
+use crate::base::stdx::buffer::BufferKind;
 use crate::data::commands::CommandError;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -121,6 +122,7 @@ impl Replicator {
         let (_, channel) = found.ok_or("ERR no replica waits for this snapshot connection")?;
         channel.connection = Some((session.id, session.outbox.clone()));
         session.class = Class::Replica;
+        session.outbox.count_output_buffer(state.stream.buffers(), BufferKind::Snapshot);
         Ok(Some(Resync::Full))
     }
 }

@@ -9,13 +9,16 @@ use crate::base::config::server::ServerConfig;
 use crate::base::model::{Offset, ReplId};
 use crate::base::session::SessionId;
 use crate::base::stdx::Rng;
+use crate::base::stdx::buffer::BufferCounter;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::data::commands::CommandError;
 use crate::server::Gate;
 use crate::server::common::pacer::Pacer;
-use crate::server::memory::in_flight::Transit;
 use crate::server::supervision::state::{self, AssignedRole, Supervision};
 use std::sync::Arc;
+
+/// Without replicas, a longer transaction leaves the stream before it ends, except for what the backlog keeps.
+const UNREAD_BYTES_MAX: u64 = 64 << 10;
 
 /// The replication settings from the server configuration.
 #[derive(Clone, Debug)]
@@ -72,8 +75,8 @@ pub struct Replication {
     pub role: Role,
     pub supervision: Supervision,
     pub image: Option<rdb_transfer::SyncSnapshot>,
-    /// Memory held by snapshot chunks, including those queued on connections.
-    pub image_transit: Transit,
+    /// Counts all buffers of the server, not only snapshot chunks.
+    pub image_transit: BufferCounter,
     pub waits: waits::Waits,
     pub failover: failover::Failover,
     pub presence: Option<presence::Presence>,
@@ -108,14 +111,15 @@ pub struct Replication {
 impl Replication {
     pub fn new(config: &ServerConfig, rng: &mut Rng, gate: Arc<Gate>) -> Self {
         let backlog_bytes = usize::try_from(config.repl_backlog_bytes).unwrap_or(usize::MAX);
+        let buffers = BufferCounter::default();
         Replication {
             settings: Settings::of(config),
-            stream: Stream::new(ReplId::random(rng), backlog_bytes),
+            stream: Stream::counted_in(buffers.clone(), ReplId::random(rng), backlog_bytes),
             replicas: replicas::Replicas::default(),
             role: Role::Master,
             supervision: Supervision::new(roles::new_uuid(rng)),
             image: None,
-            image_transit: Transit::default(),
+            image_transit: buffers,
             waits: waits::Waits::default(),
             failover: failover::Failover::default(),
             presence: None,
@@ -195,10 +199,13 @@ impl Replication {
     pub fn feed(&mut self, db: usize, argv: &[&[u8]]) {
         if matches!(self.role, Role::Master) || self.outlives_reign {
             self.stream.command(db, argv);
+            if self.stream.fresh_bytes() > UNREAD_BYTES_MAX && self.replicas.is_empty() {
+                self.stream.drop_fresh();
+            }
         }
     }
 
-    /// Sends the bytes of this batch to all replicas as one shared buffer.
+    /// Sends the bytes of this batch to all replicas, which share its blocks.
     pub fn flush(&mut self, now: Now) {
         if std::mem::take(&mut self.getack_wanted) {
             self.ask_for_acknowledgements(now.mono);
@@ -209,8 +216,7 @@ impl Replication {
         if self.replicas.is_empty() {
             self.stream.drop_fresh();
         } else {
-            let fresh = self.stream.take_fresh();
-            self.replicas.stream(&fresh, &self.settings.limit);
+            self.stream.send_fresh(|slice| self.replicas.forward(&slice, &self.settings.limit));
         }
     }
 

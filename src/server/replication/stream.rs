@@ -3,22 +3,11 @@
 
 use super::backlog::Backlog;
 use crate::base::model::{Offset, ReplId};
-use crate::base::resp::encode;
-use crate::server::memory::in_flight::Transit;
-use bytes::{Bytes, BytesMut};
-
-/// Batches for replicas are packed into shared blocks of this size. One allocation per batch would be half
-/// empty, which matters when seconds of stream are buffered for a syncing replica.
-const BLOCK_BYTES: usize = 64 * 1024;
-
-/// The outcome of a PSYNC request.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Resume {
-    /// Partial resync: these bytes, then the live stream.
-    Continue(Vec<u8>),
-    /// Full resync.
-    Full,
-}
+use crate::base::stdx::block::BlockSlice;
+use crate::base::stdx::buffer::BufferCounter;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::server::compat::in_replication_stream::*;
 
 #[derive(Debug)]
 pub struct Stream {
@@ -36,14 +25,13 @@ pub struct Stream {
     backlog_bytes: usize,
     /// The database last selected in the stream. `None` forces a new SELECT.
     selected: Option<usize>,
-    /// Bytes appended since the last [`Stream::take_fresh`].
-    fresh: Vec<u8>,
-    block: BytesMut,
-    transit: Transit,
+    /// The offset up to which bytes were passed to the replicas. Later bytes are fresh.
+    sent: Offset,
+    buffers: BufferCounter,
 }
 
 impl Stream {
-    pub fn new(replid: ReplId, backlog_bytes: usize) -> Self {
+    pub(crate) fn counted_in(buffers: BufferCounter, replid: ReplId, backlog_bytes: usize) -> Self {
         Stream {
             replid,
             replid2: None,
@@ -53,10 +41,13 @@ impl Stream {
             backlog: None,
             backlog_bytes,
             selected: None,
-            fresh: Vec::new(),
-            block: BytesMut::new(),
-            transit: Transit::default(),
+            sent: 0,
+            buffers,
         }
+    }
+
+    pub(crate) fn buffers(&self) -> &BufferCounter {
+        &self.buffers
     }
 
     pub fn replid(&self) -> &ReplId {
@@ -100,7 +91,8 @@ impl Stream {
     pub fn resize_backlog(&mut self, bytes: usize) {
         self.backlog_bytes = bytes;
         if let Some(backlog) = &mut self.backlog {
-            backlog.resize(bytes);
+            backlog.set_bytes_max(bytes);
+            backlog.trim(self.sent);
         }
     }
 
@@ -124,78 +116,61 @@ impl Stream {
     }
 
     fn begin_backlog(&mut self) {
-        self.backlog = Some(Backlog::new(self.backlog_bytes, self.offset));
+        self.backlog = Some(Backlog::starting_at(self.offset, self.backlog_bytes, self.buffers.clone()));
+        self.sent = self.offset;
         self.selected = None;
     }
 
     /// Appends a local write. Does nothing while the stream is inactive.
     pub fn command(&mut self, db: usize, argv: &[impl AsRef<[u8]>]) {
-        if self.backlog.is_none() {
-            return;
-        }
-        let from = self.fresh.len();
+        let Some(backlog) = &mut self.backlog else { return };
         if self.selected != Some(db) {
-            encode::command(&mut self.fresh, &[&b"SELECT"[..], itoa::Buffer::new().format(db).as_bytes()]);
+            write_command(backlog, &[&b"SELECT"[..], itoa::Buffer::new().format(db).as_bytes()]);
             self.selected = Some(db);
         }
-        encode::command(&mut self.fresh, argv);
-        self.record(from);
+        write_command(backlog, argv);
+        self.offset = backlog.end();
         self.has_written();
     }
 
     /// Appends a control command (PING, REPLCONF GETACK), which needs no SELECT.
     pub fn control(&mut self, argv: &[&[u8]]) {
-        if self.backlog.is_none() {
-            return;
+        if let Some(backlog) = &mut self.backlog {
+            write_command(backlog, argv);
+            self.offset = backlog.end();
         }
-        let from = self.fresh.len();
-        encode::command(&mut self.fresh, argv);
-        self.record(from);
     }
 
     /// Appends bytes from this server's master unchanged.
     pub fn repeat(&mut self, bytes: &[u8]) {
-        let from = self.fresh.len();
-        self.fresh.extend_from_slice(bytes);
-        self.record(from);
+        if let Some(backlog) = &mut self.backlog {
+            backlog.write(bytes);
+        }
+        self.offset += bytes.len() as u64;
         self.received = self.offset;
     }
 
-    fn record(&mut self, from: usize) {
-        let bytes = &self.fresh[from..];
-        self.offset += bytes.len() as u64;
-        if let Some(backlog) = &mut self.backlog {
-            backlog.append(bytes);
-        }
+    /// Passes the bytes appended since the last call to `send`, in one slice for each block.
+    pub(crate) fn send_fresh(&mut self, send: impl FnMut(BlockSlice)) {
+        self.slices_after(self.sent).for_each(send);
+        self.drop_fresh();
     }
 
-    /// Takes the bytes appended since the last call, to be sent to replicas.
-    pub fn take_fresh(&mut self) -> Bytes {
-        if self.fresh.len() >= BLOCK_BYTES {
-            return self.transit.carry(std::mem::take(&mut self.fresh));
-        }
-        if self.block.capacity() < self.fresh.len() {
-            // Reuses the old block if no slice of it is still referenced.
-            self.block.reserve(BLOCK_BYTES);
-        }
-        self.block.extend_from_slice(&self.fresh);
-        self.fresh.clear();
-        self.block.split().freeze()
-    }
-
-    /// Memory held by large batches, for example from a script, that replicas have not yet read.
-    pub fn transit_bytes(&self) -> usize {
-        self.transit.bytes() + self.fresh.capacity()
-    }
-
-    /// Discards the current batch when there are no replicas.
+    /// Ends the current batch without sending it.
     pub fn drop_fresh(&mut self) {
-        self.fresh.clear();
-        self.fresh.shrink_to(BLOCK_BYTES);
+        self.sent = self.offset;
+        if let Some(backlog) = &mut self.backlog {
+            backlog.trim(self.sent);
+        }
     }
 
     pub fn has_fresh(&self) -> bool {
-        !self.fresh.is_empty()
+        self.fresh_bytes() > 0
+    }
+
+    #[inline]
+    pub(super) fn fresh_bytes(&self) -> u64 {
+        self.offset - self.sent
     }
 
     /// Forces a SELECT before the next write, because a replica that loads a snapshot has no database
@@ -204,15 +179,18 @@ impl Stream {
         self.selected = None;
     }
 
-    /// Answers PSYNC: `wanted` is the number of the first byte the replica lacks, counted from 1.
-    pub fn resume(&self, replid: &str, wanted: Offset) -> Resume {
-        let Some(have) = wanted.checked_sub(1) else { return Resume::Full };
+    /// The replica's offset, if its PSYNC can be answered from the backlog. `wanted` is the number of the first byte
+    /// that it lacks, counted from 1.
+    pub(crate) fn resume_offset(&self, replid: &str, wanted: Offset) -> Option<Offset> {
+        let have = wanted.checked_sub(1)?;
         let ours = replid == self.replid.as_str()
             || self.replid2.as_ref().is_some_and(|(id, upto)| replid == id.as_str() && have <= *upto);
-        match self.backlog.as_ref().filter(|_| ours).and_then(|backlog| backlog.since(have)) {
-            Some(bytes) => Resume::Continue(bytes),
-            None => Resume::Full,
-        }
+        (ours && self.backlog.as_ref()?.covers(have)).then_some(have)
+    }
+
+    /// The bytes after an offset that [`Stream::resume_offset`] has returned.
+    pub(super) fn slices_after(&self, offset: Offset) -> impl Iterator<Item = BlockSlice> {
+        self.backlog.iter().flat_map(move |backlog| backlog.slices_after(offset))
     }
 
     /// Switches to a new replication ID on promotion. The old ID stays valid up to the current offset.
@@ -235,7 +213,6 @@ impl Stream {
         self.replid = replid;
         self.replid2 = None;
         (self.offset, self.wrote, self.received) = (offset, offset, 0);
-        self.fresh.clear();
         self.begin_backlog();
     }
 
@@ -248,16 +225,55 @@ impl Stream {
     }
 }
 
+/// Like `encode::command`, but directly into the blocks, so that each byte is copied once.
+fn write_command(backlog: &mut Backlog, argv: &[impl AsRef<[u8]>]) {
+    write_header(backlog, b'*', argv.len());
+    for argument in argv {
+        let argument = argument.as_ref();
+        write_header(backlog, b'$', argument.len());
+        backlog.write(argument);
+        backlog.write(b"\r\n");
+    }
+}
+
+#[inline(always)]
+fn write_header(backlog: &mut Backlog, kind: u8, len: usize) {
+    let digit = |divisor: usize| b'0' + (len / divisor % 10) as u8;
+    match len {
+        0..10 => backlog.write(&[kind, digit(1), b'\r', b'\n']),
+        10..100 => backlog.write(&[kind, digit(10), digit(1), b'\r', b'\n']),
+        _ => {
+            backlog.write(&[kind]);
+            backlog.write(itoa::Buffer::new().format(len).as_bytes());
+            backlog.write(b"\r\n");
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use super::super::backlog::BLOCK_BYTES;
     use super::*;
+    use crate::base::resp::encode;
+    use crate::base::stdx::Rng;
+
+    fn take_fresh(stream: &mut Stream) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        stream.send_fresh(|slice| bytes.extend_from_slice(&slice));
+        bytes
+    }
+
+    fn resume(stream: &Stream, replid: &str, wanted: Offset) -> Option<Vec<u8>> {
+        let offset = stream.resume_offset(replid, wanted)?;
+        Some(stream.slices_after(offset).flat_map(|slice| slice.to_vec()).collect())
+    }
 
     fn id(letter: char) -> ReplId {
         ReplId::parse(&letter.to_string().repeat(40)).unwrap()
     }
 
     fn active() -> Stream {
-        let mut stream = Stream::new(id('a'), 1000);
+        let mut stream = Stream::counted_in(BufferCounter::default(), id('a'), 1000);
         stream.begin_backlog();
         stream
     }
@@ -268,36 +284,54 @@ mod tests {
         stream.command(0, &["SET", "a", "1"]);
         stream.command(0, &["DEL", "a"]);
         stream.command(3, &["DEL", "a"]);
-        let text = String::from_utf8(stream.take_fresh().into()).unwrap();
+        let text = String::from_utf8(take_fresh(&mut stream)).unwrap();
         assert_eq!(text.matches("SELECT").count(), 2);
         assert_eq!(stream.offset(), text.len() as u64);
     }
 
-    /// With one allocation per batch, a syncing replica would cost twice the memory of its buffered bytes.
+    /// With partly filled blocks, a lagging replica would cost up to twice the memory of its buffered bytes.
     #[test]
     fn batches_are_packed_contiguously() {
-        let mut stream = active();
-        let pieces: Vec<Bytes> = (0..100)
-            .map(|_| {
-                stream.repeat(&[b'x'; 1000]);
-                stream.take_fresh()
-            })
-            .collect();
-        assert!(pieces.iter().all(|piece| piece.len() == 1000));
-        let is_next = |pair: &&[Bytes]| pair[0].as_ptr_range().end == pair[1].as_ptr();
-        assert!(pieces.windows(2).filter(is_next).count() >= 97);
-        stream.repeat(&[b'x'; 2 * BLOCK_BYTES]);
-        assert_eq!(stream.take_fresh().len(), 2 * BLOCK_BYTES);
+        for batch_bytes in [1000, 33_000, 2 * BLOCK_BYTES + 1] {
+            let (mut stream, mut queued) = (active(), Vec::new());
+            while stream.offset() < 2 << 20 {
+                stream.repeat(&vec![b'x'; batch_bytes]);
+                stream.send_fresh(|slice| queued.push(slice));
+            }
+            let bytes: usize = queued.iter().map(|slice| slice.len()).sum();
+            assert_eq!(bytes as u64, stream.offset());
+            assert!((bytes..bytes + 2 * BLOCK_BYTES).contains(&stream.buffers.bytes()), "{batch_bytes}");
+            drop(queued);
+            assert!(stream.buffers.bytes() < 3 * BLOCK_BYTES);
+        }
+    }
+
+    #[test]
+    fn batches_larger_than_the_backlog_are_sent_whole_and_in_resp() {
+        let (mut stream, mut rng) = (active(), Rng::with_seed(1));
+        let lengths = [0, 1, 9, 10, 99, 100, 1000, BLOCK_BYTES - 7, BLOCK_BYTES, 2 * BLOCK_BYTES + 3];
+        for _ in 0..40 {
+            let mut expected = Vec::new();
+            for _ in 0..rng.usize(..4) {
+                let count = rng.usize(1..12);
+                let mut argument = || vec![rng.u8(..); lengths[rng.usize(..lengths.len())]];
+                let argv: Vec<Vec<u8>> = (0..count).map(|_| argument()).collect();
+                stream.control(&argv.iter().map(Vec::as_slice).collect::<Vec<_>>());
+                encode::command(&mut expected, &argv);
+                stream.resize_backlog(rng.usize(..2 * BLOCK_BYTES));
+            }
+            assert!(take_fresh(&mut stream) == expected && !stream.has_fresh());
+        }
     }
 
     #[test]
     fn inactive_stream_records_nothing_and_activates_with_new_replid() {
-        let mut stream = Stream::new(id('a'), 1000);
+        let mut stream = Stream::counted_in(BufferCounter::default(), id('a'), 1000);
         stream.command(0, &["SET", "a", "1"]);
         assert_eq!(stream.offset(), 0);
         stream.activate(|| id('b'));
-        assert_eq!(stream.resume(id('a').as_str(), 1), Resume::Full);
-        assert_eq!(stream.resume(id('b').as_str(), 1), Resume::Continue(vec![]));
+        assert_eq!(resume(&stream, id('a').as_str(), 1), None);
+        assert_eq!(resume(&stream, id('b').as_str(), 1), Some(vec![]));
     }
 
     #[test]
@@ -307,15 +341,13 @@ mod tests {
         let fork = stream.offset();
         stream.fork(id('b'));
         stream.command(0, &["SET", "b", "1"]);
-        assert!(
-            matches!(stream.resume(id('a').as_str(), fork + 1), Resume::Continue(bytes) if !bytes.is_empty())
-        );
-        assert!(matches!(stream.resume(id('a').as_str(), 1), Resume::Continue(_)));
-        assert_eq!(stream.resume(id('a').as_str(), fork + 2), Resume::Full);
-        assert!(matches!(stream.resume(id('b').as_str(), stream.offset() + 1), Resume::Continue(_)));
-        assert_eq!(stream.resume(id('b').as_str(), stream.offset() + 2), Resume::Full);
-        assert_eq!(stream.resume(id('c').as_str(), fork + 1), Resume::Full);
-        assert_eq!(stream.resume("?", 0), Resume::Full);
+        assert!(matches!(resume(&stream, id('a').as_str(), fork + 1), Some(bytes) if !bytes.is_empty()));
+        assert!(resume(&stream, id('a').as_str(), 1).is_some());
+        assert_eq!(resume(&stream, id('a').as_str(), fork + 2), None);
+        assert!(resume(&stream, id('b').as_str(), stream.offset() + 1).is_some());
+        assert_eq!(resume(&stream, id('b').as_str(), stream.offset() + 2), None);
+        assert_eq!(resume(&stream, id('c').as_str(), fork + 1), None);
+        assert_eq!(resume(&stream, "?", 0), None);
     }
 
     #[test]
@@ -324,7 +356,7 @@ mod tests {
         stream.adopt(id('m'), 500);
         stream.repeat(b"*1\r\n$4\r\nPING\r\n");
         assert_eq!(stream.offset(), 514);
-        assert_eq!(stream.resume(id('m').as_str(), 501), Resume::Continue(b"*1\r\n$4\r\nPING\r\n".to_vec()));
-        assert_eq!(stream.resume(id('m').as_str(), 500), Resume::Full);
+        assert_eq!(resume(&stream, id('m').as_str(), 501), Some(b"*1\r\n$4\r\nPING\r\n".to_vec()));
+        assert_eq!(resume(&stream, id('m').as_str(), 500), None);
     }
 }

@@ -15,6 +15,7 @@ use crate::base::model::cluster::Shard;
 use crate::base::resp::encode;
 use crate::base::resp::proxy_messages::{MessageId, MessageNotice};
 use crate::base::session::{Session, SessionId};
+use crate::base::stdx::buffer::BufferKind;
 use crate::base::stdx::time::Now;
 use crate::server::cluster::Cluster;
 use crate::server::cluster::link::LinkEvent;
@@ -24,7 +25,7 @@ use crate::server::durability::Commits;
 use crate::server::replication::Replicator;
 use held::HeldMessages;
 use inbound::InboundLink;
-use outbound::{Audience, LinkContext, Outbound};
+use outbound::{Audience, LinkContext, Outbound, PeerStatus};
 use std::collections::{BTreeMap, VecDeque};
 use twox_hash::XxHash3_128;
 
@@ -160,7 +161,8 @@ impl Cluster {
 
     fn send_bus_batch(&mut self, cx: &mut Context, commits: &mut Commits, now: Now) {
         let bus = &mut self.bus;
-        let (bytes, messages) = (bytes::Bytes::copy_from_slice(&bus.batch), bus.batch_messages);
+        let (bytes, messages) =
+            (cx.buffers.buffer(BufferKind::Bus, bus.batch.clone()).freeze(), bus.batch_messages);
         bus.batch.clear();
         bus.batch.shrink_to(2 * BATCH_BYTES_MAX);
         bus.batch_messages = 0;
@@ -193,7 +195,11 @@ impl Cluster {
             for shard in &map.shards {
                 let others = shard.nodes().filter(|node| node.announced.id != own_id);
                 let others = others.filter(|node| !node.address.is_placeholder());
-                peers.extend(others.map(|node| (node.address.clone(), shard.name == own_shard.name)));
+                let is_in_own_shard = shard.name == own_shard.name;
+                for node in others {
+                    peers
+                        .insert(node.address.clone(), PeerStatus { is_in_own_shard, is_failed: node.failed });
+                }
             }
         }
         let (outbound, mut context) = self.outbound_bus(cx, now);
@@ -216,8 +222,8 @@ impl Cluster {
             0 => LINK_BYTES_DEFAULT,
             bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
         };
-        let (link_ids, actions) = (&mut self.link_ids, &mut cx.actions);
-        (&mut self.bus.outbound, LinkContext { now: now.mono, link_bytes_max, link_ids, actions })
+        let (buffers, link_ids, actions) = (&cx.buffers, &mut self.link_ids, &mut cx.actions);
+        (&mut self.bus.outbound, LinkContext { now: now.mono, link_bytes_max, buffers, link_ids, actions })
     }
 }
 

@@ -4,6 +4,7 @@ use super::{IDS_ACCEPTED, NEXT_ID};
 use crate::base::model::Address;
 use crate::base::resp::encode;
 use crate::base::resp::proxy_messages::MessageId;
+use crate::base::stdx::buffer::{BufferCounter, BufferKind, Charge};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId, LinkIds};
 use crate::server::{Action, Level};
@@ -17,6 +18,10 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// The limit on all queues together, as a multiple of the limit on one.
 const TOTAL_LIMIT_FACTOR: usize = 4;
+/// The limit on the queue of a server that the map marks as failed. It is not 0, because the mark outlasts a restart
+/// for a moment, and the server's new subscribers must get their messages.
+pub(super) const FAILED_LINK_BYTES_MAX: usize = 256 << 10;
+const MARKED_AS_FAILED: &str = "the slot map marks it as failed";
 const REPLY_BYTES_MAX: usize = 512;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,9 +32,16 @@ pub(super) enum Audience {
     OtherShards,
 }
 
+#[derive(Clone, Copy, Default)]
+pub(super) struct PeerStatus {
+    pub(super) is_in_own_shard: bool,
+    pub(super) is_failed: bool,
+}
+
 pub(super) struct LinkContext<'a> {
     pub(super) now: Instant,
     pub(super) link_bytes_max: usize,
+    pub(super) buffers: &'a BufferCounter,
     pub(super) link_ids: &'a mut LinkIds,
     pub(super) actions: &'a mut Vec<Action>,
 }
@@ -59,6 +71,8 @@ struct Batch {
     first_id: MessageId,
     messages: u64,
     total_bytes: Arc<AtomicUsize>,
+    /// This header and its reference count. For short messages, they and the queue entries exceed the bytes.
+    _memory: Charge,
 }
 
 impl Drop for Batch {
@@ -71,11 +85,13 @@ struct QueuedBatch {
     batch: Arc<Batch>,
     /// Includes the `vedette-next-id` that the link has sent before the batch, if any.
     wire_bytes: usize,
+    /// This entry, in a queue that grows by doubling.
+    _memory: Charge,
 }
 
 #[derive(Default)]
 struct Peer {
-    is_in_own_shard: bool,
+    status: PeerStatus,
     link: Option<Link>,
     /// Batches that are not yet completely written, oldest first.
     queue: VecDeque<QueuedBatch>,
@@ -139,13 +155,12 @@ impl Outbound {
         self.total_bytes.load(Relaxed)
     }
 
-    /// `peers` says for each other server whether it is in this server's shard. A different `handshake` means
-    /// another cluster, and closes all links.
+    /// `peers` lists all other servers. A different `handshake` means another cluster, and closes all links.
     pub(super) fn set_peers(
         &mut self,
         context: &mut LinkContext<'_>,
         handshake: Bytes,
-        peers: BTreeMap<Address, bool>,
+        peers: BTreeMap<Address, PeerStatus>,
     ) {
         let is_gone = |address: &&Address| handshake != self.handshake || !peers.contains_key(address);
         for address in self.peers.keys().filter(is_gone).cloned().collect::<Vec<_>>() {
@@ -153,8 +168,12 @@ impl Outbound {
             self.peers.remove(&address);
         }
         self.handshake = handshake;
-        for (address, is_in_own_shard) in peers {
-            self.peers.entry(address).or_default().is_in_own_shard = is_in_own_shard;
+        for (address, status) in peers {
+            let peer = self.peers.entry(address.clone()).or_default();
+            let was_failed = std::mem::replace(&mut peer.status, status).is_failed;
+            if status.is_failed && !was_failed && peer.queued_bytes > FAILED_LINK_BYTES_MAX {
+                self.fail(context, &address, MARKED_AS_FAILED);
+            }
         }
     }
 
@@ -168,10 +187,12 @@ impl Outbound {
     ) {
         self.enforce_total_limit(context);
         self.total_bytes.fetch_add(bytes.len(), Relaxed);
-        let batch = Arc::new(Batch { bytes, first_id, messages, total_bytes: self.total_bytes.clone() });
+        let _memory = context.buffers.charge(BufferKind::Bus, size_of::<(Batch, [usize; 2])>());
+        let batch =
+            Arc::new(Batch { bytes, first_id, messages, total_bytes: self.total_bytes.clone(), _memory });
         let mut lacks_link = false;
         for (address, peer) in &mut self.peers {
-            if audience != Audience::All && peer.is_in_own_shard != (audience == Audience::OwnShard) {
+            if audience != Audience::All && peer.status.is_in_own_shard != (audience == Audience::OwnShard) {
                 continue;
             }
             // Checked before adding, so that one message larger than the limit still gets through.
@@ -187,8 +208,16 @@ impl Outbound {
                 }
                 continue;
             }
+            if peer.status.is_failed && peer.queued_bytes >= FAILED_LINK_BYTES_MAX {
+                self.counters.dropped += messages;
+                if !std::mem::replace(&mut peer.is_overflowing, true) {
+                    peer.log_failure(context, address, MARKED_AS_FAILED);
+                }
+                continue;
+            }
             peer.queued_bytes += batch.bytes.len();
-            let mut queued = QueuedBatch { batch: batch.clone(), wire_bytes: batch.bytes.len() };
+            let _memory = context.buffers.charge(BufferKind::Bus, 2 * size_of::<QueuedBatch>());
+            let mut queued = QueuedBatch { batch: batch.clone(), wire_bytes: batch.bytes.len(), _memory };
             match &mut peer.link {
                 Some(link) if link.is_accepted => link.send(context, &mut queued),
                 Some(_) => {}
@@ -301,7 +330,7 @@ impl Peer {
         link.handshake_bytes -= of_handshake;
         link.written_bytes += bytes - of_handshake;
         let mut messages = 0;
-        while let Some(QueuedBatch { batch, wire_bytes }) = self.queue.front()
+        while let Some(QueuedBatch { batch, wire_bytes, .. }) = self.queue.front()
             && *wire_bytes <= link.written_bytes
         {
             link.written_bytes -= wire_bytes;

@@ -1,8 +1,9 @@
 //! Tests of the limits, backoff and accounting of outgoing links.
 
-use super::outbound::{Audience, Counters, LinkContext, Outbound};
+use super::outbound::{Audience, Counters, FAILED_LINK_BYTES_MAX, LinkContext, Outbound, PeerStatus};
 use crate::base::model::Address;
 use crate::base::resp::proxy_messages::MessageId;
+use crate::base::stdx::buffer::BufferCounter;
 use crate::base::stdx::time::Instant;
 use crate::server::Action;
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId, LinkIds};
@@ -17,6 +18,8 @@ struct Sender {
     link_ids: LinkIds,
     now_ms: u64,
     last_id: MessageId,
+    link_bytes_max: Option<usize>,
+    is_failed: bool,
 }
 
 impl Sender {
@@ -29,17 +32,19 @@ impl Sender {
 
     fn run(&mut self, step: impl FnOnce(&mut Outbound, &mut LinkContext<'_>)) -> Vec<LinkAction> {
         let (now, mut actions) = (Instant::from_millis(self.now_ms), Vec::new());
-        let link_ids = &mut self.link_ids;
+        let (buffers, link_ids) = (&BufferCounter::default(), &mut self.link_ids);
+        let link_bytes_max = self.link_bytes_max.unwrap_or(LINK_BYTES_MAX);
         step(
             &mut self.outbound,
-            &mut LinkContext { now, link_bytes_max: LINK_BYTES_MAX, link_ids, actions: &mut actions },
+            &mut LinkContext { now, link_bytes_max, buffers, link_ids, actions: &mut actions },
         );
         let link = |action| if let Action::Link(action) = action { Some(action) } else { None };
         actions.into_iter().filter_map(link).collect()
     }
 
     fn set_peers(&mut self, count: u16) -> Vec<LinkAction> {
-        let peers = (1..=count).map(|port| (Address::new("127.0.0.1", port), port == 1)).collect();
+        let status = |port| PeerStatus { is_in_own_shard: port == 1, is_failed: self.is_failed };
+        let peers = (1..=count).map(|port| (Address::new("127.0.0.1", port), status(port))).collect();
         self.run(|outbound, context| outbound.set_peers(context, HANDSHAKE, peers))
     }
 
@@ -101,6 +106,22 @@ fn shared_batch_counts_once_and_total_limit_closes_the_longest_queue() {
     assert_eq!(sender.send(Audience::OtherShards, 1), [LinkAction::Close { link: 9 }]);
     assert_eq!(sender.outbound.buffered_bytes(), 91);
     assert_eq!(sender.outbound.counters(), Counters { sent: 0, dropped: 1, limit_exceeded: 1 });
+}
+
+#[test]
+fn failed_server_loses_its_queue_and_gets_messages_only_while_it_reads() {
+    let mut sender = Sender { link_bytes_max: Some(usize::MAX), ..Sender::with_peers(1) };
+    sender.send(Audience::All, 2 * FAILED_LINK_BYTES_MAX);
+    sender.is_failed = true;
+    assert_eq!(sender.set_peers(1), [LinkAction::Close { link: 1 }]);
+    assert_eq!(sender.outbound.buffered_bytes(), 0);
+    sender.now_ms += 1000;
+    (0..10).for_each(|_| drop(sender.send(Audience::All, FAILED_LINK_BYTES_MAX / 2)));
+    assert_eq!((sender.set_peers(1), sender.outbound.buffered_bytes()), (vec![], FAILED_LINK_BYTES_MAX));
+    assert_eq!(sender.accept(2).len(), 2);
+    sender.written(2, FAILED_LINK_BYTES_MAX);
+    assert_eq!(sender.send(Audience::All, 1).len(), 1);
+    assert_eq!(sender.outbound.counters(), Counters { sent: 2, dropped: 9, limit_exceeded: 0 });
 }
 
 #[test]

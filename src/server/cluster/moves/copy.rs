@@ -3,6 +3,7 @@
 use super::protocol::CHUNK_BYTES;
 use super::send_queue::SendQueue;
 use crate::base::model::cluster::{Slot, SlotSet};
+use crate::base::stdx::buffer::{BufferCounter, BufferKind, Charge};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::data::commands::rebuild::CommandSink;
 use crate::data::store::{Keyspace, SliceSize, SnapshotSink};
@@ -30,18 +31,18 @@ pub(super) struct SlotCopy {
     keys_in_complete_slots: u64,
     keys_in_open_slot: u64,
     /// Memory used by the open slot's sink after the last slice.
-    sink_bytes: usize,
+    sink_memory: Charge,
     next_slice_at: Instant,
 }
 
 impl SlotCopy {
-    pub(super) fn new(slots: &SlotSet) -> Self {
+    pub(super) fn new(slots: &SlotSet, buffers: &BufferCounter) -> Self {
         SlotCopy {
             remaining: slots.iter().rev().collect(),
             is_open: false,
             keys_in_complete_slots: 0,
             keys_in_open_slot: 0,
-            sink_bytes: 0,
+            sink_memory: buffers.charge(BufferKind::SlotMove, 0),
             next_slice_at: Instant::ZERO,
         }
     }
@@ -61,10 +62,6 @@ impl SlotCopy {
 
     pub(super) fn keys_copied(&self) -> u64 {
         self.keys_in_complete_slots + self.keys_in_open_slot
-    }
-
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.sink_bytes
     }
 
     pub(super) fn next_slice_at(&self) -> Instant {
@@ -111,7 +108,7 @@ impl SlotCopy {
         let Some(sink) = sink else { return 0 };
         let bytes = sink.take_bytes();
         self.keys_in_open_slot = sink.keys_written();
-        self.sink_bytes = sink.allocated_bytes();
+        self.sink_memory.set(sink.allocated_bytes());
         queue.push_bytes(&bytes);
         bytes.len()
     }
@@ -120,7 +117,7 @@ impl SlotCopy {
     pub(super) fn close(&mut self, keyspace: &mut Keyspace) {
         if std::mem::take(&mut self.is_open) {
             keyspace.end_slot_copy();
-            self.sink_bytes = 0;
+            self.sink_memory.set(0);
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::base::model::cluster::{ExportPhase, ExportReport, MoveAttempt, Slot};
 use crate::base::model::{Address, GroupId};
 use crate::base::resp::reply;
 use crate::base::session::open_batch::BatchNumber;
+use crate::base::stdx::buffer::{BufferCounter, BufferKind};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::server::Action;
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId, LinkIds};
@@ -120,9 +121,10 @@ impl Export {
         attempt: MoveAttempt,
         target: Address,
         keys: u64,
+        buffers: &BufferCounter,
     ) -> Self {
         Export {
-            copy: SlotCopy::new(&attempt.slots),
+            copy: SlotCopy::new(&attempt.slots, buffers),
             attempt,
             cluster_id,
             target,
@@ -131,7 +133,7 @@ impl Export {
             is_throttled: false,
             link: None,
             input: Vec::new(),
-            queue: SendQueue::default(),
+            queue: SendQueue::new(buffers),
             keys_total: keys,
             estimated_bytes: 0,
             must_send_libraries: true,
@@ -201,10 +203,6 @@ impl Export {
     /// Whether commands for the slots must wait.
     pub(super) fn holds_commands(&self) -> bool {
         self.is_frozen || self.is_throttled
-    }
-
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.queue.memory_bytes() + self.copy.memory_bytes()
     }
 
     pub(super) fn owns_link(&self, link: LinkId) -> bool {
@@ -489,7 +487,8 @@ impl Export {
     fn send_chunks(&mut self, cx: &mut Context, now: Instant) {
         let Some(link) = self.link else { return };
         let mut send = |chunk: &[u8]| {
-            cx.actions.push(Action::Link(LinkAction::Send { link, bytes: protocol::data_request(chunk) }));
+            let bytes = cx.buffers.buffer(BufferKind::SlotMove, protocol::data_request(chunk)).freeze();
+            cx.actions.push(Action::Link(LinkAction::Send { link, bytes }));
         };
         while let Some(chunk) = self.queue.pop_chunk() {
             send(&chunk);

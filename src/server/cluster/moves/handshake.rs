@@ -111,8 +111,14 @@ impl Cluster {
         let line =
             format!("slot move attempt {number}: importing slots {slots} ({keys} keys) from shard {source}");
         cx.log(Level::Info, line);
-        self.moves.import =
-            Some(Box::new(Import::new(cluster_id, attempt, session, keys > 0, self.standby_nodes.clone())));
+        self.moves.import = Some(Box::new(Import::new(
+            cluster_id,
+            attempt,
+            session,
+            keys > 0,
+            self.standby_nodes.clone(),
+            &cx.buffers,
+        )));
         Response::Accepted
     }
 

@@ -14,6 +14,7 @@ use crate::base::model::{GroupId, Offset};
 use crate::base::resp::{Batch, Limits, Parser};
 use crate::base::session::outbox::Hold;
 use crate::base::session::{GateDecision, Outbox, Session, SessionId};
+use crate::base::stdx::buffer::{BufferCounter, BufferKind, Charge};
 use crate::base::stdx::number::parse_i64;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::server::Gate;
@@ -78,6 +79,8 @@ pub(crate) struct Import {
     received: VecDeque<u8>,
     /// Consumed bytes of a command that is not complete.
     partial: Vec<u8>,
+    /// The capacity of `received`, `partial` and the connection's input buffer.
+    memory: Charge,
     parser: Parser,
     batch: Batch,
     consumed: u64,
@@ -102,6 +105,7 @@ impl Import {
         session: &Session,
         has_keys: bool,
         standby_nodes: Vec<String>,
+        buffers: &BufferCounter,
     ) -> Self {
         Import {
             attempt,
@@ -111,6 +115,7 @@ impl Import {
             state: State::Receiving,
             received: VecDeque::new(),
             partial: Vec::new(),
+            memory: buffers.charge(BufferKind::SlotMove, 0),
             parser: Parser::default(),
             batch: Batch::default(),
             consumed: 0,
@@ -143,10 +148,9 @@ impl Import {
                 || matches!(self.state, State::Failed { must_trim: true }))
     }
 
-    pub(crate) fn memory_bytes(&self) -> usize {
-        self.received.capacity()
-            + self.partial.capacity()
-            + if self.is_transferring() { self.outbox.input() } else { 0 }
+    fn count_buffers(&mut self) {
+        let input = if self.is_transferring() { self.outbox.input() } else { 0 };
+        self.memory.set(self.received.capacity() + self.partial.capacity() + input);
     }
 
     /// Whether any batch may have brought the acknowledgement that the import waits for.
@@ -170,6 +174,7 @@ impl Import {
     fn free_buffers(&mut self) {
         (self.received, self.partial, self.batch) = Default::default();
         (self.parser, self.barrier, self.waiting_for) = Default::default();
+        self.count_buffers();
     }
 
     fn send(&self, response: &Response) {
@@ -195,6 +200,7 @@ impl Import {
             return Err(Failure::transient("the source exceeded the flow control window"));
         }
         self.received.extend(chunk);
+        self.count_buffers();
         if chunk.is_empty() || self.waiting_for.is_some() {
             self.send_progress();
         }
@@ -274,6 +280,7 @@ impl Import {
         }
         self.partial.put((&mut self.received).take(bytes));
         self.consumed += bytes as u64;
+        self.count_buffers();
         let (mut batch, buffer) = (std::mem::take(&mut self.batch), std::mem::take(&mut self.partial));
         batch.fill(&mut self.parser, &buffer, &Limits::TRUSTED, usize::MAX).map_err(invalid_stream)?;
         Ok(Some(Chunk { batch, buffer, stream_bytes: bytes }))
@@ -320,6 +327,7 @@ impl Import {
             buffer.shrink_to(4 * CHUNK_BYTES);
         }
         (self.batch, self.partial) = (batch, buffer);
+        self.count_buffers();
     }
 
     /// Returns whether the library must be loaded. `existing`: the name and source of the target's library of that name.

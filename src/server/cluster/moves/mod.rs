@@ -24,6 +24,7 @@ use super::link::LinkEvent;
 use crate::base::model::GroupId;
 use crate::base::model::cluster::{ExportPhase, ExportReport, MoveAttempt, SlotSet, key_slot};
 use crate::base::model::info::InfoWriter;
+use crate::base::stdx::buffer::BufferKind;
 use crate::base::stdx::time::{Instant, Now};
 use crate::data::commands::CommandError;
 use crate::server::Level;
@@ -119,12 +120,6 @@ impl Moves {
         attempt.into_iter().chain(self.retention.due).min()
     }
 
-    /// Memory used by buffers. It does not count against `maxmemory`, because evicting keys would add to it.
-    pub(crate) fn buffer_bytes(&self) -> usize {
-        self.export.as_ref().map_or(0, |export| export.memory_bytes())
-            + self.import.as_ref().map_or(0, |import| import.memory_bytes())
-    }
-
     pub(super) fn on_link_event(&mut self, now: Instant, event: &LinkEvent) {
         self.retention.on_link_event(event);
         if let Some(export) = self.export.as_mut().filter(|export| export.owns_link(event.link())) {
@@ -133,7 +128,7 @@ impl Moves {
         }
     }
 
-    pub(crate) fn write_info(&self, out: &mut InfoWriter) {
+    pub(crate) fn write_info(&self, cx: &Context, out: &mut InfoWriter) {
         let Stats { exports, imports, bytes_sent, bytes_received } = &self.stats;
         let running_bytes = self.export.as_ref().map_or(0, |export| export.report().bytes_sent);
         out.field("cluster_exports_committed", exports.committed)
@@ -142,7 +137,7 @@ impl Moves {
             .field("cluster_imports_aborted", imports.aborted)
             .field("cluster_move_bytes_sent", bytes_sent + running_bytes)
             .field("cluster_move_bytes_received", bytes_received)
-            .field("cluster_move_buffer_bytes", self.buffer_bytes());
+            .field("cluster_move_buffer_bytes", cx.buffers.bytes_of(BufferKind::SlotMove));
     }
 }
 
@@ -238,6 +233,7 @@ impl Cluster {
             attempt.clone(),
             target.master.address.clone(),
             keys,
+            &cx.buffers,
         );
         if self.master_topology(replication).is_none() {
             export.freeze_and_fail("the source was not master when the attempt began");

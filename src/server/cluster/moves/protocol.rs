@@ -47,10 +47,10 @@ pub(super) fn import_request(cluster: &GroupId, attempt: u64, keys: u64, bytes: 
     request.into()
 }
 
-pub(super) fn data_request(chunk: &[u8]) -> Bytes {
+pub(super) fn data_request(chunk: &[u8]) -> Vec<u8> {
     let mut request = Vec::with_capacity(chunk.len() + 128);
     encode::command(&mut request, &[b"REPLCONF", IMPORT_DATA.as_bytes(), chunk]);
-    request.into()
+    request
 }
 
 /// Why an attempt cannot finish.

@@ -3,6 +3,7 @@
 
 use super::protocol::{CHUNK_BYTES, EVICTABLE_SCRIPT, WINDOW_BYTES};
 use crate::base::resp::encode;
+use crate::base::stdx::buffer::{Buffer, BufferCounter, BufferKind};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -16,18 +17,30 @@ const COPY_QUEUE_BYTES_MAX: usize = 2 * THROTTLE_BYTES_MIN;
 const FORWARDED_EVAL_BYTES_MAX: usize = 1 << 20;
 
 /// A byte queue that never moves old bytes when it grows.
-#[derive(Default)]
 struct Blocks {
     full: VecDeque<Bytes>,
-    tail: Vec<u8>,
+    tail: Buffer,
     len: usize,
 }
 
 impl Blocks {
+    fn new(buffers: &BufferCounter) -> Self {
+        Blocks { full: VecDeque::new(), tail: buffers.buffer(BufferKind::SlotMove, Vec::new()), len: 0 }
+    }
+
+    /// Leaves an empty queue.
+    fn take(&mut self) -> Blocks {
+        Blocks {
+            full: std::mem::take(&mut self.full),
+            tail: self.tail.take(),
+            len: std::mem::take(&mut self.len),
+        }
+    }
+
     /// Returns the number of bytes that `write` appended.
     fn append_with(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> usize {
         let before = self.tail.len();
-        write(&mut self.tail);
+        self.tail.edit(write);
         let added = self.tail.len() - before;
         self.len += added;
         if self.tail.len() >= CHUNK_BYTES {
@@ -38,8 +51,8 @@ impl Blocks {
 
     fn close_tail(&mut self) {
         if !self.tail.is_empty() {
-            self.tail.shrink_to_fit();
-            self.full.push_back(std::mem::take(&mut self.tail).into());
+            self.tail.edit(Vec::shrink_to_fit);
+            self.full.push_back(self.tail.take().freeze());
         }
     }
 
@@ -64,7 +77,6 @@ impl Blocks {
     }
 }
 
-#[derive(Default)]
 pub(super) struct SendQueue {
     ready: Blocks,
     /// Writes to the slot that is being copied. They must follow its keys.
@@ -78,6 +90,17 @@ pub(super) struct SendQueue {
 }
 
 impl SendQueue {
+    pub(super) fn new(buffers: &BufferCounter) -> Self {
+        SendQueue {
+            ready: Blocks::new(buffers),
+            deferred: Blocks::new(buffers),
+            sent: 0,
+            consumed: 0,
+            excess_bytes: 0,
+            forwarded_eval_bytes: 0,
+        }
+    }
+
     pub(super) fn push_bytes(&mut self, bytes: &[u8]) {
         self.ready.append_with(|tail| tail.extend_from_slice(bytes));
     }
@@ -116,7 +139,7 @@ impl SendQueue {
     }
 
     pub(super) fn release_deferred(&mut self) {
-        self.ready.append(std::mem::take(&mut self.deferred));
+        self.ready.append(self.deferred.take());
     }
 
     /// The next chunk, if the window has room for it.
@@ -156,11 +179,6 @@ impl SendQueue {
         self.ready.len + self.deferred.len
     }
 
-    /// Bytes held in memory here, and at most in the link's queue.
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.buffered_bytes() + (self.sent - self.consumed) as usize
-    }
-
     /// The stream position after the last queued byte, without deferred writes.
     pub(super) fn end(&self) -> u64 {
         self.sent + self.ready.len as u64
@@ -176,7 +194,8 @@ impl SendQueue {
 
     /// Frees the buffers of an attempt that has ended.
     pub(super) fn discard(&mut self) {
-        *self = SendQueue { sent: self.sent, consumed: self.sent, ..SendQueue::default() };
+        drop((self.ready.take(), self.deferred.take()));
+        (self.consumed, self.excess_bytes, self.forwarded_eval_bytes) = (self.sent, 0, 0);
     }
 }
 
@@ -190,7 +209,7 @@ mod tests {
 
     #[test]
     fn deferred_writes_follow_the_keys_of_their_slot() {
-        let mut queue = SendQueue::default();
+        let mut queue = SendQueue::new(&BufferCounter::default());
         queue.push_write(&[b"B"], true);
         queue.push_write(&[b"A"], false);
         queue.push_bytes(b"keys");
@@ -201,7 +220,7 @@ mod tests {
 
     #[test]
     fn window_limits_unconsumed_bytes() {
-        let mut queue = SendQueue::default();
+        let mut queue = SendQueue::new(&BufferCounter::default());
         queue.push_bytes(&vec![0; WINDOW_BYTES + 5]);
         assert_eq!(drain(&mut queue).len(), WINDOW_BYTES);
         assert!(!queue.acknowledge(WINDOW_BYTES as u64 + 1));
@@ -212,7 +231,7 @@ mod tests {
 
     #[test]
     fn throttle_shrinks_the_backlog_of_a_writer_that_never_stops() {
-        let (mut queue, value) = (SendQueue::default(), vec![0; 10_000]);
+        let (mut queue, value) = (SendQueue::new(&BufferCounter::default()), vec![0; 10_000]);
         let mut peak = 0;
         for _ in 0..100 {
             while !queue.must_throttle() {
@@ -228,7 +247,7 @@ mod tests {
 
     #[test]
     fn forwarded_eval_scripts_are_bounded_and_loaded_scripts_still_follow() {
-        let mut queue = SendQueue::default();
+        let mut queue = SendQueue::new(&BufferCounter::default());
         (0..5000).for_each(|_| queue.forward_script(&[b' '; 1000], true));
         let bytes = queue.buffered_bytes();
         assert!(bytes.abs_diff(FORWARDED_EVAL_BYTES_MAX) < 2000);

@@ -17,7 +17,7 @@ impl Aof {
     pub(crate) fn roll_back(&mut self, checkpoint: Checkpoint) {
         let since = usize::try_from(self.fed - checkpoint.fed).unwrap_or(usize::MAX);
         let Some(len) = self.pending.len().checked_sub(since) else { return };
-        self.pending.truncate(len);
+        self.pending.edit(|bytes| bytes.truncate(len));
         self.fed = checkpoint.fed;
         // The discarded bytes may have held a MULTI or a SELECT.
         self.multi_written = false;

@@ -38,7 +38,7 @@ impl Aof {
 
     fn put(&mut self, argv: &[&[u8]]) {
         let from = self.pending.len();
-        encode::command(&mut self.pending, argv);
+        self.pending.edit(|bytes| encode::command(bytes, argv));
         self.fed += (self.pending.len() - from) as u64;
     }
 
@@ -46,7 +46,7 @@ impl Aof {
         use std::io::Write;
         let from = self.pending.len();
         // Writing to a `Vec` cannot fail.
-        let _ = write!(self.pending, "{line}\r\n");
+        let _ = self.pending.edit(|bytes| write!(bytes, "{line}\r\n"));
         self.fed += (self.pending.len() - from) as u64;
     }
 
@@ -94,7 +94,7 @@ impl Aof {
     /// Returns the encoded size.
     fn put_record(&mut self, record: StateRecord<'_>) -> usize {
         let from = self.pending.len();
-        records::write(&mut self.pending, record);
+        self.pending.edit(|bytes| records::write(bytes, record));
         let added = self.pending.len() - from;
         self.fed += added as u64;
         added
@@ -198,9 +198,10 @@ impl Aof {
                 self.stamped_s = now_s;
                 self.prepend_line(format_args!("#TS:{now_s}"));
             }
-            self.queue.push(&self.pending);
-            self.pending.clear();
-            self.pending.shrink_to(IDLE_BYTES_MAX);
+            self.pending.edit(|bytes| {
+                self.queue.append(bytes);
+                bytes.shrink_to(IDLE_BYTES_MAX);
+            });
         }
         if stream.is_active() && self.is_appending() {
             self.stamp(stream.offset());

@@ -24,6 +24,7 @@ use crate::base::config::server::aof::Fsync;
 use crate::base::model::RunId;
 use crate::base::model::{Offset, ReplId};
 use crate::base::session::outbox::Hold;
+use crate::base::stdx::buffer::{Buffer, BufferCounter, BufferKind};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::data::commands::CommandError;
 use crate::data::rdb::Position;
@@ -70,7 +71,7 @@ pub struct Aof {
     pub queue: Arc<Queue>,
     state: State,
     /// Bytes produced in this turn and not yet queued.
-    pending: Vec<u8>,
+    pending: Buffer,
     /// Total bytes produced since startup.
     fed: u64,
     /// Writes were made that only the next base file will contain. Together they take one AOF position.
@@ -113,10 +114,16 @@ pub struct Aof {
 
 impl Default for Aof {
     fn default() -> Self {
+        Aof::counted_in(&BufferCounter::default())
+    }
+}
+
+impl Aof {
+    pub(super) fn counted_in(buffers: &BufferCounter) -> Self {
         Aof {
-            queue: Arc::default(),
+            queue: Arc::new(Queue::counted_in(buffers)),
             state: State::Off,
-            pending: Vec::new(),
+            pending: buffers.buffer(BufferKind::Aof, Vec::new()),
             fed: 0,
             has_unlogged_writes: false,
             replies_await_base: false,
@@ -141,9 +148,7 @@ impl Default for Aof {
             waits: waits::Waits::default(),
         }
     }
-}
 
-impl Aof {
     /// Memory held by bytes not yet written.
     pub fn waiting_bytes(&self) -> u64 {
         self.queue.waiting_bytes() + self.pending.capacity() as u64
@@ -151,6 +156,10 @@ impl Aof {
 
     pub fn is_on(&self) -> bool {
         self.state == State::On
+    }
+
+    pub(crate) fn is_off(&self) -> bool {
+        self.state == State::Off
     }
 
     pub(crate) fn replies_await_base(&self) -> bool {

@@ -6,6 +6,7 @@
 
 use crate::base::config::server::aof::Fsync;
 use crate::base::model::fsync_stats::FsyncStats;
+use crate::base::stdx::buffer::{BufferCounter, BufferKind, Charge};
 use crate::base::stdx::time::Duration;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -30,7 +31,7 @@ pub enum Item {
     Close,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Inner {
     items: VecDeque<Item>,
     end: u64,
@@ -39,6 +40,8 @@ struct Inner {
     eager: bool,
     /// A buffer kept for reuse.
     spare: Vec<u8>,
+    /// The capacity of `spare` and of all items that are not done. [`Item`] is released with a plain vector.
+    memory: Charge,
     waker: Option<Waker>,
 }
 
@@ -69,8 +72,22 @@ pub struct Queue {
 
 impl Default for Queue {
     fn default() -> Self {
+        Queue::counted_in(&BufferCounter::default())
+    }
+}
+
+impl Queue {
+    pub(super) fn counted_in(buffers: &BufferCounter) -> Self {
         Queue {
-            inner: Mutex::default(),
+            inner: Mutex::new(Inner {
+                items: VecDeque::new(),
+                end: 0,
+                closing: false,
+                eager: false,
+                spare: Vec::new(),
+                memory: buffers.charge(BufferKind::Aof, 0),
+                waker: None,
+            }),
             policy: Mutex::new(Policy {
                 fsync: Fsync::EverySecond,
                 paused: false,
@@ -85,11 +102,14 @@ impl Default for Queue {
             fsyncs: Mutex::default(),
         }
     }
-}
 
-impl Queue {
     /// Appends AOF bytes.
     pub fn push(&self, bytes: &[u8]) {
+        self.append(&mut bytes.to_vec());
+    }
+
+    /// Takes the bytes and leaves an empty vector. It copies them only to merge them with an item that still waits.
+    pub(super) fn append(&self, bytes: &mut Vec<u8>) {
         self.waiting.fetch_add(bytes.len() as u64, Ordering::AcqRel);
         let eager = |inner: &Inner| inner.eager;
         self.change_and_wake_if(eager, |inner| {
@@ -97,13 +117,18 @@ impl Queue {
             let position = inner.end;
             match inner.items.back_mut() {
                 Some(Item::Bytes { bytes: tail, end }) if tail.len() + bytes.len() <= ITEM_BYTES_MAX => {
-                    tail.extend_from_slice(bytes);
+                    let capacity = tail.capacity();
+                    tail.append(bytes);
+                    inner.memory.replace_allocation(capacity, tail.capacity());
                     *end = position;
                 }
                 _ => {
-                    let mut buffer = std::mem::take(&mut inner.spare);
-                    buffer.extend_from_slice(bytes);
-                    inner.items.push_back(Item::Bytes { bytes: buffer, end: position });
+                    let mut next = std::mem::take(&mut inner.spare);
+                    inner.memory.replace_allocation(next.capacity(), bytes.capacity());
+                    next.reserve(bytes.len().min(SPARE_BYTES_MAX));
+                    inner
+                        .items
+                        .push_back(Item::Bytes { bytes: std::mem::replace(bytes, next), end: position });
                 }
             }
         });
@@ -166,13 +191,17 @@ impl Queue {
     /// Marks `bytes` as processed and recycles the buffer.
     pub fn done(&self, mut bytes: Vec<u8>) {
         self.waiting.fetch_sub(bytes.len() as u64, Ordering::AcqRel);
-        if bytes.capacity() <= SPARE_BYTES_MAX {
-            bytes.clear();
+        let capacity = bytes.capacity();
+        if capacity <= SPARE_BYTES_MAX {
             let mut inner = self.inner.lock();
             if inner.spare.capacity() == 0 {
+                bytes.clear();
                 inner.spare = bytes;
+                return;
             }
         }
+        drop(bytes);
+        self.inner.lock().memory.replace_allocation(capacity, 0);
     }
 
     pub fn waiting_bytes(&self) -> u64 {

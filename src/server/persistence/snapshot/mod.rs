@@ -505,7 +505,7 @@ mod tests {
         for (requester, is_failing) in [(Requester::Background, true), (Requester::SlotMove, false)] {
             let mut cx = Context::for_test();
             let now = cx.started;
-            let mut persistence = Persistence::new(now);
+            let mut persistence = Persistence::new(now, &cx.buffers);
             persistence
                 .begin_save(&mut cx, now, None, std::iter::empty(), std::iter::empty(), requester)
                 .unwrap();
