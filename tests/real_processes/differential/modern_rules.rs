@@ -104,6 +104,15 @@ fn collect_leaves(reply: &Reply, leaves: &mut Vec<String>) {
     }
 }
 
+/// Removes the database rules from the replies of `ACL GETUSER` and `ACL LIST`.
+fn without_database_rules(reply: &Reply) -> Reply {
+    match (compare::children(&remove_fields(reply, &["databases"], &mut Vec::new())), reply.as_str()) {
+        (Some(children), _) => Reply::Array(children.iter().map(without_database_rules).collect()),
+        (None, Some(text)) => Reply::Bulk(text.replace(" alldbs", "").into_bytes()),
+        (None, None) => reply.clone(),
+    }
+}
+
 /// A comment gives the reason for each rule.
 const RULES: &[Rule] = &[
     // `XREADGROUP ... CLAIM` orders entries by delivery time, and each side has its own clock. The content must still
@@ -129,6 +138,29 @@ const RULES: &[Rule] = &[
             && case.their_error_has("Multiple condition flags")
     })
     .changing_data(),
+    // Vedette has Valkey's database rules, and shows them. All else must match.
+    rule("acl-database-rules", REDIS, |case| {
+        case.is("acl")
+            && (case.has("getuser") || case.has("list"))
+            && without_database_rules(&case.ours) == without_database_rules(&case.theirs)
+    }),
+    // Vedette has no arrays.
+    rule("no-array-category", REDIS, |case| {
+        let theirs =
+            case.theirs.as_array().unwrap_or_default().iter().filter(|name| name.as_str() != Some("array"));
+        case.is("acl") && case.has("cat") && case.ours.as_array().is_some_and(|ours| theirs.eq(ours))
+    }),
+    // The vector sets of Redis are a built-in module.
+    rule("no-modules", REDIS, |case| {
+        case.is("module") && case.has("list") && case.ours.as_array().is_some_and(<[Reply]>::is_empty)
+    }),
+    // The destination is `RW`, as in Redis 7.0, and not `OW`. Both need the same permission.
+    rule("sinterstore-key-flags", REDIS, |case| {
+        case.is("command")
+            && case.has("getkeysandflags")
+            && case.has("sinterstore")
+            && case.ours.error() == case.theirs.error()
+    }),
     // For a listpack, the peers wrap an index of 2^62 or more and find an element.
     rule("list-index-overflow", BOTH, |case| {
         let is_huge = case.integer_at(2).is_some_and(|index| index.unsigned_abs() >= 1 << 62);

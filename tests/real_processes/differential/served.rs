@@ -1,12 +1,12 @@
 //! Compares full servers over TCP: transactions, scripts, functions, CLIENT, ACL, CONFIG and so on, mixed
-//! with data commands.
+//! with data commands. The default reply forms are compared with Redis 7.0, and the latest ones with Redis 8.8.
 //!
 //! Every command must be either compared or listed with a reason for its exclusion.
 
 use super::compare::{self, Mode};
 use super::generator::Generator;
 use super::stock::Stock;
-use super::{BATCH, modern_templates, show};
+use super::{BATCH, modern_rules, modern_templates, setting, show};
 use crate::support::{Peer, Process};
 use std::collections::{BTreeSet, VecDeque};
 use vedette::base::resp::reply::parse;
@@ -361,16 +361,19 @@ struct CommandSource {
     rng: Rng,
     pending: VecDeque<Vec<Vec<u8>>>,
     hello: &'static str,
+    /// `None` for Redis 7.0.
+    peer: Option<Peer>,
 }
 
 impl CommandSource {
-    fn new(seed: u64, protocol: Protocol) -> CommandSource {
+    fn new(seed: u64, protocol: Protocol, peer: Option<Peer>) -> CommandSource {
         CommandSource {
             served: Generator::served(seed),
             data: Generator::new(seed ^ 0x5eed),
             rng: Rng::with_seed(seed),
             pending: VecDeque::new(),
             hello: if protocol == Protocol::Resp3 { "3" } else { "2" },
+            peer,
         }
     }
 
@@ -381,7 +384,9 @@ impl CommandSource {
             let mode = compare::mode_of(&argv);
             let name = argv[0].to_ascii_lowercase();
             let odd = matches!(name.as_slice(), b"swapdb" | b"flushall" | b"flushdb" | b"keys" | b"scan");
-            if matches!(mode, Mode::Exact | Mode::AnyOrder) && !(odd && argv.len() < 4) {
+            let may_diverge =
+                self.peer.is_some_and(|peer| modern_rules::may_change_data(peer, &argv, b"+OK\r\n"));
+            if matches!(mode, Mode::Exact | Mode::AnyOrder) && !(odd && argv.len() < 4) && !may_diverge {
                 return argv;
             }
         }
@@ -410,15 +415,15 @@ impl CommandSource {
     }
 }
 
-fn mode_of(argv: &[Vec<u8>]) -> Mode {
+fn mode_of(argv: &[Vec<u8>], peer: Option<Peer>) -> Mode {
     let word = |at: usize| argv.get(at).map(|word| word.to_ascii_lowercase()).unwrap_or_default();
     match (word(0).as_slice(), word(1).as_slice()) {
         (b"exec" | b"eval" | b"evalsha" | b"fcall" | b"eval_ro" | b"fcall_ro" | b"evalsha_ro", _) => {
             Mode::AnyOrder
         }
         (b"function", b"list") | (b"config", b"get") | (b"command", b"list" | b"docs") => Mode::AnyOrder,
-        // Vedette keeps rules as entered; Redis normalizes them.
-        (b"acl", b"getuser" | b"list") => Mode::Errors,
+        // Vedette keeps rules as entered; Redis 7.0 normalizes them.
+        (b"acl", b"getuser" | b"list") if peer.is_none() => Mode::Errors,
         (b"acl", b"cat" | b"users") => Mode::AnyOrder,
         // These replies are implementation-specific.
         (b"hello" | b"lolwut", _) => Mode::Errors,
@@ -439,6 +444,7 @@ fn compare_servers(
     commands: usize,
     ours: &mut Stock,
     theirs: &mut Stock,
+    peer: Option<Peer>,
 ) -> Result<usize, String> {
     let protocol = if seed.is_multiple_of(2) { Protocol::Resp3 } else { Protocol::Resp2 };
     for server in [&mut *ours, &mut *theirs] {
@@ -448,11 +454,13 @@ fn compare_servers(
             server.receive();
         }
     }
-    let mut source = CommandSource::new(seed, protocol);
+    let mut source = CommandSource::new(seed, protocol, peer);
     let mut done = 0;
     let mut before: VecDeque<Vec<Vec<u8>>> = VecDeque::new();
     while done < commands {
-        let mut batch: Vec<Vec<Vec<u8>>> = (0..BATCH).map(|_| source.next()).collect();
+        // Redis 8.8 omits the error of a failed AUTH if earlier replies of the pipeline are still unsent.
+        let batch_len = if peer.is_some() { 1 } else { BATCH };
+        let mut batch: Vec<Vec<Vec<u8>>> = (0..batch_len).map(|_| source.next()).collect();
         batch.extend(source.pending.drain(..));
         let mut out = Vec::new();
         batch.iter().for_each(|argv| vedette::base::resp::encode::command(&mut out, argv));
@@ -460,7 +468,10 @@ fn compare_servers(
         theirs.send(&out);
         for argv in batch {
             let (own, other) = (ours.receive(), theirs.receive());
-            if let Err(difference) = compare::compare(mode_of(&argv), &own, &other) {
+            let mode = mode_of(&argv, peer);
+            if let Err(difference) = compare::compare(mode, &own, &other)
+                && peer.is_none_or(|peer| modern_rules::explain(peer, &argv, mode, &own, &other).is_err())
+            {
                 let history: Vec<String> = before.iter().rev().take(14).map(|argv| show(argv)).collect();
                 return Err(format!(
                     "seed {seed} {protocol:?}, command {done}: {}\n  ours:  {}\n  redis: {}\n  {difference}\n  before it, newest first:\n    {}",
@@ -493,6 +504,18 @@ pub(super) fn start_latest() -> Option<[Process; 2]> {
     Some([Process::vedette(&["--redis-compatibility", "latest"]), redis])
 }
 
+#[test]
+fn latest_full_server_replies_match_redis_8() {
+    let first = setting("VEDETTE_DIFFERENTIAL_FIRST", 1);
+    let mut differences = Vec::new();
+    for seed in first..first + setting("VEDETTE_DIFFERENTIAL_SEEDS", 4) {
+        let Some(servers) = start_latest() else { return };
+        let [mut ours, mut theirs] = servers.each_ref().map(|server| Stock::connect(server.port));
+        differences.extend(compare_servers(seed, 3000, &mut ours, &mut theirs, Some(Peer::Redis8)).err());
+    }
+    assert!(differences.is_empty(), "{} seeds differ\n{}", differences.len(), differences.join("\n\n"));
+}
+
 /// Compares whatever listens on `port` with stock Redis.
 pub(super) fn compare_with_stock(port: u16, seeds: u64) {
     let number = |name: &str, usual| std::env::var(name).ok().and_then(|n| n.parse().ok()).unwrap_or(usual);
@@ -501,7 +524,7 @@ pub(super) fn compare_with_stock(port: u16, seeds: u64) {
     let (mut ours, mut theirs) = (Stock::connect(port), Stock::start());
     let (mut compared, mut differences) = (0, Vec::new());
     for seed in first..first + seeds {
-        match compare_servers(seed, 3000, &mut ours, &mut theirs) {
+        match compare_servers(seed, 3000, &mut ours, &mut theirs, None) {
             Ok(count) => compared += count,
             Err(difference) => {
                 differences.push(difference);
@@ -529,7 +552,7 @@ fn every_command_is_compared_or_left_out_for_a_reason() {
     });
     let [ours, theirs] = &mut lists;
     let (mut data, mut streams) = (Generator::new(1), Generator::streams(1));
-    let mut source = CommandSource::new(1, Protocol::Resp2);
+    let mut source = CommandSource::new(1, Protocol::Resp2, None);
     let mut modern =
         Generator::of(1, &[modern_templates::BOTH, modern_templates::REDIS, modern_templates::VALKEY]);
     let mut asked = BTreeSet::new();
