@@ -60,11 +60,11 @@ def free_ports(count):
 
 class Fleet:
     """One master, two replicas, three sentinels of one system. `bundled`: our data servers;
-    `vedette`: our sentinels; otherwise Redis' own."""
+    `vedette`: our sentinels; otherwise those of the program `stock`. `flags` override the data servers' settings."""
 
-    def __init__(self, vedette, bundled, down_after_ms, durability="async", program=VEDETTE):
+    def __init__(self, vedette, bundled, down_after_ms, durability="async", program=VEDETTE, stock="redis-server", flags=()):
         self.vedette, self.bundled, self.down_after_ms = vedette, bundled, down_after_ms
-        self.durability, self.program = durability, program
+        self.durability, self.program, self.stock, self.flags = durability, program, stock, flags
         self.dir = tempfile.mkdtemp(prefix="fleet-")
         self.processes = {}
         ports = free_ports(6)
@@ -92,14 +92,14 @@ class Fleet:
         for index, port in enumerate(self.data):
             home = os.path.join(self.dir, "data-%d" % port)
             os.mkdir(home)
-            argv = [self.program, "server"] if self.bundled else ["redis-server"]
+            argv = [self.program, "server"] if self.bundled else [self.stock]
             argv += ["--port", str(port), "--bind", "127.0.0.1", "--dir", home, "--save", ""]
             argv += ["--appendonly", "yes" if self.durability == "sync-disk" else "no"]
             if not self.bundled:
                 argv += ["--repl-diskless-sync-delay", "0"]
             if index:
                 argv += ["--replicaof", "127.0.0.1 %d" % self.data[0]]
-            self.spawn("data-%d" % port, argv)
+            self.spawn("data-%d" % port, [*argv, *self.flags])
         for port in self.data:
             wait_for("port %d answers" % port, lambda: ask(port, "PING") == "PONG", 15)
         wait_for("both replicas stream", self.replicas_stream, 30)
@@ -133,7 +133,7 @@ class Fleet:
                 "sentinel down-after-milliseconds %s %d\nsentinel failover-timeout %s 60000\n"
                 % (port, self.dir, GROUP, self.data[0], GROUP, self.down_after_ms, GROUP)
             )
-        self.spawn("sentinel-%d" % number, ["redis-server", path, "--sentinel"])
+        self.spawn("sentinel-%d" % number, [self.stock, path, "--sentinel"])
 
     def replicas_stream(self):
         found = info(self.data[0], "replication")
