@@ -65,7 +65,7 @@ pub const REDIS_VERSION: &str = Compatibility::Default.redis_version();
 pub enum Input {
     /// The time returned by `next_wakeup` has been reached.
     Tick,
-    /// Resident size of the process, reported about every 100 ms.
+    /// Resident size of the process, reported about every 100 ms, or every second while it is idle.
     Memory { resident_bytes: u64 },
     /// User and system CPU seconds of the process and of its main thread, reported together with `Memory`.
     Cpu { seconds: [f64; 2], first_thread: [f64; 2] },

@@ -23,6 +23,7 @@ mod spill_file;
 mod start;
 pub mod state_writer;
 pub(crate) mod tls;
+mod usage_sampler;
 mod user_lines;
 
 use crate::base::config::server::ServerConfig;
@@ -32,12 +33,13 @@ use crate::io::net::io_threads::IoThreads;
 use crate::io::net::listener;
 use crate::io::net::unix;
 use crate::io::process::clock;
-use crate::io::process::machine::{self, cpu_seconds, resident_bytes};
+use crate::io::process::machine::{self, cpu_seconds};
 use crate::io::process::memory_meter;
 use crate::io::process::panics;
 use crate::io::process::pid_file::PidFile;
 use crate::io::process::shutdown::Signals;
 use crate::io::process::systemd::Notifier;
+use crate::io::process::timer::Alarm;
 use crate::server::Input;
 use crate::server::common::gate::Durability;
 use actions::{Workers, execute};
@@ -52,12 +54,16 @@ use start::{apply_shared_settings, build_server, open_state, restore_map, start_
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tls::Credentials;
+use usage_sampler::UsageSampler;
 
 /// Time allowed at exit for clients to receive pending replies.
 const EXIT_FLUSH_TIME: Duration = Duration::from_millis(50);
 /// If loading takes longer than this, connections are accepted while it continues.
 const ACCEPT_WHILE_LOADING_AFTER: std::time::Duration = std::time::Duration::from_millis(200);
-const MEMORY_PERIOD: Duration = Duration::from_millis(100);
+/// The loop runs at least this often, whatever `hz` is.
+const SLEEP_MAX: Duration = Duration::from_millis(100);
+/// Longer sleeps use an [`Alarm`], which wakes the process only once.
+const SHORT_SLEEP_MAX: Duration = Duration::from_millis(10);
 
 /// A fatal server error. The message says where it occurred and how to fix it.
 #[derive(Debug, thiserror::Error)]
@@ -220,7 +226,8 @@ async fn run_loop(
         notifier.ready("serving");
     }
     let mut input = Input::Tick;
-    let mut memory_at = Instant::ZERO;
+    let mut sampler = UsageSampler::default();
+    let mut alarm = Alarm::new().map_err(|error| ServerError(format!("cannot create a timer: {error}")))?;
     let mut oom = engine.server.lock().oom_standing();
     let mut is_ending = false;
     let mut snapshot_yielder: Option<Yielder> = None;
@@ -234,20 +241,14 @@ async fn run_loop(
         }
         let mut actions = Vec::new();
         let waiting = std::mem::take(&mut *engine.inbox.lock());
-        let resident_bytes = if now.mono >= memory_at { resident_bytes() } else { 0 };
+        let usage = sampler.sample_if_due(now.mono);
         let (wakeup, oom_now) = {
             let mut server = engine.server.lock();
             // A slow command may have held the lock.
             let now = clock::now();
             server.handle(now, input, &mut actions);
-            for input in waiting {
+            for input in waiting.into_iter().chain(usage.into_iter().flatten()) {
                 server.handle(now, input, &mut actions);
-            }
-            if now.mono >= memory_at {
-                memory_at = now.mono + MEMORY_PERIOD;
-                server.handle(now, Input::Memory { resident_bytes }, &mut actions);
-                let [seconds, first_thread] = cpu_seconds();
-                server.handle(now, Input::Cpu { seconds, first_thread }, &mut actions);
             }
             let (wakeup, oom) = (server.next_wakeup(now), server.oom_standing());
             is_ending = server.is_ending();
@@ -279,8 +280,8 @@ async fn run_loop(
         if let Some(yielder) = &mut snapshot_yielder {
             yielder.step_aside();
         }
-        let wakeup = wakeup.map_or(memory_at, |wakeup| wakeup.min(memory_at));
-        let delay = wakeup.since(clock::mono());
+        let latest = now.mono + SLEEP_MAX;
+        let wakeup = wakeup.map_or(latest, |wakeup| wakeup.min(latest));
         input = tokio::select! {
             () = engine.wakeup.notified() => Input::Tick,
             result = loading.ended(), if !loading.is_finished() => {
@@ -293,16 +294,21 @@ async fn run_loop(
                 extended = Instant::ZERO;
                 Input::Terminate { by_interrupt: signal == "SIGINT" }
             }
-            () = pause(delay) => Input::Tick,
+            () = pause(&mut alarm, wakeup) => Input::Tick,
         };
     }
 }
 
-/// Sleeps for `delay`. Yields even if it is zero, so that other tasks can run.
-async fn pause(delay: Duration) {
-    match delay {
+/// Sleeps until `wakeup`. Yields even if that has passed, so that other tasks can run.
+async fn pause(alarm: &mut Alarm, wakeup: Instant) {
+    match wakeup.since(clock::mono()) {
         Duration::ZERO => tokio::task::yield_now().await,
-        delay => tokio::time::sleep(delay).await,
+        // Tokio rounds these up to whole milliseconds, which batches the steps of snapshots and expiry.
+        delay if delay <= SHORT_SLEEP_MAX => tokio::time::sleep(delay).await,
+        _ => {
+            alarm.set(wakeup);
+            std::future::poll_fn(|context| alarm.poll(context)).await;
+        }
     }
 }
 

@@ -4,11 +4,13 @@ use crate::base::config::server::ServerConfig;
 use crate::base::config::server::oom::OomConfig;
 use crate::io::net::listener;
 use crate::server::admin::ProcessInfo;
+use rustix::time::{ClockId, clock_gettime};
 use slog::{Logger, crit, error, warn};
 use std::fs::File;
 use std::io::Read;
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 /// Descriptors reserved for files, replication links and listening sockets.
 const OTHER_DESCRIPTORS: u64 = 61;
@@ -16,12 +18,17 @@ const OTHER_DESCRIPTORS: u64 = 61;
 const IO_THREAD_DESCRIPTORS: usize = 3;
 
 /// Empty if the file cannot be read. These files report a size of 0, for which `fs::read_to_string` would need ten system
-/// calls, and an idle server reads three of them ten times a second.
+/// calls, and a server reads three of them up to ten times a second.
 fn read_proc(path: &str) -> String {
     let mut text = String::with_capacity(4096);
     // `take` skips the query for the size.
     let read = File::open(path).and_then(|file| file.take(u64::MAX).read_to_string(&mut text));
     read.map(|_| text).unwrap_or_default()
+}
+
+/// The total CPU time of this process. Far cheaper to read than [`cpu_seconds`].
+pub(crate) fn cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }
 
 /// User and system CPU time of this process and of its main thread.

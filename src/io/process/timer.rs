@@ -1,6 +1,6 @@
 //! A one-shot timer on a `timerfd`, polled like a socket. Tokio timers wake the process up to 4 times per
 //! deadline (at each timer wheel slot boundary, and when the timer is set), which would dominate the CPU use
-//! of an idle sentinel.
+//! of an idle sentinel or server.
 
 #![allow(unsafe_code, reason = "registering a descriptor with tokio is unsafe")]
 
