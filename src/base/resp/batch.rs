@@ -99,6 +99,7 @@ impl Batch {
     }
 
     /// Returns one argument of one request, if both exist.
+    #[inline]
     pub fn word<'b>(&'b self, index: usize, word: usize, buffer: &'b [u8]) -> Option<&'b [u8]> {
         let request = self.requests.get(index)?;
         let from = if request.inline { &self.unquoted[..] } else { buffer };
@@ -130,6 +131,7 @@ impl Batch {
     }
 
     /// Bytes of the buffer that the first `count` requests take.
+    #[inline]
     pub fn bytes_of(&self, count: usize) -> usize {
         count.checked_sub(1).map_or(0, |last| self.requests[last].end)
     }

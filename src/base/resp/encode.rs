@@ -96,6 +96,7 @@ impl<'a> Writer<'a> {
     }
 
     /// The bytes written since `mark`.
+    #[inline]
     pub fn since(&self, mark: usize) -> &[u8] {
         self.out.get(mark..).unwrap_or_default()
     }

@@ -109,10 +109,15 @@ impl Table {
     }
 
     /// Case-insensitive lookup.
+    #[inline]
     pub fn find(&self, name: &[u8]) -> Option<CommandId> {
-        if let Some(key) = short_name(name) {
-            return self.by_short_name.get(&key).copied();
+        match short_name(name) {
+            Some(key) => self.by_short_name.get(&key).copied(),
+            None => self.find_long_name(name),
         }
+    }
+
+    fn find_long_name(&self, name: &[u8]) -> Option<CommandId> {
         let mut lower = [0; NAME_BYTES_MAX];
         let lower = lower.get_mut(..name.len())?;
         for (to, from) in lower.iter_mut().zip(name) {

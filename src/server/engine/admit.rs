@@ -206,6 +206,7 @@ impl Server {
         self.disk_write_refusal().or_else(|| self.access().refuse_write(now))
     }
 
+    #[inline]
     pub(crate) fn disk_write_refusal(&self) -> Option<CommandError> {
         self.persistence.disk_write_refusal(&self.cx.config, self.replication.is_replica())
     }

@@ -6,7 +6,7 @@ use crate::base::model::carrier::StateRecord;
 use crate::base::model::cluster::SlotSet;
 use crate::base::model::restore::RestoreId;
 use crate::base::model::{Address, Offset, ReplId};
-use crate::base::resp::{Argv, Batch, Writer};
+use crate::base::resp::{Batch, Writer};
 use crate::base::session::Session;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::data::rdb::{Loaded, RdbError};
@@ -87,7 +87,7 @@ impl Server {
         buffer: &[u8],
         progress: &mut Progress,
     ) -> Result<(), LinkFault> {
-        let mut scratch = Vec::new();
+        let (mut scratch, mut argv) = (Vec::new(), Vec::new());
         let clock = self.scripting.clock().unwrap_or(|| Instant::ZERO);
         let mut time = BatchTime::new(now, &clock);
         while let Some(end) = progress.next_unit(&self.cx, batch, buffer)? {
@@ -105,7 +105,8 @@ impl Server {
                 (self.persistence.aof().checkpoint(), self.propagation.writes, session.db);
             for index in progress.done..end {
                 self.prefetch_batch(session.db, batch, index, buffer);
-                let argv = batch.argv(index, buffer);
+                argv.clear();
+                argv.extend(batch.words(index, buffer));
                 match self.apply_one(now, session, &argv, &mut scratch, progress) {
                     Ok(None) => {}
                     Ok(Some(command)) => {
@@ -152,7 +153,7 @@ impl Server {
         &mut self,
         now: Now,
         session: &mut Session,
-        argv: &Argv<'_>,
+        argv: &[&[u8]],
         scratch: &mut Vec<u8>,
         progress: &mut Progress,
     ) -> Result<Option<CommandId>, LinkFault> {

@@ -90,7 +90,14 @@ impl Server {
     }
 
     /// Serves clients blocked on keys modified since the last call, in arrival order.
+    #[inline]
     pub(crate) fn serve_ready(&mut self, now: Now) {
+        if !self.blocking.is_empty() || self.blocking.has_ready() {
+            self.serve_blocked_clients(now);
+        }
+    }
+
+    fn serve_blocked_clients(&mut self, now: Now) {
         self.blocking.end_forbidden_waits(&mut self.cx);
         if !self.blocking.has_ready() {
             return;

@@ -277,6 +277,7 @@ impl Server {
 
     /// Caps a reply at half of the machine's memory even without a configured limit, because a tiny request
     /// can ask for any number of random members.
+    #[inline]
     fn reply_bytes_max(&self, class: Class) -> usize {
         let half = match self.memory.machine_bytes() {
             0 => usize::MAX,
@@ -439,6 +440,7 @@ enum RequestOutcome {
 
 /// Applies CLIENT REPLY OFF and SKIP. Subscription confirmations are messages, not replies, and are still
 /// sent because clients wait for them.
+#[inline]
 fn apply_reply_mode(session: &mut Session, out: &mut Vec<u8>, mark: usize) {
     if session.reply_mode == ReplyMode::On {
         return;

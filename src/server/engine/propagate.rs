@@ -132,10 +132,12 @@ impl Server {
         self.feed_log(db, argv);
     }
 
+    #[inline]
     pub(crate) fn feed_log(&mut self, db: usize, argv: &[&[u8]]) {
         self.persistence.aof_mut().feed(db, argv, self.propagation.is_atomic());
     }
 
+    #[inline]
     pub(crate) fn feed_replicas(&mut self, db: usize, argv: &[&[u8]]) {
         self.propagation.feed_replicas(&mut self.replication, db, argv);
     }

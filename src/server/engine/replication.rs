@@ -84,6 +84,7 @@ impl Server {
     }
 
     /// Whether the stream must not grow, because of a FAILOVER or a shutdown in progress.
+    #[inline]
     pub(crate) fn stream_is_held(&self) -> bool {
         self.is_saving_for_exit() || self.shutdown.is_waiting() || self.replication.is_failing_over()
     }

@@ -63,6 +63,7 @@ impl Stats {
         Stats { calls: vec![Calls::default(); commands], ..Stats::default() }
     }
 
+    #[inline]
     pub fn called(&mut self, id: CommandId, took: Duration) {
         self.commands += 1;
         if let Some(calls) = self.calls.get_mut(id) {

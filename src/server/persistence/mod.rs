@@ -54,6 +54,7 @@ impl Persistence {
     }
 
     /// The MISCONF error for writes while persistence is failing.
+    #[inline]
     pub(crate) fn disk_write_refusal(&self, config: &ServerConfig, is_replica: bool) -> Option<CommandError> {
         if !is_replica && let Some(refusal) = self.aof.refuse_write() {
             return Some(refusal);

@@ -9,7 +9,7 @@ use super::foreign::{ClusterRecord, UnsupportedWrite, describe_unsupported_paylo
 use super::upstream::LinkFault;
 use super::{Replicator, Role, Upstream};
 use crate::base::model::{Durability, Offset};
-use crate::base::resp::{Argv, Batch, Parser};
+use crate::base::resp::{Batch, Parser};
 use crate::base::stdx::number::parse_i64;
 use crate::base::stdx::time::Now;
 use crate::data::store::{Keyspace, NoDatabase};
@@ -181,7 +181,7 @@ impl Replicator {
 /// commands (PING, REPLCONF, MULTI, EXEC) and cluster records.
 pub(crate) fn resolve_replicated_command(
     cx: &Context,
-    argv: &Argv<'_>,
+    argv: &[&[u8]],
 ) -> Result<Option<CommandId>, LinkFault> {
     let Some(&name) = argv.first() else { return Ok(None) };
     let is = |word: &[u8]| name.eq_ignore_ascii_case(word);

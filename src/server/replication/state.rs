@@ -170,6 +170,7 @@ impl Replication {
 
     /// The error for a write, if writes are refused: READONLY on a replica or on a server that awaits a role;
     /// NOREPLICAS below `min-replicas-to-write`.
+    #[inline]
     pub fn refuse_write(&self, now: Now) -> Option<CommandError> {
         if self.is_replica() {
             return Some(READ_ONLY.into());
@@ -186,6 +187,7 @@ impl Replication {
     }
 
     /// The MASTERDOWN error, if the link to the master is down and stale reads are disabled.
+    #[inline]
     pub fn refuse_read(&self) -> Option<CommandError> {
         let upstream = self.upstream()?;
         (!self.settings.serve_stale_data && !upstream.is_up()).then(|| {
@@ -196,6 +198,7 @@ impl Replication {
     /// Appends a command that ran in `db` to the stream, in execution order. A replica forwards its master's
     /// stream unchanged and appends nothing. The exception is a script that was running when this master was
     /// fenced: no other server has its writes, so the offset must reflect them.
+    #[inline]
     pub fn feed(&mut self, db: usize, argv: &[&[u8]]) {
         if matches!(self.role, Role::Master) || self.outlives_reign {
             self.stream.command(db, argv);

@@ -69,6 +69,7 @@ impl DiskMonitor {
     }
 
     /// The reason to refuse writes, if any.
+    #[inline]
     pub(super) fn refusal_reason(&self, waiting: u64) -> Option<String> {
         if self.is_unconfirmed {
             let seconds = UNCONFIRMED_MAX.as_secs();

@@ -185,6 +185,7 @@ impl Aof {
     }
 
     /// The error to return for writes, if they are currently refused.
+    #[inline]
     pub fn refuse_write(&self) -> Option<CommandError> {
         if self.state == State::Off {
             return None;
@@ -303,6 +304,7 @@ impl Aof {
 
 impl Persistence {
     /// The conditions that a reply to a write made now must wait for.
+    #[inline]
     pub(crate) fn hold(&self, cx: &Context) -> Hold {
         let batch = cx.hub.open_batch.hold().map_or(0, |hold| hold.batch);
         Hold { generation: cx.gate.generation(), logged: self.aof.position(), batch }
