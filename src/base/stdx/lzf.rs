@@ -1,42 +1,82 @@
 //! LZF compression and decompression, which Redis uses for long strings. The format consists of literal runs
 //! of up to 32 bytes and back references of 3 to 264 bytes within the last 8 KiB.
 
-/// Decompresses `packed` to `length` bytes. Allocation follows the actual output, not the declared length.
+/// Output that is allocated on the strength of the declared length alone.
+const TRUSTED_BYTES_MAX: usize = 1 << 20;
+
+/// Decompresses `packed` to `length` bytes.
 pub(crate) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, &'static str> {
+    let mut out = Vec::new();
+    unpack_into(packed, length, &mut out).map(|()| out)
+}
+
+/// Like [`unpack`], but appends to `out`. A large allocation follows the actual output, not the declared length.
+pub(crate) fn unpack_into(packed: &[u8], length: usize, out: &mut Vec<u8>) -> Result<(), &'static str> {
+    const TOO_LONG: &str = "compressed string is longer than declared";
     // A 3-byte reference yields at most 264 bytes, so valid input cannot exceed this bound.
-    if length > packed.len().saturating_mul(264) {
+    if length > packed.len().saturating_mul(REFERENCE_BYTES_MAX) {
         return Err("declared length of compressed string is too large");
     }
-    let mut out = Vec::with_capacity(length.min(packed.len() * 4));
-    let mut rest = packed;
-    while let Some((&control, after)) = rest.split_first() {
-        rest = after;
-        let control = usize::from(control);
-        if control < 32 {
-            let run = rest.split_at_checked(control + 1).ok_or("compressed string ends early")?;
-            out.extend_from_slice(run.0);
-            rest = run.1;
+    let start = out.len();
+    let (mut rest, mut at, mut room) = (packed, 0, length.min(TRUSTED_BYTES_MAX));
+    out.resize(start + room, 0);
+    while !rest.is_empty() {
+        if room < length && room - at < REFERENCE_BYTES_MAX {
+            room = length.min(2 * room);
+            out.reserve_exact(start + room - out.len());
+            out.resize(start + room, 0);
+        }
+        let out = &mut out[start..];
+        let control = usize::from(take(&mut rest)?);
+        if control < RUN_BYTES_MAX {
+            let count = control + 1;
+            // A copy of fixed size needs no call. Later output replaces the excess.
+            match rest.first_chunk::<RUN_BYTES_MAX>().zip(out[at..].first_chunk_mut()) {
+                Some((from, to)) => *to = *from,
+                None => {
+                    let run = rest.get(..count).ok_or("compressed string ends early")?;
+                    out.get_mut(at..at + count).ok_or(TOO_LONG)?.copy_from_slice(run);
+                }
+            }
+            (rest, at) = (&rest[count..], at + count);
         } else {
-            let mut count = control >> 5;
-            if count == 7 {
+            let mut count = (control >> 5) + 2;
+            if count == 9 {
                 count += usize::from(take(&mut rest)?);
             }
             let distance = ((control & 0x1f) << 8 | usize::from(take(&mut rest)?)) + 1;
-            let from =
-                out.len().checked_sub(distance).ok_or("compressed string refers to data before its start")?;
-            // The source may overlap the target, so each step copies only what exists already.
-            let end = out.len() + count + 2;
-            while out.len() < end {
-                out.extend_from_within(from..out.len().min(from + end - out.len()));
+            let from = at.checked_sub(distance).ok_or("compressed string refers to data before its start")?;
+            if at + count > out.len() {
+                return Err(TOO_LONG);
             }
-        }
-        if out.len() > length {
-            return Err("compressed string is longer than declared");
+            copy_reference(out, from, at, count);
+            at += count;
         }
     }
-    if out.len() == length { Ok(out) } else { Err("compressed string is shorter than declared") }
+    if at == length { Ok(()) } else { Err("compressed string is shorter than declared") }
 }
 
+/// Copies `count` bytes from `from` to `at`. Bytes after them may be overwritten.
+#[inline(always)]
+fn copy_reference(out: &mut [u8], from: usize, mut at: usize, count: usize) {
+    const CHUNK_BYTES: usize = 16;
+    let end = at + count;
+    if count <= CHUNK_BYTES.min(at - from) && at + CHUNK_BYTES <= out.len() {
+        out.copy_within(from..from + CHUNK_BYTES, at);
+    } else if at - from == 1 {
+        let byte = out[from];
+        out[at..end].fill(byte);
+    } else {
+        // The source may overlap the target, so each step copies only what exists already.
+        while at < end {
+            let step = (at - from).min(end - at);
+            out.copy_within(from..from + step, at);
+            at += step;
+        }
+    }
+}
+
+#[inline(always)]
 fn take(rest: &mut &[u8]) -> Result<u8, &'static str> {
     let (&byte, after) = rest.split_first().ok_or("compressed string ends early")?;
     *rest = after;
@@ -193,6 +233,24 @@ mod tests {
         assert!(unpack(&[0x20, 5], 3).is_err());
         assert!(unpack(&[0, b'x'], usize::MAX).is_err());
         assert!(unpack(&[0, b'x', 0x20, 0], 3).is_err());
+    }
+
+    #[test]
+    fn appended_string_cannot_refer_to_earlier_output() {
+        let mut out = b"earlier".to_vec();
+        assert_eq!(unpack_into(&[0, b'x', 0x20, 0], 4, &mut out), Ok(()));
+        assert_eq!(out, b"earlierxxxx");
+        assert!(unpack_into(&[0, b'x', 0x20, 1], 4, &mut out).is_err());
+    }
+
+    #[test]
+    fn large_allocation_follows_the_output() {
+        let bytes = b"0123456789".repeat(TRUSTED_BYTES_MAX / 4);
+        let packed = Compressor::default().pack_piece(&bytes).to_vec();
+        assert!(unpack(&packed, bytes.len()) == Ok(bytes));
+        let (literals, mut out) = ([0, b'x'].repeat(50_000), Vec::new());
+        assert!(unpack_into(&literals, 20 * TRUSTED_BYTES_MAX, &mut out).is_err());
+        assert!(out.capacity() <= TRUSTED_BYTES_MAX);
     }
 
     #[test]

@@ -49,6 +49,8 @@ pub struct Effects {
     /// Whether to record `notes`. Set while there is a listener for key changes.
     pub noting: bool,
     pub notes: Vec<Note>,
+    /// Set during a handler if no replica, AOF or slot move receives writes. It may then skip a costly rewrite.
+    pub has_no_consumer: bool,
 }
 
 impl Effects {

@@ -120,7 +120,7 @@ fn restore(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
 /// hash fields follow as commands, because no payload with them suits both Redis and Valkey.
 fn propagate_restore(effects: &mut Effects, argv: &[&[u8]], value: &Value, at_ms: Option<u64>) {
     let is_portable = rdb::has_portable_version(argv[3]) && value.format_needs().is_none();
-    if is_portable && at_ms.is_none() {
+    if effects.has_no_consumer || (is_portable && at_ms.is_none()) {
         return;
     }
     let mut restore = match at_ms {

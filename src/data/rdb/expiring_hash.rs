@@ -5,11 +5,11 @@ use super::error::{BlobError, RdbError};
 use super::output::Output;
 use super::primitive::put_length;
 use super::source::Source;
-use super::value::Decoded;
+use super::value::{self, Decoded};
 use super::{kind, packed};
 use crate::base::stdx::number::parse_i64;
 use crate::data::store::Hash;
-use crate::data::store::listpack::Elements;
+use crate::data::store::listpack::{Element, Elements};
 use std::io::Read;
 
 /// A field's name, value and expiry time in Unix milliseconds.
@@ -54,24 +54,33 @@ pub(super) fn read_table<R: Read>(source: &mut Source<R>, kind: u8) -> Result<De
 /// Reads Redis' listpack of names, values and times, where 0 means no expiry.
 pub(super) fn read_listpack<R: Read>(source: &mut Source<R>, kind: u8) -> Result<Decoded, RdbError> {
     if kind == kind::HASH_EXPIRING_LISTPACK {
-        // The earliest time follows from the fields, and Redis leaves it stale after HPERSIST.
-        source.array::<8>()?;
+        skip_earliest_time(source)?;
     }
-    let bytes = source.string()?;
-    triples(&bytes).map(Decoded::PackedExpiringHash).map_err(|bad| bad.at(source.offset()))
+    value::blob(source, |bytes| triples(&packed::elements(bytes)?, packed::to_vec))
+        .map(Decoded::PackedExpiringHash)
 }
 
-fn triples(listpack: &[u8]) -> Result<ExpiringFields, BlobError> {
-    let items = packed::listpack(listpack)?;
-    if !items.len().is_multiple_of(3) {
+/// The earliest time follows from the fields, and Redis leaves it stale after HPERSIST.
+pub(super) fn skip_earliest_time<R: Read>(source: &mut Source<R>) -> Result<(), RdbError> {
+    source.array::<8>().map(drop)
+}
+
+/// Groups the elements of a listpack into names, values and times.
+pub(super) fn triples<'a, T>(
+    elements: &[Element<'a>],
+    convert: impl Fn(Element<'a>) -> T,
+) -> Result<Vec<(T, T, Option<u64>)>, BlobError> {
+    let (triples, []) = elements.as_chunks() else {
         return Err(BlobError("a hash field without its value or expiry time"));
-    }
-    let mut fields = Vec::with_capacity(items.len() / 3);
-    let mut items = items.into_iter();
-    while let (Some(name), Some(value), Some(time)) = (items.next(), items.next(), items.next()) {
-        let at_ms =
-            parse_i64(&time).and_then(|at_ms| u64::try_from(at_ms).ok()).ok_or(BlobError(BAD_TIME))?;
-        fields.push((name, value, (at_ms != 0).then_some(at_ms)));
+    };
+    let mut fields = Vec::with_capacity(triples.len());
+    for &[name, value, time] in triples {
+        let time = match time {
+            Element::Integer(time) => Some(time),
+            Element::Text(text) => parse_i64(text),
+        };
+        let at_ms = time.and_then(|at_ms| u64::try_from(at_ms).ok()).ok_or(BlobError(BAD_TIME))?;
+        fields.push((convert(name), convert(value), (at_ms != 0).then_some(at_ms)));
     }
     Ok(fields)
 }

@@ -1,13 +1,11 @@
 //! Loads an RDB snapshot into a new keyspace, either completely or not at all.
 
-use super::error::{RdbError, display_key};
-use super::payload::{self, VersionCheck};
+use super::SkippedModules;
+use super::error::RdbError;
+use super::payload::VersionCheck;
 use super::read::{Entry, Item, Reader};
-use super::source::Source;
-use super::value::{self, Decoded};
-use super::version::Version;
+use super::value::Decoded;
 use super::write::Position;
-use super::{SkippedModules, module, opcode};
 use crate::base::model::carrier::{RDB_FIELD, StateRecord};
 use crate::data::store::access::AccessClock;
 use crate::data::store::listpack::Element;
@@ -228,39 +226,6 @@ fn insert_batch(keyspace: &mut Keyspace, keys: &mut Vec<LoadedKey>) {
     for LoadedKey { db, key, value, expires_at_ms, access } in keys.drain(..) {
         keyspace.insert_loaded(db, &key, value, expires_at_ms, access);
     }
-}
-
-/// The value in a DUMP payload, for RESTORE.
-pub fn restore(payload: &[u8], seed: &HashSeed) -> Result<Value, RdbError> {
-    restore_with(payload, b"", seed, VersionCheck::Strict)
-}
-
-/// Like [`restore`]. `key` is only used in errors.
-pub(crate) fn restore_with(
-    payload: &[u8],
-    key: &[u8],
-    seed: &HashSeed,
-    check: VersionCheck,
-) -> Result<Value, RdbError> {
-    let (body, version) = payload::open(payload, check)?;
-    let decoded = read_payload_body(body, version, key).map_err(|error| version.explain(error))?;
-    Ok(to_store(decoded, seed))
-}
-
-fn read_payload_body(body: &[u8], version: Version, key: &[u8]) -> Result<Decoded, RdbError> {
-    let mut source = Source::with_buffer(body, body.len());
-    let mut kind = source.byte()?;
-    if kind == opcode::KEY_METADATA && !version.is_valkey() {
-        if let Some(name) = module::read_key_metadata(&mut source)? {
-            return Err(RdbError::ModuleMetadata { key: display_key(key), name });
-        }
-        kind = source.byte()?;
-    }
-    let decoded = value::read(&mut source, version, kind, key)?;
-    if source.offset() != body.len() as u64 || decoded.is_empty_aggregate() {
-        return Err(source.malformed("payload is not exactly one value"));
-    }
-    Ok(decoded)
 }
 
 fn is_large(lengths: impl Iterator<Item = usize>) -> bool {

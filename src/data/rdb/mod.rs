@@ -20,6 +20,7 @@ mod primitive;
 mod queue;
 mod read;
 mod records;
+mod restore;
 mod source;
 mod stream;
 #[cfg(test)]
@@ -39,13 +40,15 @@ pub use error::RdbError;
 pub(crate) use error::display_key;
 pub(crate) use functions::read_functions;
 pub use functions::{dump_functions, restore_functions};
-pub use load::{LoadOptions, Loaded, load, load_front, restore};
-pub(crate) use load::{PositionFields, load_into, load_noting_modules, restore_with, to_store, verify};
+pub use load::{LoadOptions, Loaded, load, load_front};
+pub(crate) use load::{PositionFields, load_into, load_noting_modules, to_store, verify};
 pub(crate) use module::SkippedModules;
 pub use payload::DUMP_FOOT_BYTES;
 pub(crate) use payload::{PayloadRefusal, VersionCheck, has_portable_version};
 pub use read::{Entry, Item, Reader};
 pub(crate) use records::{RecordWriter, encode_aux};
+pub use restore::restore;
+pub(crate) use restore::restore_with;
 pub use value::Decoded;
 pub use write::{PART_BYTES, Part, PartEncoder, Position, RdbWriteOptions, RdbWriter};
 

@@ -1,21 +1,23 @@
-//! Decoders for Redis' compact encodings: listpack, the older ziplist, and intset. Elements are returned as
-//! strings, with integers in decimal.
+//! Decoders for Redis' compact encodings: listpack, the older ziplist, and intset. Integers that are
+//! returned as strings are in decimal.
 
 use super::error::BlobError;
-use crate::data::store::listpack::back_length_bytes;
+use crate::data::store::listpack::{Element, back_length_bytes, decode};
+
+const ENDS_EARLY: BlobError = BlobError("packed value ends early");
 
 /// A bounds-checked reader over a slice.
 struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
     fn take(&mut self, count: usize) -> Result<&'a [u8], BlobError> {
-        let (head, rest) = self.0.split_at_checked(count).ok_or(BlobError("packed value ends early"))?;
+        let (head, rest) = self.0.split_at_checked(count).ok_or(ENDS_EARLY)?;
         self.0 = rest;
         Ok(head)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], BlobError> {
-        let (head, rest) = self.0.split_first_chunk().ok_or(BlobError("packed value ends early"))?;
+        let (head, rest) = self.0.split_first_chunk().ok_or(ENDS_EARLY)?;
         self.0 = rest;
         Ok(*head)
     }
@@ -39,8 +41,17 @@ fn decimal(value: i64) -> Vec<u8> {
     itoa::Buffer::new().format(value).as_bytes().to_vec()
 }
 
-/// Elements of a listpack.
+pub(super) fn to_vec(element: Element<'_>) -> Vec<u8> {
+    element.bytes(&mut itoa::Buffer::new()).to_vec()
+}
+
+/// Elements of a listpack, as strings.
 pub(super) fn listpack(blob: &[u8]) -> Result<Vec<Vec<u8>>, BlobError> {
+    Ok(elements(blob)?.into_iter().map(to_vec).collect())
+}
+
+/// Elements of a listpack.
+pub(super) fn elements(blob: &[u8]) -> Result<Vec<Element<'_>>, BlobError> {
     let mut cursor = Cursor(blob);
     let announced = u32::from_le_bytes(cursor.array()?);
     if announced as usize != blob.len() {
@@ -49,31 +60,11 @@ pub(super) fn listpack(blob: &[u8]) -> Result<Vec<Vec<u8>>, BlobError> {
     let count = u16::from_le_bytes(cursor.array()?);
     let mut items = Vec::with_capacity(usize::from(count).min(blob.len()));
     while cursor.0.len() > 1 {
-        let before = cursor.0.len();
-        let head = cursor.byte()?;
-        let item = match head {
-            0x00..=0x7f => decimal(i64::from(head)),
-            0x80..=0xbf => cursor.take(usize::from(head & 0x3f))?.to_vec(),
-            0xc0..=0xdf => {
-                // Thirteen bits, signed.
-                let bits = u16::from(head & 0x1f) << 8 | u16::from(cursor.byte()?);
-                decimal(i64::from(((bits << 3) as i16) >> 3))
-            }
-            0xe0..=0xef => {
-                let length = usize::from(head & 0x0f) << 8 | usize::from(cursor.byte()?);
-                cursor.take(length)?.to_vec()
-            }
-            0xf0 => {
-                let length = u32::from_le_bytes(cursor.array()?) as usize;
-                cursor.take(length)?.to_vec()
-            }
-            0xf1 => decimal(i64::from(i16::from_le_bytes(cursor.array()?))),
-            0xf2 => decimal(cursor.i24()?),
-            0xf3 => decimal(i64::from(i32::from_le_bytes(cursor.array()?))),
-            0xf4 => decimal(i64::from_le_bytes(cursor.array()?)),
-            _ => return Err(BlobError("unknown listpack element")),
-        };
-        cursor.take(back_length_bytes(before - cursor.0.len()))?;
+        let (item, length) = decode(cursor.0).ok_or(match cursor.0[0] {
+            0xf5.. => BlobError("unknown listpack element"),
+            _ => ENDS_EARLY,
+        })?;
+        cursor.take(length + back_length_bytes(length))?;
         items.push(item);
     }
     cursor.finish()?;

@@ -13,6 +13,7 @@ enum Length {
 }
 
 impl<R: Read> Source<R> {
+    #[inline]
     fn length_or_encoding(&mut self) -> Result<Length, RdbError> {
         let first = self.byte()?;
         Ok(match first >> 6 {
@@ -33,22 +34,33 @@ impl<R: Read> Source<R> {
     }
 
     pub(super) fn string(&mut self) -> Result<Vec<u8>, RdbError> {
+        let mut string = Vec::new();
+        self.append_string(&mut string).map(|()| string)
+    }
+
+    #[inline]
+    pub(super) fn append_string(&mut self, out: &mut Vec<u8>) -> Result<(), RdbError> {
         let integer = match self.length_or_encoding()? {
-            Length::Plain(length) => return self.bytes(length),
+            Length::Plain(length) => return self.append_bytes(length, out),
             Length::Encoded(0) => i64::from(i8::from_le_bytes(self.array()?)),
             Length::Encoded(1) => i64::from(i16::from_le_bytes(self.array()?)),
             Length::Encoded(2) => i64::from(i32::from_le_bytes(self.array()?)),
-            Length::Encoded(3) => {
-                let packed = self.length()?;
-                let length = self.length()?;
-                let length = usize::try_from(length)
-                    .map_err(|_| self.malformed("length exceeds addressable memory"))?;
-                let packed = self.bytes(packed)?;
-                return lzf::unpack(&packed, length).map_err(|why| BlobError(why).at(self.offset()));
-            }
+            Length::Encoded(3) => return self.append_compressed(out),
             Length::Encoded(_) => return Err(self.malformed("unknown string encoding")),
         };
-        Ok(itoa::Buffer::new().format(integer).as_bytes().to_vec())
+        out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
+        Ok(())
+    }
+
+    fn append_compressed(&mut self, out: &mut Vec<u8>) -> Result<(), RdbError> {
+        let (packed_length, length) = (self.length()?, self.length()?);
+        let length =
+            usize::try_from(length).map_err(|_| self.malformed("length exceeds addressable memory"))?;
+        let unpacked = match self.buffered(packed_length) {
+            Some(packed) => lzf::unpack_into(packed, length, out),
+            None => lzf::unpack_into(&self.bytes(packed_length)?, length, out),
+        };
+        unpacked.map_err(|why| BlobError(why).at(self.offset()))
     }
 
     /// A score as text, from before RDB version 8.

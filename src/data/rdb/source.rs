@@ -86,7 +86,12 @@ impl<R: Read> Source<R> {
         Ok(byte)
     }
 
+    #[inline]
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], RdbError> {
+        if let Some(&array) = self.buffer[self.position..self.end].first_chunk() {
+            self.position += N;
+            return Ok(array);
+        }
         let mut array = [0; N];
         for slot in &mut array {
             *slot = self.byte()?;
@@ -94,11 +99,24 @@ impl<R: Read> Source<R> {
         Ok(array)
     }
 
+    /// Consumes the next bytes without copying them, if they are all in the buffer.
     #[inline]
+    pub(super) fn buffered(&mut self, length: u64) -> Option<&[u8]> {
+        let bytes = self.buffer[self.position..self.end].get(..usize::try_from(length).ok()?)?;
+        self.position += bytes.len();
+        Some(bytes)
+    }
+
     pub(super) fn bytes(&mut self, length: u64) -> Result<Vec<u8>, RdbError> {
+        let mut bytes = Vec::new();
+        self.append_bytes(length, &mut bytes).map(|()| bytes)
+    }
+
+    #[inline]
+    pub(super) fn append_bytes(&mut self, length: u64, bytes: &mut Vec<u8>) -> Result<(), RdbError> {
         let mut missing =
             usize::try_from(length).map_err(|_| self.malformed("length exceeds addressable memory"))?;
-        let mut bytes = Vec::with_capacity(missing.min(STEP_BYTES));
+        bytes.reserve(missing.min(STEP_BYTES));
         while missing > 0 {
             if self.position == self.end {
                 self.refill()?;
@@ -108,6 +126,6 @@ impl<R: Read> Source<R> {
             self.position += count;
             missing -= count;
         }
-        Ok(bytes)
+        Ok(())
     }
 }

@@ -9,6 +9,8 @@ use super::version::Version;
 use super::{module, zipmap};
 use std::io::Read;
 
+pub(super) const UNPAIRED: BlobError = BlobError("a field without its value");
+
 /// Fields with their values.
 pub type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
@@ -98,10 +100,10 @@ pub(super) fn read<R: Read>(
         kind::LIST_QUICKLIST_2 => {
             let mut items = Vec::new();
             for _ in 0..source.length()? {
-                match source.length()? {
-                    1 => items.push(source.string()?),
-                    2 => items.extend(blob(source, packed::listpack)?),
-                    _ => return Err(source.malformed("unknown list node")),
+                if read_is_packed_node(source)? {
+                    items.extend(blob(source, packed::listpack)?);
+                } else {
+                    items.push(source.string()?);
                 }
             }
             Ok(Decoded::List(items))
@@ -126,6 +128,15 @@ pub(super) fn read<R: Read>(
     }
 }
 
+/// Reads whether the next list node is a listpack, and not a single item.
+pub(super) fn read_is_packed_node<R: Read>(source: &mut Source<R>) -> Result<bool, RdbError> {
+    match source.length()? {
+        1 => Ok(false),
+        2 => Ok(true),
+        _ => Err(source.malformed("unknown list node")),
+    }
+}
+
 fn strings<R: Read>(source: &mut Source<R>) -> Result<Vec<Vec<u8>>, RdbError> {
     let mut items = Vec::new();
     for _ in 0..source.length()? {
@@ -134,7 +145,7 @@ fn strings<R: Read>(source: &mut Source<R>) -> Result<Vec<Vec<u8>>, RdbError> {
     Ok(items)
 }
 
-fn blob<R: Read, T>(
+pub(super) fn blob<R: Read, T>(
     source: &mut Source<R>,
     decode: impl FnOnce(&[u8]) -> Result<T, BlobError>,
 ) -> Result<T, RdbError> {
@@ -144,7 +155,7 @@ fn blob<R: Read, T>(
 
 fn pairs(items: Vec<Vec<u8>>) -> Result<Pairs, BlobError> {
     if !items.len().is_multiple_of(2) {
-        return Err(BlobError("a field without its value"));
+        return Err(UNPAIRED);
     }
     let mut pairs = Vec::with_capacity(items.len() / 2);
     let mut items = items.into_iter();
@@ -155,12 +166,9 @@ fn pairs(items: Vec<Vec<u8>>) -> Result<Pairs, BlobError> {
 }
 
 fn scored(items: Vec<Vec<u8>>) -> Result<Vec<(Vec<u8>, f64)>, BlobError> {
-    pairs(items)?
-        .into_iter()
-        .map(|(member, score)| {
-            let score = crate::base::stdx::number::parse_f64(&score)
-                .ok_or(BlobError("a score that is not a number"))?;
-            Ok((member, score))
-        })
-        .collect()
+    pairs(items)?.into_iter().map(|(member, text)| Ok((member, score(&text)?))).collect()
+}
+
+pub(super) fn score(text: &[u8]) -> Result<f64, BlobError> {
+    crate::base::stdx::number::parse_f64(text).ok_or(BlobError("a score that is not a number"))
 }

@@ -165,10 +165,15 @@ impl List {
     /// Whether `item` fits in the node.
     #[inline]
     fn has_room(node_limit: i16, node: &Node, item: &Item<'_>) -> bool {
-        let bytes = node.used_bytes() + item.bytes();
+        Self::fits(node_limit, node.len() + 1, node.used_bytes() + item.bytes())
+    }
+
+    /// Whether one node may hold `len` items of `bytes` in total.
+    #[inline]
+    fn fits(node_limit: i16, len: usize, bytes: usize) -> bool {
         match node_limit {
             limit @ i16::MIN..=-1 => bytes <= 4096 << (limit.unsigned_abs().min(5) - 1),
-            limit => node.len() < limit as usize && bytes <= COUNTED_BYTES_MAX,
+            limit => len <= limit as usize && bytes <= COUNTED_BYTES_MAX,
         }
     }
 
@@ -207,6 +212,27 @@ impl List {
                 many.len += 1;
             }
         }
+    }
+
+    /// Appends a listpack as one node. Returns false, and changes nothing, if it cannot be stored as it is.
+    pub(crate) fn push_node(&mut self, listpack: &[u8]) -> bool {
+        let node = Node::parse(listpack).filter(|node| !node.is_empty());
+        let Some(node) = node.filter(|node| Self::fits(self.node_limit, node.len(), node.used_bytes()))
+        else {
+            return false;
+        };
+        if self.is_empty() {
+            self.chain = Chain::One(node);
+            return true;
+        }
+        let (depth, many) = (self.compress_depth, self.many());
+        if let Some(last) = many.nodes.back_mut() {
+            last.shrink();
+        }
+        many.len += node.len();
+        many.nodes.push_back(node);
+        many.compress(many.nodes.len().saturating_sub(usize::from(depth) + 1), depth);
+        true
     }
 
     pub fn push_front(&mut self, value: &[u8]) {

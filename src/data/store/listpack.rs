@@ -235,7 +235,7 @@ impl Listpack {
 
 /// Decodes the first element and its length. Returns `None` if the input is empty or truncated.
 #[inline(always)]
-pub(super) fn decode(bytes: &[u8]) -> Option<(Element<'_>, usize)> {
+pub(crate) fn decode(bytes: &[u8]) -> Option<(Element<'_>, usize)> {
     let &head = bytes.first()?;
     /// Little-endian with the sign in the last byte.
     #[inline(always)]

@@ -105,6 +105,7 @@ impl Server {
             false => usize::try_from(self.cx.config.proto_max_bulk_bytes).unwrap_or(usize::MAX),
         };
         self.effects.noting = self.tracks_key_changes();
+        self.effects.has_no_consumer = !self.has_write_consumer();
         out.set_latest_forms(self.cx.config.compatibility.has_latest_forms());
         out.set_current_stream_rules(self.cx.config.compatibility != Compatibility::Redis7_0);
         let mut context = CommandContext {
@@ -120,6 +121,7 @@ impl Server {
             in_script: self.propagation.capture.is_some(),
         };
         let result = handler(&mut context, argv, out);
+        self.effects.has_no_consumer = false;
         self.apply_effects(db, argv);
         result
     }

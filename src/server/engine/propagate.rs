@@ -110,6 +110,16 @@ impl Server {
         }
     }
 
+    /// Whether [`Self::feed`] would pass a command on. A replica may attach before a script ends.
+    #[inline]
+    pub(super) fn has_write_consumer(&self) -> bool {
+        self.replication.stream().is_active()
+            || self.persistence.aof().is_appending()
+            || self.propagation.capture.is_some()
+            || self.commits.is_active()
+            || self.cluster.moves().is_active()
+    }
+
     /// Propagates one command to replicas and the AOF.
     pub(crate) fn feed(&mut self, db: usize, argv: &[&[u8]]) {
         if self.cluster.moves().is_active() {

@@ -6,6 +6,7 @@
 //! `Node::plain` and changed after `Node::decompress`.
 
 mod compressed;
+mod parse;
 
 use super::cow::{CowCell, CowView, Retained};
 use super::defrag::{Cycle, Defrag};

@@ -27,7 +27,7 @@ const IDLE_BYTES_MAX: usize = 1 << 20;
 
 impl Aof {
     /// Whether writes are currently appended to the AOF.
-    fn is_appending(&self) -> bool {
+    pub(crate) fn is_appending(&self) -> bool {
         match self.state {
             State::Off => false,
             State::On => true,
