@@ -57,10 +57,12 @@ impl<'a> VisibleHash<'a> {
         self.hash.scan_unexpired(cursor, count, self.now_ms, visit)
     }
 
-    pub(super) fn sampler(self) -> Sampler<'a> {
+    /// `count` is the number of picks, with either sign.
+    pub(super) fn sampler(self, count: i64) -> Sampler<'a> {
         let len = self.len();
         let is_mostly_hidden = len * 16 < self.hash.len();
-        Sampler { hash: self, len, listed: is_mostly_hidden.then(|| self.iter().collect()) }
+        let is_listed = is_mostly_hidden || super::sample::lists_first(self.hash.is_small(), count);
+        Sampler { hash: self, len, listed: is_listed.then(|| self.iter().collect()) }
     }
 }
 
@@ -68,7 +70,7 @@ impl<'a> VisibleHash<'a> {
 pub(super) struct Sampler<'a> {
     hash: VisibleHash<'a>,
     len: usize,
-    /// The visible fields, if they are too rare to find by retrying.
+    /// The visible fields, if they are too rare to find by retrying, or many are picked from a packed hash.
     listed: Option<Vec<Pair<'a>>>,
 }
 

@@ -175,7 +175,7 @@ fn hincrbyfloat(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer
 fn hrandfield(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
     let Some(wanted) = argv.get(2) else {
         let mut rng = ctx.rng.fork();
-        match ctx.read_any_fields(argv[1])?.and_then(|hash| hash.sampler().pick(&mut rng)) {
+        match ctx.read_any_fields(argv[1])?.and_then(|hash| hash.sampler(1).pick(&mut rng)) {
             Some((name, _)) => reply.bulk(&name),
             None => reply.null(),
         }
@@ -191,7 +191,7 @@ fn hrandfield(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
         check_doubled(wanted)?;
     }
     let mut rng = ctx.rng.fork();
-    let hash = ctx.read_any_fields(argv[1])?.map(|hash| (hash, hash.sampler()));
+    let hash = ctx.read_any_fields(argv[1])?.map(|hash| (hash, hash.sampler(wanted)));
     let Some((hash, sampler)) = hash.filter(|(_, sampler)| sampler.len() > 0) else {
         reply.array(0);
         return Ok(());
@@ -223,10 +223,10 @@ fn hrandfield(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'
         hash.iter().collect()
     } else {
         let pair = || sampler.pick(&mut rng);
-        super::sets::sample_distinct(sampler.len(), wanted as usize, pair, |(name, _)| name.to_small())
+        super::sample::sample_distinct(sampler.len(), wanted as usize, pair, |(name, _)| name.to_small())
             .unwrap_or_else(|| {
                 let mut all: Vec<_> = hash.iter().collect();
-                super::sets::choose(&mut all, wanted as usize, &mut rng);
+                super::sample::choose(&mut all, wanted as usize, &mut rng);
                 all
             })
     };

@@ -26,6 +26,7 @@ mod long_double;
 pub(crate) mod notify;
 mod object;
 pub mod rebuild;
+mod sample;
 pub(crate) mod scan;
 mod scan_cursor;
 mod serialize;

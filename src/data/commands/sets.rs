@@ -2,50 +2,22 @@
 
 use super::args::{count, owned, sample_count};
 use super::notify::{Events, Notify, class};
+use super::sample::{choose, lists_first, sample_distinct};
 use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::base::resp::Writer;
 use crate::base::resp::command::prelude::*;
 use crate::base::stdx::Rng;
 use crate::data::store::{Set, SmallBytes};
-use std::collections::HashSet;
-
-/// Keeps `count` uniformly chosen elements of `all`.
-pub(super) fn choose<T>(all: &mut Vec<T>, count: usize, rng: &mut Rng) {
-    let count = count.min(all.len());
-    for place in 0..count {
-        let other = rng.usize(place..all.len());
-        all.swap(place, other);
-    }
-    all.truncate(count);
-}
-
-/// Samples until `wanted` distinct elements are found. Returns `None` unless the collection has more than 3
-/// times that many, because shuffling is then faster. Redis uses the same threshold.
-pub(super) fn sample_distinct<T>(
-    len: usize,
-    wanted: usize,
-    mut one: impl FnMut() -> Option<T>,
-    name: impl Fn(&T) -> SmallBytes,
-) -> Option<Vec<T>> {
-    if wanted.saturating_mul(3) >= len {
-        return None;
-    }
-    let (mut seen, mut drawn) = (HashSet::with_capacity(wanted), Vec::with_capacity(wanted));
-    while drawn.len() < wanted {
-        let found = one()?;
-        if seen.insert(name(&found)) {
-            drawn.push(found);
-        }
-    }
-    Some(drawn)
-}
 
 fn random_members(set: &Set, wanted: usize, rng: &mut Rng) -> Vec<SmallBytes> {
-    sample_distinct(set.len(), wanted, || set.random(rng), SmallBytes::clone).unwrap_or_else(|| {
-        let mut all: Vec<SmallBytes> = set.iter().collect();
-        choose(&mut all, wanted, rng);
-        all
-    })
+    if !lists_first(set.is_packed(), wanted as i64)
+        && let Some(drawn) = sample_distinct(set.len(), wanted, || set.random(rng), SmallBytes::clone)
+    {
+        return drawn;
+    }
+    let mut all: Vec<SmallBytes> = set.iter().collect();
+    choose(&mut all, wanted, rng);
+    all
 }
 
 fn sadd(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> CommandResult {
@@ -154,11 +126,15 @@ fn srandmember(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<
     };
     if wanted < 0 {
         reply.array(wanted.unsigned_abs() as usize);
+        let listed = lists_first(set.is_packed(), wanted).then(|| Vec::from_iter(set.iter()));
         for _ in 0..wanted.unsigned_abs() {
             if reply.is_full() {
                 break;
             }
-            set.random(&mut rng).iter().for_each(|member| reply.bulk(member));
+            match &listed {
+                Some(listed) => reply.bulk(&listed[rng.usize(..listed.len())]),
+                None => set.random(&mut rng).iter().for_each(|member| reply.bulk(member)),
+            }
         }
         return Ok(());
     }

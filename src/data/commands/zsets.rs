@@ -4,6 +4,7 @@
 use super::args::{check_doubled, float, is, owned, sample_count};
 use super::lists::MultiPop;
 use super::notify::{Events, Notify, class};
+use super::sample::{choose, lists_first, sample_distinct};
 use super::{CommandContext, CommandError, CommandResult, DataRow};
 use crate::base::resp::command::prelude::*;
 use crate::base::resp::{Protocol, Writer};
@@ -350,32 +351,37 @@ fn zrandmember(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<
         return Ok(());
     };
     let (len, count) = (zset.len(), wanted.unsigned_abs() as usize);
+    let is_listed = lists_first(zset.is_small(), wanted);
     if wanted < 0 {
         // Repeats are allowed and the count is unbounded, so write each member directly instead of collecting
         // them.
         begin_scored(reply, count, with_scores);
+        let listed = is_listed.then(|| zset.members(0..len));
         for _ in 0..count {
             if reply.is_full() {
                 break;
             }
-            zset.random(&mut rng)
-                .iter()
-                .for_each(|entry| put_scored(reply, Element::Text(&entry.member), entry.score, with_scores));
+            let rank = rng.usize(..len);
+            match &listed {
+                Some(listed) => put_scored(reply, listed[rank].0, listed[rank].1, with_scores),
+                None => zset.visit_members(rank..rank + 1, false, |member, score| {
+                    put_scored(reply, member, score, with_scores)
+                }),
+            }
         }
-        return Ok(());
-    }
-    let mut chosen: Vec<Scored> = Vec::new();
-    if let Some(drawn) =
-        super::sets::sample_distinct(len, count, || zset.random(&mut rng), |entry| entry.member.share())
+    } else if !is_listed
+        && let Some(drawn) =
+            sample_distinct(len, count, || zset.random(&mut rng), |entry| entry.member.share())
     {
-        chosen = drawn;
+        reply_scored(reply, &drawn, with_scores);
     } else {
-        zset.visit(0..zset.len(), &mut |entry| chosen.push(entry.share()));
-        if (wanted as usize) < chosen.len() {
-            super::sets::choose(&mut chosen, wanted as usize, &mut rng);
+        let mut chosen = zset.members(0..len);
+        if count < len {
+            choose(&mut chosen, count, &mut rng);
         }
+        begin_scored(reply, chosen.len(), with_scores);
+        chosen.into_iter().for_each(|(member, score)| put_scored(reply, member, score, with_scores));
     }
-    reply_scored(reply, &chosen, with_scores);
     Ok(())
 }
 
