@@ -106,6 +106,9 @@ class DataSet:
                 yield encode("XGROUP", "CREATE", key, "group", 0)
                 for consumer in ("first", "second"):
                     yield encode("XREADGROUP", "GROUP", "group", consumer, "COUNT", self.size // 2, "STREAMS", key, ">")
+            case "stream with many groups":
+                yield encode("XADD", key, "1-1", "field", self.element(0))
+                yield from (encode("XGROUP", "CREATE", key, f"group:{n}", FAR_MS) for n in indexes)
             case _:
                 raise ValueError(f"unknown kind of data set: {self.kind}")
 
@@ -216,14 +219,15 @@ LIST = [
 HASH = [
     *shapes("""HGET $key $field; HMGET $key $field*10; HEXISTS $key $field; HSTRLEN $key $field; HLEN $key; HGETALL $key
         HKEYS $key; HVALS $key; HSET $key $field $element; HMSET $key $field $element; HRANDFIELD $key
-        HRANDFIELD $key 5 WITHVALUES; HSCAN $key 0; HSCAN $key $cursor"""),
+        HRANDFIELD $key 5 WITHVALUES; HRANDFIELD $key -1000; HSCAN $key 0; HSCAN $key $cursor"""),
     *shapes("HSET $key $newfield $new; HSETNX $key $newfield $new", after="HDEL $key $newfield"),
     *shapes("HINCRBY $key counter 1; HINCRBYFLOAT $key counter 1.5", after="HDEL $key counter"),
     *shapes("HDEL $key $field; HGETDEL $key FIELDS 1 $field", after="HSET $key $field $element"),
     *on_copy("HEXPIRE $copy 9000 FIELDS 1 $field"),
 ]
 FIELD_EXPIRY = [
-    *shapes(f"""HGET $key $field; HGETALL $key; HLEN $key; HRANDFIELD $key; HTTL $key FIELDS 1 $field; HPTTL $key FIELDS 1 $field
+    *shapes(f"""HGET $key $field; HGETALL $key; HLEN $key; HRANDFIELD $key; HRANDFIELD $key -1000
+        HTTL $key FIELDS 1 $field; HPTTL $key FIELDS 1 $field
         HEXPIRETIME $key FIELDS 1 $field; HPEXPIRETIME $key FIELDS 1 $field; HEXPIRE $key 9000 FIELDS 1 $field
         HPEXPIRE $key 9000000 FIELDS 10 $field*10; HEXPIREAT $key {FAR_SECONDS} FIELDS 1 $field
         HPEXPIREAT $key {FAR_MS} FIELDS 1 $field; HGETEX $key EX 9000 FIELDS 1 $field
@@ -232,7 +236,8 @@ FIELD_EXPIRY = [
 ]
 SET = [
     *shapes("""SCARD $key; SISMEMBER $key $element; SMISMEMBER $key $element*10; SMEMBERS $key; SRANDMEMBER $key
-        SRANDMEMBER $key 5; SRANDMEMBER $key -5; SSCAN $key 0; SSCAN $key $cursor; SINTER $key*2; SINTERCARD 2 $key*2
+        SRANDMEMBER $key 5; SRANDMEMBER $key -5; SRANDMEMBER $key -1000
+        SSCAN $key 0; SSCAN $key $cursor; SINTER $key*2; SINTERCARD 2 $key*2
         SINTERSTORE out $key*2; SUNION $key*2; SUNIONSTORE out $key*2; SDIFF $key*2; SDIFFSTORE out $key*2"""),
     Shape("SADD $key $new", after="SREM $key $new"),
     Shape("SADD $newkey $element*20", after="DEL $newkey"),
@@ -247,7 +252,8 @@ ZSET = [
     *shapes("""ZCARD $key; ZSCORE $key $element; ZMSCORE $key $element*10; ZRANK $key $element; ZREVRANK $key $element
         ZCOUNT $key $score +inf; ZRANGE $key $rank $rank+9; ZRANGE $key 0 -1 WITHSCORES; ZREVRANGE $key 0 9 WITHSCORES
         ZRANGEBYSCORE $key $score +inf LIMIT 0 10; ZREVRANGEBYSCORE $key +inf -inf LIMIT $rank 10; ZRANGESTORE out $key 0 $half
-        ZRANDMEMBER $key; ZRANDMEMBER $key 5 WITHSCORES; ZSCAN $key 0; ZSCAN $key $cursor; ZINTER 2 $key*2; ZINTERCARD 2 $key*2
+        ZRANDMEMBER $key; ZRANDMEMBER $key 5 WITHSCORES; ZRANDMEMBER $key -1000
+        ZSCAN $key 0; ZSCAN $key $cursor; ZINTER 2 $key*2; ZINTERCARD 2 $key*2
         ZINTERSTORE out 2 $key*2; ZUNION 2 $key*2; ZUNIONSTORE out 2 $key*2; ZDIFF 2 $key*2; ZDIFFSTORE out 2 $key*2"""),
     Shape("ZADD $key $score $new", after="ZREM $key $new"),
     *shapes("ZINCRBY $key 7.5 $element; ZREM $key $element; ZREMRANGEBYSCORE $key $score $score", after="ZADD $key $score $element"),
@@ -281,6 +287,11 @@ STREAM = [
         XAUTOCLAIM $copy group third 0 $id COUNT 10; XSETID $copy 9000000-0; XCFGSET $copy IDMP-MAXSIZE 50
         XIDMPRECORD $copy producer $newkey $id"""),
     *on_copy("XTRIM $copy MAXLEN $half; XGROUP DESTROY $copy group; XGROUP DELCONSUMER $copy group first", once_per_key=True),
+]
+MANY_GROUPS = [
+    Shape("XADD $key MAXLEN 1 ACKED * field $new", note="read by all groups"),
+    Shape("XADD $key MAXLEN 1 ACKED * field $new", "XGROUP CREATE $key late 0", "XGROUP DESTROY $key late; XTRIM $key MAXLEN 1",
+          "unread by one group"),
 ]
 SORT = shapes("SORT $key; SORT $key BY weight:* GET # STORE out")
 SERVER = shapes("PING; INFO clients; INFO; CLIENT LIST; CONFIG GET maxmemory; CONFIG GET *max*")
@@ -317,6 +328,7 @@ SUITES: list[tuple[list[DataSet], list[Shape]]] = [
     (short_and_long("zset with equal scores"), LEX),
     (collections("geo"), GEO),
     (short_and_long("stream"), STREAM + COLLECTION),
+    ([DataSet("stream with many groups", 1, size) for size in (500, 5000)], MANY_GROUPS),
     ([DataSet("string", 1, clients=clients) for clients in (200, 2000)], SERVER),
     ([DataSet("string", keys, cluster=True) for keys in (20_000, 200_000)], CLUSTER),
 ]

@@ -8,6 +8,7 @@ pub mod idempotence;
 pub mod node;
 pub mod nodes;
 pub(crate) mod progress;
+mod references;
 
 use super::FormatNeeds;
 use super::bytes::SmallBytes;
@@ -20,6 +21,7 @@ use id::StreamId;
 use idempotence::{Idempotence, IdempotenceSettings};
 use node::{EntryView, Node, NodeLimits};
 use nodes::Nodes;
+use references::{Bounds, BoundsCache};
 use std::fmt;
 
 #[derive(Clone, Default, PartialEq)]
@@ -39,11 +41,13 @@ pub struct Stream {
 struct Groups {
     by_name: SortedMap<SmallBytes, Group>,
     tree: CopyOnRead<GroupsByName>,
+    bounds: BoundsCache,
 }
 
 impl Groups {
     fn by_name_mut(&mut self) -> &mut SortedMap<SmallBytes, Group> {
         self.tree.clear();
+        self.bounds.invalidate();
         &mut self.by_name
     }
 
@@ -52,7 +56,8 @@ impl Groups {
     }
 }
 
-static NO_GROUPS: Groups = Groups { by_name: SortedMap::new(), tree: CopyOnRead::new() };
+static NO_GROUPS: Groups =
+    Groups { by_name: SortedMap::new(), tree: CopyOnRead::new(), bounds: BoundsCache::EMPTY };
 
 impl Defrag for Stream {
     fn defrag(&mut self, cycle: &mut Cycle) {
@@ -307,8 +312,15 @@ impl Stream {
         keep_referenced: bool,
         mut on_removed: impl FnMut(StreamId),
     ) {
+        if matches!(trim.keep, Keep::Len(keep) if self.len <= keep) {
+            return;
+        }
+        let bounds = match self.groups.as_deref_mut().filter(|_| keep_referenced) {
+            Some(groups) => groups.bounds.get(&groups.by_name, self.first_id),
+            None => Some(Bounds::NONE),
+        };
+        let Some(Bounds { read_by_all, first_pending }) = bounds else { return };
         let groups = self.groups.as_deref().filter(|_| keep_referenced).unwrap_or(&NO_GROUPS);
-        let read_by_all = groups.by_name.values().map(|group| group.last_id).min().unwrap_or(StreamId::MAX);
         let (len_before, mut next) = (self.len, self.nodes.first().map(Node::id));
         // Stopping at the first unread node keeps XADD fast while a group is far behind.
         while let Some(node_id) = next.filter(|&id| id <= read_by_all) {
@@ -328,7 +340,8 @@ impl Stream {
                     Keep::Len(keep) => *len > keep,
                     Keep::From(first) => id < first,
                 };
-                let should_delete = is_excess && !groups.refer_to(id);
+                let should_delete =
+                    is_excess && id <= read_by_all && (id < first_pending || !groups.refer_to(id));
                 if should_delete {
                     *len -= 1;
                     on_removed(id);
