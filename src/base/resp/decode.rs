@@ -73,6 +73,9 @@ pub enum ProtocolError {
 /// The longest `*count` or `$length` line.
 const HEADER_BYTES_MAX: usize = 32;
 
+/// The most arguments that usually follow the value of a command such as SET.
+const OPTIONS_MAX: usize = 8;
+
 /// Argument capacity that an idle connection keeps.
 const ARGS_KEPT: usize = 256;
 
@@ -141,6 +144,15 @@ impl Parser {
     /// Memory for the argument positions of an incomplete request. With short arguments, it exceeds the request.
     pub(crate) fn partial_request_bytes(&self) -> usize {
         self.missing.map_or(0, |_| self.args.capacity() * size_of::<Range<usize>>())
+    }
+
+    /// The likely length of an incomplete request, if its remaining arguments are like those so far. 0 if only a few
+    /// remain, because those are usually options.
+    pub(crate) fn estimated_request_bytes(&self) -> usize {
+        let Some(missing) = self.missing.filter(|&missing| missing > OPTIONS_MAX) else { return 0 };
+        // The argument that is arriving counts, and the command name does not.
+        let average = self.position.max(self.needed_len) / self.args.len().max(1);
+        average.saturating_mul(missing + self.args.len())
     }
 
     /// Whether no request is partially parsed.
@@ -325,6 +337,20 @@ mod tests {
             assert_eq!(parser.cut(b"", &Limits::AFTER_AUTH).unwrap(), None);
             assert!(parser.args.capacity() <= ARGS_KEPT && parser.inline.capacity() <= ARGS_KEPT);
         }
+    }
+
+    #[test]
+    fn length_is_estimated_from_the_first_value_unless_only_options_follow() {
+        let value = "x".repeat(10_000);
+        let estimate = |args: &[&str]| {
+            let (mut request, mut parser) = (Vec::new(), Parser::default());
+            crate::base::resp::encode::command(&mut request, args);
+            assert_eq!(parser.cut(&request[..100], &Limits::AFTER_AUTH), Ok(None));
+            parser.estimated_request_bytes()
+        };
+        let pairs = estimate(&[vec!["MSET"], ["key", &value].repeat(100)].concat());
+        assert!((1_002_000..1_020_000).contains(&pairs), "{pairs}");
+        assert_eq!(estimate(&["SET", "key", &value, "NX", "GET", "EX", "10"]), 0);
     }
 
     #[test]

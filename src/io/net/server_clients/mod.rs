@@ -57,6 +57,8 @@ pub(super) struct Connection {
     parser: Parser,
     /// A partial request, or complete requests that cannot run yet.
     input: Vec<u8>,
+    /// The length of `input` when it last exceeded `IDLE_BYTES_MAX` and a batch ran.
+    last_large_input: usize,
     /// Follows `input`.
     read_ahead: ReadAhead,
     /// The capacity of `input`, `read_ahead` and `parser` that was last reported to the outbox.
@@ -153,6 +155,7 @@ impl Connection {
             waker,
             parser: Parser::default(),
             input: Vec::new(),
+            last_large_input: 0,
             read_ahead: ReadAhead::default(),
             reported_input_capacity: 0,
             out: Vec::new(),
@@ -309,14 +312,15 @@ impl Connection {
         }
     }
 
-    /// Allocated capacity counts as used memory and can cause evictions. A large value therefore gets only
-    /// its announced size, and a request with many arguments grows the buffer by 25%.
     fn make_room(&mut self) {
         let (length, room) = (self.input.len(), self.input.capacity() - self.input.len());
         let announced = if self.authenticated { self.parser.reach().saturating_sub(length) } else { 0 };
         let needed = if announced > 0 { announced } else { READ_BYTES / 2 };
         if room < needed {
-            self.input.reserve_exact(announced.max(length / 4) + READ_BYTES);
+            let estimate = if self.authenticated { self.parser.estimated_request_bytes() } else { 0 };
+            self.input.reserve_exact(
+                announced.max(input_growth(length, estimate, self.last_large_input)) + READ_BYTES,
+            );
         }
     }
 
@@ -404,6 +408,9 @@ impl Connection {
             self.prefixes.push_back((earlier, hold));
         }
         self.gated = Hold::join(self.gated, turn.gated);
+        if self.input.len() > IDLE_BYTES_MAX {
+            self.last_large_input = self.input.len();
+        }
         self.input.drain(..batch.bytes_of(turn.executed));
         if turn.executed < batch.len() || turn.stop != Stop::No {
             // The parser has advanced past requests that did not run, so reset it.
@@ -475,6 +482,14 @@ impl Connection {
     }
 }
 
+/// By how much to grow a full input buffer. Each step copies the buffer, but capacity counts as used memory and
+/// can cause evictions. The step is therefore 25%, unless the request is estimated to need more. An estimate can be
+/// far too high, so it counts only up to twice the length, or up to the connection's last large input.
+fn input_growth(length: usize, estimate: usize, last_large_input: usize) -> usize {
+    let target = estimate.saturating_add(estimate / 8).min(last_large_input).max(estimate.min(2 * length));
+    target.saturating_sub(length).max(length / 4)
+}
+
 /// Takes the buffer and clears it for reuse. An oversized buffer is freed.
 fn take_for_reuse(buffer: &mut Vec<u8>) -> Vec<u8> {
     let mut buffer = std::mem::take(buffer);
@@ -483,4 +498,28 @@ fn take_for_reuse(buffer: &mut Vec<u8>) -> Vec<u8> {
     }
     buffer.clear();
     buffer
+}
+
+#[cfg(test)]
+mod tests {
+    use super::input_growth;
+
+    #[test]
+    fn input_grows_beyond_a_quarter_only_as_far_as_the_estimate_is_plausible() {
+        for (estimate, last_large_input, growth) in [
+            (0, 0, 250),
+            (0, 50_000, 250),
+            (1600, 0, 600),
+            (usize::MAX, 0, 1000),
+            (usize::MAX, 50_000, 49_000),
+            (48_000, 50_000, 49_000),
+            (8000, 50_000, 8000),
+        ] {
+            assert_eq!(
+                input_growth(1000, estimate, last_large_input),
+                growth,
+                "{estimate}, {last_large_input}"
+            );
+        }
+    }
 }
