@@ -8,7 +8,6 @@ use super::snapshot_writer::SnapshotJob;
 use super::state_writer;
 use super::tls::Credentials;
 use crate::base::model::RunId;
-use crate::base::session::SessionId;
 use crate::data::store::garbage::Garbage;
 use crate::io::disk::aof::writer_file::WriterFile;
 use crate::io::disk::divergent;
@@ -17,7 +16,6 @@ use crate::io::process::clock;
 use crate::io::process::machine;
 use crate::io::process::memory_meter;
 use crate::io::secrets::acl_file;
-use crate::server::migrate::{MigrateRequest, MigrateTransport, Outcome};
 use crate::server::replication::divergent::Content;
 use crate::server::{Action, Input, Level};
 use slog::{debug, error, info, warn};
@@ -49,7 +47,6 @@ pub(super) struct Workers {
     /// Runs a function on every I/O thread.
     pub(super) on_io_threads: Box<dyn Fn(fn()) + Send>,
     pub(super) aclfile: Option<PathBuf>,
-    pub(super) migrate_transport: MigrateTransport,
     /// Whether to notify the service manager.
     pub(super) is_supervised: bool,
 }
@@ -92,9 +89,7 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
                 let _held = engine.server.lock();
                 std::thread::sleep(duration);
             }
-            Action::Migrate { session, errand } => {
-                migrate(engine, workers.migrate_transport.clone(), session, errand)
-            }
+            Action::Migrate { session, errand } => engine.start_transfer(session, errand),
             Action::Crash => machine::crash(logger),
             Action::AclFile { session, order } => {
                 let result = acl_file::execute(workers.aclfile.as_deref(), &order, logger);
@@ -144,19 +139,6 @@ pub(super) fn execute(engine: &Arc<Engine>, workers: &Workers, actions: Vec<Acti
         }
     }
     None
-}
-
-/// Starts its own thread, because tokio's blocking pool panics if the system refuses one.
-fn migrate(engine: &Arc<Engine>, transport: MigrateTransport, session: SessionId, request: MigrateRequest) {
-    let thread_engine = engine.clone();
-    let run = move || {
-        let outcome = transport(&request);
-        thread_engine.send_input(Input::Migrated { session, outcome });
-    };
-    if let Err(error) = std::thread::Builder::new().name("migrate".into()).spawn(run) {
-        let failed = Some(format!("IOERR cannot start the MIGRATE thread: {error}"));
-        engine.send_input(Input::Migrated { session, outcome: Outcome { failed, ..Outcome::default() } });
-    }
 }
 
 /// No request waits for this, because a missing file only makes the sentinels more careful.

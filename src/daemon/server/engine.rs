@@ -2,13 +2,15 @@
 //! call that leaves work for the server loop wakes the loop.
 
 use super::aof_writer::AofWriter;
+use super::migration::Transfers;
 use crate::base::config::server::ServerConfig;
 use crate::base::resp::{Batch, Limits};
 use crate::base::session::outbox::Hold;
-use crate::base::session::{GateDecision, Outbox, Refusal, SessionId, Turn};
+use crate::base::session::{GateDecision, Outbox, Refusal, SessionId, Stop, Turn};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::io::net::service::Service;
 use crate::io::process::clock;
+use crate::server::migrate::{MigrateRequest, MigrateTransport};
 use crate::server::{Gate, Input, Server};
 use parking_lot::Mutex;
 use slog::{Logger, error, warn};
@@ -29,6 +31,8 @@ pub(crate) struct Engine {
     pub(crate) gate: Arc<Gate>,
     /// Set before any request is served.
     pub(crate) log: OnceLock<AofWriter>,
+    /// Set before any request is served.
+    transfers: OnceLock<Arc<Transfers>>,
     /// Maximum size of one argument and of a whole request.
     bulk_bytes_max: AtomicUsize,
     request_bytes_max: AtomicUsize,
@@ -53,6 +57,7 @@ impl Engine {
             gate: server.gate(),
             server: Mutex::new(server),
             log: OnceLock::new(),
+            transfers: OnceLock::new(),
             bulk_bytes_max: AtomicUsize::new(0),
             request_bytes_max: AtomicUsize::new(0),
             keepalive_s: AtomicU64::new(0),
@@ -68,6 +73,23 @@ impl Engine {
     pub(crate) fn send_input(&self, input: Input) {
         self.inbox.lock().push(input);
         self.wakeup.notify_one();
+    }
+
+    /// The transfers of MIGRATE start and end without the loop, because waking it costs as much as a small transfer.
+    pub(super) fn run_transfers_with(self: &Arc<Self>, transport: MigrateTransport) {
+        let engine = Arc::downgrade(self);
+        let _ = self.transfers.set(Transfers::new(transport, move |session, outcome| {
+            if let Some(engine) = engine.upgrade() {
+                engine.with_server(|server, now| server.end_transfer(now, session, outcome));
+                engine.write_waiting();
+            }
+        }));
+    }
+
+    pub(super) fn start_transfer(&self, session: SessionId, request: MigrateRequest) {
+        if let Some(transfers) = self.transfers.get() {
+            transfers.start(session, request);
+        }
     }
 
     /// Runs `work` under the engine lock, and wakes the loop if that left work for it.
@@ -124,7 +146,18 @@ impl Service for Engine {
     }
 
     fn run(&self, id: SessionId, batch: &Batch, buffer: &[u8], out: &mut Vec<u8>) -> Turn {
-        self.with_server(|server, now| server.execute_batch(now, id, batch, buffer, &clock::mono, out))
+        let mut transfer = None;
+        let turn = self.with_server(|server, now| {
+            let turn = server.execute_batch(now, id, batch, buffer, &clock::mono, out);
+            if turn.stop == Stop::Blocked {
+                transfer = server.take_transfer();
+            }
+            turn
+        });
+        if let Some((session, request)) = transfer {
+            self.start_transfer(session, request);
+        }
+        turn
     }
 
     fn look_ahead(&self, first: SessionId, inputs: &[&[u8]]) {

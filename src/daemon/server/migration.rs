@@ -1,8 +1,10 @@
 //! Sends keys to another server for MIGRATE: all keys pipelined, one reply line per key. Runs on its own thread
-//! because it blocks on the network. Connections are reused, so that moving keys one by one does not use up ports.
+//! because it blocks on the network. Connections and the thread are reused, so that moving keys one by one is cheap
+//! and does not use up ports.
 
 use crate::base::model::Address;
 use crate::base::resp::Reply;
+use crate::base::session::SessionId;
 use crate::io::net::blocking::BlockingClient;
 use crate::io::net::tls::Connector;
 use crate::server::migrate::{MigrateRequest, MigrateTransport, Outcome};
@@ -10,6 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
@@ -18,6 +21,8 @@ const LINE_BYTES_MAX: usize = 4096;
 /// The limits on idle connections, as in Redis.
 const IDLE_CONNECTIONS_MAX: usize = 64;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
+/// For this long after its last reply, an open connection needs no round trip to show that it works.
+const PROVEN_TIME_MAX: Duration = Duration::from_millis(100);
 const CONNECTING: &str = "IOERR error or timeout connecting to the client";
 const WRITING: &str = "IOERR error or timeout writing to target instance";
 const READING: &str = "IOERR error or timeout reading to target instance";
@@ -35,6 +40,60 @@ struct Pool {
     idle: Mutex<Vec<Connection>>,
     idle_count: Arc<AtomicUsize>,
     cleaner: Once,
+}
+
+/// Receives the outcome of a transfer, on the thread that ran it.
+type Completion = Box<dyn Fn(SessionId, Outcome) + Send + Sync>;
+
+/// The threads that run transfers. A transfer never waits for another one, and one idle thread is kept.
+pub(super) struct Transfers {
+    transport: MigrateTransport,
+    complete: Completion,
+    idle: Mutex<Option<Sender<Job>>>,
+}
+
+struct Job {
+    session: SessionId,
+    request: MigrateRequest,
+    /// The only sender to the thread, which ends when it is dropped.
+    thread: Sender<Job>,
+}
+
+impl Transfers {
+    pub(super) fn new(
+        transport: MigrateTransport,
+        complete: impl Fn(SessionId, Outcome) + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        Arc::new(Transfers { transport, complete: Box::new(complete), idle: Mutex::default() })
+    }
+
+    /// Must not be called under the engine lock, because a failure to start completes the transfer at once.
+    pub(super) fn start(self: &Arc<Self>, session: SessionId, request: MigrateRequest) {
+        let idle = self.idle.lock().take();
+        let sent = idle.map_or_else(|| self.spawn(), Ok).and_then(|thread| {
+            let job = Job { session, request, thread: thread.clone() };
+            thread.send(job).map_err(|_| ErrorKind::BrokenPipe.into())
+        });
+        if let Err(error) = sent {
+            let failed = Some(format!("IOERR cannot start the MIGRATE thread: {error}"));
+            (self.complete)(session, Outcome { failed, ..Outcome::default() });
+        }
+    }
+
+    /// Starts its own thread, because tokio's blocking pool panics if the system refuses one.
+    fn spawn(self: &Arc<Self>) -> std::io::Result<Sender<Job>> {
+        let ((sender, jobs), transfers) = (channel(), self.clone());
+        std::thread::Builder::new().name("migrate".into()).spawn(move || {
+            for Job { session, request, thread } in jobs {
+                let outcome = (transfers.transport)(&request);
+                drop(request);
+                // The reply may cause the next MIGRATE at once, which must find this thread.
+                *transfers.idle.lock() = Some(thread);
+                (transfers.complete)(session, outcome);
+            }
+        })?;
+        Ok(sender)
+    }
 }
 
 /// `connector` returns the TLS connector, if any. It is called for each migration.
@@ -57,7 +116,10 @@ fn migrate(
     answers: &mut Vec<Option<String>>,
 ) -> Result<(), String> {
     // The preamble also tests an idle connection. No key has been sent yet, so a new one can take its place.
-    let reused = pool.take(request, connector.as_ref()).and_then(|idle| idle.prepare(request).ok());
+    let reused = pool.take(request, connector.as_ref()).and_then(|idle| match idle.is_ready_for(request) {
+        true => Some(idle),
+        false => idle.prepare(request).ok(),
+    });
     let mut connection = match reused {
         Some(connection) => connection,
         None => Connection::open(request, connector)?.prepare(request)?,
@@ -124,6 +186,14 @@ impl Connection {
         Ok(Connection { client, target, preamble, connector, used_at: Instant::now() })
     }
 
+    /// Whether the connection needs no preamble. A login is always repeated, because its password may have been revoked.
+    fn is_ready_for(&self, request: &MigrateRequest) -> bool {
+        request.preamble_answers == 1
+            && self.client.timeout() == request.timeout
+            && self.used_at.elapsed() < PROVEN_TIME_MAX
+            && self.client.is_open_and_silent()
+    }
+
     /// Sets the request's timeout, logs in and selects the database.
     fn prepare(mut self, request: &MigrateRequest) -> Result<Self, String> {
         self.client.set_timeout(request.timeout).map_err(|_| CONNECTING)?;
@@ -143,5 +213,44 @@ impl Connection {
             Ok(Reply::Error(why)) => Ok(Some(why.trim_end().to_owned())),
             _ => Err(READING.to_owned()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(keys: usize) -> MigrateRequest {
+        let (target, timeout) = (Address::new("target", 1), Duration::from_secs(1));
+        MigrateRequest {
+            target,
+            timeout,
+            preamble: Bytes::new(),
+            preamble_answers: 1,
+            request: Bytes::new(),
+            keys,
+        }
+    }
+
+    #[test]
+    fn idle_thread_is_reused_and_a_slow_transfer_delays_no_other() {
+        let (release, released) = channel::<()>();
+        let (released, (done, completed)) = (Mutex::new(released), channel());
+        let transport = Arc::new(move |request: &MigrateRequest| {
+            if request.keys > 1 {
+                released.lock().recv().unwrap();
+            }
+            Outcome::default()
+        });
+        let transfers = Transfers::new(transport, move |session, _| {
+            done.send((session, std::thread::current().id())).unwrap()
+        });
+        transfers.start(1, request(1));
+        let (_, first_thread) = completed.recv().unwrap();
+        transfers.start(2, request(2));
+        transfers.start(3, request(1));
+        assert_eq!(completed.recv().unwrap().0, 3);
+        release.send(()).unwrap();
+        assert_eq!(completed.recv().unwrap(), (2, first_thread));
     }
 }

@@ -217,6 +217,7 @@ pub(super) fn start_workers(
     let idle_connections = engine.server.lock().idle_migrate_connections();
     let carrier = migration::carrier(idle_connections, move || to_target.to_target());
     engine.server.lock().set_carrier(carrier.clone());
+    engine.run_transfers_with(carrier);
     let link = ReplicaLink::start(engine.clone(), move || to_master.to_master())
         .map_err(cannot_start("replication link"))?;
     let garbage = {
@@ -243,7 +244,6 @@ pub(super) fn start_workers(
         garbage,
         on_io_threads: Box::new(threads.everywhere()),
         aclfile: config.aclfile.as_ref().map(|path| config.dir.join(path)),
-        migrate_transport: carrier,
         is_supervised: config.stock.supervised != "no",
     })
 }

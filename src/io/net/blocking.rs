@@ -10,6 +10,8 @@ use crate::base::model::Address;
 use crate::base::resp::reply::BadReply;
 use crate::base::resp::{Reply, encode};
 use crate::base::stdx::byte_text;
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
 use socket2::Socket;
@@ -93,6 +95,16 @@ impl BlockingClient {
         self.timeout = timeout;
         self.transport.socket.set_read_timeout(Some(timeout))?;
         self.transport.socket.set_write_timeout(Some(timeout))
+    }
+
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    /// Whether the peer has neither closed the connection nor sent anything that is unread. Does not wait.
+    pub(crate) fn is_open_and_silent(&self) -> bool {
+        let peeked = recv(&self.transport.socket, &mut [0_u8; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT);
+        self.input.is_empty() && matches!(peeked, Err(Errno::AGAIN))
     }
 
     pub(crate) fn limit_replies(&mut self, bytes_max: usize) {

@@ -13,8 +13,8 @@ use crate::server::cluster::moves::{
     count_keys,
 };
 use crate::server::common::table::Run;
-use crate::server::migrate::{self, MigrateTransport, Migration, Outcome};
-use crate::server::{Level, Server, ServerRow};
+use crate::server::migrate::{self, MigrateRequest, MigrateTransport, Migration, Outcome};
+use crate::server::{Action, Level, Server, ServerRow};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
@@ -287,6 +287,20 @@ impl Server {
             self.run_data_command(now, migration.db, &[b"DEL", &sent.key]);
             Ok(())
         })
+    }
+
+    /// Takes the transfer that the last request asked for, so that the caller can start it.
+    pub(crate) fn take_transfer(&mut self) -> Option<(SessionId, MigrateRequest)> {
+        match self.cx.actions.pop_if(|action| matches!(action, Action::Migrate { .. }))? {
+            Action::Migrate { session, errand } => Some((session, errand)),
+            _ => None,
+        }
+    }
+
+    /// Like `Input::Migrated`, but leaves the resulting actions to the loop.
+    pub(crate) fn end_transfer(&mut self, now: Now, session: SessionId, outcome: Outcome) {
+        self.migrated(now, session, outcome);
+        self.end_of_turn(now);
     }
 
     /// Handles the result of a transfer and replies to the session.
