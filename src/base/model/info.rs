@@ -21,7 +21,10 @@ impl InfoWriter {
     }
 
     pub fn field(&mut self, name: &str, value: impl Display) -> &mut Self {
-        let _ = write!(self.text, "{name}:{value}\r\n");
+        self.text.push_str(name);
+        self.text.push(':');
+        let _ = write!(self.text, "{value}");
+        self.text.push_str("\r\n");
         self
     }
 

@@ -4,6 +4,8 @@
 //! counter of all growth since then, and scans again only when the two together exceed the limit.
 
 use super::{Class, Close, Hub, Session, SessionId};
+use crate::base::stdx::time::{Duration, Instant};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,6 +17,10 @@ const SUBSCRIPTION_OVERHEAD_BYTES: usize = 350;
 /// A scan needs at least this fraction of the limit in growth, or usage just below the limit would cause one
 /// scan per request.
 const SCAN_GROWTH_DIVISOR: usize = 128;
+
+/// With more sessions, INFO reports a sum that is up to `REPORTED_AGE_MAX` old, as Redis always does.
+const SUMMED_SESSIONS_MAX: usize = 100;
+const REPORTED_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Memory for one watched key. The session and the index each store its name.
 pub(crate) fn watch_bytes(key: &[u8]) -> usize {
@@ -73,6 +79,14 @@ pub(super) struct ClientMemory {
     scanned_total: usize,
     /// Evicted sessions whose connections still hold their memory.
     evicted: BTreeMap<SessionId, usize>,
+    reported: Mutex<Option<(Instant, MemoryTotals)>>,
+}
+
+/// The memory of all sessions except the running one, without their fixed part.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MemoryTotals {
+    pub replicas: u64,
+    pub clients: u64,
 }
 
 impl ClientMemory {
@@ -82,6 +96,23 @@ impl ClientMemory {
 }
 
 impl Hub {
+    pub(crate) fn memory_totals(&self) -> MemoryTotals {
+        let mut totals = MemoryTotals::default();
+        for session in self.others() {
+            let total =
+                if session.class == Class::Replica { &mut totals.replicas } else { &mut totals.clients };
+            *total += (session.memory_bytes() - size_of::<Session>()) as u64;
+        }
+        totals
+    }
+
+    /// Like [`Hub::memory_totals`], but frequent calls do not each visit thousands of sessions.
+    pub(crate) fn recent_memory_totals(&self, now: Instant) -> MemoryTotals {
+        let mut reported = self.memory.reported.lock();
+        reported.take_if(|(at, _)| self.len() <= SUMMED_SESSIONS_MAX || now.since(*at) >= REPORTED_AGE_MAX);
+        reported.get_or_insert_with(|| (now, self.memory_totals())).1
+    }
+
     /// Memory that evicted clients are about to release.
     pub(crate) fn evicted_client_bytes(&self) -> usize {
         self.memory.evicted.values().sum()
@@ -148,5 +179,40 @@ impl Hub {
             closed.push(session.peer_text());
         }
         closed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::session::{HubSettings, PortCallbacks};
+    use crate::base::stdx::time::Now;
+
+    #[test]
+    fn reported_totals_are_exact_for_few_sessions_and_at_most_a_second_old_for_many() {
+        for (sessions, age_ms, is_exact) in [(100, 0, true), (101, 999, false), (101, 1000, true)] {
+            let settings = HubSettings {
+                mode: "standalone",
+                version: String::new(),
+                protected_mode: false,
+                clients_max: sessions,
+                output_bytes_max: [0; 3],
+                output_soft: Default::default(),
+                databases: 1,
+                port: PortCallbacks::default(),
+            };
+            let (mut hub, address) = (Hub::new(settings, None), ([127, 0, 0, 1], 5).into());
+            for _ in 0..sessions {
+                hub.open(Now::at_millis(0), address, address, Arc::default()).unwrap();
+            }
+            let before = hub.recent_memory_totals(Instant::ZERO);
+            hub.others().next().unwrap().outbox.note_input(5000);
+            let after = hub.recent_memory_totals(Instant::from_millis(age_ms));
+            assert_eq!(
+                after.clients - before.clients,
+                if is_exact { 5000 } else { 0 },
+                "{sessions}, {age_ms}"
+            );
+        }
     }
 }

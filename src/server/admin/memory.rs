@@ -3,8 +3,9 @@
 use crate::base::model::info::InfoWriter;
 use crate::base::resp::Writer;
 use crate::base::resp::command::prelude::*;
+use crate::base::session::Session;
 use crate::base::session::client::unknown_subcommand;
-use crate::base::session::{Class, Session};
+use crate::base::session::memory::MemoryTotals;
 use crate::base::stdx::number::parse_i64;
 use crate::base::stdx::time::Now;
 use crate::data::commands::CommandError;
@@ -57,12 +58,11 @@ struct MemoryUsage {
 
 impl MemoryUsage {
     fn of(cx: &Context, memory: &Memory, overhead: &Overhead) -> Self {
-        let used = memory.used_bytes(cx);
-        let (mut replicas, mut clients) = (0, 0);
-        for session in cx.hub.others() {
-            let total = if session.class == Class::Replica { &mut replicas } else { &mut clients };
-            *total += (session.memory_bytes() - size_of::<Session>()) as u64;
-        }
+        MemoryUsage::with_sessions(cx, memory, overhead, cx.hub.memory_totals())
+    }
+
+    fn with_sessions(cx: &Context, memory: &Memory, overhead: &Overhead, sessions: MemoryTotals) -> Self {
+        let (used, MemoryTotals { replicas, clients }) = (memory.used_bytes(cx), sessions);
         MemoryUsage {
             used,
             peak: memory.eviction().peak_bytes.max(used),
@@ -115,8 +115,8 @@ pub(crate) fn human(bytes: u64) -> String {
     format!("{:.2}{}", bytes as f64 / unit, UNITS[power - 1])
 }
 
-pub(crate) fn info(cx: &Context, memory: &Memory, overhead: &Overhead, out: &mut InfoWriter) {
-    let account = MemoryUsage::of(cx, memory, overhead);
+pub(crate) fn info(cx: &Context, memory: &Memory, overhead: &Overhead, now: Now, out: &mut InfoWriter) {
+    let account = MemoryUsage::with_sessions(cx, memory, overhead, cx.hub.recent_memory_totals(now.mono));
     let machine = memory.eviction().machine_bytes;
     let max = cx.config.memory.max_bytes;
     let garbage = cx.keyspace.garbage_counters();

@@ -226,7 +226,7 @@ type Section = fn(&Server, Now, &mut InfoWriter);
 const SECTIONS: &[(&str, Section)] = &[
     ("server", |s, now, out| info::server(&s.cx, &s.process, s.shutdown.left_ms(now.mono), now, out)),
     ("clients", clients),
-    ("memory", |s, _, out| memory::info(&s.cx, &s.memory, &s.overhead(), out)),
+    ("memory", |s, now, out| memory::info(&s.cx, &s.memory, &s.overhead(), now, out)),
     ("persistence", |server, now, out| server.persistence.info(&server.cx, now, out)),
     ("stats", |s, now, out| {
         info::stats(&s.cx, &s.memory, s.migrations.idle_connection_count(), now, out);
