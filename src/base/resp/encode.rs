@@ -16,6 +16,9 @@ pub enum Protocol {
 /// Strings of at least this size reserve their full length up front.
 const LARGE_BYTES: usize = 16 << 10;
 
+/// Room that is reserved behind a reply of several megabytes.
+const FOLLOWING_BYTES: usize = 5 << 18;
+
 /// Writes replies of one session.
 pub struct Writer<'a> {
     out: &'a mut Vec<u8>,
@@ -148,6 +151,8 @@ impl<'a> Writer<'a> {
     /// Makes room for strings of these lengths, as far as the size limit allows.
     pub(crate) fn reserve_bulks(&mut self, lengths: impl Iterator<Item = usize>) {
         let bytes = lengths.fold(0_usize, |sum, length| sum.saturating_add(length + 32));
+        // The socket does not take a huge reply at once. Without room for the following replies, it would be copied.
+        let bytes = bytes.saturating_add(if bytes > 4 * FOLLOWING_BYTES { FOLLOWING_BYTES } else { 0 });
         let _ = self.out.try_reserve(bytes.min(self.bytes_max.saturating_sub(self.out.len())));
     }
 

@@ -196,7 +196,8 @@ impl Connection {
             return self.discard_input();
         }
         if !self.out.is_empty() {
-            if !self.can_run_with_unsent_replies(service) {
+            // Making room moves the unsent replies, which is wasted if the socket has only become writable.
+            if !self.wants_turn(service) {
                 return Ok(());
             }
             if self.written > self.out.len() / 2 {
