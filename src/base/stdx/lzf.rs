@@ -130,6 +130,16 @@ impl Default for Compressor {
 }
 
 impl Compressor {
+    /// Runs `work` with a compressor that behaves like a new one. Clearing a new table would cost more than compressing
+    /// a small value, so each thread keeps one.
+    pub(crate) fn with_reused<R>(work: impl FnOnce(&mut Compressor) -> R) -> R {
+        thread_local!(static SPARE: std::cell::Cell<Option<Compressor>> = const { std::cell::Cell::new(None) });
+        let mut compressor = SPARE.take().unwrap_or_default();
+        let result = work(&mut compressor);
+        SPARE.set(Some(Compressor { out: Vec::new(), failures: 0, ..compressor }));
+        result
+    }
+
     /// Like `pack`, but also returns `None` without trying if recent strings were incompressible.
     pub(crate) fn pack_if_promising(&mut self, bytes: &[u8], bytes_max: usize) -> Option<&[u8]> {
         self.failures = self.failures.saturating_add(1);
@@ -176,7 +186,7 @@ impl Compressor {
             };
             let limit = (bytes.len() - at).min(REFERENCE_BYTES_MAX);
             let count = 3 + common_prefix(&bytes[from + 3..], &bytes[at + 3..]).min(limit - 3);
-            self.put_run(&bytes[run..at]);
+            self.put_run_of(&bytes[run..], at - run);
             self.put_reference(at - from - 1, count - 2);
             if self.out.len() > bytes_max {
                 break;
@@ -194,6 +204,19 @@ impl Compressor {
             return None;
         }
         (self.out.len() <= bytes_max).then_some(&self.out[..])
+    }
+
+    /// Writes the first `length` bytes. Most runs are short, and a copy of fixed size needs no call.
+    #[inline]
+    fn put_run_of(&mut self, bytes: &[u8], length: usize) {
+        match bytes.first_chunk::<16>() {
+            Some(chunk) if (1..=chunk.len()).contains(&length) => {
+                self.out.push(length as u8 - 1);
+                self.out.extend_from_slice(chunk);
+                self.out.truncate(self.out.len() - chunk.len() + length);
+            }
+            _ => self.put_run(&bytes[..length]),
+        }
     }
 
     #[inline]

@@ -58,8 +58,11 @@ impl Lengths {
         for (i, x) in a.iter().enumerate() {
             let (done, next) = lengths.cells.split_at_mut((i + 1) * row);
             let (above, here) = (&done[i * row..], &mut next[..row]);
-            for (j, y) in b.iter().enumerate() {
-                here[j + 1] = if x == y { above[j] + 1 } else { above[j + 1].max(here[j]) };
+            // Reading the cell to the left from memory would make each step wait for the previous store.
+            let mut left = 0;
+            for (((cell, &diagonal), &up), y) in here[1..].iter_mut().zip(above).zip(&above[1..]).zip(b) {
+                left = up.max(diagonal + u32::from(x == y)).max(left);
+                *cell = left;
             }
         }
         Ok(lengths)

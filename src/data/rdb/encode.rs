@@ -85,6 +85,11 @@ pub(super) fn put_value(out: &mut Output, value: &Value, kind: u8) {
             }
         }
         Value::ZSet(zset) if zset.is_small() => {
+            if let Some(packed) = zset.packed_as_in_redis() {
+                let mut bytes = Vec::new();
+                packed.write(&mut bytes);
+                return out.put_string(&bytes);
+            }
             let mut elements = Elements::default();
             zset.visit_members(0..zset.len(), false, |member, score| {
                 elements.push_element(member);

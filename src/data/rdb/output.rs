@@ -138,7 +138,7 @@ impl Output {
         if plain.long.is_empty() {
             plain.bytes
         } else {
-            plain.pack(&mut Compressor::default(), &mut PieceEncoder::default(), &mut || ())
+            Compressor::with_reused(|packer| plain.pack(packer, &mut PieceEncoder::default(), &mut || ()))
         }
     }
 

@@ -371,7 +371,13 @@ impl Registers {
 
     /// Stores the registers in a HyperLogLog that has been merged into them.
     pub(crate) fn store(&self, bytes: &mut Vec<u8>, sparse_max: usize) -> Result<(), Corrupt> {
-        for (index, value) in self.iter().enumerate().filter(|&(_, value)| value > 0) {
+        // Raising a sparse register searches the whole string, so those that stay the same are skipped.
+        let mut old = Registers::default();
+        if !is_dense(bytes) {
+            old.merge(bytes)?;
+        }
+        let is_raised = |&(index, value): &(usize, u8)| value > 0 && value > old.0[index % 4][index / 4];
+        for (index, value) in self.iter().enumerate().filter(is_raised) {
             if is_dense(bytes) {
                 write_dense(&self.0, &mut bytes[HEADER_BYTES..]);
                 break;

@@ -7,6 +7,7 @@ use super::defrag::{Cycle, Defrag};
 
 const HEAD_BYTES: usize = 6;
 const END: u8 = 0xff;
+const SHORT_BYTES_MAX: usize = 16;
 
 /// One element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +69,14 @@ pub(super) fn write_elements(elements: &[u8], back_bytes: usize, out: &mut Vec<u
     let (mut rest, mut count) = (elements, 0usize);
     while let Some(length) = encoded_bytes(rest) {
         let (element, behind) = rest.split_at(length);
-        out.extend_from_slice(element);
+        match rest.first_chunk::<SHORT_BYTES_MAX>() {
+            // A copy of fixed size needs no call.
+            Some(chunk) if length <= SHORT_BYTES_MAX => {
+                out.extend_from_slice(chunk);
+                out.truncate(out.len() - SHORT_BYTES_MAX + length);
+            }
+            _ => out.extend_from_slice(element),
+        }
         match length {
             0..=127 => out.push(length as u8),
             _ => out.extend_from_slice(back_length(length, &mut [0; 5])),

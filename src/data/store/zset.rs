@@ -449,6 +449,16 @@ impl ZSet {
         }
     }
 
+    /// The packed members and scores if they are encoded as in Redis, which stores other scores than integers as text.
+    pub(crate) fn packed_as_in_redis(&self) -> Option<&Packed> {
+        let Repr::Small(small) = &self.0 else { return None };
+        let mut elements = small.elements();
+        while let (Some(_member), Some(score)) = (elements.next(), elements.next()) {
+            score.integer()?;
+        }
+        Some(small)
+    }
+
     /// Whether the set uses the packed encoding.
     pub fn is_small(&self) -> bool {
         matches!(self.0, Repr::Small(_))
