@@ -2,6 +2,7 @@
 
 A shape is a command template. A word that starts with `$` is one of PLACEHOLDERS, and `$name*10` is ten different ones.
 `$dump` is the server's own DUMP of the first key, `$cursor` makes a full iteration, and `$target` is another server's port.
+`$limit` is a little more than the server's used memory.
 """
 
 import dataclasses
@@ -28,6 +29,8 @@ class Shape:
     once_per_key: bool = False
     # The operation deletes the data set, which is then loaded again.
     reloads: bool = False
+    # Valkey has the command, but not one of its options.
+    redis_only: bool = False
 
 
 @dataclasses.dataclass(frozen=True)
@@ -128,6 +131,7 @@ PLACEHOLDERS: dict[str, Callable[[DataSet, int], Word]] = {
     "small": lambda data, n: f"small:{n % data.small_keys}",
     "copy": lambda data, n: f"copy:{n % data.keys}",
     "newkey": lambda data, n: f"new:{n}",
+    "long": lambda data, n: "x" * 5000,
     "keyvalue": lambda data, n: data.element(0) if n % 2 else f"key:{n // 2 % data.keys}",
     "element": lambda data, n: data.element(data.index(n)),
     "new": lambda data, n: data.element(1_000_000 + n),
@@ -189,6 +193,12 @@ KEYSPACE = [
     *shapes("DEL $key*100; UNLINK $key*100", after="MSET $keyvalue*200"),
     Shape("FLUSHDB SYNC", reloads=True),
     Shape("FLUSHALL ASYNC", reloads=True),
+]
+# About the first 40 keys of a batch fit, and each further one evicts another.
+EVICTION = [
+    Shape("SET $newkey $long EX 9000", f"CONFIG SET maxmemory-policy {policy} maxmemory $limit",
+          "CONFIG SET maxmemory 0 maxmemory-policy noeviction; DEL $newkey", f"{policy} with few volatile keys")
+    for policy in ("volatile-lru", "volatile-ttl", "volatile-random")
 ]
 EXPIRY = [
     *shapes("GET $key; TTL $key; PTTL $key; EXPIRETIME $key; PEXPIRETIME $key; EXPIRE $key 9000"),
@@ -289,9 +299,9 @@ STREAM = [
     *on_copy("XTRIM $copy MAXLEN $half; XGROUP DESTROY $copy group; XGROUP DELCONSUMER $copy group first", once_per_key=True),
 ]
 MANY_GROUPS = [
-    Shape("XADD $key MAXLEN 1 ACKED * field $new", note="read by all groups"),
+    Shape("XADD $key MAXLEN 1 ACKED * field $new", note="read by all groups", redis_only=True),
     Shape("XADD $key MAXLEN 1 ACKED * field $new", "XGROUP CREATE $key late 0", "XGROUP DESTROY $key late; XTRIM $key MAXLEN 1",
-          "unread by one group"),
+          "unread by one group", redis_only=True),
 ]
 SORT = shapes("SORT $key; SORT $key BY weight:* GET # STORE out")
 SERVER = shapes("PING; INFO clients; INFO; CLIENT LIST; CONFIG GET maxmemory; CONFIG GET *max*")
@@ -314,6 +324,7 @@ SUITES: list[tuple[list[DataSet], list[Shape]]] = [
     ([DataSet("string", 2, length=length) for length in (100, 1000)], shapes("LCS $key*2; LCS $key*2 LEN")),
     ([DataSet("string", 20_000, length=0)], COUNTER),
     ([DataSet("string", keys) for keys in (10_000, 100_000)], KEYSPACE),
+    ([DataSet("string", 100_000)], EVICTION),
     ([DataSet("string with TTL", keys) for keys in (10_000, 100_000)], EXPIRY),
     ([DataSet("bitmap", 30, length=length) for length in (100, 12_000, 120_000)], BITMAP),
     ([DataSet("HyperLogLog", 14, size) for size in (100, 1000, 10_000)], HYPERLOGLOG),
@@ -321,6 +332,7 @@ SUITES: list[tuple[list[DataSet], list[Shape]]] = [
     (collections("list", 0), SORT),
     (short_and_long("hash"), HASH + COLLECTION),
     (short_and_long("hash with TTL"), FIELD_EXPIRY + ANY_TYPE),
+    ([DataSet(kind, 20, 500) for kind in ("hash", "hash with TTL")], shapes("HRANDFIELD $key -1000; HRANDFIELD $key 100")),
     (short_and_long("set") + collections("set", 0), SET + COLLECTION),
     ([DataSet("set", 2, size, length, small_keys=200) for size in (2000, 20_000) for length in (SHORT, 0)], MANY_SETS),
     (short_and_long("zset"), ZSET + COLLECTION),
