@@ -115,21 +115,21 @@ fn migrate(
     connector: Option<Arc<Connector>>,
     answers: &mut Vec<Option<String>>,
 ) -> Result<(), String> {
+    let mut idle = pool.take(request, connector.as_ref());
+    if let Some(ready) = idle.take_if(|idle| idle.is_ready_for(request)) {
+        let started = Instant::now();
+        match ready.transfer(request, answers) {
+            // The target was about to close the connection. As in Redis, a timeout is not retried.
+            Err(_) if answers.is_empty() && started.elapsed() < request.timeout / 2 => {}
+            result => return result.map(|connection| pool.put(connection)),
+        }
+    }
     // The preamble also tests an idle connection. No key has been sent yet, so a new one can take its place.
-    let reused = pool.take(request, connector.as_ref()).and_then(|idle| match idle.is_ready_for(request) {
-        true => Some(idle),
-        false => idle.prepare(request).ok(),
-    });
-    let mut connection = match reused {
+    let connection = match idle.and_then(|idle| idle.prepare(request).ok()) {
         Some(connection) => connection,
         None => Connection::open(request, connector)?.prepare(request)?,
     };
-    // Writing all keys first cannot deadlock: the replies are short and fit in the socket buffer.
-    connection.client.send_bytes(&request.request).map_err(|_| WRITING)?;
-    for _ in 0..request.keys {
-        answers.push(connection.read_reply()?);
-    }
-    pool.put(connection);
+    pool.put(connection.transfer(request, answers)?);
     Ok(())
 }
 
@@ -206,6 +206,19 @@ impl Connection {
         Ok(self)
     }
 
+    fn transfer(
+        mut self,
+        request: &MigrateRequest,
+        answers: &mut Vec<Option<String>>,
+    ) -> Result<Self, String> {
+        // Writing all keys first cannot deadlock: the replies are short and fit in the socket buffer.
+        self.client.send_bytes(&request.request).map_err(|_| WRITING)?;
+        for _ in 0..request.keys {
+            answers.push(self.read_reply()?);
+        }
+        Ok(self)
+    }
+
     /// Returns the text of an error reply, and `None` for a status reply.
     fn read_reply(&mut self) -> Result<Option<String>, String> {
         match self.client.read() {
@@ -230,6 +243,36 @@ mod tests {
             request: Bytes::new(),
             keys,
         }
+    }
+
+    #[test]
+    fn transfer_is_repeated_if_the_target_closes_a_reused_connection() {
+        use std::io::{BufRead, BufReader, Write};
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let request = MigrateRequest {
+            target: Address::new("127.0.0.1", listener.local_addr().unwrap().port()),
+            timeout: Duration::from_secs(60),
+            preamble: Bytes::from_static(b"SELECT\n"),
+            request: Bytes::from_static(b"RESTORE\n"),
+            ..request(1)
+        };
+        // Each connection answers two requests, and closes when the third arrives.
+        let target = std::thread::spawn(move || {
+            for socket in listener.incoming().take(2).map(Result::unwrap) {
+                for (index, _) in BufReader::new(&socket).lines().take(3).enumerate() {
+                    if index < 2 {
+                        (&socket).write_all(b"+OK\r\n").unwrap();
+                    }
+                }
+            }
+        });
+        let transport = carrier(Arc::default(), || None);
+        for _ in 0..2 {
+            let outcome = transport(&request);
+            assert_eq!((outcome.answers, outcome.failed), (vec![None], None));
+        }
+        drop(transport);
+        target.join().unwrap();
     }
 
     #[test]
