@@ -55,13 +55,16 @@ ALLOWANCES = (
         1,
         "a master without a lease cannot answer the write that ends a job, and RQ quits on any error or close during a job",
     ),
-    Allowance(
-        "stock",
-        "celery",
-        "split-brain",
-        EXITS,
-        0.2,
-        "a master that is cut off for more than 5 s answers NOREPLICAS, on which Celery exits",
+    # With the same min-replicas-to-write under Redis Sentinel, each worker exits in every event. The bound is a third of that.
+    *(
+        Allowance("stock", library, event, (measure,), workers / 3, "a master without replicas answers NOREPLICAS, on which Celery exits")
+        for library, measure, workers in (
+            ("celery", "exits", 2),
+            ("celery", "idle exits", 1),
+            ("celery-5.5", "exits", 1),
+            ("celery-5.5", "idle exits", 1),
+        )
+        for event in ("partition", "split-brain")
     ),
     Allowance(
         "stock",

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from fleets import SENTINEL_PORT, Fleet
 from machines import Lab, Machine
 from proxy_service import PORT, WAIT_S, ProxyService
-from wire import GROUP, PASSWORD, ask
+from wire import GROUP, PASSWORD, Connection, ask
 from workload import LIBRARIES, PRODUCER, Workload
 
 STEP_TIMEOUT_S = 180
@@ -19,6 +19,8 @@ LEAD_S = (0.3, 0.8)
 # The time that a crash or a partition lasts after the new master is published.
 FAULT_TAIL_S = 1
 OUTAGE_S = WAIT_S + 5
+# The time for a worker to acknowledge the last job.
+ACKNOWLEDGEMENT_S = 3
 
 
 @dataclass(frozen=True)
@@ -183,6 +185,10 @@ class Trial:
             ended_at = time.monotonic()
             while any(workload.may_redeliver(time.monotonic() - ended_at) for workload in self.workloads):
                 time.sleep(1)
+            time.sleep(ACKNOWLEDGEMENT_S)
+            master = Connection(self.fleet.address(self.fleet.master()), 10, PASSWORD)
+            for workload in self.workloads:
+                workload.read_unacknowledged(master)
         finally:
             self.ended.set()
             for workload in self.workloads:

@@ -1,17 +1,21 @@
 """One producer, a busy worker and an idle worker of each library, and what became of them and of their jobs."""
 
+import base64
 import collections
 import contextlib
+import json
 import resource
 import signal
 import subprocess
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from applications import Journal
 from libraries import HERE, LAUNCHER, PYTHON, PYTHON_CELERY_5_5, kill
 from machines import Machine
+from wire import Connection
 
 PRODUCER, BUSY, IDLE = "producer", "busy", "idle"
 # A process counts as hung after this long without progress on a healthy group.
@@ -34,11 +38,19 @@ class Library:
     redelivery_s: int = 3
     # Each has one worker, whose role has the same name.
     queues: tuple[str, ...] = (BUSY, IDLE)
+    # Reads the jobs that the library will deliver again, but only long after the run has ended.
+    unacknowledged: Callable[[Connection], set[int]] = lambda _: set()
+
+
+def unacknowledged_tasks(database: Connection) -> set[int]:
+    """Celery delivers these again after its visibility timeout of an hour."""
+    messages = (json.loads(entry)[0] for entry in database.call("HVALS", "unacked"))
+    return {json.loads(base64.b64decode(message["body"]))[0][0] for message in messages}
 
 
 def celery(python: str) -> Library:
     worker = ["-m", "celery", "--app=celery_app", "worker", "--concurrency=1", "--queues={}", "--hostname={}@workers"]
-    return Library([python, "-m", "celery_app", PRODUCER], [python, *worker], job_ms=25)
+    return Library([python, "-m", "celery_app", PRODUCER], [python, *worker], job_ms=25, unacknowledged=unacknowledged_tasks)
 
 
 def node(file: str) -> Library:
@@ -79,8 +91,9 @@ class Workload:
 
     def __init__(self, name: str, machine: Machine, environment: list[str]) -> None:
         self.name, self.library, self.machine = name, LIBRARIES[name], machine
+        self.database = list(LIBRARIES).index(name)
         self.journal = Journal(Path(machine.lab.dir, f"{name}.journal"))
-        variables = {"JOURNAL": self.journal.path, "DATABASE": list(LIBRARIES).index(name), "JOB_MS": self.library.job_ms}
+        variables = {"JOURNAL": self.journal.path, "DATABASE": self.database, "JOB_MS": self.library.job_ms}
         self.launcher = [*LAUNCHER, "PYTHONFAULTHANDLER=1", *environment, *(f"PROOF_{key}={value}" for key, value in variables.items())]
         self.processes: dict[str, subprocess.Popen] = {}
         # The number of the current event, from 1.
@@ -95,6 +108,7 @@ class Workload:
         # The queues that have yet to run a job from number `first_probe` on.
         self.unproven: set[str] = set()
         self.first_probe, self.hangs_at = 0, 0.0
+        self.unacknowledged: set[int] = set()
 
     def start(self, role: str) -> None:
         command = self.library.producer if role == PRODUCER else [word.replace("{}", role) for word in self.library.worker]
@@ -172,6 +186,10 @@ class Workload:
     def may_redeliver(self, waited_s: float) -> bool:
         return waited_s < self.library.redelivery_s and not all(self.runs().values())
 
+    def read_unacknowledged(self, master: Connection) -> None:
+        master.call("SELECT", self.database)
+        self.unacknowledged = self.library.unacknowledged(master)
+
     def counts(self) -> dict[int, collections.Counter[str]]:
         """The measures of each event."""
         counts = collections.defaultdict(collections.Counter)
@@ -179,7 +197,9 @@ class Workload:
             counts[event][measure] += 1
             counts[event]["idle exits"] += measure == "exits" and role != BUSY
         for number, runs in self.runs().items():
-            counts[self.jobs[number][0]].update(jobs=1, lost=int(runs == 0), repeated=int(runs > 1))
+            # If a master loses the acknowledgement of a job that has run, the job runs again later.
+            repeats = runs > 1 or (runs == 1 and number in self.unacknowledged)
+            counts[self.jobs[number][0]].update(jobs=1, lost=int(runs == 0), repeated=int(repeats))
         for number, *_ in self.journal.lines["error"]:
             counts[self.jobs[int(number)][0]]["refused"] += 1
         return counts
