@@ -443,9 +443,7 @@ fn is_unchanged_master(view: &GroupView, info: &InstanceInfo) -> bool {
 mod tests {
     use super::*;
 
-    #[test]
-    fn late_fence_reply_from_earlier_failover_is_ignored() {
-        let [master, replica] = [1, 2].map(|port| Address::new("h", port));
+    fn attempt(master: &Address, began_at: Instant) -> FailoverAttempt {
         let failover = Failover {
             epoch: 15,
             uncounted: false,
@@ -464,7 +462,25 @@ mod tests {
             equals: BTreeMap::new(),
             stages: BTreeMap::new(),
         };
-        let mut attempt = FailoverAttempt::new(&failover, Instant::ZERO, Duration::ZERO);
+        FailoverAttempt::new(&failover, began_at, Duration::ZERO)
+    }
+
+    #[test]
+    fn only_an_info_that_follows_this_attempts_pause_has_the_final_offset() {
+        let at = Instant::from_millis;
+        // When the pause and the last answered INFO were sent, and from when an INFO counts.
+        for (pause, last_info, since) in [(20, 19, Some(20)), (20, 20, Some(25)), (9, 8, None)] {
+            let mut attempt = attempt(&Address::new("h", 1), at(10));
+            let info = InstanceInfo::read("run_id:aa\r\nrole:master\r\n", at(last_info), 1).unwrap();
+            attempt.record_pause_reply(at(25), at(pause), Some(&info), &Reply::Bulk("OK".into()));
+            assert_eq!(attempt.switchover.pause.shown_since(), since.map(at), "{pause} {last_info}");
+        }
+    }
+
+    #[test]
+    fn late_fence_reply_from_earlier_failover_is_ignored() {
+        let [master, replica] = [1, 2].map(|port| Address::new("h", port));
+        let mut attempt = attempt(&master, Instant::ZERO);
         let info = InstanceInfo::read("run_id:aa\r\nrole:slave\r\n", Instant::ZERO, 1).unwrap();
         let [node, none] = ["node", ""].map(|text| Reply::Bulk(text.into()));
         let offset = |offset| Reply::Integer(offset);
