@@ -368,13 +368,18 @@ impl FailoverAttempt {
         };
         // A frozen stock master starts yet another replication ID, but replicas and their snapshots may keep this one.
         let uncommitted = master.history.clone().filter(|history| !view.group.has_had(history));
-        if let Some(history) = uncommitted
-            && master.holds(view.group).is_some()
-            && !view.group.bundled
+        let shared = match (view.group.bundled, master.holds(view.group)) {
+            (false, Some(_)) if view.master_info().is_some_and(InstanceInfo::is_frozen) => {
+                Some(master.offset)
+            }
+            // Hello messages raise the offset of a server without a state file, although it has none of our stream.
+            (true, None | Some(0)) if master.offset > 0 && master.keys == 0 => Some(0),
+            _ => None,
+        };
+        if let Some((history, up_to)) = uncommitted.zip(shared)
             && view.feature_level >= IDENTITY_LEVEL
-            && view.master_info().is_some_and(InstanceInfo::is_frozen)
         {
-            let branch = Ancestor::new(history, master.offset);
+            let branch = Ancestor::new(history, up_to);
             out.propose(Decision::Branch { group: view.group.name.clone(), branch });
         }
         let swap_advice = misplaced::swap_advice(view.group, view.registry).unwrap_or_default();

@@ -184,13 +184,15 @@ pub(crate) fn record_master_identity(view: &GroupView, out: &mut Output) {
         let committed = view.group.history.clone();
         let before = info.history2.clone();
         let before = before.map(|before| committed.filter(|_| !first).unwrap_or(before));
+        let previous = info.history2.as_ref().filter(|_| bundled && !first);
+        let up_to = previous.and_then(|id| view.group.share(id, info.offset2)).unwrap_or(info.offset2);
         out.propose(Decision::Identity {
             group: view.group.name.clone(),
             epoch: view.group.epoch,
             run_id: run_id.clone(),
             history: history.clone(),
             bundled,
-            before: before.map(|history| Ancestor::new(history, info.offset2)),
+            before: before.map(|history| Ancestor::new(history, up_to)),
         });
     }
 }
