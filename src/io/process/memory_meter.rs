@@ -87,9 +87,6 @@ pub fn take_peak_bytes() -> u64 {
 pub(crate) const SMALL_HEAP_ENV: [(&str, &str); 2] =
     [("MIMALLOC_PURGE_DELAY", "0"), ("MIMALLOC_ALLOW_THP", "0")];
 
-// Referencing the crate links its symbols into users of this library.
-use mimalloc as _;
-
 unsafe extern "C" {
     fn mi_collect(force: bool);
     safe fn mi_version() -> c_int;

@@ -1,5 +1,6 @@
 //! Services that every daemon process needs: logging, signals, clocks, systemd and memory accounting.
 
+pub mod allocator;
 pub(crate) mod log_lines;
 pub mod logging;
 pub(crate) mod machine;
