@@ -49,8 +49,9 @@ impl<N: Copy + Send + Sync + 'static> Ready<N> {
     pub(crate) fn poll(&self, context: &mut Context<'_>, numbers: &mut Vec<N>) -> Poll<()> {
         let mut inner = self.inner.lock();
         for waker in inner.woken.drain(..) {
-            // Cleared before the socket is polled, so that a later event wakes it again.
-            waker.is_queued.store(false, Ordering::Release);
+            // Cleared before the socket is polled, so that a later event wakes it again. A swap also makes the
+            // event of a wake that found the flag set visible to this thread.
+            waker.is_queued.swap(false, Ordering::AcqRel);
             numbers.push(waker.number);
         }
         if !inner.task.as_ref().is_some_and(|task| task.will_wake(context.waker())) {
