@@ -18,16 +18,18 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 CLONE_NEWNET = 0x40000000
 HOST_LIFETIME_SECONDS = 1800
+# The units of the daemons under test, as patterns for systemctl.
+UNITS = "'vedette-*' 'redis-*'"
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-def wait_until(what, condition, seconds=90):
+def wait_until(what, condition, seconds=90, interval=0.1):
     """Returns the first true result of `condition`."""
     deadline = time.monotonic() + seconds
     while not (result := condition()):
         if time.monotonic() > deadline:
             raise AssertionError(f"not within {seconds} s: {what}")
-        time.sleep(0.1)
+        time.sleep(interval)
     print(f"ok: {what}")
     return result
 
@@ -51,6 +53,13 @@ def blocks(page, heading, wanted="sh"):
     return found
 
 
+def previous_program():
+    """The program of the last release: PREVIOUS_BIN, or else a build. Call it before a fleet takes the network away."""
+    commit = (ROOT / "tests/released/commits").read_text().split()[-1]
+    build = [ROOT / "tests/tools/released-binary", commit]
+    return os.environ.get("PREVIOUS_BIN") or subprocess.check_output(build, text=True).strip()
+
+
 def _ip(arguments):
     subprocess.run(["ip", *arguments.split()], check=True)
 
@@ -69,7 +78,7 @@ def _find_systemd(pid):
 class Host:
     """One machine. Commands run as root in its home directory, which the scenario sees as `home`."""
 
-    def __init__(self, number, shared):
+    def __init__(self, number, shared, lifetime):
         self.number = number
         self.name = f"host{number}"
         self.address = f"10.0.0.{number}"
@@ -82,7 +91,7 @@ class Host:
         self._ready = shared / f"ready-{number}"
         self._log = shared / f"sandbox-{number}.log"
         idle = f"touch /mnt/shared/{self._ready.name}; exec sleep infinity"
-        command = [ROOT / "tests/systemd/sandbox", "--share", shared, shared / "units", str(HOST_LIFETIME_SECONDS)]
+        command = [ROOT / "tests/systemd/sandbox", "--share", shared, shared / "units", str(lifetime)]
         with self._log.open("w") as log:
             self._sandbox = subprocess.Popen([*command, "sh", "-c", idle], cwd=ROOT, stdout=log, stderr=log)
 
@@ -91,7 +100,8 @@ class Host:
         assert self._ready.exists(), self._log.read_text()
         self._pid = _find_systemd(self._sandbox.pid)
         assert self._pid, f"the systemd of {self.name} was not found"
-        _ip(f"link add {self.name} type veth peer name eth0 netns {self._pid}")
+        # A host that is rebuilt keeps its MAC address, which the others still have in their caches.
+        _ip(f"link add {self.name} type veth peer name eth0 address 02:00:00:00:00:{self.number:02x} netns {self._pid}")
         _ip(f"link set {self.name} master bridge0 up")
         names = "".join(f"{host.address} {host.name}\n" for host in hosts)
         self.write("/etc/hosts", f"127.0.0.1 localhost\n::1 localhost\n{names}")
@@ -153,30 +163,34 @@ class Host:
         self.run("install -m 755 /mnt/shared/vedette /usr/bin/vedette", quiet=True)
 
     def power_off(self):
-        """Disconnects the host and kills its Vedette units. Its files stay."""
+        """Disconnects the host and kills its daemons. Its files stay."""
+        self.disconnect()
+        self.run(f"systemctl kill --signal KILL {UNITS} || true; systemctl stop {UNITS}", quiet=True)
+
+    def disconnect(self):
         _ip(f"link set {self.name} down")
-        self.run("systemctl kill --signal KILL 'vedette-*' || true; systemctl stop 'vedette-*'", quiet=True)
 
     def reconnect(self):
         _ip(f"link set {self.name} up")
 
     def power_on(self):
-        """Reconnects the host and starts the Vedette units that are enabled, as a boot does."""
+        """Reconnects the host and starts the units that are enabled, as a boot does."""
         self.reconnect()
-        self.run("cd /etc/systemd/system/multi-user.target.wants; systemctl start vedette-*", quiet=True)
+        self.run("cd /etc/systemd/system/multi-user.target.wants; systemctl start *", quiet=True)
 
     def journal(self, lines=60):
-        return self.attempt(f"journalctl --no-pager -o short-precise -n {lines} -u 'vedette-*'").stdout
+        return self.attempt(f"journalctl --no-pager -o short-precise -n {lines} -u 'vedette-*' -u 'redis-*'").stdout
 
 
 class Fleet:
     """A context manager that boots the hosts, and prints their journals if the scenario fails.
 
     The binary is /mnt/shared/vedette on every host, and also /usr/bin/vedette unless `binary` is false.
-    `machines` are the `hosts` and `spare` further ones, which `install` leaves alone.
+    `machines` are the `hosts` and `spare` further ones, which `install` leaves alone. Each ends after `lifetime` seconds.
     """
 
-    def __init__(self, count=3, binary=True, spare=0):
+    def __init__(self, count=3, binary=True, spare=0, lifetime=HOST_LIFETIME_SECONDS):
+        self._lifetime = lifetime
         self._count = count
         self._binary = binary
         self._spare = spare
@@ -196,7 +210,7 @@ class Fleet:
             (self.shared / "units").mkdir()
             shutil.copy(os.environ["VEDETTE_BIN"], self.shared / "vedette")
             for number in range(1, self._count + self._spare + 1):
-                self.machines.append(Host(number, self.shared))
+                self.machines.append(Host(number, self.shared, self._lifetime))
             self.hosts = self.machines[: self._count]
             for host in self.machines:
                 host._connect(self.machines)
@@ -218,6 +232,22 @@ class Fleet:
         for host in self.machines:
             host._stop()
         shutil.rmtree(self.shared)
+
+    def boot(self, number):
+        """A further machine without the program. The others know it only by its address."""
+        host = Host(number, self.shared, self._lifetime)
+        self.machines.append(host)
+        host._connect(self.machines)
+        return host
+
+    def discard(self, host):
+        """Ends a machine and deletes its files, so that `boot` can use its number again."""
+        _ip(f"link delete {host.name}")
+        host._stop()
+        self.machines.remove(host)
+        shutil.rmtree(host.home)
+        for path in (host._ready, host.home.parent / host.address, host.home.parent / host.address6):
+            path.unlink()
 
     def install(self, options="", names=None, program="vedette"):
         """Runs `vedette init OPTIONS` on the first host, installs each folder, and waits for `vedette status`.

@@ -16,7 +16,7 @@ import time
 from datetime import datetime
 
 import rotation
-from harness import ROOT, Fleet, blocks, wait_until
+from harness import Fleet, blocks, previous_program, wait_until
 from hosts import PAGE, master_host
 from rotation import Application, status
 
@@ -85,12 +85,6 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def log_message(self, *_):
         pass
-
-
-def previous_program():
-    commit = (ROOT / "tests/released/commits").read_text().split()[-1]
-    build = [ROOT / "tests/tools/released-binary", commit]
-    return os.environ.get("PREVIOUS_BIN") or subprocess.check_output(build, text=True).strip()
 
 
 @contextlib.contextmanager

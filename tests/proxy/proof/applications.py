@@ -11,6 +11,7 @@ once the file PROOF_STOP exists. The lines of a journal are:
     stopped               the last write has returned
 
 The applications in ../recipes are Sentinel clients if PROOF_GROUP is set. PROOF_HOST then lists the sentinels, separated by commas.
+With PROOF_CA and PROOF_SENTINEL_PASSWORD, those for Node.js use TLS and log in to the sentinels.
 They use the database PROOF_DATABASE, and a job takes PROOF_JOB_MS. In the role `producer`, they enqueue a job for each line
 `QUEUE ID` on standard input, and record `ack ID` or `error ID TEXT`.
 """

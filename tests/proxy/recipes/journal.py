@@ -5,11 +5,12 @@ import os
 import signal
 import sys
 import time
+from urllib.parse import quote
 
 PASSWORD, PORT, GROUP = os.environ["PROOF_PASSWORD"], int(os.environ["PROOF_PORT"]), os.environ.get("PROOF_GROUP")
 HOSTS = os.environ["PROOF_HOST"].split(",")
 DATABASE = int(os.environ.get("PROOF_DATABASE", "0"))
-URL = ";".join(f"{'sentinel' if GROUP else 'redis'}://:{PASSWORD}@{host}:{PORT}/{DATABASE}" for host in HOSTS)
+URL = ";".join(f"{'sentinel' if GROUP else 'redis'}://:{quote(PASSWORD, safe='')}@{host}:{PORT}/{DATABASE}" for host in HOSTS)
 JOB_SECONDS = int(os.environ.get("PROOF_JOB_MS", "0")) / 1000
 
 

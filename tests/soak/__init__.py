@@ -1,0 +1,1 @@
+"""One fleet that ages. `run` describes it."""

@@ -1,0 +1,54 @@
+"""What must be in force on the fleet. The steps change it as the manual promises, and the checks compare it with every server."""
+
+import copy
+from dataclasses import dataclass, field
+
+GROUP = "mymaster"
+SERVER_PORT, SENTINEL_PORT, HOST_PROXY_PORT = 6379, 26379, 6378
+REPLICATION_USER = "replicator"
+# The data settings that the steps change, and their values in the form of CONFIG GET.
+SETTINGS = {
+    "maxmemory": ["536870912", "1073741824", "2147483648"],
+    "maxmemory-samples": ["3", "7", "10"],
+    "slowlog-max-len": ["32", "64", "256"],
+    "notify-keyspace-events": ["xE", "eE"],
+}
+
+
+@dataclass(frozen=True)
+class Logins:
+    """What the applications are configured with."""
+
+    data_password: str
+    sentinel_password: str
+    ca: str
+
+
+@dataclass(frozen=True)
+class User:
+    password: str
+    keys: str
+    is_enabled: bool = True
+
+
+@dataclass
+class Contents:
+    """What a backup carries."""
+
+    # The lists of the client that have been judged. Nothing writes to them any more.
+    lists: dict[str, list[str]] = field(default_factory=dict)
+    users: dict[str, User] = field(default_factory=dict)
+    # The overrides of `vedette config set`.
+    settings: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass
+class Model(Contents):
+    # What the servers' files define.
+    file_users: set[str] = field(default_factory=set)
+    file_settings: dict[str, str] = field(default_factory=dict)
+    down_after_ms: int = 2000
+    backup: Contents | None = None
+
+    def contents(self) -> Contents:
+        return copy.deepcopy(Contents(self.lists, self.users, self.settings))
