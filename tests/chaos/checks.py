@@ -137,8 +137,3 @@ def fences_reused(history):
             place += 1
         faults += record[2] <= highest
     return faults
-
-
-def vanished(before, now):
-    """Keys of earlier rounds that were there when those were judged."""
-    return sum(max(0, count - now.get(name, 0)) for name, count in before.items())

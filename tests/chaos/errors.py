@@ -4,7 +4,6 @@ An error record is ["refused" or "failed", reason, None, invoked, returned, "may
 each request that did not get a normal reply.
 """
 
-import bisect
 from collections import Counter
 
 KINDS = ("refused", "failed")
@@ -18,26 +17,6 @@ def count(history):
         reasons = Counter(record[1] for record in history if record[0] == kind)
         found[kind], found[kind + "_by"] = reasons.total(), dict(reasons)
     return found
-
-
-def by_fault(history, faults):
-    """Error records by the name of the last fault that began before the request ended. `faults`: (time, name), in order."""
-    starts = [start for start, _ in faults]
-    names = ["before the first fault"] + [name for _, name in faults]
-    found = {name: [] for name in names}
-    for record in history:
-        if record[0] in KINDS:
-            found[names[bisect.bisect_right(starts, record[4])]].append(record)
-    return found
-
-
-def add(counts):
-    """The sum of several results of `count`."""
-    total = {}
-    for kind in KINDS:
-        reasons = sum((Counter(found[kind + "_by"]) for found in counts), Counter())
-        total[kind], total[kind + "_by"] = reasons.total(), dict(reasons)
-    return total
 
 
 def compare(results):

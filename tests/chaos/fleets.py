@@ -1,7 +1,6 @@
 """Three data servers and three sentinels of one system, each on a machine of its own, and two machines of
 clients; what watches them; and what they hold in the end. Knows nothing of the faults."""
 
-import collections
 import http.server
 import json
 import os
@@ -216,32 +215,20 @@ class Fleet:
         return all(link.get("master_link_status") == "up" and link.get("master_host") == master.ip for link in links)
 
     def holds(self, round_name="0"):
-        """What the master holds of that round's clients, as checks.py wants it, and how many keys of each round."""
+        """What the master holds of that round's clients, as checks.py wants it."""
         connection = Connection(self.address(self.master()), 20, PASSWORD)
         try:
-            keys, rounds, cursor = set(), collections.Counter(), "0"
+            keys, cursor = set(), "0"
             while True:
                 cursor, some = connection.call("SCAN", cursor, "COUNT", 1000)
-                rounds.update(key.split(":")[0] for key in some if ":" in key)
                 keys.update(key for key in some if key.startswith(round_name + ":"))
                 if cursor == "0":
                     break
             return {
-                "keys": keys, "rounds": rounds,
+                "keys": keys,
                 "lists": {key: connection.call("LRANGE", key, 0, -1) for key in keys if ":list:" in key},
                 "counters": {key: connection.call("GET", key) for key in keys if ":counter:" in key},
             }
-        finally:
-            connection.close()
-
-    def delete_round(self, round_name):
-        """Takes the keys of that round's clients away."""
-        keys = list(self.holds(round_name)["keys"])
-        connection = Connection(self.address(self.master()), 20, PASSWORD)
-        try:
-            for begin in range(0, len(keys), 1000):
-                connection.call("DEL", *keys[begin:begin + 1000])
-            connection.call("WAIT", len(self.data) - 1, 10000)
         finally:
             connection.close()
 

@@ -1,4 +1,4 @@
-"""All that is judged of a fleet's clients and watcher, for `run` and `soak` alike; checks.py says how."""
+"""All that is judged of a fleet's clients and watcher; checks.py says how."""
 
 import checks
 import errors

@@ -12,7 +12,6 @@ import fleets
 import masters
 import promises
 import tables
-import usage
 import world
 
 
@@ -34,10 +33,6 @@ class Losses(unittest.TestCase):
         whole = {"keys": {"set:c1:1", "setw:c1:1"}, "lists": {"list:c1": ["1"]}, "counters": {"counter:c1": "7"}}
         self.assertEqual(checks.losses(history, whole), (4, 0, 3, 0))
         self.assertEqual(checks.losses(history, {"keys": {"setw:c1:1"}, "lists": {}, "counters": {"counter:c1": "5"}}), (4, 2, 3, 3))
-
-    def test_what_was_judged_stays(self):
-        self.assertEqual(checks.vanished({"0": 5, "1": 7}, {"0": 5, "1": 9, "2": 1}), 0)
-        self.assertEqual(checks.vanished({"0": 5, "1": 7}, {"1": 6}), 6)
 
     def test_lists_keep_order_and_hold_nothing_twice(self):
         history = [record("push", "list:c1", number, 0, 1) for number in (1, 2, 3)]
@@ -225,12 +220,7 @@ class ClientErrors(unittest.TestCase):
     def test_errors_are_counted_once_and_by_reason(self):
         found = errors.count(self.history)
         self.assertEqual(found, {"refused": 3, "refused_by": {"READONLY": 2, "MISCONF": 1}, "failed": 1, "failed_by": {"timeout": 1}})
-        self.assertEqual(errors.describe(errors.add([found, found]), "refused"), "6 (READONLY 4, MISCONF 2)")
-
-    def test_an_error_belongs_to_the_last_fault_before_it_ended(self):
-        found = errors.by_fault(self.history, [(4, "kill"), (6.5, "flap"), (8, "planned"), (10, "kill")])
-        self.assertEqual({fault: [r[4] for r in records] for fault, records in found.items()},
-                         {"before the first fault": [2], "kill": [6, 12], "flap": [7], "planned": []})
+        self.assertEqual(errors.describe(found, "refused"), "3 (READONLY 2, MISCONF 1)")
 
     def test_more_errors_than_redis_sentinel_fail_the_run(self):
         for bundled in (True, False):
@@ -266,17 +256,6 @@ class ClientErrors(unittest.TestCase):
         for deadline, missing in ((None, 0), (11, 0), (9, 1)):
             state.failover_deadline = deadline
             self.assertEqual(masters.failover_faults(Masters.samples, state.expected_failovers(1, 1))[1], missing)
-
-
-class Needs(unittest.TestCase):
-    def test_a_leak_is_named_and_a_sawtooth_is_not(self):
-        def hour(name, needs):
-            return [(second, name, needs(second)) for second in range(0, 3600, 10)]
-
-        level = hour("d1", lambda second: (30000 + second % 300 * 30, 20, second * 500, second % 300 << 14))
-        self.assertEqual(usage.grown(level), [])
-        leaking = hour("s1", lambda second: (20000 + second * 3, 20 + second // 100, second ** 2, second << 10))
-        self.assertEqual(usage.grown(level + leaking), ["%s of s1" % title for title, _, _ in usage.LEVELS])
 
 
 if __name__ == "__main__":

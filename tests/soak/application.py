@@ -24,6 +24,8 @@ PROXY_WAIT_S = 30
 SENTINEL_CLIENT = "bullmq"
 LIBRARIES = (SENTINEL_CLIENT, "celery", "rq")
 JOB_INTERVAL_MS, PROBE_INTERVAL_MS = 1500, 1000
+# The lines at the end of a log that have the cause of an exit.
+LAST_LINES = 100
 
 
 def through_own_proxy(site: Site) -> Connection:
@@ -142,10 +144,10 @@ class Application:
             for workload in self._running:
                 workload.begin_event(0)
 
-    def failures(self, may_close_connections: bool) -> list[str]:
+    def failures(self, may_close_connections: bool, refusals: tuple[str, ...]) -> list[str]:
         """The processes that have exited or hung since the last call.
 
-        The busy workers of Celery and RQ exit if their connection is closed at certain moments of a job, with any server.
+        With any server, a worker of Celery or RQ exits on an error reply, and a busy one can exit if its connection is closed.
         """
         self._run_a_job(self._running)
         self.resume_jobs()
@@ -153,7 +155,11 @@ class Application:
         found = []
         for workload in self._workloads:
             for _, role, measure in workload.failures:
-                if may_close_connections and (role, measure) == (BUSY, "exits") and workload.name in EXIT_DURING_JOB:
+                # tests/workers ends the log of each process that it replaces with such a line.
+                log = Path(self._machine.lab.dir, f"{workload.name}-{role}.log").read_text().split(": the process above ")[-2]
+                last_lines = "".join(log.splitlines()[-LAST_LINES:])
+                has_cause = (may_close_connections and role == BUSY) or any(code in last_lines for code in refusals)
+                if measure == "exits" and role != PRODUCER and workload.name in EXIT_DURING_JOB and has_cause:
                     self.tolerated_exits += 1
                 else:
                     found.append(f"{workload.name} {role} {measure}")

@@ -91,9 +91,9 @@ def host_differences(context: Context, host: Host) -> list[str]:
         found = [repr(error)]
     status = site.status(host)
     (group,) = status["groups"]
-    members = {it["address"] for it in (group["master"], *group["replicas"])}
-    if members != {f"{it.address}:{SERVER_PORT}" for it in site.hosts} or len(status["peers"]) != len(site.hosts) - 1:
-        found.append(f"the sentinel has the servers {members} and the peers {[peer['address'] for peer in status['peers']]}")
+    members = {it["address"] for it in (group["master"], *group["replicas"], *status["peers"])} | {f"{host.address}:{SENTINEL_PORT}"}
+    if members != {f"{it.address}:{port}" for it in site.hosts for port in (SERVER_PORT, SENTINEL_PORT)}:
+        found.append(f"the sentinel has the members {sorted(members)}")
     if group["down_after_ms"] != site.model.down_after_ms:
         found.append(f"down-after is {group['down_after_ms']}")
     return [f"{host.address}: {text}" for text in found]
@@ -128,7 +128,7 @@ def check_step(context: Context) -> list[str]:
     """Returns the kinds of alert that have paged."""
     context.site.wait_until_healthy()
     context.client.wait_for_writes()
-    failures = context.application.failures(context.expected.may_close_connections)
+    failures = context.application.failures(context.expected.may_close_connections, context.expected.refusals)
     assert not failures, f"workers have failed: {failures}"
     assert not context.client.refused_logins, f"the client's logins were refused: {context.client.refused_logins[:5]}"
     judge_period(context)

@@ -30,6 +30,8 @@ class Expected:
     fault_at: float = math.inf
     # Whether docs/proxy.md allows the application's proxy to close connections.
     may_close_connections: bool = False
+    # The codes with which a master may refuse the workers' writes.
+    refusals: tuple[str, ...] = ()
 
 
 @dataclass

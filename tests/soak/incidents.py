@@ -31,11 +31,16 @@ def expect(context: Context, forecast: Json, paging: Paging) -> None:
     context.expected = Expected(paging, at_risk, may_close_connections=not is_hidden and forecast["outcome"] not in ("no-effect", "pause"))
 
 
-def suffer(context: Context, lost: list[Host], inject: Callable[[], object]) -> None:
-    """Causes a fault that makes the servers of these hosts useless, and checks the forecast and the page."""
+def suffer(context: Context, lost: list[Host], inject: Callable[[], object], refusals: tuple[str, ...] = ()) -> None:
+    """Causes a fault that makes the servers of these hosts useless, and checks the forecast and the page.
+
+    A stock master on one of them answers writes with `refusals` until it is replaced.
+    """
     site, forecast = context.site, read_forecast(context, lost)
     master, witness = site.master(), site.others(*lost)[0]
     expect(context, forecast, Paging.ALWAYS)
+    if context.installation.is_stock and master in lost:
+        context.expected.refusals = refusals
     inject()
     context.expected.fault_at = time.monotonic()
     wait_until("the incident pages", context.pager.has_paged_for_problem, seconds=60)
@@ -104,11 +109,11 @@ def partition(context: Context, role: str) -> None:
 def split(context: Context, role: str) -> None:
     """A host is cut off from the other hosts, but not from the applications."""
     host = context.choose(role)
-    suffer(context, [host], lambda: machine.block(host, context.site.others(host)))
+    suffer(context, [host], lambda: machine.block(host, context.site.others(host)), ("NOREPLICAS",))
     recover(context, [Fault([host], REPAIR_NETWORK, lambda: machine.unblock(host))])
 
 
 def fill_disk(context: Context, role: str) -> None:
     host = context.choose(role)
-    suffer(context, [host], lambda: machine.fill_disk(host))
+    suffer(context, [host], lambda: machine.fill_disk(host), ("MISCONF",))
     recover(context, [Fault([host], REPAIR_DISK, lambda: machine.free_disk(host))])

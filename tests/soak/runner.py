@@ -87,7 +87,7 @@ class Run:
             is_upgraded |= name == UPGRADE
             if is_upgraded:
                 self._resources.check_step(context.site.hosts)
-            notes = f"; paged: {', '.join(pages)}" * bool(pages) + "; a busy worker exited" * (context.application.tolerated_exits > exits)
+            notes = f"; paged: {', '.join(pages)}" * bool(pages) + "; a worker exited, as expected" * (context.application.tolerated_exits > exits)
             self.report(f"step {len(self._played)}, {name}, {time.monotonic() - began:.0f} s{notes}")
 
     def _finish(self, context: Context) -> None:
@@ -125,5 +125,5 @@ class Run:
             for line in self._resources.summary():
                 self.report(line)
             exits = context.application.tolerated_exits
-            self.report(f"passed {len(self._played)} steps with seed {self._seed}; {exits} busy workers exited on a closed connection")
+            self.report(f"passed {len(self._played)} steps with seed {self._seed}; {exits} expected exits of Celery or RQ workers")
             return True
