@@ -22,6 +22,12 @@ impl Event<'_> {
         self.name != "xsetid" && !self.name.starts_with("xgroup-")
     }
 
+    /// Whether this change of a group can give its blocked consumers entries or an error. Any other retry would be
+    /// wasted, and would create a deleted consumer again.
+    pub(crate) fn may_wake_consumers(&self) -> bool {
+        matches!(self.name, "xgroup-destroy" | "xgroup-setid" | "xgroup-release")
+    }
+
     /// Whether this is the event for the old name or database of a key that moved.
     pub(crate) fn is_move_source(&self) -> bool {
         matches!(self.name, "rename_from" | "move_from")

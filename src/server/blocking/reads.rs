@@ -1,7 +1,7 @@
 //! Blocking XREAD and XREADGROUP. They run as data commands first. With BLOCK and nothing to read, they wait
 //! for their keys, with each `$` resolved to the stream's current last ID.
 
-use super::Blocking;
+use super::{Blocking, ReadyKey};
 use crate::base::resp::Argv;
 use crate::base::stdx::time::Now;
 use crate::data::commands::CommandError;
@@ -26,6 +26,24 @@ impl Blocking {
             }
         }
         ready.iter().for_each(|(db, key)| self.signal(*db, key));
+    }
+
+    /// Reduces the retry of an XREADGROUP to the ready key if that stream has nothing to deliver. One entry wakes all
+    /// consumers of its group, and all but the first would otherwise read each of their streams in vain.
+    pub(crate) fn narrow_group_read(&self, cx: &Context, now: Now, ready: &ReadyKey, argv: &mut Argv<'_>) {
+        let keys = read::key_positions(&argv[..]);
+        // Current Redis serves the consumer now from any other stream that has changed.
+        if keys.len() < 2 || (self.has_ready() && cx.config.compatibility.has_latest_forms()) {
+            return;
+        }
+        let Some(Value::Stream(stream)) = cx.keyspace.get(ready.db, &ready.key) else { return };
+        let is_in_vain = ReadRequest::parse(&argv[..], true)
+            .is_ok_and(|request| request.has_nothing_to_deliver(stream, now.wall.as_millis()));
+        if is_in_vain && let Some(at) = argv[keys.clone()].iter().position(|&key| key == &*ready.key) {
+            let key_and_id = [argv[keys.start + at], argv[keys.end + at]];
+            argv.truncate(keys.start);
+            argv.extend(key_and_id);
+        }
     }
 }
 

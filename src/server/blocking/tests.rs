@@ -1,7 +1,12 @@
 //! Tests of the component alone.
 
 use super::*;
+use crate::base::config::server::compatibility::Compatibility;
+use crate::base::resp::Argv;
 use crate::base::stdx::time::Duration;
+use crate::data::store::stream::group::Group;
+use crate::data::store::stream::node::NodeLimits;
+use crate::data::store::{Stream, StreamId, Value};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -49,6 +54,34 @@ fn missing_key_retries_only_consumers_of_groups() {
     let retries = std::iter::from_fn(|| blocking.next_retry(&cx.keyspace, &mut ready));
     assert_eq!(retries.map(|retry| retry.id).collect::<Vec<_>>(), [first, second]);
     assert!(!blocking.has_ready());
+}
+
+#[test]
+fn consumer_reads_all_its_streams_only_if_it_may_get_a_reply() {
+    let (whole, narrow) =
+        ("XREADGROUP GROUP g c BLOCK 0 STREAMS a b > >", "XREADGROUP GROUP g c BLOCK 0 STREAMS b >");
+    let entry = StreamId::new(1, 0);
+    for (compatibility, group, last_id, changed, want) in [
+        (Compatibility::Default, "g", entry, "b", narrow),
+        (Compatibility::Default, "g", entry, "ba", narrow),
+        (Compatibility::Latest, "g", entry, "b", narrow),
+        (Compatibility::Latest, "g", entry, "ba", whole),
+        (Compatibility::Default, "g", StreamId::ZERO, "b", whole),
+        (Compatibility::Default, "other", entry, "b", whole),
+    ] {
+        let (mut blocking, mut cx, mut stream) =
+            (Blocking::default(), Context::for_test(), Stream::default());
+        cx.config.compatibility = compatibility;
+        stream.push(entry, &[b"f", b"v"], NodeLimits { bytes: 0, entries: 4 });
+        stream.add_group(group.as_bytes(), Group::new(last_id, None));
+        cx.keyspace.insert(0, b"b", Value::Stream(Box::new(stream)), None);
+        block(&mut blocking, &mut cx, READ_GROUP, whole);
+        changed.bytes().for_each(|key| blocking.signal(0, &[key]));
+        let ready = blocking.next_ready().unwrap();
+        let mut argv: Argv<'_> = whole.split(' ').map(str::as_bytes).collect();
+        blocking.narrow_group_read(&cx, cx.started, &ready, &mut argv);
+        assert_eq!(argv.join(&b' '), want.as_bytes(), "{compatibility:?}, {group}, {last_id}, {changed}");
+    }
 }
 
 #[test]

@@ -132,7 +132,10 @@ impl Server {
         let mut out = Writer::new(&mut reply, protocol);
         let (is_nested, writes) = (self.begin_deferred_recording(id), self.propagation.writes);
         let key = ready.key.clone();
-        let argv = kind.retry_argv(&argv, &key, self.cx.config.compatibility.has_latest_forms());
+        let mut argv = kind.retry_argv(&argv, &key, self.cx.config.compatibility.has_latest_forms());
+        if kind == (Kind::Read { group: true }) {
+            self.blocking.narrow_group_read(&self.cx, now, ready, &mut argv);
+        }
         let result = self.try_without_blocking(now, ready.db, kind, &argv, &mut out);
         let is_served = ready.complete_retry(&self.cx, kind, &argv, result, &mut out);
         if self.propagation.is_recording {

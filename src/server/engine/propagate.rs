@@ -273,8 +273,7 @@ impl Server {
             });
             if is_new || event.changes_value() {
                 self.touch(event.db, event.key);
-            } else if event.name != "xgroup-delconsumer" {
-                // Wake blocked consumers, whose group may have been destroyed. A retry would create a deleted one again.
+            } else if event.may_wake_consumers() {
                 self.blocking.signal(event.db, event.key);
             }
             publish_event(&self.cx, event.class, event.name, event.db, event.key);

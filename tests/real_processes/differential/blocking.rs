@@ -77,6 +77,7 @@ const SCENARIOS: &[&str] = &[
     "FLUSHDB; +a",
     "XGROUP DESTROY a g; +b",
     "XGROUP DELCONSUMER a g one; +a",
+    "XGROUP DELCONSUMER a g one; XGROUP CREATECONSUMER a g new; XGROUP CREATE a other $",
     // type changes
     "SET a x; +b",
     "SET b x; +a",

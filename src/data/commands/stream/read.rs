@@ -87,6 +87,16 @@ impl<'a> ReadRequest<'a> {
         Some((self.group?.0, self.min_idle_ms?))
     }
 
+    /// Whether the group exists in `stream` and has neither a new nor a claimable entry for this request.
+    pub(crate) fn has_nothing_to_deliver(&self, stream: &Stream, now_ms: u64) -> bool {
+        let Some((name, _)) = self.group else { return false };
+        stream.group(name).is_some()
+            && !can_serve(stream, From::New, self.group)
+            && self
+                .min_idle_ms
+                .is_none_or(|min_idle_ms| !stream.may_have_claimable(name, now_ms, min_idle_ms))
+    }
+
     /// `latest_now_ms` is the current time if the errors are to be those of current Redis.
     fn parse_with_forms(
         argv: &'a [&'a [u8]],
