@@ -27,6 +27,18 @@ fn allow_more(wire: &mut Wire, bytes: u64) -> u64 {
     max
 }
 
+/// From its first value and its number of arguments, the request seems to have 100 MB.
+#[test]
+fn earlier_large_request_does_not_enlarge_the_input_buffer_of_a_small_one() {
+    let server = Process::vedette(&[]);
+    let mut wire = server.connect();
+    assert_eq!(wire.ask(&["EXISTS", &"k".repeat(12 << 20)]), Reply::Integer(0));
+    allow_more(&mut wire, 4 << 20);
+    let body = "v".repeat(50_000);
+    let request = [vec!["HSET", "page", "body", &body], ["tag", "x"].repeat(2000)].concat();
+    assert_eq!(wire.ask(&request), Reply::Integer(2));
+}
+
 #[test]
 fn evictions_keep_used_memory_at_maxmemory_and_reach_the_replica() {
     let master = Process::vedette(&["--maxmemory-policy", "allkeys-lru"]);

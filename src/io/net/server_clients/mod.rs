@@ -57,8 +57,8 @@ pub(super) struct Connection {
     parser: Parser,
     /// A partial request, or complete requests that cannot run yet.
     input: Vec<u8>,
-    /// The length of `input` when it last exceeded `IDLE_BYTES_MAX` and a batch ran.
-    last_large_input: usize,
+    /// The length of `input` when the last batch ran.
+    last_input: usize,
     /// Follows `input`.
     read_ahead: ReadAhead,
     /// The capacity of `input`, `read_ahead` and `parser` that was last reported to the outbox.
@@ -155,7 +155,7 @@ impl Connection {
             waker,
             parser: Parser::default(),
             input: Vec::new(),
-            last_large_input: 0,
+            last_input: 0,
             read_ahead: ReadAhead::default(),
             reported_input_capacity: 0,
             out: Vec::new(),
@@ -319,9 +319,8 @@ impl Connection {
         let needed = if announced > 0 { announced } else { READ_BYTES / 2 };
         if room < needed {
             let estimate = if self.authenticated { self.parser.estimated_request_bytes() } else { 0 };
-            self.input.reserve_exact(
-                announced.max(input_growth(length, estimate, self.last_large_input)) + READ_BYTES,
-            );
+            self.input
+                .reserve_exact(announced.max(input_growth(length, estimate, self.last_input)) + READ_BYTES);
         }
     }
 
@@ -409,9 +408,7 @@ impl Connection {
             self.prefixes.push_back((earlier, hold));
         }
         self.gated = Hold::join(self.gated, turn.gated);
-        if self.input.len() > IDLE_BYTES_MAX {
-            self.last_large_input = self.input.len();
-        }
+        self.last_input = self.input.len();
         self.input.drain(..batch.bytes_of(turn.executed));
         if turn.executed < batch.len() || turn.stop != Stop::No {
             // The parser has advanced past requests that did not run, so reset it.
@@ -485,9 +482,9 @@ impl Connection {
 
 /// By how much to grow a full input buffer. Each step copies the buffer, but capacity counts as used memory and
 /// can cause evictions. The step is therefore 25%, unless the request is estimated to need more. An estimate can be
-/// far too high, so it counts only up to twice the length, or up to the connection's last large input.
-fn input_growth(length: usize, estimate: usize, last_large_input: usize) -> usize {
-    let target = estimate.saturating_add(estimate / 8).min(last_large_input).max(estimate.min(2 * length));
+/// far too high, so it counts only up to twice the length, or up to the size of the connection's previous batch.
+fn input_growth(length: usize, estimate: usize, last_input: usize) -> usize {
+    let target = estimate.saturating_add(estimate / 8).min(last_input).max(estimate.min(2 * length));
     target.saturating_sub(length).max(length / 4)
 }
 
@@ -507,7 +504,7 @@ mod tests {
 
     #[test]
     fn input_grows_beyond_a_quarter_only_as_far_as_the_estimate_is_plausible() {
-        for (estimate, last_large_input, growth) in [
+        for (estimate, last_input, growth) in [
             (0, 0, 250),
             (0, 50_000, 250),
             (1600, 0, 600),
@@ -516,11 +513,7 @@ mod tests {
             (48_000, 50_000, 49_000),
             (8000, 50_000, 8000),
         ] {
-            assert_eq!(
-                input_growth(1000, estimate, last_large_input),
-                growth,
-                "{estimate}, {last_large_input}"
-            );
+            assert_eq!(input_growth(1000, estimate, last_input), growth, "{estimate}, {last_input}");
         }
     }
 }
