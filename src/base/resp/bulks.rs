@@ -4,6 +4,7 @@
 //! The output is identical to calling [`Writer::bulk`] for each string.
 
 use super::Writer;
+use crate::base::stdx::copy::CopyInline;
 
 const GATHERED_BYTES_MAX: usize = 2048;
 /// Maximum length of a short string, so that the length has at most 2 digits.
@@ -52,9 +53,9 @@ impl Bulks<'_, '_> {
         }
         let (header, begin) = (HEADERS[bytes.len()], if bytes.len() < 10 { 4 } else { 5 });
         let (room, end) = (&mut self.gathered[self.length..][..ENCODED_BYTES_MAX], begin + bytes.len());
-        room[..header.len()].copy_from_slice(&header);
+        room[..header.len()].copy_inline(&header);
         copy_short(&mut room[begin..end], bytes);
-        room[end..end + 2].copy_from_slice(b"\r\n");
+        room[end..end + 2].copy_inline(b"\r\n");
         self.length += end + 2;
     }
 
@@ -73,8 +74,8 @@ fn copy_short(to: &mut [u8], from: &[u8]) {
     #[inline(always)]
     fn ends<const N: usize>(to: &mut [u8], from: &[u8]) {
         let back = from.len() - N;
-        to[..N].copy_from_slice(&from[..N]);
-        to[back..][..N].copy_from_slice(&from[back..][..N]);
+        to[..N].copy_inline(&from[..N]);
+        to[back..][..N].copy_inline(&from[back..][..N]);
     }
     match from.len() {
         65..=128 => ends::<64>(to, from),

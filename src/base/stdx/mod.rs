@@ -8,6 +8,7 @@ pub(crate) mod byte_text;
 pub mod c_number;
 pub mod calendar;
 mod compat;
+pub(crate) mod copy;
 pub mod cursor;
 pub mod geohash;
 pub mod glob;

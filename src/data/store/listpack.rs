@@ -4,6 +4,7 @@
 //! [`Listpack::parse`] fully validates its input, and reads never go out of bounds.
 
 use super::defrag::{Cycle, Defrag};
+use crate::base::stdx::copy::CopyInline;
 
 const HEAD_BYTES: usize = 6;
 const END: u8 = 0xff;
@@ -86,9 +87,9 @@ pub(super) fn write_elements(elements: &[u8], back_bytes: usize, out: &mut Vec<u
     }
     out.push(END);
     let length = u32::try_from(out.len() - begin).unwrap_or(u32::MAX);
-    out[begin..begin + 4].copy_from_slice(&length.to_le_bytes());
+    out[begin..begin + 4].copy_inline(&length.to_le_bytes());
     let count = u16::try_from(count).unwrap_or(u16::MAX);
-    out[begin + 4..begin + HEAD_BYTES].copy_from_slice(&count.to_le_bytes());
+    out[begin + 4..begin + HEAD_BYTES].copy_inline(&count.to_le_bytes());
 }
 
 /// Writes a listpack from elements that already have back-lengths.
@@ -248,8 +249,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<(Element<'_>, usize)> {
     /// Little-endian with the sign in the last byte.
     #[inline(always)]
     fn number<const N: usize>(bytes: &[u8]) -> Option<(Element<'_>, usize)> {
-        let mut wide = [0; 8];
-        wide[8 - N..].copy_from_slice(bytes.get(1..1 + N)?);
+        let mut wide = [0_u8; 8];
+        wide[8 - N..].copy_inline(bytes.get(1..1 + N)?);
         Some((Element::Integer(i64::from_le_bytes(wide) >> (64 - 8 * N)), 1 + N))
     }
     let text = |from: usize, length: usize| -> Option<(Element<'_>, usize)> {

@@ -5,6 +5,7 @@ use super::bytes::SmallBytes;
 use super::defrag::{Cycle, Defrag};
 use super::listpack::{self, Element};
 use super::unaligned::UnalignedBytes;
+use crate::base::stdx::copy::CopyInline;
 use crate::base::stdx::number::parse_i64;
 #[doc(hidden)]
 pub use crate::data::store::compat::in_packed::*;
@@ -178,7 +179,7 @@ impl Packed {
             }
             count += WIDTH as u16;
         }
-        bytes[..HEAD_BYTES].copy_from_slice(&count.to_le_bytes());
+        bytes[..HEAD_BYTES].copy_inline(&count.to_le_bytes());
         Packed(bytes[..].into())
     }
 
@@ -232,7 +233,7 @@ impl Packed {
         write(&mut bytes);
         bytes.truncate(at + new + tail);
         let count = u16::from_le_bytes([bytes[0], bytes[1]]).wrapping_add_signed(elements as i16);
-        bytes[..HEAD_BYTES].copy_from_slice(&count.to_le_bytes());
+        bytes[..HEAD_BYTES].copy_inline(&count.to_le_bytes());
         self.0 = bytes.into();
     }
 }

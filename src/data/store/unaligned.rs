@@ -7,6 +7,7 @@
 #![allow(unsafe_code, reason = "a Box in a packed struct cannot be borrowed, so raw pointers are stored")]
 
 use super::defrag::{Block, Cycle, Defrag};
+use crate::base::stdx::copy::CopyInline;
 use std::marker::PhantomData;
 use std::mem::ManuallyDrop;
 use std::ops::{Deref, DerefMut};
@@ -82,8 +83,8 @@ impl<const LEN_BYTES: usize> UnalignedBytes<LEN_BYTES> {
 
     #[inline(always)]
     fn raw_slice(&self) -> *mut [u8] {
-        let mut len = [0; 8];
-        len[..LEN_BYTES].copy_from_slice(&{ self.len });
+        let mut len = [0_u8; 8];
+        len[..LEN_BYTES].copy_inline(&{ self.len });
         std::ptr::slice_from_raw_parts_mut(self.pointer.as_ptr(), u64::from_le_bytes(len) as usize)
     }
 
@@ -101,8 +102,8 @@ impl<const LEN_BYTES: usize> From<Box<[u8]>> for UnalignedBytes<LEN_BYTES> {
     fn from(bytes: Box<[u8]>) -> Self {
         // A truncated length would free the allocation with the wrong layout.
         assert!(bytes.len() as u64 <= Self::LEN_MAX, "the buffer is too long for its length field");
-        let mut len = [0; LEN_BYTES];
-        len.copy_from_slice(&(bytes.len() as u64).to_le_bytes()[..LEN_BYTES]);
+        let mut len = [0_u8; LEN_BYTES];
+        len.copy_inline(&(bytes.len() as u64).to_le_bytes()[..LEN_BYTES]);
         UnalignedBytes { pointer: NonNull::from(Box::leak(bytes)).cast(), len }
     }
 }
