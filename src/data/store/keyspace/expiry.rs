@@ -49,9 +49,11 @@ impl Keyspace {
             if count >= wanted || (count > 0 && read >= SAMPLED_SEGMENTS) {
                 break;
             }
-            let entries = table
-                .segment(index)
-                .iter()
+            let segment = table.segment(index);
+            // Reading every entry of the segments whose keys with a time were deleted would take a millisecond.
+            let entries = (0..segment.len())
+                .filter(|&place| segment.mark.may_be_volatile(place))
+                .filter_map(|place| segment.get(place))
                 .filter(|entry| entry.has_expire() && !self.hidden.has_key(entry.key()));
             for at_ms in entries.filter_map(|entry| entry.expire_at_ms()) {
                 (count, sum) = (count + 1, sum + u128::from(at_ms.saturating_sub(now_ms)));
