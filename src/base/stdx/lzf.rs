@@ -31,9 +31,9 @@ pub(crate) fn unpack_into(packed: &[u8], length: usize, out: &mut Vec<u8>) -> Re
         if control < RUN_BYTES_MAX {
             let count = control + 1;
             // A copy of fixed size needs no call. Later output replaces the excess.
-            match rest.first_chunk::<RUN_BYTES_MAX>().zip(out[at..].first_chunk_mut()) {
-                Some((from, to)) => *to = *from,
-                None => {
+            match (rest.first_chunk::<RUN_BYTES_MAX>(), out[at..].first_chunk_mut()) {
+                (Some(from), Some(to)) => *to = *from,
+                _ => {
                     let run = rest.get(..count).ok_or("compressed string ends early")?;
                     out.get_mut(at..at + count).ok_or(TOO_LONG)?.copy_from_slice(run);
                 }
@@ -61,8 +61,12 @@ pub(crate) fn unpack_into(packed: &[u8], length: usize, out: &mut Vec<u8>) -> Re
 fn copy_reference(out: &mut [u8], from: usize, mut at: usize, count: usize) {
     const CHUNK_BYTES: usize = 16;
     let end = at + count;
-    if count <= CHUNK_BYTES.min(at - from) && at + CHUNK_BYTES <= out.len() {
-        out.copy_within(from..from + CHUNK_BYTES, at);
+    // `copy_within` is not inlined, so it would call `memmove` even for a fixed size.
+    if count <= CHUNK_BYTES.min(at - from)
+        && let Some(&chunk) = out[from..].first_chunk::<CHUNK_BYTES>()
+        && let Some(to) = out[at..].first_chunk_mut()
+    {
+        *to = chunk;
     } else if at - from == 1 {
         let byte = out[from];
         out[at..end].fill(byte);
@@ -87,7 +91,7 @@ fn take(rest: &mut &[u8]) -> Result<u8, &'static str> {
 #[inline]
 fn common_prefix(earlier: &[u8], later: &[u8]) -> usize {
     let mut length = 0;
-    while let Some((one, other)) = earlier[length..].first_chunk().zip(later[length..].first_chunk()) {
+    while let (Some(one), Some(other)) = (earlier[length..].first_chunk(), later[length..].first_chunk()) {
         let difference = u64::from_le_bytes(*one) ^ u64::from_le_bytes(*other);
         if difference != 0 || length >= REFERENCE_BYTES_MAX {
             return length + difference.trailing_zeros() as usize / 8;
@@ -233,7 +237,8 @@ impl Compressor {
         if count < 7 {
             self.out.push((count as u8) << 5 | high);
         } else {
-            self.out.extend_from_slice(&[7 << 5 | high, (count - 7) as u8]);
+            self.out.push(7 << 5 | high);
+            self.out.push((count - 7) as u8);
         }
         self.out.push(distance as u8);
     }
