@@ -82,13 +82,20 @@ fn list(source: &mut Payload<'_>, seed: &HashSeed) -> Result<Value, RdbError> {
 }
 
 /// Consecutive strings in one buffer.
-#[derive(Default)]
 struct Strings {
     bytes: Vec<u8>,
     ends: Vec<usize>,
 }
 
 impl Strings {
+    /// Makes room for `count` short strings. The count comes from the payload, so only a small one is trusted.
+    fn with_capacity(count: u64) -> Self {
+        const TRUSTED_COUNT_MAX: u64 = 1024;
+        const SHORT_BYTES: usize = 16;
+        let count = count.min(TRUSTED_COUNT_MAX) as usize;
+        Strings { bytes: Vec::with_capacity(count * SHORT_BYTES), ends: Vec::with_capacity(count) }
+    }
+
     #[inline]
     fn read(&mut self, source: &mut Payload<'_>) -> Result<(), RdbError> {
         source.append_string(&mut self.bytes)?;
@@ -107,16 +114,18 @@ impl Strings {
 }
 
 fn set_table(source: &mut Payload<'_>, seed: &HashSeed) -> Result<Value, RdbError> {
-    let mut members = Strings::default();
-    for _ in 0..source.length()? {
+    let count = source.length()?;
+    let mut members = Strings::with_capacity(count);
+    for _ in 0..count {
         members.read(source)?;
     }
     Ok(Value::Set(Set::from_members(seed, (0..members.len()).map(|at| Element::Text(members.get(at))))))
 }
 
 fn hash_table(source: &mut Payload<'_>, seed: &HashSeed) -> Result<Value, RdbError> {
-    let mut strings = Strings::default();
-    for _ in 0..source.length()? {
+    let count = source.length()?;
+    let mut strings = Strings::with_capacity(count.saturating_mul(2));
+    for _ in 0..count {
         strings.read(source)?;
         strings.read(source)?;
     }
@@ -125,8 +134,9 @@ fn hash_table(source: &mut Payload<'_>, seed: &HashSeed) -> Result<Value, RdbErr
 }
 
 fn sorted_set_table(source: &mut Payload<'_>, seed: &HashSeed) -> Result<Value, RdbError> {
-    let (mut members, mut scores) = (Strings::default(), Vec::new());
-    for _ in 0..source.length()? {
+    let count = source.length()?;
+    let (mut members, mut scores) = (Strings::with_capacity(count), Vec::new());
+    for _ in 0..count {
         members.read(source)?;
         scores.push(source.binary_double()?);
     }
@@ -278,6 +288,14 @@ mod tests {
             }
         }
         assert!((1000..6000).contains(&refused), "{refused}");
+    }
+
+    #[test]
+    fn declared_count_is_not_preallocated() {
+        for kind in [kind::SET, kind::HASH, kind::SORTED_SET_2] {
+            let body = [&[kind, 0x81][..], &u64::MAX.to_be_bytes()].concat();
+            assert!(read_body(&body, VERSION, b"", &HashSeed::new(1)).is_err());
+        }
     }
 
     #[test]
