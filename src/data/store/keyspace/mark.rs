@@ -99,6 +99,14 @@ impl Mark {
         self.volatile_places.count_ones() as usize * PLACES_PER_BIT
     }
 
+    /// The position with this rank among those that [`Mark::volatile_place_count`] counts.
+    #[inline]
+    pub(super) fn nth_volatile_place(&self, rank: usize) -> usize {
+        let bits =
+            (0..rank / PLACES_PER_BIT).fold(self.volatile_places, |bits, _| bits & bits.wrapping_sub(1));
+        bits.trailing_zeros() as usize * PLACES_PER_BIT + rank % PLACES_PER_BIT
+    }
+
     /// Returns whether this snapshot still has to write the segment, and if so initializes its flags.
     pub(in crate::data::store) fn open(&mut self, generation: u32) -> bool {
         if self.generation == generation {
@@ -128,4 +136,19 @@ pub(super) fn visit_volatile(segment: &mut Segment<Entry, Mark>, mut visit: impl
         }
     }
     read
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranks_cover_exactly_the_marked_positions() {
+        for volatile_places in [0, 1, 0b111, 0b1010_0110, 1 << 63, u64::MAX - 2, u64::MAX] {
+            let mark = Mark { volatile_places, ..Mark::default() };
+            let ranked = (0..mark.volatile_place_count()).map(|rank| mark.nth_volatile_place(rank));
+            let marked = (0..SEGMENT_ENTRIES_MAX).filter(|&place| mark.may_be_volatile(place));
+            assert!(ranked.eq(marked), "{volatile_places:#b}");
+        }
+    }
 }

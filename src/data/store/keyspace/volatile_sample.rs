@@ -45,13 +45,18 @@ impl Keyspace {
                 continue;
             }
             places.clear();
-            for _ in 0..draws {
-                let place = rng.usize(..SEGMENT_ENTRIES_MAX);
-                if segment.mark.may_be_volatile(place) {
-                    segment.get(place).into_iter().for_each(prefetch::<Entry>);
-                    places.push(place);
-                }
+            let mark = &segment.mark;
+            let marked = mark.volatile_place_count();
+            if draws == count {
+                let drawn = (0..draws).map(|_| rng.usize(..SEGMENT_ENTRIES_MAX));
+                places.extend(drawn.filter(|&place| mark.may_be_volatile(place)));
+            } else {
+                // Few keys expire, so the mark would rule out most draws. Only the others are made, and rounding their
+                // number at random keeps its mean.
+                let kept = (draws * marked + rng.usize(..SEGMENT_ENTRIES_MAX)) / SEGMENT_ENTRIES_MAX;
+                places.extend((0..kept).map(|_| mark.nth_volatile_place(rng.usize(..marked))));
             }
+            places.iter().filter_map(|&place| segment.get(place)).for_each(prefetch::<Entry>);
             let mut misses = 0;
             for &place in &places {
                 let Some(entry) = segment.get(place).filter(|entry| is_eligible(entry)) else {
@@ -65,7 +70,7 @@ impl Keyspace {
                 }
             }
             // Removals and splits leave marks that cover too many positions.
-            if misses > 0 && rng.usize(..segment.mark.volatile_place_count()) < READS_PER_MISS * misses {
+            if misses > 0 && rng.usize(..marked) < READS_PER_MISS * misses {
                 let (segment, mut earliest) = (table.segment_mut(*volatile_walk), NEVER);
                 visit_volatile(segment, |entry| {
                     if is_eligible(entry) {
@@ -103,6 +108,20 @@ mod tests {
             }
             assert!((400..600).contains(&tagged), "{tagged} of 1000, {count} at a time");
         }
+    }
+
+    #[test]
+    fn few_keys_among_many_permanent_ones_are_equally_likely() {
+        let (mut keyspace, mut rng) = (Keyspace::new(1), Rng::with_seed(1));
+        (0..30_000).for_each(|n| insert(&mut keyspace, &n.to_string(), n % 1500 == 0));
+        let mut samples = std::collections::BTreeMap::<Vec<u8>, usize>::new();
+        for _ in 0..4000 {
+            keyspace.sample_volatile(0, 1, &mut rng, |entry| {
+                *samples.entry(entry.key().to_vec()).or_default() += 1
+            });
+        }
+        assert_eq!(samples.len(), 20);
+        assert!(samples.values().all(|count| (120..280).contains(count)), "{samples:?}");
     }
 
     #[test]
