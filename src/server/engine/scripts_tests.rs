@@ -148,6 +148,20 @@ fn unusual_source_and_arguments_work_as_in_redis() {
     }
 }
 
+#[test]
+fn acl_check_follows_the_rules_of_a_limited_user() {
+    let mut fixture = Fixture::new();
+    let id = fixture.connect();
+    assert_eq!(
+        fixture.send(id, &[b"ACL", b"SETUSER", b"default", b"resetkeys", b"~a", b"-set"]).0,
+        "+OK\r\n"
+    );
+    for (command, want) in [("'get', 'a'", ":1\r\n"), ("'get', 'b'", "$-1\r\n"), ("'set', 'a', 1", "$-1\r\n")]
+    {
+        assert_eq!(fixture.eval(id, &format!("return redis.acl_check_cmd({command})")), want, "{command}");
+    }
+}
+
 /// CVE-2025-49844 and CVE-2024-46981: garbage collection forced during parsing.
 #[test]
 fn forced_garbage_collection_is_safe() {

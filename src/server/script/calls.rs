@@ -66,10 +66,12 @@ impl Run {
         if cx.config.compatibility.has_latest_forms() && cx.table.takes(id, &argv).is_err() {
             return refused("ERR Wrong number of args for redis.acl_check_cmd()");
         }
-        let keys = cx.table.entry(id).command.key_positions(&argv);
-        let index = crate::base::session::acl::catalogue::of_request(&argv);
         let allowed = cx.hub.auth.acl.user(&self.speaker.user).is_some_and(|user| {
-            user.is_unlimited() || user.check(index, &argv, keys, cx.hub.db_context(&self.speaker)).is_none()
+            user.is_unlimited() || {
+                let keys = cx.table.entry(id).command.key_positions(&argv);
+                let index = crate::base::session::acl::catalogue::of_request(&argv);
+                user.check(index, &argv, keys, cx.hub.db_context(&self.speaker)).is_none()
+            }
         });
         if allowed { ScriptResponse::Yes } else { ScriptResponse::No }
     }
