@@ -195,7 +195,7 @@ pub fn store_destination(argv: &[&[u8]], mut at: usize, keywords: &[&str], has_l
 
 /// Checks that the subcommand exists and has a valid number of arguments.
 pub fn check_subcommand(argv: &[&[u8]], known: &[Command]) -> Result<(), CommandError> {
-    match known.iter().find(|subcommand| subcommand.short_name().as_bytes().eq_ignore_ascii_case(argv[1])) {
+    match known.iter().find(|subcommand| subcommand.has_short_name(argv[1])) {
         None => {
             let (given, container) =
                 (String::from_utf8_lossy(argv[1]), String::from_utf8_lossy(argv[0]).to_ascii_uppercase());

@@ -52,8 +52,7 @@ impl Entry {
 
     fn subcommand_slot(&self, argv: &[&[u8]]) -> Option<CommandId> {
         let arg = argv.get(1)?;
-        let is_named = |subcommand: &Command| arg.eq_ignore_ascii_case(subcommand.short_name().as_bytes());
-        self.subcommands.iter().position(is_named).map(|at| self.first_subcommand + at)
+        self.subcommands.iter().position(|row| row.has_short_name(arg)).map(|at| self.first_subcommand + at)
     }
 }
 
@@ -226,6 +225,9 @@ mod tests {
         assert!(matches!(takes("config Get"), Err(LookupError::Arity(_, "config|get"))));
         assert!(matches!(takes("CONFIG"), Err(LookupError::Arity(_, "config"))));
         assert_eq!(takes("CONFIG nothing"), Err(LookupError::UnknownSubcommand));
+        for line in ["CONFIG et", "CONFIG |get", "CONFIG config|get", "CONFIG "] {
+            assert_eq!(takes(line), Err(LookupError::UnknownSubcommand), "{line}");
+        }
         assert_eq!(takes("COMMAND"), Ok(()));
         let mut names: Vec<_> = table.iter().map(|entry| entry.spec.name).collect();
         names.sort_unstable();

@@ -198,6 +198,15 @@ impl Command {
         &name[name.bytes().position(|byte| byte == b'|').map_or(0, |at| at + 1)..]
     }
 
+    /// Whether `name` is the short name, ignoring case. The end of the full name rules out most rows without a search
+    /// for the separator.
+    #[inline]
+    pub(crate) fn has_short_name(&self, name: &[u8]) -> bool {
+        let full = self.spec.name.as_bytes();
+        full.len().checked_sub(name.len()).is_some_and(|start| full[start..].eq_ignore_ascii_case(name))
+            && self.short_name().len() == name.len()
+    }
+
     /// Whether the row has `docs`.
     pub fn is_documented(&self) -> bool {
         self.docs.group.is_some()
@@ -211,7 +220,7 @@ impl Command {
     /// The subcommand that a request names.
     pub fn subcommand(&self, argv: &[&[u8]]) -> Option<&'static Command> {
         let name = argv.get(1)?;
-        self.subcommands.iter().find(|known| name.eq_ignore_ascii_case(known.short_name().as_bytes()))
+        self.subcommands.iter().find(|known| known.has_short_name(name))
     }
 
     /// Replaces DENYOOM in `flags` with that of the subcommand, if any: XGROUP CREATE needs memory, and XGROUP DESTROY frees it.
