@@ -16,6 +16,7 @@ use crate::base::stdx::sha1;
 use crate::server::pipeline::capture::{TO_AOF, TO_REPLICAS};
 use mlua::ffi::*;
 use mlua::{Function, Lua, MultiValue, Table, Value};
+use smallvec::SmallVec;
 use std::ffi::c_int;
 use std::rc::Rc;
 
@@ -199,7 +200,8 @@ unsafe extern "C-unwind" fn log(state: *mut lua_State) -> c_int {
         for position in 2..=count {
             to_text(state, position);
         }
-        let parts: Vec<&[u8]> = (2..=count).filter_map(|position| text_at(state, position)).collect();
+        let parts: SmallVec<[&[u8]; 8]> =
+            (2..=count).filter_map(|position| text_at(state, position)).collect();
         link.ask(ScriptRequest::Log { level, message: parts.join(&b' ') });
         0
     }
