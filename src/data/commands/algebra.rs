@@ -118,7 +118,7 @@ pub(super) fn intersection<'a>(
     // The number of lookups in each input, and its index once they justify one.
     let mut states: Vec<(usize, Option<Union<'a>>)> = others.iter().map(|_| (0, None)).collect();
     let mut common = Vec::with_capacity(first.len().min(128));
-    first.visit_while(&mut |member, score| {
+    let mut visit = |member: Element<'a>, score: f64| {
         let mut joined = join(0, None, score);
         for (at, (&other, (lookups, index))) in others.iter().zip(&mut states).enumerate() {
             *lookups += 1;
@@ -133,7 +133,12 @@ pub(super) fn intersection<'a>(
         }
         common.push((member, joined));
         common.len() < limit
-    });
+    };
+    match first {
+        // The common members are often all old or all new, and a mixed order reaches the limit early in both cases.
+        Input::Plain(set) if limit < set.len() => set.visit_spread_while(|member| visit(member, 1.0)),
+        _ => first.visit_while(&mut visit),
+    }
     common
 }
 
@@ -220,6 +225,8 @@ mod tests {
             inputs.iter().for_each(|&input| union.add(input, |_, score| score));
             check(union.into_members(), |a, b| a | b);
             check(intersection(&seed, &inputs, usize::MAX, |_, _, score| score), |a, b| a & b);
+            let common = |limit| intersection(&seed, &inputs, limit, |_, _, score| score).len();
+            assert_eq!([common(3), common(600)], [3, 600].map(|limit| common(usize::MAX).min(limit)));
             check(difference(&seed, inputs[0], inputs[1..].to_vec()), |a, b| a - b);
         }
     }

@@ -108,6 +108,14 @@ impl Set {
         };
     }
 
+    /// Like [`Set::visit_while`], but in a large set the first members are not the oldest ones.
+    pub(crate) fn visit_spread_while<'a>(&'a self, mut visit: impl FnMut(Element<'a>) -> bool) {
+        match &self.0 {
+            Repr::Many(table) => table.visit_spread_while(|member| visit(Element::Text(member))),
+            Repr::Ints(_) | Repr::Few(_) => self.visit_while(visit),
+        }
+    }
+
     #[inline]
     pub(crate) fn visit(&self, mut visit: impl FnMut(&[u8])) {
         self.visit_while(|member| {

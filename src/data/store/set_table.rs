@@ -149,6 +149,21 @@ impl SetTable {
         compact.chain(self.general.iter().map(Keyed::key))
     }
 
+    /// Visits the members until `visit` returns false. A segment is in about the order of insertion, so it is read in
+    /// strides, which mixes old and new members from the start.
+    pub(super) fn visit_spread_while<'a>(&'a self, mut visit: impl FnMut(&'a [u8]) -> bool) {
+        const STRIDE: usize = 16;
+        fn all<'t, T: Keyed>(table: &'t Table<T>, visit: &mut impl FnMut(&'t [u8]) -> bool) -> bool {
+            (0..table.segment_count()).map(|number| table.segment(number)).all(|segment| {
+                let mut order = (0..STRIDE).flat_map(|first| (first..segment.len()).step_by(STRIDE));
+                order.all(|at| segment.get(at).is_none_or(|member| visit(member.key())))
+            })
+        }
+        if self.compact.as_deref().is_none_or(|compact| all(compact, &mut visit)) {
+            all(&self.general, &mut visit);
+        }
+    }
+
     pub(super) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
         match self.compact.as_deref().filter(|compact| !compact.is_empty()) {
             None => self.general.scan(cursor, count, |member| visit(member)),
@@ -280,5 +295,19 @@ mod tests {
         }
         assert_eq!(table.len(), 0);
         assert!(all == pieces.iter().flat_map(Piece::set_members).map(<[u8]>::to_vec).collect());
+    }
+
+    #[test]
+    fn a_spread_visit_covers_both_tables_and_stops_when_told() {
+        let mut table = numbers(1500);
+        (0..500).for_each(|n| assert!(table.insert(format!("{n:012}").as_bytes())));
+        for wanted in [1, 1500, 1501, 2001] {
+            let mut seen = BTreeSet::new();
+            table.visit_spread_while(|member| {
+                assert!(table.contains(member) && seen.insert(member));
+                seen.len() < wanted
+            });
+            assert_eq!(seen.len(), wanted.min(2000));
+        }
     }
 }
