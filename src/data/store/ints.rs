@@ -61,7 +61,11 @@ impl Ints {
     /// Binary search. Returns the value's index or its insertion point.
     fn search(&self, value: i64) -> Result<usize, usize> {
         fn search_in<const WIDTH: usize>(body: &[u8], value: i64) -> Result<usize, usize> {
-            body.as_chunks::<WIDTH>().0.binary_search_by_key(&value, |bytes| read(bytes))
+            match body.as_chunks::<WIDTH>().0 {
+                [first, ..] if value < read(first) => Err(0),
+                all @ [.., last] if value > read(last) => Err(all.len()),
+                all => all.binary_search_by_key(&value, |bytes| read(bytes)),
+            }
         }
         match self.width() {
             2 => search_in::<2>(self.body(), value),
