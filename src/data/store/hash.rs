@@ -179,12 +179,16 @@ impl Hash {
     /// keyspace, call [`super::Keyspace::note_format_needs`] after setting a time.
     pub fn set_expiry(&mut self, seed: &HashSeed, name: &[u8], at_ms: Option<u64>) -> bool {
         let at_ms = at_ms.and_then(optional);
-        let is_rescheduled = match (&mut self.0, at_ms) {
-            (Repr::LargeExpiring(tables), Some(at_ms)) => tables.reschedule(name, at_ms),
-            (Repr::FlatExpiring(triples), Some(at_ms)) => triples.reschedule(name, at_ms),
-            _ => false,
-        };
-        if is_rescheduled {
+        if let Repr::SmallExpiring(triples) | Repr::FlatExpiring(triples) = &mut self.0 {
+            let Some(old_ms) = triples.reschedule(name, at_ms.unwrap_or(NEVER)) else { return false };
+            if optional(old_ms) != at_ms {
+                self.grow_if_full(seed);
+            }
+            return true;
+        }
+        if let (Repr::LargeExpiring(tables), Some(at_ms)) = (&mut self.0, at_ms)
+            && tables.reschedule(name, at_ms)
+        {
             return true;
         }
         let Some((value, old_ms)) = self.get_with_expiry(name) else { return false };

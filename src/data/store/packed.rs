@@ -206,6 +206,17 @@ impl Packed {
         self.0.len().max(Self::FIRST)
     }
 
+    /// Moves the elements from `at` to `end` in front of the one at `to`, and returns their new end.
+    pub(super) fn move_before(&mut self, at: usize, end: usize, to: usize) -> usize {
+        if to >= end {
+            self.0[at..to].rotate_left(end - at);
+            to
+        } else {
+            self.0[to..end].rotate_right(end - at);
+            to + end - at
+        }
+    }
+
     /// Replaces the bytes from `at` to `end` with `parts` and adjusts the element count by `elements`.
     pub fn replace(&mut self, at: usize, end: usize, parts: &[&[u8]], elements: isize) {
         let (old, new) = (end - at, parts.iter().map(|part| part.len()).sum::<usize>());

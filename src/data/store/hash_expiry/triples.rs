@@ -78,6 +78,19 @@ impl Triples {
         self.triples().next().map_or(NEVER, |triple| triple.at_ms)
     }
 
+    /// The offset at which a field with this time belongs. The fields before `from` must be earlier.
+    fn offset_for(&self, at_ms: u64, mut from: usize) -> usize {
+        if at_ms == NEVER {
+            return self.0.end();
+        }
+        while let Some(triple) = self.triple_at(from)
+            && triple.at_ms < at_ms
+        {
+            from = triple.end;
+        }
+        from
+    }
+
     /// Sets the value and time of a field and returns whether it is new.
     pub(in crate::data::store) fn put(&mut self, name: &[u8], value: &[u8], at_ms: u64) -> bool {
         let old = self.find(name).map(|triple| (triple.start, triple.end, triple.at_ms));
@@ -89,22 +102,23 @@ impl Triples {
                 if let Some((start, end, _)) = old {
                     self.0.replace(start, end, &[], -3);
                 }
-                let later = if at_ms == NEVER { None } else { self.triples().find(|it| it.at_ms >= at_ms) };
-                let at = later.map_or(self.0.end(), |triple| triple.start);
+                let at = self.offset_for(at_ms, Packed::FIRST);
                 self.0.replace(at, at, &parts, 3);
             }
         }
         old.is_none()
     }
 
-    /// Changes the time of a field without copying its value. Returns false if it does not exist or has to move.
-    pub(in crate::data::store) fn reschedule(&mut self, name: &[u8], at_ms: u64) -> bool {
-        let Some(Triple { start, end, .. }) = self.find(name) else { return false };
-        let stays = self.triple_at(end).is_none_or(|next| next.at_ms >= at_ms)
-            && self.triples().take_while(|it| it.start < start).all(|it| it.at_ms < at_ms);
-        let Some(time_start) = self.0.skip(start, 2).filter(|_| stays) else { return false };
-        self.0.replace(time_start, end, &[&encode_integer(at_ms.cast_signed())], 0);
-        true
+    /// Changes the time of a field and returns the previous one, or `None` if the field does not exist.
+    pub(in crate::data::store) fn reschedule(&mut self, name: &[u8], at_ms: u64) -> Option<u64> {
+        let Triple { start, end, at_ms: old_ms, .. } = self.find(name)?;
+        if old_ms != at_ms {
+            let time_bytes = end - self.0.skip(start, 2)?;
+            let to = self.offset_for(at_ms, if at_ms > old_ms { end } else { Packed::FIRST });
+            let end = self.0.move_before(start, end, to);
+            self.0.replace(end - time_bytes, end, &[&encode_integer(at_ms.cast_signed())], 0);
+        }
+        Some(old_ms)
     }
 
     pub(in crate::data::store) fn remove(&mut self, name: &[u8]) -> bool {
@@ -130,5 +144,32 @@ impl Triples {
 impl Defrag for Triples {
     fn defrag(&mut self, cycle: &mut Cycle) {
         self.0.defrag(cycle);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::stdx::Rng;
+
+    #[test]
+    fn rescheduling_orders_fields_as_setting_them_does() {
+        let contents = |triples: &Triples| {
+            Vec::from_iter(triples.iter().map(|(name, value, at_ms)| (name.to_vec(), value.to_vec(), at_ms)))
+        };
+        let (mut rng, mut triples, mut model) = (Rng::with_seed(1), Triples::default(), Triples::default());
+        for _ in 0..3000 {
+            let number = rng.usize(..12);
+            let (name, value) = (number.to_string().into_bytes(), vec![b'v'; number * 30]);
+            let at_ms = [0, 5, 5000, 1 << 40, NEVER][rng.usize(..5)];
+            let old_ms = model.get(&name).map(|field| field.1);
+            assert_eq!(triples.reschedule(&name, at_ms), old_ms);
+            if old_ms.is_none() {
+                triples.put(&name, &value, at_ms);
+            }
+            model.put(&name, &value, at_ms);
+            assert_eq!((triples.len(), contents(&triples)), (model.len(), contents(&model)));
+            assert!(triples.triples().map(|triple| triple.at_ms).is_sorted());
+        }
     }
 }
