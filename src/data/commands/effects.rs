@@ -81,4 +81,28 @@ impl Effects {
     pub fn rewrite(&mut self, argv: Vec<Vec<u8>>) {
         self.propagate = Propagate::Rewritten(vec![argv]);
     }
+
+    /// Like [`Effects::rewrite`], but builds the command only if it is propagated or events are derived from it.
+    #[inline]
+    pub(super) fn rewrite_with(&mut self, argv: impl FnOnce() -> Vec<Vec<u8>>) {
+        if self.noting || !self.has_no_consumer {
+            self.rewrite(argv());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rewrite_is_skipped_only_without_a_consumer_and_a_listener() {
+        for (has_no_consumer, noting, is_skipped) in
+            [(false, false, false), (false, true, false), (true, true, false), (true, false, true)]
+        {
+            let mut effects = Effects { has_no_consumer, noting, ..Effects::default() };
+            effects.rewrite_with(|| vec![b"PING".to_vec()]);
+            assert_eq!(effects.propagate == Propagate::AsGiven, is_skipped);
+        }
+    }
 }

@@ -87,7 +87,7 @@ fn change_fields(
         ctx.keyspace.note_format_needs(place);
         ctx.delete_if_empty(place);
         ctx.effects.dirty += changed.len() as u64;
-        ctx.effects.rewrite(change.command(key, &changed));
+        ctx.effects.rewrite_with(|| change.command(key, &changed));
     }
 }
 

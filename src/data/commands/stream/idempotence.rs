@@ -222,7 +222,7 @@ fn xcfgset(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
     ctx.change_stream(place)?.ok_or(CommandError::NoSuchKey)?.idempotence_mut().configure(settings, server);
     ctx.keyspace.note_format_needs(place);
     ctx.effects.dirty += 1;
-    ctx.effects.rewrite(settings_args(argv[1], settings));
+    ctx.effects.rewrite_with(|| settings_args(argv[1], settings));
     reply.ok();
     Ok(())
 }
