@@ -86,18 +86,27 @@ impl Pair<'_> {
     }
 }
 
+/// A named iterator, because the `next` of `iter::from_fn` is not inlined with a closure of this size.
+struct Pairs<'a> {
+    small: &'a Packed,
+    at: usize,
+}
+
+impl<'a> Iterator for Pairs<'a> {
+    type Item = Pair<'a>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Pair<'a>> {
+        let (member, next) = self.small.element(self.at)?;
+        let (score, end) = self.small.element(next)?;
+        let at = std::mem::replace(&mut self.at, end);
+        Some(Pair { at, end, member, score: decode_score(score) })
+    }
+}
+
 #[inline]
-fn pairs(small: &Packed, mut at: usize) -> impl Iterator<Item = Pair<'_>> {
-    std::iter::from_fn(
-        #[inline(always)]
-        move || {
-            let (member, next) = small.element(at)?;
-            let (score, end) = small.element(next)?;
-            let pair = Pair { at, end, member, score: decode_score(score) };
-            at = end;
-            Some(pair)
-        },
-    )
+fn pairs(small: &Packed, at: usize) -> Pairs<'_> {
+    Pairs { small, at }
 }
 
 fn nth(small: &Packed, rank: usize) -> Option<Pair<'_>> {
@@ -206,7 +215,10 @@ impl ZSet {
         let (mut start, mut end) = (0, 0);
         match &self.0 {
             Repr::Small(small) => {
-                for pair in pairs(small, Packed::FIRST).take_while(|pair| within(pair.member, pair.score)) {
+                for pair in pairs(small, Packed::FIRST) {
+                    if !within(pair.member, pair.score) {
+                        break;
+                    }
                     start += usize::from(start == end && before(pair.member, pair.score));
                     end += 1;
                 }
@@ -301,10 +313,9 @@ impl ZSet {
                 if let Some((at, end, _)) = found {
                     small.replace(at, end, &[], -2);
                 }
-                let mut after = pairs(small, Packed::FIRST);
-                let place = after.find(|pair| pair.order(score, member) != Ordering::Less);
-                let place = place.map_or(small.end(), |pair| pair.at);
-                drop(after);
+                let place = pairs(small, Packed::FIRST)
+                    .find(|pair| pair.order(score, member) != Ordering::Less)
+                    .map_or(small.end(), |pair| pair.at);
                 small.replace(place, place, &[&encoded, &encode_score(score)], 2);
                 let pairs_max = (seed.limits().get().zset_entries as usize).min(PAIRS_MAX);
                 if old.is_none() && small.len() / 2 > pairs_max {
@@ -526,6 +537,17 @@ mod tests {
                 let member = zset.get(rank).unwrap().member.clone();
                 assert_eq!(zset.rank(&member), Some(rank));
             }
+        }
+    }
+
+    #[test]
+    fn score_ranges_give_the_same_ranks_in_both_encodings() {
+        for len in [20, 200] {
+            let members = Vec::from_iter((0..len).map(|n| (Element::Integer(n), n as f64 / 2.0)));
+            let zset = ZSet::from_members(&HashSeed::new(4), members, false);
+            let ranks = |low: f64, high: f64| zset.ranks(|_, score| score < low, |_, score| score <= high);
+            assert_eq!([ranks(1.5, 4.0), ranks(-1.0, f64::INFINITY)], [3..9, 0..zset.len()]);
+            assert!(ranks(4.0, 1.5).is_empty());
         }
     }
 }
