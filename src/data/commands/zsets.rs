@@ -29,15 +29,14 @@ pub fn pop(
 ) -> Result<Option<Vec<Scored>>, CommandError> {
     let place = ctx.place(key);
     let Some(zset) = ctx.zset_at(place)? else { return Ok(None) };
-    let mut popped = Vec::new();
     let count = count.min(zset.len());
     let ranks = if end == End::Min { 0..count } else { zset.len() - count..zset.len() };
-    zset.visit(ranks.clone(), &mut |entry| popped.push(entry.share()));
+    let mut popped = match ctx.change_zset(place)? {
+        Some(zset) if count > 0 => zset.take_ranks(ranks),
+        _ => Vec::new(),
+    };
     if end == End::Max {
         popped.reverse();
-    }
-    if let Some(zset) = ctx.change_zset(place)?.filter(|_| count > 0) {
-        zset.remove_ranks(ranks);
     }
     ctx.delete_if_empty(place);
     ctx.effects.dirty += popped.len() as u64;

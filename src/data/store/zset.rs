@@ -248,6 +248,25 @@ impl ZSet {
         }
     }
 
+    /// Like [`ZSet::remove_ranks`], but returns the members in order.
+    pub(crate) fn take_ranks(&mut self, range: Range<usize>) -> Vec<Scored> {
+        let mut taken = Vec::with_capacity(range.len());
+        let Repr::Small(small) = &mut self.0 else {
+            self.visit(range.clone(), &mut |entry| taken.push(entry.share()));
+            self.remove_ranks(range);
+            return taken;
+        };
+        // A rank is found by reading from the front, so that is done only once.
+        let Some(from) = small.skip(Packed::FIRST, 2 * range.start) else { return taken };
+        let mut to = from;
+        for pair in pairs(small, from).take(range.len()) {
+            taken.push(pair.to_scored());
+            to = pair.end;
+        }
+        small.replace(from, to, &[], -2 * taken.len() as isize);
+        taken
+    }
+
     pub fn len(&self) -> usize {
         match &self.0 {
             Repr::Small(small) => small.len() / 2,
@@ -548,6 +567,21 @@ mod tests {
             let ranks = |low: f64, high: f64| zset.ranks(|_, score| score < low, |_, score| score <= high);
             assert_eq!([ranks(1.5, 4.0), ranks(-1.0, f64::INFINITY)], [3..9, 0..zset.len()]);
             assert!(ranks(4.0, 1.5).is_empty());
+        }
+    }
+
+    #[test]
+    fn taken_ranks_are_returned_in_order_and_removed() {
+        let owned = |entry: &Scored| (entry.member.to_vec(), entry.score);
+        for len in [20, 200] {
+            let members = Vec::from_iter((0..len).map(|n| (Element::Integer(n), n as f64 / 2.0)));
+            let mut zset = ZSet::from_members(&HashSeed::new(4), members, false);
+            let mut model = Vec::from_iter((0..len).map(|n| (n.to_string().into_bytes(), n as f64 / 2.0)));
+            let end = model.len();
+            for range in [end - 1..end, 0..2, 5..9, 0..end - 7] {
+                assert!(zset.take_ranks(range.clone()).iter().map(owned).eq(model.drain(range)));
+                assert_eq!(zset.len(), model.len());
+            }
         }
     }
 }
