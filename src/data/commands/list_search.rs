@@ -51,7 +51,7 @@ fn linsert(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>)
         reply.integer(0);
         return Ok(());
     };
-    let (pivot, len) = (list.iter().position(|item| item.as_slice() == argv[3]), list.len());
+    let (pivot, len) = (list.position(argv[3]), list.len());
     let Some(pivot) = pivot else {
         reply.integer(-1);
         return Ok(());

@@ -7,6 +7,7 @@ use super::cow::Retained;
 use super::defrag::{Cycle, Defrag};
 use super::footprint::estimate;
 use super::list_node::{Item, LentNode, Node};
+use super::listpack::Element;
 use super::packed::ElementBytes;
 use super::seed::HashSeed;
 use super::unaligned::UnalignedBox;
@@ -363,6 +364,18 @@ impl List {
         NodeReader(node).get(at).map(|(item, _)| item)
     }
 
+    /// Index of the first item equal to `value`.
+    pub(crate) fn position(&self, value: &[u8]) -> Option<usize> {
+        let (wanted, mut before) = (Element::parse(value), 0);
+        for node in self.nodes() {
+            if let Some(number) = node.position(wanted) {
+                return Some(before + number);
+            }
+            before += node.len();
+        }
+        None
+    }
+
     /// Modifies a node and splits it if it has become too large.
     fn change(&mut self, number: usize, change: impl FnOnce(&mut Node)) {
         let node_limit = self.node_limit;
@@ -568,6 +581,9 @@ mod tests {
                 if step % 100 == 0 {
                     assert!(list.iter().map(|value| value.to_vec()).eq(model.iter().cloned()));
                     assert!(list.iter_back().map(|value| value.to_vec()).eq(model.iter().rev().cloned()));
+                    for wanted in model.iter().step_by(model.len() / 3 + 1).chain([&b"absent".to_vec()]) {
+                        assert_eq!(list.position(wanted), model.iter().position(|other| other == wanted));
+                    }
                     let start = rng.usize(..=model.len());
                     let mut range = Vec::new();
                     list.visit(start, 10, |value| range.push(value.to_vec()));

@@ -459,6 +459,20 @@ impl Node {
         upper
     }
 
+    /// Index of the first item equal to `wanted`, which must be in canonical form.
+    pub(super) fn position(&self, wanted: Element<'_>) -> Option<usize> {
+        let plain = self.plain();
+        let mut rest = plain.bytes().get(plain.first()..)?;
+        for number in 0..self.len() {
+            let (item, length) = listpack::decode(rest)?;
+            if item == wanted {
+                return Some(number);
+            }
+            rest = rest.get(length + listpack::back_length_bytes(length)..)?;
+        }
+        None
+    }
+
     /// Removes the first or last `limit` items equal to `item` and returns the number removed.
     pub fn remove_equal(&mut self, item: &Item<'_>, limit: usize, from_back: bool) -> usize {
         let mut found: Vec<(usize, usize)> = Vec::new();
