@@ -6,7 +6,7 @@ use crate::base::resp::Writer;
 use crate::base::resp::command::prelude::*;
 use crate::data::store::{Str, Value};
 
-/// Upper bound on the size of the length table, regardless of `proto-max-bulk-len`.
+/// Upper bound on the size of Redis' length table, regardless of `proto-max-bulk-len`. It also bounds the time.
 const TABLE_BYTES_MAX: usize = 512 << 20;
 
 #[derive(Default)]
@@ -42,34 +42,44 @@ impl Options {
     }
 }
 
-/// LCS length for every pair of prefixes.
+/// LCS length for every pair of prefixes, as one bit each: it is clear if the last byte of the prefix of `b` adds to
+/// the length. The bit-parallel method of Crochemore et al. computes 64 of them in one step.
 struct Lengths {
-    cells: Vec<u32>,
-    row: usize,
+    /// For each 64 bytes of `b`, one word for each prefix of `a`.
+    words: Vec<u64>,
+    rows: usize,
 }
 
 impl Lengths {
     fn new(a: &[u8], b: &[u8], bytes_max: usize) -> Result<Lengths, CommandError> {
-        let row = b.len() + 1;
-        let cells = (a.len() + 1).checked_mul(row).filter(|cells| cells.saturating_mul(4) <= bytes_max);
-        let cells =
-            cells.ok_or("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")?;
-        let mut lengths = Lengths { cells: vec![0; cells], row };
-        for (i, x) in a.iter().enumerate() {
-            let (done, next) = lengths.cells.split_at_mut((i + 1) * row);
-            let (above, here) = (&done[i * row..], &mut next[..row]);
-            // Reading the cell to the left from memory would make each step wait for the previous store.
-            let mut left = 0;
-            for (((cell, &diagonal), &up), y) in here[1..].iter_mut().zip(above).zip(&above[1..]).zip(b) {
-                left = up.max(diagonal + u32::from(x == y)).max(left);
-                *cell = left;
+        let rows = a.len() + 1;
+        if rows.saturating_mul(b.len() + 1).saturating_mul(4) > bytes_max {
+            return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len".into());
+        }
+        let (mut words, mut carries) = (vec![u64::MAX; rows * b.len().div_ceil(64)], vec![false; a.len()]);
+        for (chunk, column) in b.chunks(64).zip(words.chunks_exact_mut(rows)) {
+            let mut positions = [0_u64; 256];
+            for (bit, &byte) in chunk.iter().enumerate() {
+                positions[usize::from(byte)] |= 1 << bit;
+            }
+            let mut bits = u64::MAX;
+            for ((word, carry), &byte) in column[1..].iter_mut().zip(&mut carries).zip(a) {
+                let equal = positions[usize::from(byte)];
+                let sum = u128::from(bits) + u128::from(bits & equal) + u128::from(*carry);
+                bits = sum as u64 | (bits & !equal);
+                (*word, *carry) = (bits, sum > u128::from(u64::MAX));
             }
         }
-        Ok(lengths)
+        Ok(Lengths { words, rows })
     }
 
-    fn at(&self, i: usize, j: usize) -> u32 {
-        self.cells[i * self.row + j]
+    fn total(&self) -> u32 {
+        self.words.chunks_exact(self.rows).map(|column| column[self.rows - 1].count_zeros()).sum()
+    }
+
+    /// Whether `a[..i]` has a longer common subsequence with `b[..=j]` than with `b[..j]`.
+    fn grows_at(&self, i: usize, j: usize) -> bool {
+        self.words[j / 64 * self.rows + i] & (1 << (j % 64)) == 0
     }
 }
 
@@ -95,7 +105,7 @@ fn matches(a: &[u8], b: &[u8], lengths: &Lengths) -> Vec<Match> {
             grows = true;
         } else {
             grows = false;
-            if lengths.at(i - 1, j) > lengths.at(i, j - 1) {
+            if lengths.grows_at(i, j - 1) {
                 i -= 1;
             } else {
                 j -= 1;
@@ -119,7 +129,7 @@ fn lcs(ctx: &mut CommandContext<'_>, argv: &[&[u8]], reply: &mut Writer<'_>) -> 
     };
     let options = Options::parse(&argv[3..])?;
     let lengths = Lengths::new(a, b, ctx.string_bytes_max.min(TABLE_BYTES_MAX))?;
-    let total = lengths.at(a.len(), b.len());
+    let total = lengths.total();
     if options.wants_length {
         reply.integer(i64::from(total));
         return Ok(());
@@ -158,3 +168,39 @@ pub(super) const ROWS: &[DataRow] = &[
         .args("key1:key key2:key [LEN] [IDX] [MINMATCHLEN=len:int] [WITHMATCHLEN]")
         .data(lcs),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::stdx::Rng;
+
+    #[test]
+    fn lengths_match_the_full_table() {
+        let mut rng = Rng::with_seed(1);
+        for _ in 0..300 {
+            let letters = [1, 2, 4, 255][rng.usize(..4)];
+            let [a, b] = [(); 2].map(|()| {
+                let len = [0, 1, 7, 63, 64, 65, 128, 200][rng.usize(..8)];
+                Vec::from_iter((0..len).map(|_| rng.u8(..letters)))
+            });
+            let lengths = Lengths::new(&a, &b, usize::MAX).unwrap();
+            let mut above = vec![0_u32; b.len() + 1];
+            for (i, x) in a.iter().enumerate() {
+                let mut row = vec![0];
+                for (j, y) in b.iter().enumerate() {
+                    let (up, left) = (above[j + 1], row[j]);
+                    row.push(if x == y { above[j] + 1 } else { up.max(left) });
+                    // Redis decides by this comparison which of several subsequences it returns.
+                    assert!(x == y || lengths.grows_at(i + 1, j) == (up > left));
+                }
+                above = row;
+            }
+            assert_eq!(lengths.total(), above[b.len()]);
+        }
+    }
+
+    #[test]
+    fn the_limit_counts_four_bytes_per_pair_of_prefixes() {
+        assert!(Lengths::new(b"abc", b"de", 48).is_ok() && Lengths::new(b"abc", b"de", 47).is_err());
+    }
+}
