@@ -64,7 +64,7 @@ class Period:
         history = [replace(it.operation, outcome=UNKNOWN) if it.operation.outcome == OK and is_at_risk(it) else it.operation for it in self.records]
         found = linearizability.check(history, {self.key: final}).get(self.key, {})
         if any(found.values()):
-            print(f"at risk: {at_risk.value}; fault at {fault_at}; final list: {final}", *self.records, sep="\n")
+            print("\n".join(map(str, [f"at risk: {at_risk.value}; fault at {fault_at}; final list: {final}", *self.records])))
         return {kind: count for kind, count in found.items() if count}
 
 

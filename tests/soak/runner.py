@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import io
 import itertools
 import random
 import shutil
@@ -34,6 +35,13 @@ LIFETIME_S = 24 * 3600
 LAST_ALERT_S = 40
 
 
+class TimedLog(io.TextIOWrapper):
+    """Starts what is printed with its time, for comparison with the hosts' journals."""
+
+    def write(self, text: str) -> int:
+        return super().write(f"{time.strftime('%T')} {text}" if text.strip() else text)
+
+
 class Run:
     """Standard output goes to a log in `directory`. Only `report` writes to the terminal."""
 
@@ -44,9 +52,8 @@ class Run:
         self._resources = Resources()
 
     def report(self, text: str) -> None:
-        line = f"{time.strftime('%T')} {self._installation}: {text}"
-        print(f"== {line}")
-        print(line, file=self._terminal, flush=True)
+        print(f"== {text}")
+        print(f"{time.strftime('%T')} {self._installation}: {text}", file=self._terminal, flush=True)
 
     def _install(self, fleet: Fleet, program: str) -> Context:
         site = Site(fleet)
@@ -76,7 +83,7 @@ class Run:
         for name in names:
             began, step, exits = time.monotonic(), STEPS[name], context.application.tolerated_exits
             self._played.append(name)
-            print(f"== {time.strftime('%T')} step {len(self._played)} begins: {name}")
+            print(f"== step {len(self._played)} begins: {name}")
             assert step.applies(context), f"{name} does not apply now"
             # A step makes the same choices when others are left out of a replay.
             repeats[name] += 1
@@ -105,7 +112,7 @@ class Run:
 
     def execute(self, previous: str | None, count: int, listed: list[str] | None) -> bool:
         """Plays the listed steps, or else `count` drawn ones after the upgrade. Without `previous`, it installs today's program."""
-        with (self._directory / "run.log").open("w", buffering=1) as log, contextlib.redirect_stdout(log):
+        with TimedLog((self._directory / "run.log").open("wb"), line_buffering=True) as log, contextlib.redirect_stdout(log):
             with Fleet(binary=False, lifetime=LIFETIME_S) as fleet:
                 try:
                     if previous:
@@ -116,7 +123,7 @@ class Run:
                         self._finish(context)
                 # Whatever has gone wrong, the seed and the steps are needed to repeat it.
                 except Exception as error:  # noqa: BLE001
-                    traceback.print_exc(file=log)
+                    print(traceback.format_exc())
                     self._save_logs(fleet)
                     self.report(f"FAILED with seed {self._seed}: {error!r}\nThe logs are in {self._directory}. To repeat the steps:")
                     replay = f"tests/soak/run --installation {self._installation} --seed {self._seed} --play {','.join(self._played)}"
