@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spread_visit_covers_both_tables_and_stops_when_told() {
+    fn spread_visit_covers_both_tables_and_can_stop_early() {
         let mut table = numbers(1500);
         (0..500).for_each(|n| assert!(table.insert(format!("{n:012}").as_bytes())));
         for wanted in [1, 1500, 1501, 2001] {
