@@ -19,7 +19,10 @@ POSITION = re.compile(r"before-flush-[\d-]+")
 def back_up(context: Context) -> None:
     judge_period(context)
     context.site.model.backup = context.site.model.contents()
-    context.any_host().recipe(PAGE, "Taking a backup")
+    host = context.any_host()
+    # The command replaces no file.
+    host.run("rm -f /var/backups/vedette/first.rdb", quiet=True)
+    host.recipe(PAGE, "Taking a backup")
 
 
 def last_backup(context: Context) -> Contents:

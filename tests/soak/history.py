@@ -93,9 +93,9 @@ class Client:
         self._site, self._is_synchronous = site, is_synchronous
         self._numbers = itertools.count(1)
         self.period = Period("list:0")
-        # For each route, the period that it is working on, and when its last confirmed write began.
+        # For each route, the period that it is working on, and when its last write began that reached a replica.
         self._working_on = dict.fromkeys(routes, self.period)
-        self._confirmed_at = dict.fromkeys(routes, -math.inf)
+        self._replicated_at = dict.fromkeys(routes, -math.inf)
         self.refused_logins: list[str] = []
         for name, connect in routes.items():
             threading.Thread(target=self._work, args=(name, connect), daemon=True).start()
@@ -130,14 +130,16 @@ class Client:
             raise
         operation.outcome, operation.returned = OK, time.monotonic()
         quorum = len(self._site.hosts) // 2
-        record.is_confirmed = self._is_synchronous or connection.call("WAIT", quorum, WAIT_MS) >= quorum
-        if record.is_confirmed and not is_read:
-            self._confirmed_at[route] = operation.invoked
+        replicas = quorum if self._is_synchronous else connection.call("WAIT", quorum, WAIT_MS)
+        record.is_confirmed = replicas >= quorum
+        # With two of four hosts lost, the group works although too few replicas are left for this client's WAIT.
+        if replicas and not is_read:
+            self._replicated_at[route] = operation.invoked
 
     def wait_for_writes(self, *routes: str) -> None:
-        """Waits until these routes, or all, have each confirmed a new write."""
-        since, names = time.monotonic(), routes or tuple(self._confirmed_at)
-        wait_until(f"writes are confirmed through {', '.join(names)}", lambda: all(self._confirmed_at[name] > since for name in names))
+        """Waits until these routes, or all, have each made a new write that reached a replica."""
+        since, names = time.monotonic(), routes or tuple(self._replicated_at)
+        wait_until(f"writes go on through {', '.join(names)}", lambda: all(self._replicated_at[name] > since for name in names))
 
     def next_period(self) -> Period:
         """Turns to a new list, and returns the earlier period once its last operation has ended."""
