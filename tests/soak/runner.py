@@ -110,7 +110,7 @@ class Run:
             print(f"{host.name}$ vedette status --verbose\n{host.attempt('vedette status --verbose 2>&1').stdout}")
             (self._directory / f"{host.name}.journal").write_text(host.journal(20000))
 
-    def execute(self, previous: str | None, count: int, listed: list[str] | None) -> bool:
+    def execute(self, previous: str | None, count: int, listed: list[str] | None, without: list[str]) -> bool:
         """Plays the listed steps, or else `count` drawn ones after the upgrade. Without `previous`, it installs today's program."""
         with TimedLog((self._directory / "run.log").open("wb"), line_buffering=True) as log, contextlib.redirect_stdout(log):
             with Fleet(binary=False, lifetime=LIFETIME_S) as fleet:
@@ -118,7 +118,8 @@ class Run:
                     if previous:
                         shutil.copy(previous, fleet.shared / "previous")
                     context = self._install(fleet, "previous" if previous else "vedette")
-                    self._play(context, listed or itertools.chain(OPENING, itertools.islice(draw(context, self._seed), count)), not previous)
+                    drawn = (name for name in draw(context, self._seed) if name not in without)
+                    self._play(context, listed or itertools.chain(OPENING, itertools.islice(drawn, count)), not previous)
                     if not listed:
                         self._finish(context)
                 # Whatever has gone wrong, the seed and the steps are needed to repeat it.
