@@ -39,6 +39,7 @@ def judge_period(context: Context) -> None:
     final = site.call(site.master(), "LRANGE", period.key, 0, -1)
     violations = period.violations(final, expected.at_risk, expected.fault_at)
     assert not violations, f"the history of {period.key} has {violations}, with {expected.at_risk.value} at risk"
+    site.model.unanswered |= period.unanswered() - set(final)
     if final:
         site.model.lists[period.key] = final
 
@@ -65,7 +66,9 @@ def server_differences(site: Site, server: Connection, open_key: str) -> list[st
     ]
     for key, items in model.lists.items():
         held = server.call("LRANGE", key, 0, -1)
-        compared.append((f"{key}: its length, and whether it is unchanged", (len(held), held == items), (len(items), True)))
+        later = held[len(items) :]
+        compared.append((f"whether {key} starts as it was judged", held[: len(items)] == items, True))
+        compared.append((f"later items of {key}", sorted(later), sorted(model.unanswered.intersection(later))))
     for name, value in (model.file_settings | model.settings).items():
         compared.append((name, server.call("CONFIG", "GET", name)[1], value))
     for name, user in model.users.items():

@@ -53,8 +53,8 @@ class Period:
     key: str
     records: list[Record] = field(default_factory=list)
 
-    def confirmed(self) -> set[str]:
-        return {it.operation.argument for it in list(self.records) if it.is_confirmed and it.operation.argument}
+    def unanswered(self) -> set[str]:
+        return {it.operation.argument for it in self.records if it.operation.outcome == UNKNOWN and it.operation.argument}
 
     def violations(self, final: list[str], at_risk: AtRisk, fault_at: float) -> dict[str, int]:
         def is_at_risk(record: Record) -> bool:

@@ -47,6 +47,8 @@ class Model(Contents):
     # What the servers' files define.
     file_users: set[str] = field(default_factory=set)
     file_settings: dict[str, str] = field(default_factory=dict)
+    # The values of writes that got no reply and had not run when they were judged. They can still run, as from a proxy that was cut off.
+    unanswered: set[str] = field(default_factory=set)
     down_after_ms: int = 2000
     backup: Contents | None = None
 
