@@ -49,7 +49,10 @@ impl From<std::io::Error> for ClientError {
         }
         match error.kind() {
             std::io::ErrorKind::ConnectionRefused => ClientError::Broken("connection refused".to_owned()),
-            std::io::ErrorKind::ConnectionReset | std::io::ErrorKind::BrokenPipe => ClientError::Closed,
+            // A process that dies sends no close_notify, so TLS reports its close as an unexpected end.
+            std::io::ErrorKind::ConnectionReset
+            | std::io::ErrorKind::BrokenPipe
+            | std::io::ErrorKind::UnexpectedEof => ClientError::Closed,
             kind => ClientError::Broken(kind.to_string()),
         }
     }
@@ -145,5 +148,16 @@ impl Client {
                 return Err(ClientError::Closed);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ClientError;
+    use std::io::{Error, ErrorKind};
+
+    #[test]
+    fn end_of_tls_without_close_notify_is_a_close() {
+        assert_eq!(ClientError::from(Error::from(ErrorKind::UnexpectedEof)), ClientError::Closed);
     }
 }
