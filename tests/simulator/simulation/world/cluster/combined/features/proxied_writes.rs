@@ -35,6 +35,10 @@ impl ProxiedWrites {
         ProxiedWrites { rng, has_short_wait, pending, unparsed, refused, may_repeat }
     }
 
+    pub(super) fn unanswered(&self) -> Values {
+        self.pending.iter().flat_map(|pipeline| &pipeline.writes).map(|(id, _)| *id).collect()
+    }
+
     /// Returns the requests to send.
     pub(super) fn take_turn(&mut self, world: &mut World, can_send: bool) -> Option<Vec<u8>> {
         self.follow_slot_moves(world);

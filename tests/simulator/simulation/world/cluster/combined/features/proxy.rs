@@ -5,6 +5,7 @@ use super::proxied_writes::ProxiedWrites;
 use crate::simulation::combined::features::{Bug, FeatureCount};
 use crate::simulation::process::ConnectionId;
 use crate::simulation::proxy::link::{Cut, Link};
+use crate::simulation::values::Values;
 use crate::simulation::world::World;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,6 +79,10 @@ impl Proxy {
             core.handle(now, Input::Received(Socket::Client, &requests));
         }
         self.run(world);
+    }
+
+    pub(super) fn unanswered_writes(&self) -> Values {
+        self.writes.unanswered()
     }
 
     fn refresh_topology(&mut self, world: &mut World) {

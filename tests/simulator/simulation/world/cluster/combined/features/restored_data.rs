@@ -7,6 +7,7 @@
 //! know. What a past time restores can change if writes or their time marks reach the archive late, as when a second
 //! failover brings back what the first discarded.
 
+use super::proxy::Proxy;
 use crate::simulation::SECOND;
 use crate::simulation::combined::Exemption;
 use crate::simulation::combined::features::FeatureCount;
@@ -115,6 +116,9 @@ impl World {
     /// Returns the writes of each group's part.
     pub(super) fn create_backup(&mut self, merges: bool) -> Vec<Vec<u64>> {
         let (mut parts, mut slots, now_us) = (vec![Vec::new(); self.group_count()], Vec::new(), self.now_us);
+        // If a failover discards one of these, the proxy sends it again, and it runs after the restore.
+        let unanswered = self.features().proxy.as_ref().map(Proxy::unanswered_writes).unwrap_or_default();
+        let is_old = |id: &u64| !unanswered.contains(*id);
         for (key, group) in self.combined().checker.owners.clone().into_iter().enumerate() {
             let held =
                 self.writes_in_memory(self.committed_master_for(self.cluster().plan.nodes_of(group).start));
@@ -122,9 +126,9 @@ impl World {
                 Vec::from_iter(held.newest().filter(|id| self.combined().checker.key_of(*id) == key));
             let (newer, older) = writes.split_at(writes.len().div_ceil(2));
             let marker = self.checker().begin_write(key, now_us);
-            let in_backup: Values = older.iter().copied().chain([marker]).collect();
+            let in_backup: Values = older.iter().copied().filter(is_old).chain([marker]).collect();
             parts[group].extend(in_backup.newest());
-            let replaced = newer.iter().copied().filter(|_| !merges).collect();
+            let replaced = newer.iter().copied().filter(|id| !merges && is_old(id)).collect();
             slots.push(Slot { group: Some(group), marker, in_backup, replaced });
         }
         let newest_write = slots.last().map_or(0, |slot| slot.marker);
