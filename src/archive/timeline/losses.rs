@@ -95,12 +95,13 @@ impl Shard {
                 .iter()
                 .enumerate()
                 .filter(|(_, it)| it.first_created_ms > history.first_created_ms);
-            let root = |history| self.lineage(Position { history, offset: 0 }).last().map(|at| at.history);
             let next = later.min_by_key(|(_, it)| it.first_created_ms);
             let cause = match children.map(|branch| branch.parent.offset).max() {
                 Some(offset) if offset >= last.end => return None,
                 Some(offset) => Cause::Rollback(Some(offset)),
-                None if next.is_some_and(|(next, _)| root(next) == root(index)) => Cause::Rollback(None),
+                None if next.is_some_and(|(next, _)| self.root(next) == self.root(index)) => {
+                    Cause::Rollback(None)
+                }
                 None => Cause::Restart,
             };
             let position = Position { history: index, offset: last.end };

@@ -52,9 +52,7 @@ impl Shard {
     ) -> Result<Option<Marked<'a>>, String> {
         let header = headers(&self.name_of(segment))?;
         let mark = header.marks.iter().rfind(|mark| mark.time_ms <= unix_ms).copied();
-        let is_first =
-            self.histories[segment.history].parent.is_some_and(|parent| segment.start <= parent.offset);
-        let is_inherited = is_first && mark.as_ref() == header.marks.first();
+        let is_inherited = self.follows_branch(segment) && mark.as_ref() == header.marks.first();
         Ok(mark.map(|mark| Marked { segment, header, mark, is_inherited }))
     }
 
@@ -109,7 +107,8 @@ impl Shard {
     ) -> Result<Option<(Marked<'_>, Option<Offset>)>, String> {
         let mut covering = self.covering(unix_ms, headers)?.into_iter();
         let Some(best) = covering.next() else { return Ok(None) };
-        if best.is_doubtful(unix_ms) && self.was_set_back(&best, unix_ms) {
+        let is_outdated = self.unrelated_master_ms(best.segment).is_some_and(|ms| best.mark.time_ms < ms);
+        if is_outdated || (best.is_doubtful(unix_ms) && self.was_set_back(&best, unix_ms)) {
             return Ok(None);
         }
         // A new master's first segment reaches back to the old one's last mark, but with the data after the rollback.

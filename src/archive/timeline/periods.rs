@@ -52,8 +52,8 @@ impl Shard {
                 // A segment begins with the last mark of the one before it.
                 let first = previous.filter(|it| it.to_ms == from_ms).map_or(segment.start, |it| it.resume);
                 if is_restorable(segment.resume) {
-                    periods
-                        .push(Period { from_ms: if is_restorable(first) { from_ms } else { to_ms }, to_ms });
+                    let is_whole = is_restorable(first) && self.unrelated_master_ms(segment).is_none();
+                    periods.push(Period { from_ms: if is_whole { from_ms } else { to_ms }, to_ms });
                 }
                 previous = Some(segment);
             }

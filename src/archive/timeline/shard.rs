@@ -140,6 +140,34 @@ impl Shard {
         std::iter::successors(Some(position), parent).take(self.histories.len())
     }
 
+    /// The oldest known ancestor, or the history itself.
+    pub(super) fn root(&self, history: usize) -> usize {
+        self.lineage(Position { history, offset: 0 }).last().map_or(history, |at| at.history)
+    }
+
+    /// Whether it is the first segment after a branch, whose marks reach back to the last one of the parent.
+    pub(super) fn follows_branch(&self, segment: &SegmentEntry) -> bool {
+        self.histories[segment.history].parent.is_some_and(|parent| segment.start <= parent.offset)
+    }
+
+    /// The first mark of the last unrelated master that ran between a branch and the end of its parent. That time was
+    /// no outage, so the branch says nothing about it. Later objects do not count, because they must change no moment.
+    pub(super) fn unrelated_master_ms(&self, segment: &SegmentEntry) -> Option<u64> {
+        let root = self.follows_branch(segment).then(|| self.root(segment.history))?;
+        let firsts =
+            self.histories.iter().filter_map(|history| history.segments.iter().find(|it| it.has_marks()));
+        let is_between = |first: &&SegmentEntry| {
+            segment.from_ms < first.from_ms
+                && first.from_ms < segment.to_ms
+                && first.created_ms < segment.created_ms
+        };
+        firsts
+            .filter(is_between)
+            .filter(|first| self.root(first.history) != root)
+            .map(|first| first.from_ms)
+            .max()
+    }
+
     /// Whether `later` became the master after `earlier`, and descends from it.
     pub(super) fn has_replaced(&self, later: usize, earlier: usize) -> bool {
         let mut ancestors = self.lineage(Position { history: later, offset: 0 }).skip(1);

@@ -153,6 +153,21 @@ fn the_state_before_a_rollback_lasts_until_the_next_master_runs() {
 }
 
 #[test]
+fn old_data_that_returns_does_not_stand_for_the_time_of_an_unrelated_master() {
+    let mut objects = Objects::default();
+    objects.snapshot(1, 1000, 0);
+    objects.segment(1, &[(1000, 0), (2000, 100)]);
+    objects.snapshot(7, 20_000, 0);
+    objects.segment(7, &[(20_000, 0), (21_000, 10)]);
+    objects.branch(2, 60_000, 100);
+    objects.segment(2, &[(2000, 100), (60_000, 100), (61_000, 150)]);
+    let ends = [2000, 19_000, 21_000, 40_000, 60_000].map(|unix_ms| objects.end(unix_ms).unwrap_or_default());
+    assert_eq!(ends, ["@id1:100", "", "@id7:10", "", "@id2:100"]);
+    let periods = Vec::from_iter(objects.periods().iter().map(|it| (it.from_ms, it.to_ms)));
+    assert_eq!(periods, [(1000, 2000), (20_000, 21_000), (61_000, 61_000)]);
+}
+
+#[test]
 fn a_time_that_occurred_twice_keeps_its_first_state_and_names_the_second() {
     let mut objects = Objects::default();
     objects.snapshot(1, 1000, 0);
