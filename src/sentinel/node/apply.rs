@@ -157,6 +157,9 @@ impl Sentinel {
                     .restore_members(group)
                     .for_each(|member| self.monitor.wake_group(&member.name, now.mono));
             }
+            if !replayed {
+                self.shared_states.on_committed(&self.ledger, decision);
+            }
             let is_leader = self.is_active_leader();
             self.shared_states.on_applied(now.mono, &self.ledger, decision, is_leader);
             drill::on_applied(&view!(self), decision, replayed, actions);

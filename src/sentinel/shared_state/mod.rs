@@ -1,5 +1,5 @@
-//! Keeps the shared users and settings of bundled servers equal to the ledger's. [`SharedStates`] holds only queues
-//! and timers, and schedules nothing while all servers are up to date and no tombstone is left.
+//! Keeps the shared users and settings of bundled servers equal to the ledger's. [`SharedStates`] holds nothing that
+//! must be stored, and schedules nothing while all servers are up to date and no tombstone is left.
 //! See `docs/internals/data-server.md#shared-users-and-settings`.
 //!
 //! | file | job |
@@ -7,6 +7,7 @@
 //! | `context` | the ledger, the servers' reports and their links |
 //! | `distribution` | sends the state to servers that are behind |
 //! | `adoption` | takes over changes that a server has and the ledger lacks |
+//! | `precedence` | keeps adoption from undoing a later change |
 //! | `requests` | commits and answers the ACL changes of clients |
 //! | `edits` | finds the edited lines on which the files of all servers agree |
 //! | `tombstones` | drops the records of deleted users that no file defines |
@@ -16,6 +17,7 @@ mod adoption;
 mod context;
 mod distribution;
 mod edits;
+mod precedence;
 mod requests;
 mod status;
 mod tombstones;
@@ -38,6 +40,7 @@ use crate::base::stdx::byte_text;
 use crate::base::stdx::time::{Duration, Instant};
 use context::Member;
 use edits::Comparison;
+use precedence::Precedence;
 use requests::{OpenRequest, Step};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -56,6 +59,7 @@ pub(crate) struct SharedStates {
     sweeps: BTreeMap<Scope, Sweep>,
     /// As leader, for each state of which a server has reported an edit.
     comparisons: BTreeMap<Scope, Comparison>,
+    precedence: Precedence,
 }
 
 #[derive(Debug, Default)]
@@ -112,6 +116,15 @@ impl SharedStates {
         self.comparisons.clear();
     }
 
+    /// Not for replayed entries: after a recovery, they may be older than what the servers hold.
+    pub(crate) fn on_committed(&mut self, ledger: &Ledger, decision: &Decision) {
+        if let Decision::Shared { scope, change } = decision
+            && let Some(record) = ledger.shared_record(scope)
+        {
+            self.precedence.note_commit(scope, change, &record.state);
+        }
+    }
+
     pub(crate) fn on_applied(&mut self, now: Instant, ledger: &Ledger, decision: &Decision, is_leader: bool) {
         let scope = match decision {
             Decision::Shared { scope, .. } => Some(scope.clone()),
@@ -123,6 +136,7 @@ impl SharedStates {
         if matches!(decision, Decision::Remove { .. } | Decision::Cluster(_)) {
             self.sweeps.retain(|scope, _| ledger.shared_record(scope).is_some());
             self.comparisons.retain(|scope, _| ledger.shared_record(scope).is_some());
+            self.precedence.retain_scopes(|scope| ledger.shared_record(scope).is_some());
         }
         if let Some(scope) = scope {
             self.due.sooner(&scope, if is_leader { now } else { now + FOLLOWER_DELAY });
@@ -152,6 +166,9 @@ impl SharedStates {
             self.comparisons.entry(scope.clone()).or_default().begin(context, &scope);
         }
         if revision == context.ledger.shared_state(member.group).map_or(0, |state| state.revision) {
+            if revision > 0 {
+                self.precedence.note_current_server(address, |known| context.member(known).is_some());
+            }
             let may_sweep = revision > 0 && context.may_propose() && context.allows_large_states();
             if may_sweep && !self.sweeps.contains_key(&Scope::of(member.group)) {
                 self.due.sooner(&Scope::of(member.group), context.now);
@@ -261,7 +278,7 @@ impl SharedStates {
         let is_idle = work.proposed <= context.ledger.applied;
         let mut change = None;
         if is_idle && context.may_propose() {
-            change = work.adopt(context, &scope).or_else(|| self.sweep(context, &scope));
+            change = work.adopt(context, &scope, &self.precedence).or_else(|| self.sweep(context, &scope));
         } else if !context.is_fresh {
             // The next INFO starts it again.
             self.sweeps.remove(&scope);
@@ -298,13 +315,21 @@ impl SharedStates {
 }
 
 impl Work {
-    fn adopt(&mut self, context: &mut Context<'_>, scope: &Scope) -> Option<SharedChange> {
-        if let Some((address, state)) = self.fetched.take()
+    fn adopt(
+        &mut self,
+        context: &mut Context<'_>,
+        scope: &Scope,
+        precedence: &Precedence,
+    ) -> Option<SharedChange> {
+        if let Some((address, mut state)) = self.fetched.take()
             && let Some(member) = context.member(&address).filter(|member| Scope::of(member.group) == *scope)
             && context.unknown_revision(member) == Some(state.revision)
         {
             if !Safeguard::AdoptSharedState.is_enabled() {
                 return Some(SharedChange::Supersede(state.revision));
+            }
+            if let Some(record) = context.ledger.shared_record(scope) {
+                precedence.protect(scope, &record.state, &address, &mut state);
             }
             match adoption::next_change(context, member, &state) {
                 Ok((change, is_last)) => {
