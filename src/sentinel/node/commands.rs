@@ -52,7 +52,10 @@ impl Sentinel {
                 reply_to.answer(Some("ERR the leader does not know this command; upgrade it"), actions);
             }
             Some(Command::Peer(PeerCommand::Failing { id })) if id == from => {
-                self.membership.note_disk_failure(now.mono, id);
+                // An event for each restart would push all others out of the history.
+                if self.readiness.note_disk_exit(now.mono, id) {
+                    self.membership.note_disk_failure(now.mono, id);
+                }
                 self.report_disk_failures(now, actions);
             }
             Some(Command::Peer(PeerCommand::Duplicate { id })) => self.on_duplicate_report(now, id, actions),

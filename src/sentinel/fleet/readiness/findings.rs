@@ -88,7 +88,7 @@ impl Readiness {
 
     fn broken_disks<'a>(&'a self, ledger: &'a Ledger) -> impl Iterator<Item = Finding> {
         self.disks.confirmed().iter().map(|(&id, fault)| {
-            let evidence = format!("a test write of {} fails: {}", names(ledger, &[id]), printable(fault));
+            let evidence = format!("{} cannot write to its disk: {}", names(ledger, &[id]), printable(fault));
             Finding { steps: ProblemKind::SentinelDisk.steps(""), ..Finding::new(evidence) }
         })
     }

@@ -33,6 +33,7 @@ const NEW_LOGIN_GRACE: Duration = Duration::from_secs(12);
 const MISSING_REPORT_GRACE: Duration = Duration::from_secs(15);
 /// A shorter pause of this process skips no update of the table.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+const DISK_EXITS: &str = "it exits after each start";
 
 /// The results of the checks that only the daemon can run.
 #[derive(Clone, Debug, Default)]
@@ -53,6 +54,8 @@ pub(crate) struct Readiness {
     dials: Lasting<(NodeId, NodeId), String>,
     servers: Lasting<(NodeId, Address), AccessFault>,
     disks: Lasting<NodeId, String>,
+    /// When each peer last announced that it exits because it cannot write its log.
+    disk_exits: BTreeMap<NodeId, Instant>,
     /// Connected peers whose reports have stopped.
     overdue: Lasting<NodeId, ()>,
     webhooks: webhooks::Webhooks,
@@ -73,6 +76,12 @@ struct Roster {
 impl Readiness {
     pub(crate) fn record(&mut self, now: Instant, from: NodeId, report: Report) {
         self.reports.insert(from, (report, now));
+    }
+
+    /// A sentinel that is restarted after each such exit is never silent for down-after, and never runs long enough
+    /// to report its disk. Returns whether this exit is the first of a series.
+    pub(crate) fn note_disk_exit(&mut self, now: Instant, id: NodeId) -> bool {
+        self.disk_exits.insert(id, now).is_none()
     }
 
     /// The next process with this ID must not inherit the report.
@@ -198,7 +207,11 @@ impl Readiness {
         }
         self.servers.update(now, servers);
 
-        self.disks.update(now, reports().filter_map(|(id, it)| Some((id, it.disk_fault.clone()?, GRACE))));
+        // One exit is forgotten before it has lasted, so only repeated ones count.
+        self.disk_exits.retain(|_, at| now.since(*at) < GRACE);
+        let exits = self.disk_exits.keys().map(|id| (*id, DISK_EXITS.to_owned(), GRACE));
+        let disks = reports().filter_map(|(id, it)| Some((id, it.disk_fault.clone()?, GRACE)));
+        self.disks.update(now, exits.chain(disks));
         let missing =
             roster.reporting.intersection(&roster.running).filter(|id| !self.reports.contains_key(id));
         self.overdue.update(now, missing.map(|id| (*id, (), MISSING_REPORT_GRACE)));

@@ -149,6 +149,24 @@ fn a_broken_disk_has_no_vote() {
     assert_eq!(IDS.map(|id| table.votes_for(id, IDS.into_iter())), [2, 0, 2]);
 }
 
+#[test]
+fn repeated_exits_count_as_a_broken_disk() {
+    let roster = Roster { running: IDS.into(), voters: IDS.into(), reporting: BTreeSet::new() };
+    for (exits, expected) in [(1, Vec::new()), (10, Vec::from_iter(5..14))] {
+        let (mut table, mut broken_at) = (Readiness::default(), Vec::new());
+        for second in 0..20 {
+            let now = Instant::from_millis(second * 1000);
+            if second < exits {
+                assert_eq!(table.note_disk_exit(now, 2), second == 0);
+            }
+            table.find_faults(now, &roster);
+            broken_at.extend((kinds(&table) == ["sentinel-disk warning"]).then_some(second));
+        }
+        assert_eq!(broken_at, expected);
+        assert!(table.note_disk_exit(Instant::from_millis(20_000), 2));
+    }
+}
+
 const LEVEL_10: &[u8] = include_bytes!("../../../../tests/released/level-10/readiness-report.json");
 
 #[test]
