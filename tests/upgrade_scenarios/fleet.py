@@ -138,6 +138,10 @@ class Fleet:
     def status(self, sentinel):
         return json.loads(sentinel.call("SENTINEL", "STATUS"))
 
+    def settings(self, sentinel, group):
+        """Retries, because a sentinel that briefly lacks quorum contact answers NOQUORUM."""
+        return pairs(self.wait_for(f"the settings of {group}", lambda: sentinel.call("SENTINEL", "MASTER", group)))
+
     def incidents(self, sentinel):
         return {incident["id"]: incident for incident in json.loads(sentinel.call("SENTINEL", "INCIDENTS"))}
 

@@ -4,7 +4,7 @@ import signal
 import subprocess
 
 from .fleet import CLUSTER, GROUP, PASSWORD, ClusterFleet, Fleet, SyncFleet
-from .node import DEADLINE_SECONDS, HOST, CheckFailed, check, pairs
+from .node import DEADLINE_SECONDS, HOST, CheckFailed, check
 from .writer import Writer
 
 # Each differs from the configuration file, so a lost setting is visible.
@@ -104,7 +104,7 @@ class Upgrade:
 
     def verify_settings(self, sentinel):
         for group in self.fleet.groups:
-            shown = pairs(sentinel.call("SENTINEL", "MASTER", group))
+            shown = self.fleet.settings(sentinel, group)
             for name, value in SETTINGS.items():
                 check(shown[name] == value, f"{sentinel.name} has {name} {shown[name]}, expected {value}")
 
