@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// An archiver reports every second. A standby takes over after this long a silence.
 const TAKEOVER_AFTER: Duration = Duration::from_millis(2500);
+/// An archiver that has restarted counts as new until the takeover from its earlier process is over.
+const NEW_FOR: Duration = Duration::from_secs(5);
 /// Leaves time for a restart.
 pub(super) const STOPPED_AFTER: Duration = Duration::from_secs(15);
 /// Stores fail now and then, and the next attempt usually succeeds.
@@ -18,6 +20,7 @@ const ARCHIVERS_MAX: usize = 32;
 #[derive(Debug)]
 struct Archiver {
     report: ArchiveReport,
+    first_heard_at: Instant,
     heard_at: Instant,
     error_since: Option<Instant>,
 }
@@ -72,8 +75,20 @@ impl Archivers {
         match report.role {
             ArchiverRole::Stopped => ArchiverRole::Stopped,
             _ if is_replaced => ArchiverRole::Standby,
+            ArchiverRole::Standby if self.has_older_standby(now, report) => ArchiverRole::Standby,
             _ => ArchiverRole::Active,
         }
+    }
+
+    /// The writes of stock servers get their times from polls, so an archiver that has just started would leave a gap.
+    fn has_older_standby(&self, now: Instant, report: &ArchiveReport) -> bool {
+        let is_new = |archiver: &Archiver| now.since(archiver.first_heard_at) < NEW_FOR;
+        self.by_id.get(&report.archiver).is_none_or(is_new)
+            && self.with_role(ArchiverRole::Standby).any(|other| {
+                other.report.host == report.host
+                    && now.since(other.heard_at) < TAKEOVER_AFTER
+                    && !is_new(other)
+            })
     }
 
     pub(super) fn record(&mut self, now: Instant, report: ArchiveReport) {
@@ -81,7 +96,10 @@ impl Archivers {
             self.newest = Some((now, lag));
         }
         self.gap = self.gap.max(report.gap);
-        let earlier_error = self.by_id.remove(&report.archiver).and_then(|known| known.error_since);
+        let (first_heard_at, earlier_error) = self
+            .by_id
+            .remove(&report.archiver)
+            .map_or((now, None), |known| (known.first_heard_at, known.error_since));
         if self.by_id.len() >= ARCHIVERS_MAX {
             let oldest = self.by_id.values().map(|archiver| archiver.heard_at).min();
             self.by_id.retain(|_, archiver| Some(archiver.heard_at) != oldest);
@@ -91,7 +109,8 @@ impl Archivers {
         let continues = is_active && self.failed_at.is_some_and(|at| now.since(at) < FAILING_AFTER);
         let began = if continues { now.earlier_by(FAILING_AFTER) } else { now };
         let error_since = report.error.is_some().then_some(earlier_error.unwrap_or(began));
-        self.by_id.insert(report.archiver.clone(), Archiver { report, heard_at: now, error_since });
+        self.by_id
+            .insert(report.archiver.clone(), Archiver { report, first_heard_at, heard_at: now, error_since });
         if is_active && error_since.is_some() && self.error().is_some() {
             self.failed_at = Some(now);
         }

@@ -180,6 +180,26 @@ fn a_standby_takes_over_from_a_silent_stopped_or_failing_archiver() {
 }
 
 #[test]
+fn a_restarted_archiver_leaves_the_takeover_to_a_standby_that_kept_running() {
+    for (is_standby_running, reply) in [(true, "+STANDBY"), (false, "+ACTIVE")] {
+        let world = &mut fleet();
+        for _ in 0..6 {
+            assert_eq!(report(world, HEALTHY), "+ACTIVE");
+            repeat(world, 1, "b STANDBY");
+        }
+        report(world, HEALTHY);
+        assert_eq!(report(world, "restarted STANDBY"), "+STANDBY");
+        world.run(1500);
+        if is_standby_running {
+            assert_eq!(report(world, "b STANDBY"), "+STANDBY");
+        }
+        world.run(1500);
+        assert_eq!(report(world, "restarted STANDBY"), reply);
+        assert_eq!(report(world, "b STANDBY") == "+ACTIVE", is_standby_running);
+    }
+}
+
+#[test]
 fn a_failure_that_follows_a_takeover_counts_at_once() {
     let world = &mut fleet();
     repeat(world, 12, "a ACTIVE LAG 9000 ERROR unreplayable");
