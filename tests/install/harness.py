@@ -4,6 +4,7 @@ Host N (from 1) is 10.0.0.N, fd00::N and hostN. Each has its own /etc, /usr, /va
 by tests/systemd/sandbox. The scenario's own process is 10.0.0.254 in a network namespace that contains only the bridge.
 """
 
+import contextlib
 import ctypes
 import os
 import re
@@ -75,6 +76,15 @@ def _find_systemd(pid):
     return None
 
 
+def _reap_orphans():
+    """A command that timed out on a host becomes a child of this process, and the host cannot end until it is reaped."""
+    children = subprocess.run(["pgrep", "-P", str(os.getpid())], capture_output=True, text=True, check=False).stdout
+    for child in children.split():
+        with contextlib.suppress(OSError):
+            if re.search(r"^NSpid:\t\d+\t", Path(f"/proc/{child}/status").read_text(), re.MULTILINE):
+                os.waitpid(int(child), os.WNOHANG)
+
+
 class Host:
     """One machine. Commands run as root in its home directory, which the scenario sees as `home`."""
 
@@ -121,7 +131,9 @@ class Host:
     def _stop(self):
         if self._sandbox.poll() is None and (pid := self._pid or _find_systemd(self._sandbox.pid)):
             os.kill(pid, signal.SIGKILL)
-        self._sandbox.wait()
+        while self._sandbox.poll() is None:
+            _reap_orphans()
+            time.sleep(0.05)
 
     def command(self, script):
         """The argument list that runs a bash script on this host, for subprocess.Popen."""
