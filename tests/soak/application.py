@@ -23,7 +23,8 @@ PROXY_WAIT_S = 30
 # BullMQ is a Sentinel client. The others are standalone clients of the proxy.
 SENTINEL_CLIENT = "bullmq"
 LIBRARIES = (SENTINEL_CLIENT, "celery", "rq")
-JOB_INTERVAL_MS, PROBE_INTERVAL_MS = 1500, 1000
+# A probe is repeated only in case it was lost. More of them would lengthen the queue of a slow worker.
+JOB_INTERVAL_MS, PROBE_INTERVAL_MS = 1500, 4000
 # The lines at the end of a log that have the cause of an exit.
 LAST_LINES = 100
 
@@ -32,12 +33,18 @@ def through_own_proxy(site: Site) -> Connection:
     return Connection(PROXY, 2 * PROXY_WAIT_S, site.logins.data_password)
 
 
+class ApplicationMachine(Machine):
+    def spawn(self, name: str, argv: list[str], own_clock: bool = False, own_group: bool = False) -> subprocess.Popen:
+        """Linux divides the CPU among sessions, and each daemon has its own. Workers that share one fall behind on a busy machine."""
+        return super().spawn(name, ["setsid", *argv], own_clock)
+
+
 class Application:
     def __init__(self, site: Site, directory: Path, program: str) -> None:
         self._site, self._program = site, program
         # A machine without a network namespace of its own, because this process already has one.
         lab = SimpleNamespace(dir=str(directory), net="127.0.0", real=False, between=None)
-        self._machine = Machine(lab, "application", 1)
+        self._machine = ApplicationMachine(lab, "application", 1)
         self._proxy: subprocess.Popen | None = None
         self._workloads = [Workload(name, self._machine, []) for name in LIBRARIES]
         for workload in self._workloads:
@@ -130,6 +137,8 @@ class Application:
         with self._lock:
             for workload in workloads:
                 workload.begin_probe()
+                workload.sent_at = dict.fromkeys(workload.sent_at, 0.0)
+                workload.send_due_jobs()
         waiting = list(workloads)
 
         def have_run() -> bool:

@@ -9,11 +9,13 @@ from harness import blocks, wait_until
 
 from soak.checks import judge_period
 from soak.context import Context, Paging
-from soak.deployment import POLL_S, find_block, replaced
+from soak.deployment import DEADLINE_S, POLL_S, find_block, replaced
 from soak.model import GROUP, REPLICATION_USER, Contents
 
 PAGE, ARCHIVE_PAGE = "docs/backup.md", "docs/archive.md"
 POSITION = re.compile(r"before-flush-[\d-]+")
+# The exit status of `vedette verify` when it has found no difference, but could not compare every key.
+INCOMPLETE = 3
 
 
 def back_up(context: Context) -> None:
@@ -88,11 +90,21 @@ def undo_flushall(context: Context) -> None:
         host.run(load + POSITION.sub(position, plan + command))
 
 
-def verify(context: Context, what: str) -> None:
-    if what == "replicas":
-        context.any_host().run(f"vedette verify {GROUP}")
-    else:
-        context.any_host().run(find_block(ARCHIVE_PAGE, "Undo a FLUSHALL", "set -a") + f'vedette archive {what.removeprefix("archive-")} "$ARCHIVE_URL"')
+def verify_replicas(context: Context) -> None:
+    """On stock servers, only a short pause can compare the client's list, and a busy machine may miss that pause."""
+    host, is_stock = context.any_host(), context.installation.is_stock
+
+    def attempt() -> bool:
+        result = host.attempt(f"vedette verify {GROUP}" + " --pause-writes" * is_stock)
+        print(f"{host.name}$ vedette verify\n{result.stdout}{result.stderr}", end="")
+        assert result.returncode == 0 or (is_stock and result.returncode == INCOMPLETE), f"the verification failed: {result.stdout}"
+        return bool(result.returncode == 0)
+
+    wait_until("the replicas are identical", attempt, DEADLINE_S, POLL_S)
+
+
+def verify_archive(context: Context, command: str) -> None:
+    context.any_host().run(find_block(ARCHIVE_PAGE, "Undo a FLUSHALL", "set -a") + f'vedette archive {command} "$ARCHIVE_URL"')
 
 
 def drill(context: Context, scenario: str) -> None:

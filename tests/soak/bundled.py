@@ -56,6 +56,10 @@ class Bundled:
         for host in self.site.hosts:
             host.run(block)
 
+    def power_on(self, host: Host) -> None:
+        """Starts a host after a power cut."""
+        host.power_on()
+
     def boot(self, number: int) -> Host:
         host = self.site.fleet.boot(number)
         machine.prepare(host, "vedette")

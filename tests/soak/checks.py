@@ -9,7 +9,7 @@ from wire import Connection, ReplyError, pairs
 
 from soak import pager
 from soak.context import Context, Paging
-from soak.deployment import POLL_S, Site
+from soak.deployment import DEADLINE_S, POLL_S, Site
 from soak.history import AtRisk
 from soak.model import SENTINEL_PORT, SERVER_PORT
 
@@ -118,7 +118,7 @@ def check_pages(context: Context) -> list[str]:
         pending = [f"{it['pending']} events are undelivered" for it in context.site.status(context.site.leader())["webhooks"] if it["pending"]]
         return pending + context.pager.unfinished()
 
-    wait_for_none("every alert is delivered and resolved", unfinished, 90)
+    wait_for_none("every alert is delivered and resolved", unfinished, DEADLINE_S)
     pages, paging = context.pager.take_pages(), context.expected.paging
     assert paging is not Paging.NEVER or not pages, f"planned work paged: {[pager.describe(page) for page in pages]}"
     assert paging is not Paging.ALWAYS or pages, "the incident paged nobody"

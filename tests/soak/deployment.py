@@ -17,6 +17,8 @@ from soak.model import SENTINEL_PORT, SERVER_PORT, Logins, Model
 Json = dict[str, Any]
 POLL_S = 0.4
 TIMEOUT_S = 20
+# For every condition that must come true. It allows for a busy machine, and is too short for a gap's warning to end by itself.
+DEADLINE_S = 150
 
 
 @functools.cache
@@ -32,6 +34,18 @@ def find_block(page: str, heading: str, text: str) -> str:
 def replaced(block: str, old: str, new: str) -> str:
     assert old in block, f"the manual's block no longer has {old!r}: {block}"
     return block.replace(old, new)
+
+
+def ask(host: Host, command: str) -> Any:
+    """The JSON output of a command. It prints none while the host's sentinel restarts."""
+
+    def output() -> str:
+        result = host.attempt(f"vedette {command} --json")
+        if not result.stdout:
+            print(f"{host.name}$ vedette {command} --json\n{result.stderr}", end="")
+        return str(result.stdout)
+
+    return json.loads(output() or wait_until(f"the sentinel of {host.name} answers", output, DEADLINE_S, POLL_S))
 
 
 class Site:
@@ -56,16 +70,16 @@ class Site:
         return block.replace("do sleep 5; done", f"do sleep {POLL_S}; done")
 
     def status(self, host: Host | None = None) -> Json:
-        result = (host or self.operator).attempt("vedette status --json")
-        assert result.stdout, f"vedette status printed nothing: {result.stderr}"
-        return dict(json.loads(result.stdout))
+        return dict(ask(host or self.operator, "status"))
 
     def master(self, asked: Host | None = None) -> Host:
         return host_at(self.fleet, self.status(asked)["groups"][0]["master"]["address"])
 
     def leader(self) -> Host:
-        peers = json.loads(self.operator.run("vedette peer list --json", quiet=True))
-        return host_at(self.fleet, next(peer["address"] for peer in peers if peer["leader"]))
+        def leaders() -> list[str]:
+            return [peer["address"] for peer in ask(self.operator, "peer list") if peer["leader"]]
+
+        return host_at(self.fleet, (leaders() or wait_until("a leader is elected", leaders, DEADLINE_S, POLL_S))[0])
 
     def problems(self, status: Json) -> list[Json]:
         """Those that make the status fail, except for an expected gap of the archive."""
@@ -78,7 +92,7 @@ class Site:
 
         return all(host.succeeds("vedette status") or has_only_a_gap(self.status(host)) for host in self.hosts)
 
-    def wait_until_healthy(self, seconds: float = 60) -> None:
+    def wait_until_healthy(self, seconds: float = DEADLINE_S) -> None:
         wait_until("every host prints Healthy", self.is_healthy, seconds, POLL_S)
 
     def connect(self, address: str, port: int, timeout: float = TIMEOUT_S) -> Connection:

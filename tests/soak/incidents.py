@@ -3,12 +3,13 @@
 import json
 import time
 from collections.abc import Callable
+from functools import partial
 
 from harness import Host, wait_until
 
 from soak import machine
 from soak.context import Context, Expected, Paging
-from soak.deployment import POLL_S, Json
+from soak.deployment import DEADLINE_S, POLL_S, Json
 from soak.history import SENTINELS, AtRisk
 from soak.remedies import REPAIR_DISK, REPAIR_NETWORK, START, Fault, Operator
 
@@ -43,7 +44,7 @@ def suffer(context: Context, lost: list[Host], inject: Callable[[], object], ref
         context.expected.refusals = refusals
     inject()
     context.expected.fault_at = time.monotonic()
-    wait_until("the incident pages", context.pager.has_paged_for_problem, seconds=60)
+    wait_until("the incident pages", context.pager.has_paged_for_problem, DEADLINE_S)
     # The forecast of an outage names the worst outcome, so a fleet may do better.
     if forecast["survives"]:
         if forecast["outcome"] == "failover":
@@ -85,7 +86,7 @@ def cut_power(context: Context, role: str) -> None:
     else:
         lost = [context.choose(role)]
     suffer(context, lost, lambda: machine.cut_power(lost))
-    recover(context, [Fault([host], START, host.power_on) for host in lost])
+    recover(context, [Fault([host], START, partial(context.installation.power_on, host)) for host in lost])
 
 
 def cut_all_power(context: Context) -> None:
@@ -95,7 +96,7 @@ def cut_all_power(context: Context) -> None:
     machine.cut_power(hosts)
     context.expected.fault_at = time.monotonic()
     for host in context.chance.sample(hosts, len(hosts)):
-        host.power_on()
+        context.installation.power_on(host)
     recover(context, [])
 
 
@@ -109,7 +110,7 @@ def partition(context: Context, role: str) -> None:
 def split(context: Context, role: str) -> None:
     """A host is cut off from the other hosts, but not from the applications."""
     host = context.choose(role)
-    suffer(context, [host], lambda: machine.block(host, context.site.others(host)), ("NOREPLICAS",))
+    suffer(context, [host], lambda: machine.block(host, context.site.others(host)))
     recover(context, [Fault([host], REPAIR_NETWORK, lambda: machine.unblock(host))])
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from harness import Host, wait_until
 
 from soak.context import Context
-from soak.deployment import POLL_S, Json
+from soak.deployment import DEADLINE_S, POLL_S, Json
 from soak.history import AtRisk
 
 START, REPAIR_NETWORK, REPAIR_DISK = "start", "repair-network", "repair-disk"
@@ -77,4 +77,4 @@ class Operator:
         return not problems and not self._faults and self._context.site.is_healthy()
 
     def follow(self) -> None:
-        wait_until("the printed remedies lead to Healthy", self._is_done, seconds=100, interval=POLL_S)
+        wait_until("the printed remedies lead to Healthy", self._is_done, DEADLINE_S, POLL_S)

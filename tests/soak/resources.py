@@ -1,10 +1,13 @@
 """Checks that the daemons' memory and open files, and the sentinels' state, do not grow with the number of steps."""
 
 import collections
+import re
 from statistics import median
 from typing import NamedTuple
 
 from harness import UNITS, Host
+
+from soak.deployment import Site
 
 MIB = 1 << 20
 # Prints the unit, the anonymous memory in KiB and the open files of each daemon, and the bytes in a sentinel's directory.
@@ -12,7 +15,7 @@ SAMPLE = f"""
 systemctl list-units --plain --no-legend --state running {UNITS} | while read -r unit _; do
     pid=$(systemctl show -P MainPID "$unit") state=0
     [[ $unit != vedette-sentinel@* ]] || state=$(du -sbL /var/lib/vedette/sentinel-* | cut -f 1)
-    echo "${{unit%[@.]*}}" "$(awk '/^RssAnon/ {{ print $2 }}' /proc/$pid/status)" "$(ls /proc/$pid/fd | wc -l)" "$state"
+    echo "${{unit%%[@.]*}}" "$(awk '/^RssAnon/ {{ print $2 }}' /proc/$pid/status)" "$(ls /proc/$pid/fd | wc -l)" "$state"
 done
 """
 # The Raft log grows until its first compaction, which takes more steps than most runs have. src/io/disk/raft_log_tests.rs
@@ -39,17 +42,24 @@ STEP_FACTOR, STEP_SLACK = 1.5, Usage(16 * MIB, 48, 0)
 TREND_FACTOR, TREND_SLACK = 1.1, Usage(4 * MIB, 8, 0)
 
 
+def backlog_bytes(site: Site, host: Host) -> int:
+    """A server's replication backlog fills from its start on, for longer than most servers of a run live."""
+    (length,) = re.findall(r"repl_backlog_histlen:(\d+)", site.call(host, "INFO", "replication"))
+    return int(length)
+
+
 class Resources:
     """Compares each kind of daemon by its largest process. A leak shows only until the next restart, so each step is judged."""
 
     def __init__(self) -> None:
         self._samples: dict[str, list[Usage]] = collections.defaultdict(list)
 
-    def check_step(self, hosts: list[Host]) -> None:
+    def check_step(self, site: Site) -> None:
         processes = collections.defaultdict(list)
-        for host in hosts:
+        for host in site.hosts:
             for unit, memory, files, state in map(str.split, host.run(SAMPLE, quiet=True).splitlines()):
-                processes[unit.partition("@")[0]].append(Usage(int(memory) * 1024, int(files), int(state)))
+                backlog = backlog_bytes(site, host) if unit.endswith("-server") else 0
+                processes[unit].append(Usage(int(memory) * 1024 - backlog, int(files), int(state)))
         assert "vedette-sentinel" in processes, "no sentinel was measured"
         for kind, usages in processes.items():
             usage, samples = Usage(*map(max, zip(*usages))), self._samples[kind]

@@ -87,13 +87,15 @@ class Run:
             assert step.applies(context), f"{name} does not apply now"
             # A step makes the same choices when others are left out of a replay.
             repeats[name] += 1
-            context.chance, context.expected = random.Random(f"{self._seed} {name} {repeats[name]}"), Expected()
+            context.chance = random.Random(f"{self._seed} {name} {repeats[name]}")
+            is_upgraded |= name == UPGRADE
+            # The previous release is built without optimization, and can lose its majority on a busy machine.
+            context.expected = Expected(Paging.NEVER if is_upgraded else Paging.MAYBE)
             step.action(context, *step.arguments)
             pages = checks.check_step(context)
             context.site.gaps.end_step()
-            is_upgraded |= name == UPGRADE
             if is_upgraded:
-                self._resources.check_step(context.site.hosts)
+                self._resources.check_step(context.site)
             notes = f"; paged: {', '.join(pages)}" * bool(pages) + "; a worker exited, as expected" * (context.application.tolerated_exits > exits)
             self.report(f"step {len(self._played)}, {name}, {time.monotonic() - began:.0f} s{notes}")
 
@@ -118,10 +120,9 @@ class Run:
                     if previous:
                         shutil.copy(previous, fleet.shared / "previous")
                     context = self._install(fleet, "previous" if previous else "vedette")
-                    drawn = (name for name in draw(context, self._seed) if name not in without)
-                    self._play(context, listed or itertools.chain(OPENING, itertools.islice(drawn, count)), not previous)
-                    if not listed:
-                        self._finish(context)
+                    opening, drawn = ((name for name in names if name not in without) for names in (OPENING, draw(context, self._seed)))
+                    self._play(context, listed or itertools.chain(opening, itertools.islice(drawn, count)), not previous)
+                    self._finish(context)
                 # Whatever has gone wrong, the seed and the steps are needed to repeat it.
                 except Exception as error:  # noqa: BLE001
                     print(traceback.format_exc())

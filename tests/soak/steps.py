@@ -72,7 +72,8 @@ DRAWN = {
     **rows("restore", backups.restore, "all", can_restore_all),
     **rows("restore:key", backups.restore_key, applies=has_backup),
     **rows("undo-flushall", backups.undo_flushall),
-    **rows("verify", backups.verify, "replicas archive-verify archive-drill"),
+    **rows("verify:replicas", backups.verify_replicas),
+    **rows("archive", backups.verify_archive, "verify drill"),
     **rows("drill", backups.drill, "planned"),
     **rows("drill", backups.drill, "kill hang", is_bundled),
 }

@@ -129,6 +129,16 @@ class Stock(Bundled):
                 self._change(host, *server_command)
         time.sleep(RELOAD_S)
 
+    def power_on(self, host: Host) -> None:
+        """A power cut can leave zeros at the end of an AOF. Redis then does not start, and its log names the repair."""
+        try:
+            host.power_on()
+        except AssertionError:
+            host.run(f"systemctl stop {self.server_unit}; journalctl -u {self.server_unit} -n 200 | grep 'redis-check-aof --fix'")
+            host.run("echo y | redis-check-aof --fix /var/lib/redis/appendonlydir/appendonly.aof.manifest")
+            host.run(f"systemctl reset-failed {self.server_unit}")
+            host.power_on()
+
     def join(self, output: str, new: Host) -> str:
         site = self.site
         peer, master = site.operator, site.master()
