@@ -113,6 +113,8 @@ class Run:
         for host in fleet.machines:
             print(f"{host.name}$ vedette status --verbose\n{host.attempt('vedette status --verbose 2>&1').stdout}")
             (self._directory / f"{host.name}.journal").write_text(host.journal(20000))
+            divergent = host.attempt("find -L /var/lib/vedette -name 'divergent-*.resp' -exec tail -v -c 20000 {} + | cat -v").stdout
+            (self._directory / f"{host.name}.divergent").write_text(divergent)
 
     def execute(self, previous: str | None, count: int, listed: list[str] | None, without: list[str]) -> bool:
         """Plays the listed steps, or else `count` drawn ones after the upgrade. Without `previous`, it installs today's program."""
