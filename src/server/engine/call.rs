@@ -91,9 +91,8 @@ impl Server {
     ) -> Result<(), CommandError> {
         let is_frozen =
             self.persistence.is_loading() || self.stream_is_held() || self.cx.hub.is_paused(now.mono, true);
-        // A transaction or script that has begun may write, and a write has to delete an expired key first.
         let cannot_write = self.replication.lacks_lease(now.mono) || self.commits.is_refusing();
-        let only_reads = cannot_write && !self.propagation.in_exec && self.propagation.capture.is_none();
+        let only_reads = cannot_write && self.may_hide_expired_keys(argv);
         // PFCOUNT would cache its result. That write could not commit, and would fail every later script and transaction.
         let only_counts = cannot_write
             && matches!(argv, [name, key] if name.eq_ignore_ascii_case(b"pfcount")
@@ -124,6 +123,17 @@ impl Server {
         self.effects.has_no_consumer = false;
         self.apply_effects(db, argv);
         result
+    }
+
+    /// For a master that cannot write. If it has been replaced, a deletion would be reported as a lost write.
+    #[cold]
+    fn may_hide_expired_keys(&self, argv: &[&[u8]]) -> bool {
+        // A transaction or script that has begun may write, and a write has to delete an expired key first. On a
+        // synchronous master, the commit of that write must also cover the expiry that an earlier read has seen.
+        let is_nested = self.propagation.in_exec || self.propagation.capture.is_some();
+        let table = &self.cx.table;
+        let is_read = || table.find(argv[0]).is_some_and(|id| table.entry(id).spec.has(READONLY));
+        !is_nested || (!self.commits.is_active() && is_read())
     }
 
     fn after_session_command(&mut self, now: Now, session: &mut Session, argv: &[&[u8]]) {

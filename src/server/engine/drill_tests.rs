@@ -1,4 +1,4 @@
-//! A master injects a drill's fault only once its replicas have every write.
+//! A master injects a drill's fault only once its replicas have every write, and makes no further one by itself.
 
 use crate::base::config::server::ServerConfig;
 use crate::base::model::Address;
@@ -85,4 +85,33 @@ fn master_gives_up_by_itself_if_a_replica_stays_behind() {
     assert!(!master.injects_fault_at(3000) && master.accepts_write());
     master.acknowledge_all();
     assert!(!master.injects_fault_at(3100));
+}
+
+#[test]
+fn reads_after_a_hang_add_nothing_to_the_stream() {
+    let mut master = Master::new();
+    let client = master.application;
+    master.run(client, "SET lock held PX 500");
+    master.now = Now::at_millis(7000);
+    master.server.gate().vouch_until(Now::at_millis(3000).mono);
+    let offset = master.server.replication.stream().offset();
+    assert_eq!(master.run(client, "WATCH lock"), "+OK\r\n");
+    assert_eq!(master.run(client, "MULTI\r\nGET lock\r\nEXEC"), "+OK\r\n+QUEUED\r\n*1\r\n$-1\r\n");
+    assert_eq!(master.server.replication.stream().offset(), offset);
+    assert!(master.server.cx.keyspace.entry(0, b"lock").is_some());
+}
+
+#[test]
+fn removal_of_a_watched_key_aborts_only_if_it_expired_after_the_watch() {
+    for (watch_at_ms, reply) in [(1400, "*-1\r\n"), (1600, "*0\r\n")] {
+        let mut master = Master::new();
+        let client = master.application;
+        master.run(client, "SET lock held PX 500");
+        master.now = Now::at_millis(watch_at_ms);
+        master.run(client, "WATCH lock");
+        master.now = Now::at_millis(1700);
+        assert_eq!(master.run(client, "GET lock\r\nMULTI"), "$-1\r\n+OK\r\n");
+        assert!(master.server.cx.keyspace.entry(0, b"lock").is_none());
+        assert_eq!(master.run(client, "EXEC"), reply);
+    }
 }

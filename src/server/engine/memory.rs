@@ -147,22 +147,6 @@ impl Server {
         }
         self.memory.end_expiry_cycle(&mut self.cx, now, began, has_more_keys || has_more_fields);
     }
-
-    /// Deletes an expired key, as any access would. A replica leaves that to its master. Skipped while a
-    /// script is suspended: time is frozen inside a script, and the deletion would be propagated ahead of the
-    /// script's writes to the key. Also skipped while it could not be committed, because later reads would depend on it.
-    pub(crate) fn drop_if_expired(&mut self, now: Now, db: usize, key: &[u8]) {
-        let may_change =
-            !self.restore.holds_clients() && !self.replication.is_replica() && !self.scripting.is_busy();
-        if may_change
-            && self.commits.can_commit()
-            && !self.cx.keyspace.is_frozen(key)
-            && self.cx.keyspace.entry(db, key).is_some_and(|entry| entry.is_expired(now.wall.as_millis()))
-        {
-            self.cx.keyspace.remove_expired(db, key);
-            self.report_expired_key(db, key);
-        }
-    }
 }
 
 #[cfg(test)]

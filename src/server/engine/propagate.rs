@@ -44,7 +44,8 @@ impl Server {
     pub(super) fn report_expired_key(&mut self, db: usize, key: &[u8]) {
         self.cx.metrics.stats.expired_keys += 1;
         self.feed(db, &[b"DEL", key]);
-        self.touch(db, key);
+        self.transactions.touch_expired(db, key);
+        self.signal_change(db, key);
         publish_event(&self.cx, notify::EXPIRED, "expired", db, key);
     }
 
@@ -92,6 +93,10 @@ impl Server {
     /// Signals a key change: invalidates WATCH, retries blocked clients and notifies tracking clients.
     pub(crate) fn touch(&mut self, db: usize, key: &[u8]) {
         self.transactions.touch(db, key);
+        self.signal_change(db, key);
+    }
+
+    fn signal_change(&mut self, db: usize, key: &[u8]) {
         self.blocking.signal(db, key);
         if self.cx.hub.tracking.is_on() {
             self.cx.hub.key_changed(key);

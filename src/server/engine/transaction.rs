@@ -29,8 +29,6 @@ impl Server {
             return Err("ERR WATCH inside MULTI is not allowed".into());
         }
         for key in keys {
-            // An already expired key counts as missing, so that only a later change aborts the transaction.
-            self.drop_if_expired(now, session.db, key);
             self.transactions.watch(&self.cx.keyspace, session, now, key);
         }
         Ok(())

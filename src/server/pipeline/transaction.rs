@@ -10,7 +10,8 @@ use crate::data::commands::CommandError;
 use crate::data::store::Keyspace;
 use crate::server::common::table::CommandId;
 use crate::server::context::Context;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 
 type Done = Result<(), CommandError>;
 type Key = (usize, Box<[u8]>);
@@ -18,7 +19,8 @@ type Key = (usize, Box<[u8]>);
 #[derive(Debug, Default)]
 pub struct Transactions {
     by_session: BTreeMap<SessionId, Transaction>,
-    watchers: BTreeMap<Key, BTreeSet<SessionId>>,
+    /// Each with whether the key existed at its WATCH.
+    watchers: BTreeMap<Key, BTreeMap<SessionId, bool>>,
 }
 
 #[derive(Debug, Default)]
@@ -82,12 +84,21 @@ impl Transactions {
     }
 
     pub fn touch(&mut self, db: usize, key: &[u8]) {
+        self.mark_watchers(db, key, false);
+    }
+
+    /// The removal of a key that had expired before a WATCH is no change for that watcher.
+    pub(crate) fn touch_expired(&mut self, db: usize, key: &[u8]) {
+        self.mark_watchers(db, key, true);
+    }
+
+    fn mark_watchers(&mut self, db: usize, key: &[u8], is_expiry: bool) {
         if self.watchers.is_empty() {
             return;
         }
-        for id in self.watchers.get(&(db, key.into())).into_iter().flatten() {
+        for (id, existed) in self.watchers.get(&(db, key.into())).into_iter().flatten() {
             if let Some(transaction) = self.by_session.get_mut(id) {
-                transaction.dirty = true;
+                transaction.dirty |= *existed || !is_expiry;
             }
         }
     }
@@ -135,7 +146,8 @@ impl Transactions {
         let (key, since_ms): (Key, _) = ((session.db, name.into()), now.wall.as_millis());
         let existed = keyspace.entry(session.db, name).is_some_and(|entry| !entry.is_expired(since_ms));
         let transaction = self.by_session.entry(session.id).or_default();
-        if self.watchers.entry(key.clone()).or_default().insert(session.id) {
+        if let Entry::Vacant(entry) = self.watchers.entry(key.clone()).or_default().entry(session.id) {
+            entry.insert(existed);
             transaction.watched.push(Watched { key, existed, since_ms });
         }
         if transaction.watched.len() > session.watching {
