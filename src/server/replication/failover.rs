@@ -220,8 +220,13 @@ impl Replicator {
 
     /// Handles a failed handshake with the master. Returns whether a FAILOVER must be aborted.
     pub(crate) fn handshake_failed(&mut self, cx: &mut Context, generation: u64, fault: &Fault) -> bool {
-        if let (Fault::Psync(reply), Ok(upstream)) = (fault, self.state.current(generation)) {
-            upstream.should_announce = RedisError::of(reply) == RedisError::NoMasterLink;
+        if let Ok(upstream) = self.state.current(generation) {
+            upstream.should_announce = match fault {
+                Fault::Psync(reply) => RedisError::of(reply) == RedisError::NoMasterLink,
+                // A stock server shows no epoch, and cannot list a replica that does not sync.
+                Fault::Epoch { shown, .. } => shown.is_some(),
+                _ => false,
+            };
         }
         let is_handing = self.state.generation == generation && self.state.failover.is_handing();
         // The target already took over, and only its reply was lost.

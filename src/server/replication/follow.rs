@@ -82,8 +82,8 @@ impl Replicator {
         let upstream = self.state.current(generation).ok()?;
         upstream.phase = LinkPhase::Connecting;
         upstream.parser = Parser::default();
-        // The master was demoted, and the sentinels that know this may not know about this replica. Ask the
-        // former master to list this replica in INFO so that they discover it.
+        // The master has lost its role or its directory, and the sentinels may not know about this replica, which may
+        // have the last copy. Ask the former master to list this replica in INFO so that they discover it.
         let should_announce = std::mem::take(&mut upstream.should_announce) && !group.is_empty();
         upstream.is_announcing = should_announce;
         let (presence_in, is_brief) = (should_announce.then_some(group), should_announce);

@@ -34,8 +34,8 @@ pub struct Upstream {
     pub phase: LinkPhase,
     pub down_since: Option<Instant>,
     pub last_io: Option<Instant>,
-    /// The master replied NOMASTERLINK, so the next attempt only asks the master to list this server as a
-    /// replica.
+    /// The master replied NOMASTERLINK or showed an earlier epoch, so the next attempt only asks the master to list
+    /// this server as a replica.
     pub(super) should_announce: bool,
     /// The current connection attempt is a short one that only announces this server to the master.
     pub(super) is_announcing: bool,

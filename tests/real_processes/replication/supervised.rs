@@ -248,7 +248,10 @@ fn a_master_that_cannot_show_the_epoch_does_not_wipe_a_replica() {
     assert!(to_replica.line(&format!("VEDETTE FOLLOW g 2 127.0.0.1 {}", master.port)).is_ok());
     eventually("synced", || to_replica.line("GET precious").as_str() == Some("data"));
     assert!(to_replica.line(&format!("VEDETTE FOLLOW g 3 127.0.0.1 {}", empty.port)).is_ok());
-    std::thread::sleep(std::time::Duration::from_millis(500));
+    let (mut to_empty, listed) = (empty.connect(), format!("port={},state=awaiting", replica.port));
+    eventually("the empty master lists the replica for the sentinels", || {
+        info(&mut to_empty, "slave0").is_some_and(|line| line.contains(&listed))
+    });
     assert_eq!(info(&mut to_replica, "master_link_status").as_deref(), Some("down"));
     assert_eq!(to_replica.line("GET precious").as_str(), Some("data"));
     assert!(to_replica.line(&format!("VEDETTE FOLLOW g 3 127.0.0.1 {} STOCK", empty.port)).is_ok());

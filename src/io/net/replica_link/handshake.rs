@@ -84,9 +84,12 @@ impl<F: Follower> Link<'_, F> {
                 Outcome::Listed => loop {
                     match listed_until {
                         Some(until) => {
-                            tokio::time::timeout_at(until, wire.fill()).await.map_err(|_| {
-                                fault_of("reconnecting to request the replication stream again")
-                            })??
+                            let Ok(filled) = tokio::time::timeout_at(until, wire.fill()).await else {
+                                // Sentinels that read the master during a backoff would miss this server.
+                                let why = "reconnecting to request the replication stream again".to_owned();
+                                return Err(AttemptEnd::Fault { why, resets_backoff: true });
+                            };
+                            filled?
                         }
                         None => wire.fill().await?,
                     }

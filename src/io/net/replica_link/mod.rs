@@ -180,8 +180,9 @@ struct Link<'a, F> {
 enum AttemptEnd {
     /// The order was replaced.
     Stale,
-    /// Report and retry. `synced` is set if the replication stream had started.
-    Fault { why: String, synced: bool },
+    /// Report and retry. `resets_backoff` is set if the replication stream had started, or the master had listed
+    /// this server for the whole period.
+    Fault { why: String, resets_backoff: bool },
 }
 
 impl From<LinkFault> for AttemptEnd {
@@ -194,7 +195,7 @@ impl From<LinkFault> for AttemptEnd {
 }
 
 fn fault_of(why: impl std::fmt::Display) -> AttemptEnd {
-    AttemptEnd::Fault { why: why.to_string(), synced: false }
+    AttemptEnd::Fault { why: why.to_string(), resets_backoff: false }
 }
 
 async fn follow<F: Follower>(link: Link<'_, F>) {
@@ -210,11 +211,11 @@ async fn follow<F: Follower>(link: Link<'_, F>) {
             tokio::time::sleep(delay).await;
         }
         let Some(terms) = link.follower.terms(link.generation) else { return };
-        let AttemptEnd::Fault { why, synced } = link.attempt(terms).await else { return };
+        let AttemptEnd::Fault { why, resets_backoff } = link.attempt(terms).await else { return };
         if link.follower.down(link.generation, &why).is_err() {
             return;
         }
-        if synced {
+        if resets_backoff {
             pause = RETRY_FIRST;
         }
         tokio::time::sleep(pause).await;
@@ -230,7 +231,7 @@ impl<F: Follower> Link<'_, F> {
             Ok(wire) => {
                 let Err(end) = self.stream(wire).await;
                 match end {
-                    AttemptEnd::Fault { why, .. } => AttemptEnd::Fault { why, synced: true },
+                    AttemptEnd::Fault { why, .. } => AttemptEnd::Fault { why, resets_backoff: true },
                     AttemptEnd::Stale => AttemptEnd::Stale,
                 }
             }

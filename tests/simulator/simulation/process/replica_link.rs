@@ -161,6 +161,10 @@ impl ReplicaLink {
                 self.deadline = now.mono + ACK_PERIOD.min(left.max(LAST_READ));
                 self.acknowledge(server, out).is_ok() || self.fail(now, "stale", server, out)
             }
+            State::Listed if self.peer.is_none() => {
+                self.pause = RETRY_FIRST;
+                self.fail(now, "timed out", server, out)
+            }
             _ => self.fail(now, "timed out", server, out),
         }
     }
