@@ -251,6 +251,29 @@ fn an_operator_can_ask_a_master_without_a_lease_for_its_state() {
 }
 
 #[test]
+fn a_master_without_a_lease_writes_a_timestamp_for_a_write_but_not_for_a_message() {
+    let mut master = Master::new("\"\"", "");
+    master.order("REPLCONF vedette-timestamps 1");
+    master.pass(200);
+    let start = master.server.replication.stream().offset();
+    let appended = |master: &Master| {
+        let backlog = master.server.replication.stream().backlog().unwrap();
+        String::from_utf8_lossy(&backlog.copy_after(start).unwrap()).into_owned()
+    };
+    master.order("PUBLISH news 1");
+    master.pass(50);
+    let stream = appended(&master);
+    assert!(stream.contains("news") && !stream.contains("vedette-time:"), "{stream:?}");
+
+    // The deletion of moved slots needs no lease.
+    master.server.replication.feed(0, &[b"DEL", b"k"]);
+    master.pass(50);
+    let stream = appended(&master);
+    let [now, last_write] = [1300, 1000].map(|ms| Now::at_millis(ms).wall.as_millis());
+    assert!(stream.contains(&format!("vedette-time:{now}:{last_write}:")), "{stream:?}");
+}
+
+#[test]
 fn a_client_that_connects_well_into_an_outage_gets_the_error() {
     for (change, members, is_closed) in [
         (Change::Fence, "127.0.0.1:1", true),

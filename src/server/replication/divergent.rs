@@ -51,7 +51,7 @@ impl std::fmt::Display for Diverged {
 
 /// Extracts and counts the writes in part of the stream. Returns `None` if it does not start at a command
 /// boundary.
-fn writes(stream: &[u8]) -> Option<(Vec<u8>, usize)> {
+pub(super) fn writes(stream: &[u8]) -> Option<(Vec<u8>, usize)> {
     let mut batch = Batch::default();
     batch.fill(&mut Parser::default(), stream, &Limits::TRUSTED, usize::MAX).ok()?;
     let (mut kept, mut count) = (Vec::new(), 0);

@@ -1,7 +1,7 @@
 //! Timestamps in the replication stream. They stay in the backlog, so an archiver that was stopped or reads from a
 //! lagging replica still learns when each write happened.
 
-use super::Replicator;
+use super::{Replicator, divergent};
 use crate::base::model::Offset;
 use crate::base::model::cluster::SlotSet;
 use crate::base::model::timestamp::Timestamp;
@@ -42,12 +42,11 @@ impl Replicator {
         let Some(mut state) = self.timestamps.take() else { return };
         // Without a lease or a map, another master may already have newer data. Expiry and the deletion of moved slots
         // need only one of the two, and a write without a timestamp would be a gap.
-        let has_written = self.state.stream.wrote() != state.wrote;
-        if now.mono >= state.next
-            && self.is_master()
-            && !is_held
-            && (has_written || !self.lacks_lease(now.mono))
-        {
+        // Messages, such as the sentinels' hello, also reach a master that has been replaced, so they do not count then.
+        let lacks_lease = self.lacks_lease(now.mono);
+        let has_written = self.state.stream.wrote() != state.wrote
+            && (!lacks_lease || self.may_have_changed_data_after(state.offset));
+        if now.mono >= state.next && self.is_master() && !is_held && (has_written || !lacks_lease) {
             let timestamp = Timestamp {
                 time_ms: now.wall.as_millis(),
                 unchanged_since_ms: state.wrote_at.as_millis(),
@@ -61,9 +60,16 @@ impl Replicator {
         }
         let stream = &self.state.stream;
         if has_written {
-            (state.wrote, state.wrote_at) = (stream.wrote(), now.wall);
+            state.wrote_at = now.wall;
         }
-        state.offset = stream.offset();
+        (state.offset, state.wrote) = (stream.offset(), stream.wrote());
         self.timestamps = Some(state);
+    }
+
+    /// Bytes that have left the backlog count as a change.
+    #[cold]
+    fn may_have_changed_data_after(&self, offset: Offset) -> bool {
+        let tail = self.state.stream.backlog().and_then(|backlog| backlog.copy_after(offset));
+        tail.as_deref().and_then(divergent::writes).is_none_or(|(_, count)| count > 0)
     }
 }
