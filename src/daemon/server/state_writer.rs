@@ -134,6 +134,7 @@ mod tests {
             peers,
             known,
             history: None,
+            servers: Vec::new(),
             durability: Default::default(),
         };
         writer.send(StateWrite { ticket: 1, record }).unwrap();

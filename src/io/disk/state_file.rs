@@ -212,6 +212,7 @@ fn read(path: &Path) -> Result<Option<Stored>, String> {
 mod tests {
     use super::*;
     use crate::base::model::Address;
+    use crate::base::model::address::STORED_SERVERS_MAX;
     use crate::server::supervision::state::AssignedRole;
 
     fn record(group: &str) -> Record {
@@ -223,6 +224,7 @@ mod tests {
             told: AssignedRole::Master,
             peers: Vec::new(),
             known: Vec::new(),
+            servers: Vec::new(),
             durability: Default::default(),
             history: None,
         }
@@ -277,7 +279,8 @@ mod tests {
     fn longest_record_round_trips() {
         let dir = tempfile::tempdir().unwrap();
         let long = |count: u16| (1..=count).map(|port| Address::new("h".repeat(253), port)).collect();
-        let record = Record { peers: long(128), known: long(16), ..record(&"g".repeat(128)) };
+        let servers = long(u16::try_from(STORED_SERVERS_MAX).unwrap());
+        let record = Record { peers: long(128), known: long(16), servers, ..record(&"g".repeat(128)) };
         open(dir.path(), 6379, "").0.keep(&record).unwrap();
         assert_eq!(open(dir.path(), 6379, "").1, Some(record));
     }

@@ -12,20 +12,25 @@
 
 use crate::base::model::{Address, Epoch, ReplId};
 use crate::sentinel::failover::unknown_master::ReportedEpochs;
+use crate::sentinel::ledger::REPLICAS_MAX;
 use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
+use crate::sentinel::monitor::servers::stored_list;
 use crate::sentinel::replicas::discovery::{discover_waiting, undiscovered};
 use crate::sentinel::replicas::lease::LeaseTracker;
 use crate::sentinel::roles::RoleSender;
 use crate::sentinel::rule::{GroupView, Output};
+use std::collections::BTreeSet;
 
 /// Finds the master of a group for which the ledger has no master process.
 #[derive(Debug, Default)]
 pub(crate) struct MasterFinder {
     /// The last master is unknown, and an operator has accepted losing the data on unreachable servers.
     pub(super) data_loss_accepted: bool,
+    /// The addresses that the group has had during this search. The stored lists still name those that were removed.
+    seen: BTreeSet<Address>,
 }
 
 impl MasterFinder {
@@ -40,13 +45,14 @@ impl MasterFinder {
         configured: &[Address],
     ) -> bool {
         if view.group.run_id.is_some() {
-            self.data_loss_accepted = false;
+            *self = MasterFinder::default();
             return false;
         }
+        self.seen.extend(view.group.instances().cloned());
         if view.group.failover.is_some() || awaits_first_replies(view) {
             return false;
         }
-        if discover_waiting(view, out, lease, configured) {
+        if discover_waiting(view, out, lease, configured) || self.add_stored_servers(view, out) {
             return true;
         }
         let (group, named) = (view.group.name.clone(), &view.group.master);
@@ -72,6 +78,23 @@ impl MasterFinder {
         true
     }
 
+    /// Adds the servers that earlier sentinels knew, before an order of this fleet replaces their list. Returns whether
+    /// any were new.
+    fn add_stored_servers(&self, view: &GroupView, out: &mut Output) -> bool {
+        let group = view.group;
+        let is_new =
+            |at: &&Address| !self.seen.contains(*at) && view.registry.get(at).is_none() && !group.ignores(at);
+        let new: Vec<Decision> = stored_servers(view)
+            .into_iter()
+            .filter(is_new)
+            .take(REPLICAS_MAX.saturating_sub(group.replicas.len()))
+            .map(|address| Decision::AddReplica { group: group.name.clone(), address: address.clone() })
+            .collect();
+        let any = !new.is_empty();
+        out.propose_all(new);
+        any
+    }
+
     /// The upstream that sentinels of this group assigned to the configured master, if it is not monitored
     /// yet. Only a bundled server reports this, and it remembers the assignment across a restart.
     fn assigned_upstream(&self, view: &GroupView) -> Option<Address> {
@@ -87,9 +110,14 @@ impl MasterFinder {
     }
 }
 
+/// The group's servers, as those that answer have stored them.
+pub(super) fn stored_servers<'a>(view: &GroupView<'a>) -> BTreeSet<&'a Address> {
+    stored_list::newest(view.group, view.group.instances().filter_map(|at| view.info(at)))
+}
+
 /// A replica that must be read before the master is adopted. Earlier sentinels may have promoted it while the master
-/// was cut off. A member of their sync set also holds confirmed writes, and the first lease of this fleet erases the
-/// only record of it.
+/// was cut off. A member of their sync set also holds confirmed writes. Earlier releases store no list of
+/// servers, so the first lease of this fleet erases their only record of it.
 fn unread_replica(view: &GroupView) -> Option<Address> {
     let master = view.master_info()?;
     let supervised = master.bundled.as_ref().filter(|bundled| bundled.group == view.group.name);

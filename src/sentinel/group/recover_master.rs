@@ -7,7 +7,7 @@
 //! Invariant: nothing happens until all of them have answered, unless an operator accepts the loss. A group
 //! that was never supervised is not affected: its servers keep their roles.
 
-use super::adopt::MasterFinder;
+use super::adopt::{MasterFinder, stored_servers};
 use crate::base::model::{Address, ReplId};
 use crate::base::stdx::time::Duration;
 use crate::sentinel::failover::unknown_master::ReportedEpochs;
@@ -76,9 +76,15 @@ impl MasterFinder {
             out.propose(Decision::Relocate { group, to: last });
             return true;
         }
-        // Other unreachable replicas are needed only if the servers of the latest epoch have lost their data.
+        // Other unreachable replicas are needed only if the servers of the latest epoch may have lost writes. An
+        // address that only the configuration file lists may be outdated, so it is needed only if no server has data.
         let has_data = view.group.instances().filter_map(|at| view.info(at)).any(InstanceInfo::holds_data);
-        let unreachable_replicas: Vec<Address> = view.group.replicas.iter().filter(silent).cloned().collect();
+        let mut unreachable_replicas: Vec<Address> =
+            view.group.replicas.iter().filter(silent).cloned().collect();
+        if !self.data_loss_accepted && !has_recent_copy(&witnesses, |at| view.info(at)) {
+            let stored = stored_servers(view);
+            unreachable_replicas.retain(|address| !stored.contains(address));
+        }
         if (has_data || self.data_loss_accepted) && self.stop_awaiting(view, out, unreachable_replicas) {
             return true;
         }
@@ -132,6 +138,26 @@ impl MasterFinder {
         }
         true
     }
+}
+
+/// Whether the last master, which is one of `witnesses`, or a member of its sync set has kept its writes. Without that
+/// master's state file the members are unknown, so any replica may have confirmed a write that the others lack.
+fn has_recent_copy<'a>(witnesses: &[Address], info: impl Fn(&Address) -> Option<&'a InstanceInfo>) -> bool {
+    witnesses.iter().any(|address| {
+        let master = info(address).and_then(InstanceInfo::supervised).filter(|it| it.is_or_was_master());
+        master.is_some_and(|it| {
+            it.last_peers.iter().chain([address]).any(|at| info(at).is_some_and(has_kept_writes))
+        })
+    })
+}
+
+/// After a crash, a server without an append-only file has only its last snapshot, which may be of any age.
+fn has_kept_writes(info: &InstanceInfo) -> bool {
+    info.holds_data()
+        && info.bundled.as_ref().is_none_or(|server| {
+            let was_saved = server.files.as_ref().is_some_and(|files| files.saved_by.is_some());
+            server.last_role.is_none() || server.aof_enabled || was_saved
+        })
 }
 
 /// The master of the latest epoch or, failing that, the best replica or server awaiting a role.
@@ -190,6 +216,30 @@ mod tests {
 
     fn newest(all: &[&InstanceInfo]) -> String {
         newest_history(all[0], all).unwrap().0.to_string()
+    }
+
+    #[test]
+    fn recent_copy_needs_the_state_of_the_last_master_and_more_than_a_snapshot() {
+        let server = |fields: &str| {
+            let text =
+                format!("role:slave vedette_role:awaiting vedette_epoch:3 {fields} ").replace(' ', "\r\n");
+            InstanceInfo::read(&text, Instant::ZERO, 1).unwrap()
+        };
+        let (data, members) = ("slave_repl_offset:9 vedette_synced:1", "vedette_last_peers:h:2");
+        for (master, replica, expected) in [
+            ("vedette_epoch:0".to_owned(), data.to_owned(), false),
+            ("vedette_was:master".to_owned(), data.to_owned(), false),
+            (format!("vedette_was:master {members}"), data.to_owned(), true),
+            (format!("vedette_was:master {members}"), format!("vedette_was:replica {data}"), false),
+            (format!("vedette_was:master {data}"), String::new(), false),
+            (format!("vedette_was:master {data} aof_enabled:1"), String::new(), true),
+            (format!("vedette_was:master {data} vedette_saved_by:abc"), String::new(), true),
+        ] {
+            let servers = [server(&master), server(&replica)];
+            let witnesses = [Address::new("h", 1), Address::new("h", 2)];
+            let is_recent = has_recent_copy(&witnesses, |at| servers.get(usize::from(at.port) - 1));
+            assert_eq!(is_recent, expected, "{master}; {replica}");
+        }
     }
 
     #[test]

@@ -61,7 +61,7 @@ impl RoleSender {
         address: &Address,
         wanted: &Wanted,
     ) -> bool {
-        let Some(info) = view.info(address).filter(|info| !wanted.is_shown_by(view, info)) else {
+        let Some(info) = view.info(address).filter(|info| !wanted.is_shown_by(view, address, info)) else {
             return false;
         };
         let is_sent = self.send_correction(view, out, address, self.commands(view, address, wanted));
@@ -186,7 +186,7 @@ impl RoleSender {
     /// Whether the server shows the state in an INFO that was requested after its first order in this phase.
     pub(crate) fn has_obeyed(&self, view: &GroupView, address: &Address, wanted: &Wanted) -> bool {
         let info = self.orders.get(address).and_then(|times| view.registry.get(address)?.since(times.first));
-        info.is_some_and(|info| wanted.is_shown_by(view, info))
+        info.is_some_and(|info| wanted.is_shown_by(view, address, info))
     }
 
     /// Lets this server's next order go out at once.

@@ -13,6 +13,7 @@ use crate::base::stdx::time::Duration;
 use crate::sentinel::monitor::durability::DurabilityLimit;
 use crate::sentinel::monitor::info::{BundledRole, InstanceInfo};
 use crate::sentinel::monitor::request::Request;
+use crate::sentinel::monitor::servers::stored_list;
 use crate::sentinel::replicas::refusals::servers_refusing;
 use crate::sentinel::rule::GroupView;
 
@@ -49,14 +50,14 @@ pub(crate) enum Wanted {
 
 impl Wanted {
     /// Whether the server's INFO shows this state.
-    pub(crate) fn is_shown_by(&self, view: &GroupView, info: &InstanceInfo) -> bool {
+    pub(crate) fn is_shown_by(&self, view: &GroupView, address: &Address, info: &InstanceInfo) -> bool {
         match self {
             Wanted::Master { epoch } => match &info.bundled {
                 Some(bundled) => bundled.role == BundledRole::Master && bundled.epoch == *epoch,
                 None => info.is_master(),
             },
-            // Repeating the command gives a replica the group ID and the current down-after.
-            Wanted::Replica => follows_master(view, info) && !lacks_group_settings(view, info),
+            // Repeating the command gives a replica the group ID, the current down-after and the list of servers.
+            Wanted::Replica => follows_master(view, info) && !lacks_group_settings(view, address, info),
             Wanted::TemporaryReplica { of, .. } => info.follows(of),
             Wanted::Fenced { epoch } => {
                 info.awaiting() && info.supervised().is_some_and(|it| it.epoch >= *epoch)
@@ -153,11 +154,12 @@ pub(super) fn follows_master(view: &GroupView, info: &InstanceInfo) -> bool {
         && info.bundled.as_ref().is_none_or(|b| b.role == BundledRole::Replica && b.epoch == view.group.epoch)
 }
 
-fn lacks_group_settings(view: &GroupView, info: &InstanceInfo) -> bool {
+fn lacks_group_settings(view: &GroupView, address: &Address, info: &InstanceInfo) -> bool {
     let lacks_id = info.bundled.as_ref().is_some_and(|b| b.takes_group_id && b.group_id.is_none());
     let down_after_ms = info.bundled.as_ref().and_then(|b| b.down_after_ms);
     let outdated = down_after_ms.is_some_and(|ms| ms != view.group.settings.down_after_ms);
-    outdated || (lacks_id && view.group.id.is_some())
+    let lacks_list = info.bundled.as_ref().is_some_and(|b| stored_list::is_outdated(view.group, address, b));
+    outdated || lacks_list || (lacks_id && view.group.id.is_some())
 }
 
 /// An operator can force the role on a server that lacks the group's durability mode, and that server would reject the

@@ -218,6 +218,8 @@ impl Replication {
             out.field("vedette_wrote", self.stream.wrote());
             out.field("vedette_sync_set", list(&supervision.set));
         }
+        // Shown even if empty, because the field tells the sentinels that this server accepts `SERVERS`.
+        out.field("vedette_servers", list(&supervision.servers));
         if supervision.is_forgetful {
             out.field("vedette_state", "cannot be kept");
         }

@@ -64,6 +64,7 @@ fn group_reply(input: &[u8], _: &mut Rng) -> Verdict {
         told: AssignedRole::Replica,
         peers,
         known: Vec::new(),
+        servers: Vec::new(),
         history: None,
         durability: Default::default(),
     };

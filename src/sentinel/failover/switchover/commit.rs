@@ -27,8 +27,11 @@ impl SwitchoverAttempt {
         let run_id = info.run_id.clone().filter(|run_id| *run_id == standby.run_id)?;
         let history = info.history.clone()?;
         let (has_branched, bundled) = (info.history2 == view.group.history, info.bundled.is_some());
-        let is_master =
-            Wanted::Master { epoch: view.acting_epoch(cx.failover.epoch) }.is_shown_by(view, info);
+        let is_master = Wanted::Master { epoch: view.acting_epoch(cx.failover.epoch) }.is_shown_by(
+            view,
+            &standby.address,
+            info,
+        );
         // A stock server does not show who promoted it, so it must hold everything that the old master had.
         let has_all_writes =
             |stop: Stop| has_branched && info.offset2 >= stop.offset && self.is_stopped(cx, stop);

@@ -37,6 +37,8 @@ pub struct Bundled {
     pub last_peers: Vec<Address>,
     /// On a master: the members that it counts.
     pub(crate) sync_set: Vec<Address>,
+    /// The other servers of its group, as sentinels last listed them. `None` from a release that rejects `SERVERS`.
+    pub(crate) servers: Option<Vec<Address>>,
     /// After a restore from another installation: how many servers it knew, including itself. Otherwise 0.
     pub(crate) restored_servers: usize,
     /// While awaiting a role: its replication ID when it was last master, regardless of the data it has now
@@ -98,6 +100,15 @@ pub struct Bundled {
     pub(crate) cluster: Option<Box<ServerReport>>,
 }
 
+impl Bundled {
+    /// Whether it is a master, or was one before it restarted or was fenced.
+    pub(crate) fn is_or_was_master(&self) -> bool {
+        self.role == BundledRole::Master
+            || self.last_role == Some(BundledRole::Master)
+            || self.last_history.is_some()
+    }
+}
+
 /// Divergent writes that a returning master saved before it resynced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diverged {
@@ -157,11 +168,10 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
     let peers = info.get("vedette_last_peers").into_iter().flat_map(|peers| peers.split(','));
     let (placeholders, last_peers): (Vec<Address>, Vec<Address>) =
         peers.filter_map(|peer| peer.parse().ok()).take(LISTED_MAX).partition(Address::is_placeholder);
-    let members = info.get("vedette_sync_set").into_iter().flat_map(|set| set.split(','));
-    let refused = info.get("vedette_refused_replicas").into_iter().flat_map(|list| list.split(','));
     Some(Bundled {
-        refused_replicas: refused.filter_map(|server| server.parse().ok()).take(LISTED_MAX).collect(),
-        sync_set: members.filter_map(|member| member.parse().ok()).take(LISTED_MAX).collect(),
+        refused_replicas: info.get("vedette_refused_replicas").map(addresses).unwrap_or_default(),
+        sync_set: info.get("vedette_sync_set").map(addresses).unwrap_or_default(),
+        servers: info.get("vedette_servers").map(addresses),
         group_id: info.get("vedette_group_id").and_then(GroupId::parse),
         takes_group_id: capable("group-id"),
         can_supply: capable("supply"),
@@ -218,6 +228,10 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         confirmed_import: info.get("vedette_confirmed_import").and_then(|text| text.parse().ok()),
         wrote: info.offset("vedette_wrote"),
     })
+}
+
+fn addresses(list: &str) -> Vec<Address> {
+    list.split(',').filter_map(|address| address.parse().ok()).take(LISTED_MAX).collect()
 }
 
 /// `replid=...,from=100,to=140,commands=1,bytes=31,file=divergent-...resp`

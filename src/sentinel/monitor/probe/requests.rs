@@ -7,6 +7,7 @@ use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::{Instance, PendingRequest};
 use crate::sentinel::monitor::request::Request;
+use crate::sentinel::monitor::servers::stored_list;
 
 /// Limit on unanswered requests per link.
 const PENDING_MAX: usize = 64;
@@ -46,9 +47,12 @@ pub(crate) fn send(
     let mut argv = if request == Request::Info { info_args(instance, id, now) } else { request.words() };
     if request.is_vedette_command() {
         let bundled = instance.current().and_then(|facts| facts.bundled.as_ref());
-        let sets_timeouts =
+        let has_settings =
             matches!(request, Request::Lease { .. } | Request::RelayedLease { .. } | Request::Follow { .. });
-        if sets_timeouts && bundled.is_some_and(|b| b.takes_down_after) {
+        let servers =
+            bundled.filter(|_| has_settings).and_then(|b| stored_list::option_value(group, address, b));
+        argv.extend(servers.into_iter().flat_map(|list| [b"SERVERS".to_vec(), list.into_bytes()]));
+        if has_settings && bundled.is_some_and(|b| b.takes_down_after) {
             argv.extend([b"DOWNAFTER".to_vec(), group.settings.down_after_ms.to_string().into_bytes()]);
         }
         // Until the ledger has an id, the server's own is sent back, because the server accepts no command

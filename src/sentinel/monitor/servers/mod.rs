@@ -11,6 +11,7 @@
 //! | `lost_data` | a server that returns with data that its group has lost |
 //! | `misplaced` | a server of the fleet at the address or host name of another |
 //! | `group_id` | the id that bundled servers store |
+//! | `stored_list` | the group's addresses that bundled servers store |
 //! | `records` | what the leader commits about each address |
 //! | `coverage` | whether the servers that were read hold every confirmed write |
 //! | `naming` | when the committed master's address is withheld from clients |
@@ -27,6 +28,7 @@ pub(crate) mod naming;
 mod ownership;
 pub(crate) mod records;
 pub(crate) mod standing;
+pub(crate) mod stored_list;
 
 pub(crate) use coverage::acknowledgers;
 pub(crate) use lineage::Forks;

@@ -21,7 +21,9 @@ use crate::server::context::Context;
 use crate::server::replication::Replicator;
 use crate::server::supervision::state::commands::{arg_at, number_at, parse_order};
 use crate::server::supervision::state::identity::is_valid_name;
-use crate::server::supervision::state::options::{parse_down_after, split_commit_rule, split_option};
+use crate::server::supervision::state::options::{
+    parse_down_after, parse_servers, split_commit_rule, split_option,
+};
 use crate::server::supervision::state::orders::{Order, Orders, Pending};
 use crate::server::supervision::state::{AssignedRole, GroupIdentity, Record, Refusal};
 use crate::server::{Action, Level};
@@ -89,6 +91,8 @@ impl Supervisor {
             group_id.map(|id| GroupId::parse(id).ok_or("ERR group id must be 32 hex digits")).transpose()?;
         let (argv, down_after) = split_option(argv, b"DOWNAFTER");
         let down_after = down_after.map(parse_down_after).transpose()?;
+        let (argv, servers) = split_option(argv, b"SERVERS");
+        let servers = parse_servers(servers.unwrap_or_default())?;
         let (argv, rule) = split_commit_rule(argv)?;
         let (group, epoch) = (arg_at(argv, 2)?.to_owned(), number_at(argv, 3)?);
         if epoch > EPOCH_MAX {
@@ -139,6 +143,7 @@ impl Supervisor {
             epoch,
             order,
             down_after,
+            servers,
             rule,
         };
         Ok(Request::Order(Box::new(request)))
@@ -207,6 +212,13 @@ impl Supervisor {
         if !must_persist && replication.adopt_group_id(request) {
             // Only a `LEASE` gets here with a new id. The id is persisted after the reply, so that a slow disk
             // cannot make the lease expire.
+            self.orders.write_at = Some(now.mono);
+        }
+        // An order without the option clears the list, because sentinels of an earlier release would let it go stale.
+        let lists_servers = matches!(request.order, Order::Lease { .. } | Order::Follow { .. });
+        if lists_servers && replication.supervision().servers != request.servers {
+            replication.supervision_mut().servers.clone_from(&request.servers);
+            // No reply waits for this write. If the order is persisted, its record has the list and replaces the write.
             self.orders.write_at = Some(now.mono);
         }
         Ok(must_persist)

@@ -1,6 +1,7 @@
 //! Parses the orders that sentinels send, as specified in `docs/internals/formats.md`.
 
 use super::Grant;
+use super::options::parse_addresses;
 use super::orders::Order;
 pub use super::orders::Orders;
 use crate::base::model::{Address, ReplId};
@@ -37,11 +38,7 @@ pub(crate) fn parse_order(argv: &[&[u8]]) -> Result<Order, CommandError> {
             if on_call && !argv[9].eq_ignore_ascii_case(b"CALL") {
                 return Err(CommandError::Syntax);
             }
-            let members: Result<Vec<Address>, _> =
-                arg_at(argv, 8)?.split(',').filter(|text| !text.is_empty()).map(str::parse).collect();
-            let members = members
-                .ok()
-                .filter(|members| members.iter().all(|member| Address::is_valid_host(&member.host)))
+            let members = parse_addresses(arg_at(argv, 8)?)
                 .ok_or("ERR the sync set must be a comma-separated list of host:port")?;
             if members.len() > MEMBERS_MAX {
                 return Err("ERR the sync set has too many members".into());

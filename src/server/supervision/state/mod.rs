@@ -55,6 +55,9 @@ pub struct Supervision {
     pub peers: Vec<Address>,
     /// Former peers, most recent first.
     pub known: Vec<Address>,
+    /// All other servers of the group, as the last LEASE or FOLLOW listed them. Only sentinels use this list, after
+    /// they have lost their log.
+    pub servers: Vec<Address>,
     /// The replication ID from when this server was last master.
     pub history: Option<ReplId>,
     /// Clients may still take this server for the master: it started with a state file, or was demoted.
@@ -119,6 +122,7 @@ impl Supervision {
             is_forgetful: false,
             peers: Vec::new(),
             known: Vec::new(),
+            servers: Vec::new(),
             history: None,
             is_sought: false,
             demoted_at: None,
@@ -173,6 +177,7 @@ impl Supervision {
         self.told_before = Some(record.told);
         self.peers = record.peers;
         self.known = record.known;
+        self.servers = record.servers;
         self.history = record.history;
         self.is_sought = true;
         (self.durability, self.stored_durability) = (record.durability, record.durability);
@@ -240,10 +245,11 @@ impl Supervision {
         peers: Option<Vec<Address>>,
     ) -> Record {
         let (node, group) = (self.node.clone(), group.to_owned());
-        let (old, known) = (self.peers.clone(), self.known.clone());
+        let (old, known, servers) = (self.peers.clone(), self.known.clone(), self.servers.clone());
         let history = self.history.clone().filter(|_| role != AssignedRole::Replica);
         let durability = if role == AssignedRole::Replica { Durability::Async } else { self.durability };
-        let record = Record { node, group, epoch, told: role, peers: old, known, history, durability };
+        let record =
+            Record { node, group, epoch, told: role, peers: old, known, history, durability, servers };
         match peers {
             Some(peers) => record.with_peers(peers),
             None => record,

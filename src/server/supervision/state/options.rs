@@ -1,7 +1,9 @@
 //! Parses the trailing options of `VEDETTE` commands. Their order is fixed.
 
 use super::CommitRule;
-use crate::base::model::Durability;
+use super::record::parse_list;
+use crate::base::model::address::STORED_SERVERS_MAX;
+use crate::base::model::{Address, Durability};
 use crate::base::stdx::time::Duration;
 use crate::data::commands::CommandError;
 
@@ -26,6 +28,19 @@ pub(crate) fn parse_down_after(arg: &str) -> Result<Duration, CommandError> {
         .filter(|ms| *ms > 0)
         .ok_or("ERR DOWNAFTER must be a positive number of milliseconds")?;
     Ok(Duration::from_millis(ms))
+}
+
+/// Parses a comma-separated list of addresses that can be written to INFO and to the state file.
+pub(super) fn parse_addresses(arg: &str) -> Option<Vec<Address>> {
+    parse_list(arg).filter(|addresses| addresses.iter().all(|address| Address::is_valid_host(&address.host)))
+}
+
+pub(crate) fn parse_servers(arg: &str) -> Result<Vec<Address>, CommandError> {
+    parse_addresses(arg).filter(|servers| servers.len() <= STORED_SERVERS_MAX).ok_or_else(|| {
+        CommandError::Text(format!(
+            "ERR SERVERS must be a comma-separated list of at most {STORED_SERVERS_MAX} host:port"
+        ))
+    })
 }
 
 /// Splits `DURABILITY <mode> ACKS <count>` off a LEASE, or `DURABILITY <mode>` off a PROMOTE.

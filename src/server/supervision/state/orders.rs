@@ -53,6 +53,8 @@ pub(crate) struct Pending {
     pub(crate) epoch: Epoch,
     pub(crate) order: Order,
     pub(crate) down_after: Option<Duration>,
+    /// Empty without the option `SERVERS`.
+    pub(crate) servers: Vec<Address>,
     pub(crate) rule: CommitRule,
 }
 
@@ -72,7 +74,8 @@ impl Pending {
 pub struct Orders {
     pub(crate) pending: BTreeMap<u64, Pending>,
     next_ticket: u64,
-    /// Set while the state file lacks a new group id or the content of a failed write: when to write it.
+    /// Set while the state file lacks a new group id, a new list of servers or the content of a failed write: when to
+    /// write it.
     pub(crate) write_at: Option<Instant>,
 }
 

@@ -37,6 +37,8 @@ pub struct Record {
     pub history: Option<ReplId>,
     /// The mode that it last had as master. After a restart, a synchronous master serves no reads without a role.
     pub durability: Durability,
+    /// All other servers of the group, as the sentinels last listed them.
+    pub servers: Vec<Address>,
 }
 
 /// Maximum number of former peers to remember.
@@ -77,14 +79,15 @@ impl Record {
             Some(id) => format!("{HEAD}2\ngroup-id {id}"),
             None => format!("{HEAD}1"),
         };
-        let Record { node, group, epoch, told, peers, known, history, durability } = self;
+        let Record { node, group, epoch, told, peers, known, history, durability, servers } = self;
         let history = history.as_ref().map_or("", ReplId::as_str);
         let (told, peers, known) = (told.name(), list(peers), list(known));
-        // Older releases ignore this line, so it needs no new version.
+        // Older releases ignore these two lines, so they need no new version.
         let durability =
             if durability.is_async() { String::new() } else { format!("durability {durability}\n") };
+        let servers = if servers.is_empty() { String::new() } else { format!("servers {}\n", list(servers)) };
         format!(
-            "{head}\nnode {node}\ngroup {group}\nepoch {epoch}\nrole {told}\npeers {peers}\nknown {known}\nhistory {history}\n{durability}end\n"
+            "{head}\nnode {node}\ngroup {group}\nepoch {epoch}\nrole {told}\npeers {peers}\nknown {known}\nhistory {history}\n{durability}{servers}end\n"
         )
     }
 
@@ -94,8 +97,11 @@ impl Record {
     }
 
     pub(crate) fn decode_with_id(text: &str) -> Option<(Record, Option<GroupId>)> {
-        let mut lines = text.strip_suffix("end\n")?.lines().skip(1);
-        let mut field = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(' ').map(str::to_owned);
+        let mut lines = text.strip_suffix("end\n")?.lines().skip(1).peekable();
+        let mut field = |name: &str| {
+            let value = lines.peek()?.strip_prefix(name)?.strip_prefix(' ')?.to_owned();
+            lines.next().map(|_| value)
+        };
         let group_id = match version_of(text)? {
             1 => None,
             2 => Some(GroupId::parse(&field("group-id")?)?),
@@ -111,20 +117,23 @@ impl Record {
             _ => return None,
         };
         // Older versions did not write these fields.
-        let mut addresses = |name: &str| match field(name) {
-            Some(list) => list.split(',').filter(|text| !text.is_empty()).map(str::parse).collect(),
-            None => Ok(Vec::new()),
-        };
-        let (peers, known) = (addresses("peers").ok()?, addresses("known").ok()?);
+        let peers = parse_list(&field("peers").unwrap_or_default())?;
+        let known = parse_list(&field("known").unwrap_or_default())?;
         let history = field("history").and_then(|id| ReplId::parse(&id));
         let durability = field("durability").map_or(Ok(Durability::Async), |mode| mode.parse()).ok()?;
-        Some((Record { node, group, epoch, told, peers, known, history, durability }, group_id))
+        let servers = parse_list(&field("servers").unwrap_or_default())?;
+        Some((Record { node, group, epoch, told, peers, known, history, durability, servers }, group_id))
     }
 }
 
 /// Formats addresses as a comma-separated list, for the state file and INFO.
 pub fn list(peers: &[Address]) -> String {
     peers.iter().map(Address::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// The inverse of [`list`].
+pub(super) fn parse_list(text: &str) -> Option<Vec<Address>> {
+    text.split(',').filter(|item| !item.is_empty()).map(|item| item.parse().ok()).collect()
 }
 
 #[cfg(test)]
@@ -146,6 +155,7 @@ mod tests {
                 known: Vec::new(),
                 history,
                 durability,
+                servers: vec![Address::new("h", 6382)],
             };
             let text = record.encode();
             assert_eq!(Record::decode(&text), Some(record.clone()));
@@ -156,5 +166,14 @@ mod tests {
                 assert_eq!(Record::decode(&text[..end]), None, "{end}");
             }
         }
+    }
+
+    #[test]
+    fn stored_servers_follow_the_lines_that_earlier_releases_read() {
+        let fixture = include_str!("../../../../tests/released/level-10/servers.state");
+        let (record, id) = Record::decode_with_id(fixture).unwrap();
+        assert_eq!(record.servers, [Address::new("127.0.0.1", 6380), Address::new("::1", 6381)]);
+        assert_eq!(record.durability, Durability::Sync);
+        assert_eq!(record.encode_with(id.as_ref()), fixture);
     }
 }

@@ -21,6 +21,7 @@ pub fn reset_record(record: &mut Record, installation: &InstallationName, seed: 
         record.peers = (0..=record.peers.len()).map(Address::placeholder).collect();
     }
     record.known.clear();
+    record.servers.clear();
     derive_id(installation, "group", &record.group)
 }
 
@@ -38,4 +39,18 @@ pub fn reset_map(map: &mut ClusterMap, installation: &InstallationName) {
 fn derive_id(installation: &InstallationName, kind: &str, name: &str) -> GroupId {
     let hash = Sha256::digest(format!("{installation} {kind} {name}"));
     GroupId::from_bytes(std::array::from_fn(|index| hash[index]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restored_record_names_no_server_of_the_original() {
+        let fixture = include_str!("../../../../tests/released/level-10/servers.state");
+        let mut record = Record::decode(fixture).unwrap();
+        reset_record(&mut record, &"copy".parse().unwrap(), 1);
+        assert!(record.peers.iter().all(Address::is_placeholder));
+        assert!(record.known.is_empty() && record.servers.is_empty());
+    }
 }
