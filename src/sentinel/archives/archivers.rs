@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// An archiver reports every second. A standby takes over after this long a silence.
 const TAKEOVER_AFTER: Duration = Duration::from_millis(2500);
-/// An archiver that has restarted counts as new until the takeover from its earlier process is over.
+/// An archiver that has restarted or was cut off counts as new until the takeover from it is over.
 const NEW_FOR: Duration = Duration::from_secs(5);
 /// Leaves time for a restart.
 pub(super) const STOPPED_AFTER: Duration = Duration::from_secs(15);
@@ -20,12 +20,22 @@ const ARCHIVERS_MAX: usize = 32;
 #[derive(Debug)]
 struct Archiver {
     report: ArchiveReport,
-    first_heard_at: Instant,
+    /// The first of the reports that have followed each other without a silence.
+    heard_since: Instant,
     heard_at: Instant,
     error_since: Option<Instant>,
 }
 
 impl Archiver {
+    fn is_silent(&self, now: Instant) -> bool {
+        now.since(self.heard_at) >= TAKEOVER_AFTER
+    }
+
+    /// The writes of stock servers get their times from polls. A new archiver may lack recent ones, and would leave a gap.
+    fn is_new(&self, now: Instant) -> bool {
+        self.is_silent(now) || now.since(self.heard_since) < NEW_FOR
+    }
+
     fn is_failing(&self) -> bool {
         self.error_since.is_some_and(|since| self.heard_at.since(since) >= FAILING_AFTER)
     }
@@ -35,7 +45,7 @@ impl Archiver {
     }
 
     /// Whether this active archiver makes the sender of `other` unnecessary.
-    fn replaces(&self, other: &ArchiveReport) -> bool {
+    fn replaces(&self, now: Instant, other: &ArchiveReport, is_other_new: bool) -> bool {
         let own = &self.report;
         if other.role != ArchiverRole::Active {
             return is_current(own)
@@ -43,7 +53,7 @@ impl Archiver {
         }
         // While the store is down, none is current, so each keeps the writes that it has buffered.
         let is_starting = |report: &ArchiveReport| report.lag_ms.is_none() && report.error.is_none();
-        let wins_tie = own.archiver < other.archiver;
+        let wins_tie = (self.is_new(now), &own.archiver) < (is_other_new, &other.archiver);
         (is_current(own) && (wins_tie || !is_current(other)))
             || (wins_tie && is_starting(own) && is_starting(other))
     }
@@ -66,29 +76,24 @@ pub(super) struct Archivers {
 impl Archivers {
     /// Two archivers may be active for a while, which only costs work.
     pub(super) fn role_for(&self, now: Instant, report: &ArchiveReport) -> ArchiverRole {
+        let is_new = self.by_id.get(&report.archiver).is_none_or(|known| known.is_new(now));
         let is_replaced = self.with_role(ArchiverRole::Active).any(|other| {
             other.report.archiver != report.archiver
                 && other.report.host == report.host
-                && now.since(other.heard_at) < TAKEOVER_AFTER
-                && other.replaces(report)
+                && !other.is_silent(now)
+                && other.replaces(now, report, is_new)
         });
         match report.role {
             ArchiverRole::Stopped => ArchiverRole::Stopped,
             _ if is_replaced => ArchiverRole::Standby,
-            ArchiverRole::Standby if self.has_older_standby(now, report) => ArchiverRole::Standby,
+            ArchiverRole::Standby if is_new && self.has_older_standby(now, report) => ArchiverRole::Standby,
             _ => ArchiverRole::Active,
         }
     }
 
-    /// The writes of stock servers get their times from polls, so an archiver that has just started would leave a gap.
     fn has_older_standby(&self, now: Instant, report: &ArchiveReport) -> bool {
-        let is_new = |archiver: &Archiver| now.since(archiver.first_heard_at) < NEW_FOR;
-        self.by_id.get(&report.archiver).is_none_or(is_new)
-            && self.with_role(ArchiverRole::Standby).any(|other| {
-                other.report.host == report.host
-                    && now.since(other.heard_at) < TAKEOVER_AFTER
-                    && !is_new(other)
-            })
+        self.with_role(ArchiverRole::Standby)
+            .any(|other| other.report.host == report.host && !other.is_new(now))
     }
 
     pub(super) fn record(&mut self, now: Instant, report: ArchiveReport) {
@@ -96,10 +101,9 @@ impl Archivers {
             self.newest = Some((now, lag));
         }
         self.gap = self.gap.max(report.gap);
-        let (first_heard_at, earlier_error) = self
-            .by_id
-            .remove(&report.archiver)
-            .map_or((now, None), |known| (known.first_heard_at, known.error_since));
+        let known = self.by_id.remove(&report.archiver);
+        let earlier_error = known.as_ref().and_then(|known| known.error_since);
+        let heard_since = known.filter(|known| !known.is_silent(now)).map_or(now, |known| known.heard_since);
         if self.by_id.len() >= ARCHIVERS_MAX {
             let oldest = self.by_id.values().map(|archiver| archiver.heard_at).min();
             self.by_id.retain(|_, archiver| Some(archiver.heard_at) != oldest);
@@ -110,7 +114,7 @@ impl Archivers {
         let began = if continues { now.earlier_by(FAILING_AFTER) } else { now };
         let error_since = report.error.is_some().then_some(earlier_error.unwrap_or(began));
         self.by_id
-            .insert(report.archiver.clone(), Archiver { report, first_heard_at, heard_at: now, error_since });
+            .insert(report.archiver.clone(), Archiver { report, heard_since, heard_at: now, error_since });
         if is_active && error_since.is_some() && self.error().is_some() {
             self.failed_at = Some(now);
         }
@@ -158,7 +162,7 @@ impl Archivers {
     }
 
     pub(super) fn ids(&self, now: Instant, role: ArchiverRole) -> Vec<String> {
-        let running = self.with_role(role).filter(|archiver| now.since(archiver.heard_at) < TAKEOVER_AFTER);
+        let running = self.with_role(role).filter(|archiver| !archiver.is_silent(now));
         running.map(|archiver| archiver.report.archiver.clone()).collect()
     }
 

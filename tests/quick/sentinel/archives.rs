@@ -188,6 +188,7 @@ fn a_restarted_archiver_leaves_the_takeover_to_a_standby_that_kept_running() {
             repeat(world, 1, "b STANDBY");
         }
         report(world, HEALTHY);
+        report(world, "b STANDBY");
         assert_eq!(report(world, "restarted STANDBY"), "+STANDBY");
         world.run(1500);
         if is_standby_running {
@@ -197,6 +198,19 @@ fn a_restarted_archiver_leaves_the_takeover_to_a_standby_that_kept_running() {
         assert_eq!(report(world, "restarted STANDBY"), reply);
         assert_eq!(report(world, "b STANDBY") == "+ACTIVE", is_standby_running);
     }
+}
+
+#[test]
+fn an_archiver_that_was_cut_off_leaves_the_work_to_the_one_that_took_over() {
+    let world = &mut fleet();
+    for _ in 0..6 {
+        assert_eq!(report(world, HEALTHY), "+ACTIVE");
+        repeat(world, 1, "b STANDBY");
+    }
+    repeat(world, 3, "b STANDBY");
+    assert_eq!(report(world, "b ACTIVE LAG 800"), "+ACTIVE");
+    assert_eq!(report(world, HEALTHY), "+STANDBY");
+    assert_eq!(report(world, "b ACTIVE LAG 800"), "+ACTIVE");
 }
 
 #[test]
