@@ -131,6 +131,8 @@ pub enum FeatureCount {
     MomentsInGaps,
     /// Moments that gained writes which reached the archive after their first restore.
     MomentsCompletedLate,
+    /// Moments that got the earlier data, because their master's stream reached neither the archiver nor its successor.
+    MomentsOfUnknownMasters,
     ArchivedBranches,
 }
 
@@ -159,5 +161,10 @@ pub(super) fn assert_coverage(counts: &Counts, seeds: u64) {
     assert!(
         get(FeatureCount::ChangesAfterForcedFailover) * 100 <= get(FeatureCount::SharedChanges),
         "ChangesAfterForcedFailover exceeds 1% of SharedChanges"
+    );
+    // Measured: 1 in 10,000 seeds. One world can contribute a few.
+    assert!(
+        get(FeatureCount::MomentsOfUnknownMasters) <= 3 + seeds / 5000,
+        "the archive misses too many masters"
     );
 }

@@ -1,6 +1,7 @@
 //! Restores past moments from the archive with the production timeline. I63: each slot gets what its master held
 //! within a second of that moment. I64: a later restore of the moment gives the same data.
 
+use super::archive_link::poll;
 use super::archiver::clock;
 use crate::simulation::SECOND;
 use crate::simulation::cluster::Key;
@@ -14,6 +15,7 @@ use vedette::archive::format::{ObjectKind, ObjectName, Segment, ShardPath};
 use vedette::archive::moment::Target;
 use vedette::archive::record::Inventory;
 use vedette::archive::timeline::{Chain, Timeline};
+use vedette::base::model::ReplId;
 
 const PRECISION_US: u64 = SECOND;
 /// The longest time between two samples of a running master whose number of keys is constant.
@@ -50,18 +52,32 @@ pub(super) enum Object {
     Segment(Segment),
 }
 
+/// When a group last took a write. During an outage, the archive restores the state before it.
+#[derive(Clone, Default)]
+struct LastWrite {
+    at_us: u64,
+    replid: Option<ReplId>,
+    /// The last write under another replication ID.
+    before_master_us: u64,
+}
+
 struct Moment {
     at_us: u64,
     unix_ms: u64,
-    /// By key, when its group last took a write. During an outage, the archive restores the state before it.
-    served_us: Vec<u64>,
+    /// By key.
+    last_writes: Vec<LastWrite>,
     first_answer: Option<Values>,
     objects_at_first_answer: usize,
 }
 
 impl Moment {
+    fn wrong_keys(&self, world: &World, restored: &Values) -> Vec<Key> {
+        let is_right = |key: Key| self.was_on_master(world, key, restored, self.last_writes[key].at_us);
+        Vec::from_iter((0..world.cluster().plan.keys).filter(|key| !is_right(*key)))
+    }
+
     /// One input can have several writes, so the data may lie between two consecutive samples.
-    fn was_on_master(&self, world: &World, key: Key, restored: &Values) -> bool {
+    fn was_on_master(&self, world: &World, key: Key, restored: &Values, since_us: u64) -> bool {
         let is_compared = |id: u64| world.combined().checker.key_of(id) == key && !world.may_be_evicted(id);
         world.combined().features.master_history.0.iter().any(|((node, _), samples)| {
             // Servers that exchange addresses before they are supervised also exchange their groups.
@@ -72,7 +88,7 @@ impl Moment {
             };
             samples.iter().zip(&samples[1..]).any(|(before, after)| {
                 before.at_us <= self.at_us + PRECISION_US
-                    && after.at_us + PRECISION_US >= self.served_us[key]
+                    && after.at_us + PRECISION_US >= since_us
                     && [before, after].iter().any(is_owner)
                     && !restored
                         .without(&after.writes)
@@ -123,21 +139,44 @@ impl Archive {
         inventory
     }
 
-    pub(super) fn add_moment(&mut self, world: &World) {
-        let combined = world.combined();
-        let served_us = |(key, group): (Key, &usize)| match combined.last_acknowledged.get(group) {
-            Some((node, sent_us)) if world.is_committed_master(*node) => *sent_us,
-            // A master that has died since the last moment may have ended before the archiver could connect.
-            _ => self.moments.last().map_or(0, |moment| moment.served_us[key]),
-        };
-        let served_us = combined.checker.owners.iter().enumerate().map(served_us).collect();
+    pub(super) fn add_moment(&mut self, world: &mut World) {
+        let mut last_writes = Vec::new();
+        for (key, group) in world.combined().checker.owners.clone().into_iter().enumerate() {
+            let last = self.moments.last().map(|moment| moment.last_writes[key].clone()).unwrap_or_default();
+            last_writes.push(match world.combined().last_acknowledged.get(&group).copied() {
+                Some((node, at_us)) if world.is_committed_master(node) => {
+                    let replid = poll(world, node).map(|state| state.replid);
+                    let before_master_us =
+                        if replid == last.replid { last.before_master_us } else { last.at_us };
+                    LastWrite { at_us, replid, before_master_us }
+                }
+                // A master that has died since the last moment may have ended before the archiver could connect.
+                _ => last,
+            });
+        }
         self.moments.push(Moment {
             at_us: world.now_us,
             unix_ms: clock(world).wall.0,
-            served_us,
+            last_writes,
             first_answer: None,
             objects_at_first_answer: 0,
         });
+    }
+
+    /// Whether any object names the replication ID, if only as the parent of another.
+    fn knows(&self, replid: &ReplId) -> bool {
+        self.objects.iter().any(|(name, _)| match &name.kind {
+            ObjectKind::Snapshot(snapshot) => snapshot.replid == *replid,
+            ObjectKind::Branch(branch) => branch.replid == *replid || branch.parent == *replid,
+            ObjectKind::Segment(segment) => segment.replid == *replid,
+        })
+    }
+
+    /// A master that passed its stream to neither the archiver nor its successor looks like a part of the outage.
+    fn precedes_unknown_master(&self, world: &World, moment: &Moment, key: Key, restored: &Values) -> bool {
+        let LastWrite { replid, before_master_us, .. } = &moment.last_writes[key];
+        replid.as_ref().is_some_and(|replid| !self.knows(replid))
+            && moment.was_on_master(world, key, restored, *before_master_us)
     }
 
     pub(super) fn check(&mut self, world: &mut World) {
@@ -168,8 +207,9 @@ impl Archive {
         match (&moment.first_answer, self.restore(world, timelines, moment.unix_ms)) {
             (None, Err(_)) => {}
             (None, Ok(restored)) => {
-                let mut keys = 0..world.cluster().plan.keys;
-                if let Some(key) = keys.find(|key| !moment.was_on_master(world, *key, &restored)) {
+                let wrong_keys = moment.wrong_keys(world, &restored);
+                let is_excused = |key: Key| self.precedes_unknown_master(world, moment, key, &restored);
+                if let Some(key) = wrong_keys.iter().copied().find(|key| !is_excused(*key)) {
                     let writes = Vec::from_iter(
                         restored.newest().filter(|id| world.combined().checker.key_of(*id) == key),
                     );
@@ -178,7 +218,11 @@ impl Archive {
                     ));
                 }
                 (moment.first_answer, moment.objects_at_first_answer) = (Some(restored), self.objects.len());
-                world.count_feature(FeatureCount::RestoredMoments, 1);
+                let count = match wrong_keys.is_empty() {
+                    true => FeatureCount::RestoredMoments,
+                    false => FeatureCount::MomentsOfUnknownMasters,
+                };
+                world.count_feature(count, 1);
             }
             (Some(first), Ok(later)) if self.is_completed_late(world, moment, first, &later) => {
                 moment.first_answer = Some(later);
@@ -198,30 +242,36 @@ impl Archive {
     }
 
     fn is_completed_late(&self, world: &World, moment: &Moment, first: &Values, later: &Values) -> bool {
-        let segments = || {
-            self.objects.iter().take(moment.objects_at_first_answer).filter_map(|(_, object)| match object {
+        let segments = |objects: usize| {
+            self.objects.iter().take(objects).filter_map(|(_, object)| match object {
                 Object::Segment(segment) => Some(segment),
                 _ => None,
             })
         };
         // Only a later mark gives a write its time.
         let is_marked = |segment: &Segment, at: usize| {
-            segments().any(|it| {
+            segments(moment.objects_at_first_answer).any(|it| {
                 it.name.replid == segment.name.replid && it.name.resume > segment.name.start + at as u64
             })
         };
+        // The proxy repeats a discarded write on the next master. The time of that copy says nothing about the first.
         let was_archived = |id: u64| {
             let key = world.key_of_write(id) + "\r\n";
-            segments().any(|it| {
-                memchr::memmem::find(&it.stream, key.as_bytes()).is_some_and(|at| is_marked(it, at))
-            })
+            let copies = Vec::from_iter(
+                segments(usize::MAX)
+                    .filter_map(|it| memchr::memmem::find(&it.stream, key.as_bytes()).map(|at| (it, at))),
+            );
+            let is_dated = |replid: &ReplId| {
+                copies.iter().any(|(it, at)| it.name.replid == *replid && is_marked(it, *at))
+            };
+            !copies.is_empty() && copies.iter().all(|(it, _)| is_dated(&it.name.replid))
         };
         let branches = self.objects.iter().filter(|(_, object)| matches!(object, Object::Branch));
         branches.count() > 1
             && first.without(later).next().is_none()
             && later.without(first).next().is_some()
             && !later.without(first).any(was_archived)
-            && (0..world.cluster().plan.keys).all(|key| moment.was_on_master(world, key, later))
+            && moment.wrong_keys(world, later).is_empty()
     }
 
     fn restore(&mut self, world: &World, timelines: &[Timeline], unix_ms: u64) -> Result<Values, String> {
