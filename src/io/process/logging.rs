@@ -8,7 +8,7 @@ use super::log_lines::SingleLine;
 use crate::base::stdx::text::one_line;
 use slog::{Drain, Level, Logger, Never, OwnedKVList, Record, o};
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -97,16 +97,10 @@ pub fn start(format: LogFormat, level: LogLevel) -> (Logger, LogGuard) {
         LogFormat::Auto => LogFormat::Terminal,
         chosen => chosen,
     };
-    match format {
-        LogFormat::Json => spawn(slog_json::Json::default(io::stderr()).ignore_res(), level),
-        LogFormat::Journal => spawn(Journal::new(io::stderr()).ignore_res(), level),
-        LogFormat::Terminal | LogFormat::Auto => {
-            let decorator = SingleLine(slog_term::TermDecorator::new().stderr().build());
-            let lines =
-                slog_term::FullFormat::new(decorator).use_utc_timestamp().use_original_order().build();
-            spawn(lines.ignore_res(), level)
-        }
+    if format == LogFormat::Terminal && io::stderr().is_terminal() {
+        return spawn_text(slog_term::TermDecorator::new().stderr().build(), level);
     }
+    spawn_without_colour(io::stderr(), format, level)
 }
 
 /// Starts the log writer for a `logfile`, without colour. As in Redis, the file is reopened for each line, so
@@ -114,17 +108,26 @@ pub fn start(format: LogFormat, level: LogLevel) -> (Logger, LogGuard) {
 pub fn start_in_file(path: PathBuf, format: LogFormat, level: LogLevel) -> io::Result<(Logger, LogGuard)> {
     let file = LogFile(path);
     file.open()?;
-    let lines = io::LineWriter::new(file);
-    Ok(match format {
+    Ok(spawn_without_colour(file, format, level))
+}
+
+/// The formatters write each word separately, which would cost a system call each and mix the lines of processes.
+fn spawn_without_colour(
+    out: impl Write + Send + 'static,
+    format: LogFormat,
+    level: LogLevel,
+) -> (Logger, LogGuard) {
+    let lines = io::LineWriter::new(out);
+    match format {
         LogFormat::Json => spawn(slog_json::Json::default(lines).ignore_res(), level),
         LogFormat::Journal => spawn(Journal::new(lines).ignore_res(), level),
-        LogFormat::Terminal | LogFormat::Auto => {
-            let decorator = SingleLine(slog_term::PlainDecorator::new(lines));
-            let lines =
-                slog_term::FullFormat::new(decorator).use_utc_timestamp().use_original_order().build();
-            spawn(lines.ignore_res(), level)
-        }
-    })
+        LogFormat::Terminal | LogFormat::Auto => spawn_text(slog_term::PlainDecorator::new(lines), level),
+    }
+}
+
+fn spawn_text(decorator: impl slog_term::Decorator + Send + 'static, level: LogLevel) -> (Logger, LogGuard) {
+    let lines = slog_term::FullFormat::new(SingleLine(decorator)).use_utc_timestamp().use_original_order();
+    spawn(lines.build().ignore_res(), level)
 }
 
 struct LogFile(PathBuf);
@@ -217,12 +220,13 @@ mod tests {
     use super::*;
     use std::sync::{Arc, Mutex};
 
+    /// Keeps each write.
     #[derive(Clone, Default)]
-    struct Shared(Arc<Mutex<Vec<u8>>>);
+    struct Shared(Arc<Mutex<Vec<Vec<u8>>>>);
 
     impl Write for Shared {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().unwrap().extend_from_slice(bytes);
+            self.0.lock().unwrap().push(bytes.to_vec());
             Ok(bytes.len())
         }
         fn flush(&mut self) -> io::Result<()> {
@@ -238,8 +242,20 @@ mod tests {
         slog::debug!(logger, "not wanted");
         drop(logger);
         drop(guard);
-        let text = String::from_utf8(out.0.lock().unwrap().clone()).unwrap();
+        let text = String::from_utf8(out.0.lock().unwrap().concat()).unwrap();
         assert_eq!(text, "<4>two\\nlines master=127.0.0.1:1\n");
+    }
+
+    #[test]
+    fn each_record_takes_one_write() {
+        for format in [LogFormat::Terminal, LogFormat::Json, LogFormat::Journal] {
+            let out = Shared::default();
+            let (logger, guard) = spawn_without_colour(out.clone(), format, LogLevel(Level::Info));
+            slog::warn!(logger, "+switch-master"; "epoch" => 21, "event" => 33);
+            drop((logger, guard));
+            let writes = out.0.lock().unwrap();
+            assert!(writes.len() == 1 && writes[0].ends_with(b"\n"), "{format:?}: {writes:?}");
+        }
     }
 
     #[test]
