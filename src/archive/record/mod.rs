@@ -5,6 +5,7 @@
 //! [`Inventory`], so a reconnect, a restart and a takeover from another archiver are the same case.
 
 mod command_check;
+mod gap;
 mod inventory;
 mod recorder;
 mod scanner;
@@ -14,6 +15,7 @@ mod servers;
 use super::format::{BranchName, Segment};
 use crate::base::model::{Address, Offset, ReplId};
 use crate::base::stdx::time::{Duration, Instant};
+pub(crate) use gap::{Gap, GapCause};
 pub use inventory::Inventory;
 pub use recorder::Recorder;
 pub(crate) use recorder::SnapshotBackoff;

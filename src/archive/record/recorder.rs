@@ -3,7 +3,7 @@
 use super::inventory::{Inventory, Start};
 use super::segmenter::Segmenter;
 use super::servers::{CaughtUp, Preference, ServerState, Servers};
-use super::{Action, Health, LinkRequest, Settings};
+use super::{Action, Gap, GapCause, Health, LinkRequest, Settings};
 use crate::archive::format::{Begins, ObjectKind, SnapshotName};
 use crate::archive::timeline::shard::is_future;
 use crate::base::model::{Address, Offset, ReplId};
@@ -58,6 +58,8 @@ pub struct Recorder {
     /// The libraries may differ from those of the last snapshot.
     has_library_change: bool,
     health: Health,
+    /// The cause of `health.gap`.
+    gap_cause: GapCause,
     actions: Vec<Action>,
 }
 
@@ -109,6 +111,7 @@ impl Recorder {
             has_failing_library: false,
             has_library_change: false,
             health: Health { stored_until: age.map(|age| now.mono.earlier_by(age)), gap: None },
+            gap_cause: GapCause::MissedWrites,
             actions: Vec::new(),
         }
     }
@@ -159,6 +162,10 @@ impl Recorder {
 
     pub fn health(&self) -> Health {
         self.health
+    }
+
+    pub(crate) fn gap(&self) -> Option<Gap> {
+        self.health.gap.map(|(from_ms, to_ms)| Gap { from_ms, to_ms, cause: self.gap_cause })
     }
 
     pub(crate) fn error(&self) -> Option<&str> {
@@ -451,6 +458,13 @@ impl Recorder {
         let from_ms = from_ms.max(*created_ms);
         if let Some(covered_ms) = self.covered_ms.filter(|&covered_ms| covered_ms < from_ms) {
             self.health.gap = Some((covered_ms, from_ms));
+            let is_stock = self.servers.master().is_some_and(|(_, master)| !master.has_timestamps);
+            self.gap_cause = match self.ended_error {
+                Some(_) => GapCause::Failure,
+                // Recorded bytes lead here from a snapshot that precedes the gap.
+                None if is_stock && *created_ms <= covered_ms => GapCause::UndatedWrites,
+                None => GapCause::MissedWrites,
+            };
         }
         self.covered_ms = self.covered_ms.max(Some(mark.time_ms.max(from_ms)));
         true
@@ -617,8 +631,40 @@ mod tests {
         poll(&mut recorder, 2500..4000, end);
         assert!(!recorder.is_failing() && recorder.error().is_some());
         assert_eq!(recorder.health().gap, Some((1900, 2500)));
+        assert_eq!(recorder.gap().map(|gap| gap.cause), Some(GapCause::Failure));
         poll(&mut recorder, 4000..8000, end);
         assert_eq!(recorder.error(), None);
+    }
+
+    #[test]
+    fn a_gap_tells_whether_its_writes_were_recorded() {
+        let write = b"*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n";
+        let end = write.len() as u64;
+        let recording = || {
+            let mut recorder = stock_recorder();
+            poll(&mut recorder, 1000..1100, 0);
+            recorder.connected(at(1100), 0);
+            end_snapshot(&mut recorder, 1100, 0);
+            poll(&mut recorder, 1100..2000, 0);
+            recorder
+        };
+        let mut undated = recording();
+        undated.received(at(2000), write).unwrap();
+        poll(&mut undated, 3400..3600, end);
+        assert_eq!(undated.gap(), Some(Gap { from_ms: 1900, to_ms: 3400, cause: GapCause::UndatedWrites }));
+
+        let mut missed = recording();
+        missed.link_failed(at(2000), false);
+        poll(&mut missed, 2400..2500, end);
+        for ms in [2500, 2900] {
+            // Each server refuses to resume.
+            missed.link_failed(at(ms), true);
+            poll(&mut missed, ms..ms + 400, end);
+        }
+        missed.connected(at(3300), end);
+        end_snapshot(&mut missed, 3400, end);
+        poll(&mut missed, 3400..3600, end);
+        assert_eq!(missed.gap(), Some(Gap { from_ms: 1900, to_ms: 3400, cause: GapCause::MissedWrites }));
     }
 
     #[test]

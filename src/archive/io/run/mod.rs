@@ -3,6 +3,7 @@
 //! Every server, the sentinels and the store are used from separate threads, so none of them can block another.
 
 mod fleet;
+mod gap_check;
 mod link;
 mod policy;
 mod poll;

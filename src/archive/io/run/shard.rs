@@ -1,6 +1,7 @@
 //! The thread of one shard, which connects its `Recorder` to the pollers, the link, snapshots and uploads.
 
 use super::fleet::Members;
+use super::gap_check::GapCheck;
 use super::link::{self, LinkError, LinkEvent};
 use super::presence::PresenceCheck;
 use super::shared::{ErrorSlot, Shared, Stop, StopOnDrop};
@@ -126,6 +127,7 @@ struct Shard {
     recorder_errors: ErrorSlot,
     library_errors: ErrorSlot,
     presence: PresenceCheck,
+    gaps: GapCheck,
 }
 
 impl Shard {
@@ -148,6 +150,7 @@ impl Shard {
             recorder_errors: ErrorSlot::new(shared),
             library_errors: ErrorSlot::new(shared),
             presence: PresenceCheck::new(shared, clock::mono()),
+            gaps: GapCheck::default(),
         }
     }
 
@@ -222,12 +225,8 @@ impl Shard {
         if self.link.is_some() || is_queue_full {
             self.had_link_at = now.mono;
         }
-        let health = self.recorder.health();
-        let before = std::mem::replace(&mut *published.lock(), health);
-        if let Some((from, to)) = health.gap.filter(|_| health.gap != before.gap) {
-            let (from, to) = (rfc3339(Wall(from)), rfc3339(Wall(to)));
-            warn!(self.shared.logger, "{}: the archive has a gap from {from} to {to}", self.path.shard);
-        }
+        let gap = self.gaps.tick(&self.shared, &self.path, self.recorder.gap());
+        *published.lock() = Health { gap, ..self.recorder.health() };
     }
 
     fn update_members(&mut self, now: Now) {

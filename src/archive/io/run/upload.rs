@@ -2,7 +2,7 @@
 
 use super::shard::Event;
 use super::shared::{ErrorSlot, Shared};
-use crate::archive::format::{CLOCK_SKEW_MS, ObjectName, ShardPath};
+use crate::archive::format::{CLOCK_SKEW_MS, ObjectKind, ObjectName, SegmentName, ShardPath};
 use crate::archive::io::read::listing;
 use crate::archive::record::Inventory;
 use crate::archive::timeline::shard::is_future;
@@ -52,6 +52,16 @@ impl Uploader {
 
 /// Lists the snapshots, the branches, and the segments since the newest snapshot or since `since_ms`, if that is earlier.
 pub(super) fn list(shared: &Shared, path: &ShardPath, since_ms: Option<u64>) -> Result<Inventory, String> {
+    list_and_visit(shared, path, since_ms, |_| {})
+}
+
+/// Like `list`, and shows each segment to `visit`, because an inventory does not keep their times.
+pub(super) fn list_and_visit(
+    shared: &Shared,
+    path: &ShardPath,
+    since_ms: Option<u64>,
+    mut visit: impl FnMut(&SegmentName),
+) -> Result<Inventory, String> {
     let (store, directory, now_ms) =
         (&shared.settings.store, path.to_string(), clock::now().wall.as_millis());
     let fingerprint = u32::from(shared.recipients().fingerprint());
@@ -72,6 +82,9 @@ pub(super) fn list(shared: &Shared, path: &ShardPath, since_ms: Option<u64>) -> 
     // Another archiver's clock may date a segment before the snapshot that it follows.
     let after = path.segments_from(since_ms.saturating_sub(CLOCK_SKEW_MS));
     let listed = listing::segments_and_branches(store, &directory, Some(&after), |name, _| {
+        if let ObjectKind::Segment(segment) = &name.kind {
+            visit(segment);
+        }
         add(&mut inventory, name);
         true
     });

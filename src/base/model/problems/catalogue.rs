@@ -262,7 +262,7 @@ kinds! {
     ArchiveFailing "archive-failing" Warning [Other "Remove that cause; the archiver keeps trying"];
     ArchiveStopped "archive-stopped" Warning [Start "Start the archiver, or repair its access to the sentinels"];
     ArchiveGap "archive-gap" Warning
-        [Inspect "If a stock master did not answer for a second or more, look for the command in its SLOWLOG; later moments include the writes of such a gap"]
+        [Inspect "If a stock master did not answer for over 3 s, look for the command in its SLOWLOG; later moments include the writes of such a gap"]
         [Inspect "Otherwise find the outage in the archiver's log; a second archiver and a larger repl-backlog-size cover longer ones"]
         [Wait "This is a warning for 5 minutes after the gap, and a notice for a day"];
     ArchiveUnrestorable "archive-unrestorable" Warning
