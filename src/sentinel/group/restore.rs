@@ -241,6 +241,7 @@ fn progress(view: &GroupView, id: RestoreId) -> Progress {
     if !matches!(master, Progress::Switched) {
         return master;
     }
+    let may_go_alone = set.durability.is_async() || set.degraded;
     let mut copies = 0;
     for replica in group.replicas.iter().filter(|replica| !group.down.contains(*replica)) {
         let info = view.info(replica);
@@ -251,15 +252,17 @@ fn progress(view: &GroupView, id: RestoreId) -> Progress {
             report.is_some() && info.is_some_and(|info| info.link_up && info.follows(&group.master));
         match server_progress(view, replica, id) {
             Progress::Switched => copies += usize::from(set.members.contains_key(replica)),
-            _ if is_unsaved => {}
+            _ if is_unsaved => copies += usize::from(may_go_alone && set.members.contains_key(replica)),
             pending if is_following || group.in_open_set(replica) => return pending,
             _ => {}
         }
     }
-    if !set.durability.is_async() && !set.degraded && copies < set.quorum {
+    // Members that are down could be promoted with the old data, so they must first leave the sync set.
+    let needed = if may_go_alone { set.quorum.min(set.members.len()) } else { set.quorum };
+    if copies < needed {
         return Progress::Blocked(format!(
-            "'{}' needs the restored data on {} of its replicas",
-            group.name, set.quorum
+            "'{}' needs the restored data on {needed} of its replicas",
+            group.name
         ));
     }
     Progress::Switched
