@@ -13,8 +13,8 @@ use crate::sentinel::ledger::decision::Decision;
 use crate::sentinel::monitor::info::InstanceInfo;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::sdown;
-use crate::sentinel::monitor::servers::lost_data;
 use crate::sentinel::monitor::servers::records::displaced_node;
+use crate::sentinel::monitor::servers::{lost_data, misplaced};
 use crate::sentinel::rule::{GroupView, Output};
 use std::collections::BTreeMap;
 
@@ -103,6 +103,8 @@ fn obsolete_reason(view: &GroupView, configured: &[Address], replica: &Address) 
         return None;
     }
     let reason = match instance.ownership.foreign() {
+        // Its own server may still run, and could not be told from the others once its record is gone.
+        Some(_) if misplaced::may_be_cached(view.group, view.registry, replica, view.now) => return None,
         Some(_) if view.group.foreign.contains(replica) => {
             "a server of another installation has the address now"
         }

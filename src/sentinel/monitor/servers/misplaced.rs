@@ -61,6 +61,16 @@ pub(super) fn own_name<'a>(
     are_two_servers.then_some(host)
 }
 
+/// Whether the name last led to another known server, so recently that a DNS cache can explain it.
+pub(crate) fn may_be_cached(group: &Group, registry: &Registry, address: &Address, now: Instant) -> bool {
+    registry.get(address).is_some_and(|instance| {
+        instance.facts.as_ref().is_some_and(|info| {
+            own_name(group, registry, address, info).is_some()
+                && instance.ownership.observed_for(info, now) < STALE_DNS_MAX
+        })
+    })
+}
+
 /// If a server without a state file has this address, the address of another group at which the recorded server
 /// answers. The group has then not lost that server's directory, and must not continue with the empty one.
 pub(super) fn moved_predecessor<'a>(
