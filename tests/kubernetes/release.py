@@ -73,7 +73,11 @@ class Release:
     def wait_until_healthy(self):
         for workload in run("kubectl", "get", "statefulsets,deployments", "-o", "name").split():
             run("kubectl", "rollout", "status", workload, "--timeout=8m")
-        wait_for("a healthy fleet", lambda: self.attempt("status").returncode == 0)
+        try:
+            wait_for("a healthy fleet", lambda: self.attempt("status").returncode == 0)
+        except AssertionError:
+            print(self.attempt("status").stdout, flush=True)
+            raise
         assert not self.kubelet.faults, self.kubelet.faults
 
     def attempt(self, *arguments):

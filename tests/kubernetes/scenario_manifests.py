@@ -15,10 +15,9 @@ def apply(release, *values):
     run("kubectl", "apply", "-f", "-", stdin=run("helm", "template", "vedette", CHART, *release.settings(*values)))
 
 
-def settle(release):
+def wait_for_jobs():
     jobs = ("kubectl", "get", "jobs", "--selector=app.kubernetes.io/component=configure", "-o", "name")
     wait_for("the configure Jobs", lambda: not run(*jobs), seconds=600)
-    release.wait_until_healthy()
 
 
 def main():
@@ -30,7 +29,8 @@ def main():
         secret = {"metadata": {"name": name}, "stringData": files | change}
         release.api.call("POST", f"/api/v1/namespaces/{NAMESPACE}/secrets", secret)
     apply(release)
-    settle(release)
+    wait_for_jobs()
+    release.wait_until_healthy()
     writer = Writer(f"vedette-master.{DOMAIN}", password=files["data.pass"])
     writer.verify()
 
@@ -41,7 +41,11 @@ def main():
 
     release.vedette("failover", "mymaster", "--to", f"vedette-server-3.vedette-server-headless.{DOMAIN}:6379")
     apply(release, "server.replicas=2", "sentinel.replicas=1")
-    settle(release)
+    wait_for_jobs()
+    run("kubectl", "rollout", "status", "statefulset/vedette-sentinel", "--timeout=8m")
+    wait_for("the warning about a single sentinel", lambda: "tolerance-reduced" in release.attempt("status", "--json").stdout)
+    release.vedette("acknowledge", "mymaster")
+    release.wait_until_healthy()
     writer.verify()
     assert release.voters() == [1]
     (group,) = release.json("status")["groups"]
