@@ -202,6 +202,10 @@ impl AofWriter {
     }
 
     pub(super) fn sync_now(&mut self, server: &Server, files: &mut AofFiles) {
+        // A server that awaits a resync because of damaged files has opened none.
+        if self.unlisted.is_none() && files.increments.is_empty() {
+            return;
+        }
         let (length, position) = (self.current(files).bytes.len(), self.written);
         self.finish(DiskOperation::Fsync { length, position }, server, files, &mut Vec::new());
     }
