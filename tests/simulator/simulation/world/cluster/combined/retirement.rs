@@ -79,6 +79,15 @@ impl World {
             .filter(|node| self.nodes[*node].node.alive && self.nodes[*node].node.role == Role::Master)
     }
 
+    /// A server that restarts with an old `replicaof` copies any master at that address, so the shared ID proves nothing.
+    pub(super) fn has_id_of_retired_master(&self, node: usize) -> bool {
+        let server = &self.nodes[node].node;
+        server.role != Role::Master
+            && self
+                .writable_retired_server()
+                .is_some_and(|retired| self.nodes[retired].node.replid == server.replid)
+    }
+
     pub(super) fn check_retired_server(&mut self) {
         let Some(node) = self.retired_server() else { return };
         let server = &self.nodes[node].node;

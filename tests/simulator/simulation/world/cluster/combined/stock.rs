@@ -110,7 +110,8 @@ impl World {
             .collect();
         self.combined_mut().unreported_syncs.retain(|replica| !is_master && *replica != node);
         let replid = self.nodes[node].node.replid;
-        self.combined_mut().master_replids.extend(is_master.then_some(replid));
+        let is_own_id = is_master && !self.has_id_of_retired_master(node);
+        self.combined_mut().master_replids.extend(is_own_id.then_some(replid));
         let report = self.combined_mut().stock.entry(node).or_default();
         report.replicas = replicas;
         for id in std::mem::take(&mut report.unreported_writes) {
