@@ -19,10 +19,12 @@ use super::{ClusterPlan, Counts, Key, Keys, group_name, group_named};
 use crate::simulation::schedule::Plan;
 use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::model::Address;
-use vedette::base::model::cluster::{ClusterMap, Shard};
+use vedette::base::model::cluster::{ClusterMap, Shard, SlotSet};
 use vedette::base::model::event::{Event, EventKind};
 
 type Verdict = Result<(), String>;
+/// The slots of each shard that has any.
+type Layout = BTreeMap<String, SlotSet>;
 
 /// The exceptions of P2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +59,9 @@ impl KeyState {
 pub struct ClusterChecker {
     plan: ClusterPlan,
     map: Option<ClusterMap>,
+    layouts: Vec<Layout>,
+    /// Those that a lost fleet committed. A recovered sentinel that missed them adopts one from the servers.
+    lost_layouts: Vec<Layout>,
     /// The log index of `map`.
     applied: u64,
     keys: Vec<KeyState>,
@@ -77,6 +82,8 @@ impl ClusterChecker {
         ClusterChecker {
             plan: plan.clone(),
             map: None,
+            layouts: Vec::new(),
+            lost_layouts: Vec::new(),
             applied: 0,
             keys: (0..plan.keys).map(|_| KeyState::default()).collect(),
             at_risk: BTreeMap::new(),
@@ -86,6 +93,13 @@ impl ClusterChecker {
             abandoned: BTreeSet::new(),
             counts: Counts::default(),
         }
+    }
+
+    /// Log indexes and map versions start again.
+    pub fn replace_fleet(&mut self) {
+        let new = ClusterChecker::new(&self.plan);
+        let old = std::mem::replace(self, new);
+        (self.counts, self.lost_layouts) = (old.counts, [old.lost_layouts, old.layouts].concat());
     }
 
     pub fn map(&self) -> Option<&ClusterMap> {
@@ -117,7 +131,12 @@ impl ClusterChecker {
         }
         let map = map.ok_or("I20: the cluster has disappeared from the ledger")?;
         let old = self.map.replace(map.clone());
+        let mut is_adopted = false;
         if old.as_ref().is_none_or(|old| old.version.layout != map.version.layout) {
+            let owners = map.shards.iter().filter(|shard| !shard.slots.is_empty());
+            let layout = Layout::from_iter(owners.map(|shard| (shard.name.clone(), shard.slots.clone())));
+            is_adopted = self.lost_layouts.contains(&layout);
+            self.layouts.push(layout);
             for shard in &map.shards {
                 for key in self.plan.keys_in(&shard.slots) {
                     self.keys[key].owner = group_named(&shard.name).expect("shards are simulated groups");
@@ -130,7 +149,7 @@ impl ClusterChecker {
             }
         }
         map.validate().map_err(|reason| format!("I20: the map at index {applied} is invalid: {reason}"))?;
-        old.map_or(Ok(()), |old| check_successor(&old, map, &self.abandoned))
+        old.map_or(Ok(()), |old| check_successor(&old, map, &self.abandoned, is_adopted))
     }
 
     pub fn event(&mut self, event: &Event) -> Verdict {
@@ -256,7 +275,12 @@ impl ClusterChecker {
     }
 }
 
-fn check_successor(old: &ClusterMap, new: &ClusterMap, abandoned: &BTreeSet<String>) -> Verdict {
+fn check_successor(
+    old: &ClusterMap,
+    new: &ClusterMap,
+    abandoned: &BTreeSet<String>,
+    is_adopted: bool,
+) -> Verdict {
     let (before, after) = (old.version, new.version);
     if old.id != new.id || after.revision <= before.revision || after.layout < before.layout {
         return Err(format!("I20: the map changed, and its version went from {before:?} to {after:?}"));
@@ -277,7 +301,7 @@ fn check_successor(old: &ClusterMap, new: &ClusterMap, abandoned: &BTreeSet<Stri
         let gained = given_up.fold(gained, |slots, shard| slots.difference(&shard.slots));
         let is_listed =
             old.moves.iter().any(|attempt| attempt.target == shard.name && attempt.slots == gained);
-        if !gained.is_empty() && (!is_listed || after.layout == before.layout) {
+        if !gained.is_empty() && !is_adopted && (!is_listed || after.layout == before.layout) {
             return Err(format!("I20: {} got slots {gained} without an attempt or a new layout", shard.name));
         }
     }

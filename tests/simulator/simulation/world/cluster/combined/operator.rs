@@ -3,7 +3,6 @@
 use super::environment::Damage;
 use crate::simulation::adapter;
 use crate::simulation::checkers::Checkers;
-use crate::simulation::cluster::checker::ClusterChecker;
 use crate::simulation::cluster::{CLUSTER, group_name, group_named};
 use crate::simulation::combined::features::Feature;
 use crate::simulation::combined::{Count, Exemption};
@@ -245,9 +244,7 @@ impl World {
             std::mem::replace(&mut self.checkers, Checkers::new(&self.plan));
         (self.checkers.failovers, self.checkers.switchovers) = (failovers, switchovers);
         self.checkers.allows_event_gap = survivor.is_some();
-        let cluster = self.cluster_mut();
-        cluster.checker.counts =
-            std::mem::replace(&mut cluster.checker, ClusterChecker::new(&cluster.plan)).counts;
+        self.cluster_mut().checker.replace_fleet();
         if !self.is_combined() {
             return;
         }
