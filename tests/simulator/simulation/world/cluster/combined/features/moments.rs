@@ -268,7 +268,7 @@ impl Archive {
         };
         let branches = self.objects.iter().filter(|(_, object)| matches!(object, Object::Branch));
         branches.count() > 1
-            && first.without(later).next().is_none()
+            && first.without(later).all(|id| world.may_be_evicted(id))
             && later.without(first).next().is_some()
             && !later.without(first).any(was_archived)
             && moment.wrong_keys(world, later).is_empty()
