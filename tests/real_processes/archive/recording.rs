@@ -132,8 +132,11 @@ fn downtime_is_restorable_until_the_backlog_overflows() {
     fleet.write(master, &["SET", "key", &"x".repeat(100_000)]);
     let lost = now();
     archiver.restart();
-    await_log(&archiver, "the archive has a gap");
     archive.await_archived(&archiver);
+    // The archiver is usually still checking whether another one has covered the gap, and no later one would see it.
+    assert_eq!(archiver.terminate(), Some(0));
+    await_log(&archiver, "the archive has a gap");
+    await_problem(&fleet, &archiver, "archive-gap", true);
     assert!(archive.run(&format!("archive export URL -o lost.rdb --at {lost}")).stderr.contains("gap"));
     assert_eq!(exported(&archive, ""), contents(&[master], &[0]));
 }

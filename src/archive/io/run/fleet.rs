@@ -219,8 +219,8 @@ fn report(
     if let Some(error) = shared.error() {
         details.extend(["ERROR".to_owned(), one_line(&error).to_string()]);
     }
-    if let Some((from, to)) = health.iter().filter_map(|shard| shard.gap).max_by_key(|(_, to)| *to) {
-        details.extend(["GAP".to_owned(), from.to_string(), to.to_string()]);
+    if let Some(gap) = *shared.gap.lock() {
+        details.extend(["GAP".to_owned(), gap.from_ms.to_string(), gap.to_ms.to_string()]);
     }
     // Earlier sentinels refuse a report with this option.
     if shared.view.lock().as_ref().is_some_and(|view| view.has_policies) {

@@ -8,9 +8,8 @@ use crate::archive::record::{Gap, GapCause};
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::{Duration, Wall};
 use slog::warn;
-use std::collections::VecDeque;
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use std::thread;
 
 /// Leaves time for the first segment of an archiver that has just taken over.
 const FIRST_LISTING_DELAY: Duration = Duration::from_secs(2);
@@ -18,50 +17,47 @@ const FIRST_LISTING_DELAY: Duration = Duration::from_secs(2);
 const NEXT_LISTING_DELAY: Duration = Duration::from_secs(35);
 const WAITING_MAX: usize = 64;
 
-#[derive(Default)]
-pub(super) struct GapCheck {
-    last_seen: Option<Gap>,
-    waiting: VecDeque<Gap>,
-    running: Option<JoinHandle<Option<Gap>>>,
-    reported: Option<Gap>,
+/// Takes a new gap of a shard. The check outlives the shard's thread, because no later archiver sees this gap.
+pub(super) fn add(shared: &Arc<Shared>, path: &ShardPath, gap: Gap) {
+    if gap.is_tolerable() {
+        return log(shared, path, gap);
+    }
+    let mut unchecked = shared.unchecked_gaps.lock();
+    if gap.cause == GapCause::Failure || unchecked.len() >= WAITING_MAX {
+        return report(shared, path, gap);
+    }
+    unchecked.push_back((path.clone(), gap));
+    if unchecked.len() == 1 {
+        let path = path.clone();
+        shared.spawn(move |shared| check_in_order(shared, path, gap));
+    }
 }
 
-impl GapCheck {
-    /// Takes the recorder's newest gap, and returns the start and end of the newest one to report.
-    pub(super) fn tick(
-        &mut self,
-        shared: &Arc<Shared>,
-        path: &ShardPath,
-        newest: Option<Gap>,
-    ) -> Option<(u64, u64)> {
-        let is_new = std::mem::replace(&mut self.last_seen, newest) != newest;
-        match newest.filter(|_| is_new) {
-            None => {}
-            Some(gap) if gap.is_tolerable() => log(shared, path, gap),
-            Some(gap) if gap.cause == GapCause::Failure || self.waiting.len() >= WAITING_MAX => {
-                self.report(shared, path, gap);
-            }
-            Some(gap) => self.waiting.push_back(gap),
-        }
-        if let Some(finished) = self.running.take_if(|running| running.is_finished())
-            && let Ok(Some(gap)) = finished.join()
-        {
-            self.report(shared, path, gap);
-        }
-        if self.running.is_none()
-            && let Some(gap) = self.waiting.pop_front()
-        {
-            let (shared, path) = (shared.clone(), path.clone());
-            self.running = Some(thread::spawn(move || final_remainder(&shared, &path, gap)));
-        }
-        self.reported.map(|gap| (gap.from_ms, gap.to_ms))
+/// For the last report of an archiver that stops.
+pub(super) fn report_unchecked(shared: &Shared) {
+    for (path, gap) in shared.unchecked_gaps.lock().iter() {
+        report(shared, path, *gap);
     }
+}
 
-    fn report(&mut self, shared: &Shared, path: &ShardPath, gap: Gap) {
-        log(shared, path, gap);
-        if self.reported.is_none_or(|reported| reported.to_ms <= gap.to_ms) {
-            self.reported = Some(gap);
+/// A gap stays in the queue during its check, so this thread runs exactly while the queue is not empty.
+fn check_in_order(shared: &Shared, path: ShardPath, gap: Gap) {
+    let mut next = Some((path, gap));
+    while let Some((path, gap)) = next {
+        if let Some(rest) = final_remainder(shared, &path, gap) {
+            report(shared, &path, rest);
         }
+        let mut unchecked = shared.unchecked_gaps.lock();
+        unchecked.pop_front();
+        next = unchecked.front().cloned();
+    }
+}
+
+fn report(shared: &Shared, path: &ShardPath, gap: Gap) {
+    log(shared, path, gap);
+    let mut newest = shared.gap.lock();
+    if newest.is_none_or(|newest| newest.to_ms <= gap.to_ms) {
+        *newest = Some(gap);
     }
 }
 

@@ -93,6 +93,7 @@ pub(crate) fn run(
     }
     shards.update(&shared, Topology::new());
     wait_for(&shards.stopping, FLUSH_WAIT_MAX);
+    gap_check::report_unchecked(&shared);
     drop(running);
     wait_for(&[reporter], LAST_REPORT_WAIT_MAX);
     if shared.queued_bytes.load(Ordering::Relaxed) > 0 {

@@ -1,17 +1,16 @@
 //! The thread of one shard, which connects its `Recorder` to the pollers, the link, snapshots and uploads.
 
 use super::fleet::Members;
-use super::gap_check::GapCheck;
 use super::link::{self, LinkError, LinkEvent};
 use super::presence::PresenceCheck;
 use super::shared::{ErrorSlot, Shared, Stop, StopOnDrop};
 use super::snapshot::Taken;
 use super::upload::{self, Uploader};
-use super::{TICK, poll, snapshot};
+use super::{TICK, gap_check, poll, snapshot};
 use crate::archive::format::{ObjectKind, Segment, ShardPath};
 use crate::archive::io::prune;
 use crate::archive::io::store::Recipients;
-use crate::archive::record::{Action, Health, Inventory, LinkRequest, Recorder, ServerState, Settings};
+use crate::archive::record::{Action, Gap, Health, Inventory, LinkRequest, Recorder, ServerState, Settings};
 use crate::base::model::Address;
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::{Duration, Instant, Now, Wall};
@@ -127,7 +126,7 @@ struct Shard {
     recorder_errors: ErrorSlot,
     library_errors: ErrorSlot,
     presence: PresenceCheck,
-    gaps: GapCheck,
+    last_gap: Option<Gap>,
 }
 
 impl Shard {
@@ -150,7 +149,7 @@ impl Shard {
             recorder_errors: ErrorSlot::new(shared),
             library_errors: ErrorSlot::new(shared),
             presence: PresenceCheck::new(shared, clock::mono()),
-            gaps: GapCheck::default(),
+            last_gap: None,
         }
     }
 
@@ -225,8 +224,11 @@ impl Shard {
         if self.link.is_some() || is_queue_full {
             self.had_link_at = now.mono;
         }
-        let gap = self.gaps.tick(&self.shared, &self.path, self.recorder.gap());
-        *published.lock() = Health { gap, ..self.recorder.health() };
+        if let Some(gap) = self.recorder.gap().filter(|gap| self.last_gap != Some(*gap)) {
+            self.last_gap = Some(gap);
+            gap_check::add(&self.shared, &self.path, gap);
+        }
+        *published.lock() = self.recorder.health();
     }
 
     fn update_members(&mut self, now: Now) {

@@ -6,14 +6,14 @@ use super::policy::Applied;
 use crate::archive::format::{CLOCK_SKEW_MS, ObjectKind, ObjectName, ShardPath};
 use crate::archive::io::store::Recipients;
 use crate::archive::policy::Policy;
-use crate::archive::record::{Health, SnapshotBackoff};
+use crate::archive::record::{Gap, Health, SnapshotBackoff};
 use crate::archive::timeline::installation_directory;
 use crate::client::data::connection::Access;
 use crate::io::net::clock;
 use crate::io::process::machine::host_name;
 use parking_lot::Mutex;
 use slog::{Logger, warn};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
@@ -33,6 +33,10 @@ pub(super) struct Shared {
     pub(super) topology: Mutex<Topology>,
     pub(super) is_standby: AtomicBool,
     pub(super) health: Mutex<Vec<Health>>,
+    /// Gaps that another archiver may have covered.
+    pub(super) unchecked_gaps: Mutex<VecDeque<(ShardPath, Gap)>>,
+    /// The newest gap to report, also as a standby.
+    pub(super) gap: Mutex<Option<Gap>>,
     pub(super) queued_bytes: AtomicUsize,
     /// Snapshots run one at a time, because each needs upload buffers.
     pub(super) snapshot_lock: Mutex<()>,
@@ -69,6 +73,8 @@ impl Shared {
             topology: Mutex::default(),
             is_standby: AtomicBool::new(false),
             health: Mutex::default(),
+            unchecked_gaps: Mutex::default(),
+            gap: Mutex::default(),
             queued_bytes: AtomicUsize::new(0),
             snapshot_lock: Mutex::default(),
             snapshot_backoffs: Mutex::default(),
