@@ -117,11 +117,13 @@ fn spawn_without_colour(
     format: LogFormat,
     level: LogLevel,
 ) -> (Logger, LogGuard) {
-    let lines = io::LineWriter::new(out);
     match format {
-        LogFormat::Json => spawn(slog_json::Json::default(lines).ignore_res(), level),
-        LogFormat::Journal => spawn(Journal::new(lines).ignore_res(), level),
-        LogFormat::Terminal | LogFormat::Auto => spawn_text(slog_term::PlainDecorator::new(lines), level),
+        LogFormat::Json => spawn(slog_json::Json::default(io::LineWriter::new(out)).ignore_res(), level),
+        LogFormat::Journal => spawn(Journal::new(out).ignore_res(), level),
+        // The decorator flushes after each record.
+        LogFormat::Terminal | LogFormat::Auto => {
+            spawn_text(slog_term::PlainDecorator::new(io::BufWriter::new(out)), level)
+        }
     }
 }
 
