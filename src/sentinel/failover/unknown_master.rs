@@ -31,8 +31,18 @@ impl<'a> ReportedEpochs<'a> {
     pub(crate) fn is_latest_master(&self, address: &Address) -> bool {
         self.current(address).is_some_and(|info| {
             let latest = info.bundled.as_ref().is_none_or(|bundled| bundled.epoch >= self.latest());
-            info.is_master() && !info.awaiting() && latest
+            info.is_master() && !info.awaiting() && latest && !self.is_unrelated_stock_server(address)
         })
+    }
+
+    /// Whether a stock server has taken an address of a group whose servers have epochs. It has no epoch itself, so only
+    /// the configuration and the other servers can show that it belongs to the group.
+    pub(crate) fn is_unrelated_stock_server(&self, address: &Address) -> bool {
+        let Some(stock) = self.current(address).filter(|info| info.bundled.is_none()) else { return false };
+        let mut others = self.group.instances().filter(|at| *at != address).filter_map(|at| self.current(at));
+        *address != self.group.master
+            && self.latest() > 0
+            && !others.any(|other| has_replicated_with(other, address, stock))
     }
 
     /// The unreachable members that earlier sentinels may have promoted in place of the configured master. A master
@@ -124,6 +134,16 @@ impl<'a> ReportedEpochs<'a> {
     }
 }
 
+/// Whether `server` has been the master or a replica of `peer`, which answers at `address`, or has the same data.
+fn has_replicated_with(server: &InstanceInfo, address: &Address, peer: &InstanceInfo) -> bool {
+    let bundled = server.bundled.as_ref();
+    let last_id = bundled.and_then(|bundled| bundled.last_history.as_ref());
+    let mut ids = server.history.iter().chain(&server.history2).chain(last_id);
+    server.follows(address)
+        || bundled.is_some_and(|bundled| bundled.last_peers.contains(address))
+        || ids.any(|id| peer.history.iter().chain(&peer.history2).any(|other| other == id))
+}
+
 /// Why no replica can replace a master that was never seen in that role.
 pub(super) fn refusal(view: &GroupView) -> Option<Finding> {
     let (name, master) = (&view.group.name, &view.group.master);
@@ -188,4 +208,41 @@ pub(crate) fn configured_replica(view: &GroupView) -> Option<Finding> {
     };
     let evidence = format!("{master} should be the master of {name} and is a replica {role}");
     Some(Finding::new(evidence).about([master].into_iter().chain(&info.master)).step(step))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::stdx::time::Instant;
+    use crate::sentinel::ledger::settings::group::Settings;
+    use crate::sentinel::monitor::instances::Link;
+    use crate::sentinel::rule::fixture::at;
+
+    /// Whether a group has no master, if the server on port 1 is as described and a stock master is on port 2.
+    fn has_no_master(configured: u16, server: &str) -> bool {
+        let mut group = Group::new("m", &at(configured), &Settings::with_quorum(1), 1);
+        group.replicas.insert(at(3 - configured));
+        let mut registry = Registry::default();
+        for (port, fields) in [(1, server), (2, "role:master master_replid:b master_replid2:c")] {
+            let facts = InstanceInfo::read(&format!("{fields} ").replace(' ', "\r\n"), Instant::ZERO, 0);
+            assert!(facts.is_some(), "{fields}");
+            registry
+                .insert(at(port), Instance { link: Link::Up, facts, ..Instance::new("m", Instant::ZERO) });
+        }
+        ReportedEpochs::new(&group, &registry).has_no_master()
+    }
+
+    #[test]
+    fn stock_master_counts_only_if_it_is_configured_or_has_replicated_with_a_server() {
+        let restarted = "role:slave vedette_role:awaiting vedette_group:m vedette_epoch:3";
+        assert!(has_no_master(1, &format!("{restarted} master_replid:a vedette_servers:h:2")));
+        assert!(!has_no_master(2, &format!("{restarted} master_replid:a")));
+        for link in ["vedette_last_peers:h:2", "master_replid:b", "master_replid:c", "vedette_last_history:c"]
+        {
+            assert!(!has_no_master(1, &format!("{restarted} {link}")), "{link}");
+        }
+        let follower =
+            "role:slave vedette_role:replica vedette_group:m vedette_epoch:3 master_host:h master_port:2";
+        assert!(!has_no_master(1, follower));
+    }
 }

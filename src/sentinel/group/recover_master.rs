@@ -78,7 +78,9 @@ impl MasterFinder {
         }
         // Other unreachable replicas are needed only if the servers of the latest epoch may have lost writes. An
         // address that only the configuration file lists may be outdated, so it is needed only if no server has data.
-        let has_data = view.group.instances().filter_map(|at| view.info(at)).any(InstanceInfo::holds_data);
+        let own = view.group.instances().filter(|at| !epochs.is_unrelated_stock_server(at));
+        let all: Vec<&InstanceInfo> = own.filter_map(|at| view.info(at)).collect();
+        let has_data = all.iter().any(|info| info.holds_data());
         let mut unreachable_replicas: Vec<Address> =
             view.group.replicas.iter().filter(silent).cloned().collect();
         if !self.data_loss_accepted && !has_recent_copy(&witnesses, |at| view.info(at)) {
@@ -107,7 +109,6 @@ impl MasterFinder {
         if view.group.replicas.iter().any(has_stale_error) {
             return true;
         }
-        let all: Vec<&InstanceInfo> = view.group.instances().filter_map(|at| view.info(at)).collect();
         let (Some(run_id), Some((history, before))) = (master.run_id.clone(), newest_history(master, &all))
         else {
             return false;
