@@ -61,8 +61,6 @@ class Run:
         for host in site.hosts:
             machine.prepare(host, program)
         installation = INSTALLATIONS[self._installation](site)
-        if installation.is_stock:
-            site.gaps.allow_stalls()
         installation.install()
         site.wait_until_healthy()
         add_alertmanager(site)
@@ -137,8 +135,6 @@ class Run:
                     return False
             for line in self._resources.summary():
                 self.report(line)
-            if stalls := context.site.gaps.stalls:
-                self.report(f"the machine was overloaded, and the archive has {len(stalls)} gaps of up to {gaps.STALL_S} s outside of incidents")
             exits = context.application.tolerated_exits
             self.report(f"passed {len(self._played)} steps with seed {self._seed}; {exits} expected exits of Celery or RQ workers")
             return True
