@@ -3,7 +3,8 @@
 use super::{Archiver, Destination, now};
 use crate::backup::data::{contents, run};
 use crate::support::fleet::{CLUSTER, Cluster, Data, Fleet, GROUP, info_field};
-use crate::support::{DEADLINE, Peer, Process, Wire, eventually_with_logs};
+use crate::support::{DEADLINE, Peer, Process, Wire, all_threads_stopped, eventually_with_logs};
+use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -339,6 +340,51 @@ fn a_standby_dates_stock_writes_during_the_takeover() {
     let (moment, expected) = (now(), contents(&[master], &[0]));
     archive.await_archived(&second);
     assert_eq!(exported(&archive, &format!("--at {moment}")), expected);
+}
+
+fn signal(archiver: &Archiver, signal: Signal) {
+    kill_process(Pid::from_raw(archiver.pid() as i32).unwrap(), signal).unwrap();
+}
+
+/// Times in this format sort as text.
+fn has_logged_gap_at(archiver: &Archiver, moment: &str) -> bool {
+    let log = archiver.log();
+    let mut gaps = log.lines().filter_map(|line| line.split_once("has a gap from ")?.1.split_once(" to "));
+    gaps.any(|(from, to)| from <= moment && moment <= to)
+}
+
+#[test]
+fn a_gap_that_another_archiver_has_covered_is_not_reported() {
+    let Some(fleet) = start(Data::Peer(Peer::Redis8), 1) else { return };
+    let (archive, master) = (Destination::directory(), fleet.data[0].port);
+    let first = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
+    archive.await_archived(&first);
+    let mut second = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
+    await_log(&second, "standing by");
+    fleet.write(master, &["SET", "key", "before"]);
+    archive.await_archived(&first);
+    let pause_first_and_write = |value: &str| {
+        signal(&first, Signal::STOP);
+        eventually_with_logs("all threads are stopped", || first.log(), || all_threads_stopped(first.pid()));
+        // A gap of up to 3 s would only be logged.
+        std::thread::sleep(Duration::from_millis(3100));
+        fleet.write(master, &["SET", "key", value]);
+        now()
+    };
+
+    let covered = pause_first_and_write("covered");
+    archive.await_archived(&second);
+    // Otherwise the first could stand by before it sees its gap.
+    assert_eq!(second.terminate(), Some(0), "{}", second.log());
+    signal(&first, Signal::CONT);
+    archive.await_archived(&first);
+
+    // Gaps are checked in order, so the report of this one shows that the earlier check has ended.
+    let missed = pause_first_and_write("missed");
+    signal(&first, Signal::CONT);
+    eventually_with_logs("the second gap is logged", || first.log(), || has_logged_gap_at(&first, &missed));
+    await_problem(&fleet, &first, "archive-gap", true);
+    assert!(!has_logged_gap_at(&first, &covered), "{covered}\n{}", first.log());
 }
 
 #[test]
