@@ -31,14 +31,15 @@ impl<'a> ReportedEpochs<'a> {
     pub(crate) fn is_latest_master(&self, address: &Address) -> bool {
         self.current(address).is_some_and(|info| {
             let latest = info.bundled.as_ref().is_none_or(|bundled| bundled.epoch >= self.latest());
-            info.is_master() && !info.awaiting() && latest && !self.is_unrelated_stock_server(address)
+            info.is_master() && !info.awaiting() && latest && !self.is_unrelated_stock_master(address)
         })
     }
 
-    /// Whether a stock server has taken an address of a group whose servers have epochs. It has no epoch itself, so only
+    /// Whether a stock master has taken an address of a group whose servers have epochs. It has no epoch itself, so only
     /// the configuration and the other servers can show that it belongs to the group.
-    pub(crate) fn is_unrelated_stock_server(&self, address: &Address) -> bool {
-        let Some(stock) = self.current(address).filter(|info| info.bundled.is_none()) else { return false };
+    pub(crate) fn is_unrelated_stock_master(&self, address: &Address) -> bool {
+        let stock = self.current(address).filter(|info| info.bundled.is_none() && info.is_master());
+        let Some(stock) = stock else { return false };
         let mut others = self.group.instances().filter(|at| *at != address).filter_map(|at| self.current(at));
         *address != self.group.master
             && self.latest() > 0
@@ -218,28 +219,42 @@ mod tests {
     use crate::sentinel::monitor::instances::Link;
     use crate::sentinel::rule::fixture::at;
 
-    /// Whether a group has no master, if the server on port 1 is as described and a stock master is on port 2.
-    fn has_no_master(configured: u16, server: &str) -> bool {
+    const RESTARTED: &str = "role:slave vedette_role:awaiting vedette_group:m vedette_epoch:3";
+
+    /// A group with these servers on ports 1 and 2.
+    fn read(configured: u16, servers: [&str; 2]) -> (Group, Registry) {
         let mut group = Group::new("m", &at(configured), &Settings::with_quorum(1), 1);
         group.replicas.insert(at(3 - configured));
         let mut registry = Registry::default();
-        for (port, fields) in [(1, server), (2, "role:master master_replid:b master_replid2:c")] {
+        for (port, fields) in (1..).zip(servers) {
             let facts = InstanceInfo::read(&format!("{fields} ").replace(' ', "\r\n"), Instant::ZERO, 0);
             assert!(facts.is_some(), "{fields}");
             registry
                 .insert(at(port), Instance { link: Link::Up, facts, ..Instance::new("m", Instant::ZERO) });
         }
+        (group, registry)
+    }
+
+    /// Whether a group of this server and a stock master has no master.
+    fn has_no_master(configured: u16, server: &str) -> bool {
+        let (group, registry) = read(configured, [server, "role:master master_replid:b master_replid2:c"]);
         ReportedEpochs::new(&group, &registry).has_no_master()
     }
 
     #[test]
+    fn stock_replica_of_a_lost_master_belongs_to_the_group() {
+        let (group, registry) =
+            read(1, [RESTARTED, "role:slave master_host:h master_port:3 master_replid:b"]);
+        assert!(!ReportedEpochs::new(&group, &registry).is_unrelated_stock_master(&at(2)));
+    }
+
+    #[test]
     fn stock_master_counts_only_if_it_is_configured_or_has_replicated_with_a_server() {
-        let restarted = "role:slave vedette_role:awaiting vedette_group:m vedette_epoch:3";
-        assert!(has_no_master(1, &format!("{restarted} master_replid:a vedette_servers:h:2")));
-        assert!(!has_no_master(2, &format!("{restarted} master_replid:a")));
+        assert!(has_no_master(1, &format!("{RESTARTED} master_replid:a vedette_servers:h:2")));
+        assert!(!has_no_master(2, &format!("{RESTARTED} master_replid:a")));
         for link in ["vedette_last_peers:h:2", "master_replid:b", "master_replid:c", "vedette_last_history:c"]
         {
-            assert!(!has_no_master(1, &format!("{restarted} {link}")), "{link}");
+            assert!(!has_no_master(1, &format!("{RESTARTED} {link}")), "{link}");
         }
         let follower =
             "role:slave vedette_role:replica vedette_group:m vedette_epoch:3 master_host:h master_port:2";

@@ -78,7 +78,7 @@ impl MasterFinder {
         }
         // Other unreachable replicas are needed only if the servers of the latest epoch may have lost writes. An
         // address that only the configuration file lists may be outdated, so it is needed only if no server has data.
-        let own = view.group.instances().filter(|at| !epochs.is_unrelated_stock_server(at));
+        let own = view.group.instances().filter(|at| !epochs.is_unrelated_stock_master(at));
         let all: Vec<&InstanceInfo> = own.filter_map(|at| view.info(at)).collect();
         let has_data = all.iter().any(|info| info.holds_data());
         let mut unreachable_replicas: Vec<Address> =
