@@ -145,6 +145,8 @@ pub struct Process {
     pub directory: Directory,
     pub is_disk_full: bool,
     pub has_exited: bool,
+    /// The last write of the state file has failed.
+    pub has_outdated_state_file: bool,
     is_cache: bool,
     has_large_syncs: bool,
     /// A `StoreMap` that failed. The daemon retries it too.
@@ -224,6 +226,7 @@ impl Process {
             directory,
             is_disk_full: false,
             has_exited: false,
+            has_outdated_state_file: false,
             unstored_map: None,
             has_unstored_shared_state: false,
             is_cache: options.is_cache,
@@ -549,6 +552,7 @@ impl Process {
         state: (Record, Option<GroupId>),
         result: Result<(), String>,
     ) -> Input {
+        self.has_outdated_state_file = result.is_err();
         if result.is_ok() {
             self.directory.state = Some(state);
         }

@@ -26,8 +26,8 @@ pub(super) struct Discovery {
     absent_us: BTreeMap<usize, u64>,
     /// Servers that were absent when another one joined, and have not returned for long.
     may_have_moved: BTreeSet<usize>,
-    /// Servers that were unknown when this fleet adopted a master without a state file. They have the group ID of the
-    /// earlier fleet, until they replicate again.
+    /// Servers that were unknown when this fleet adopted a master that has lost its past. They have the earlier group
+    /// ID, or as stock servers the earlier replication ID, until they replicate again.
     with_earlier_id: BTreeSet<usize>,
 }
 
@@ -36,8 +36,9 @@ impl Discovery {
         self.due.remove(&node);
     }
 
-    pub(super) fn record_replication(&mut self, node: usize) {
-        self.with_earlier_id.remove(&node);
+    /// Returns whether the server had an earlier ID until now.
+    pub(super) fn record_replication(&mut self, node: usize) -> bool {
+        self.with_earlier_id.remove(&node)
     }
 
     pub(super) fn may_have_moved(&self, node: usize) -> bool {
@@ -131,6 +132,19 @@ impl World {
             let unknown = Vec::from_iter(nodes.filter(|node| !self.must_be_known(*node)));
             self.discovery().with_earlier_id.extend(unknown);
         }
+    }
+
+    /// Called when a group has committed another stock master process. That master first lists an unknown replica with
+    /// other data when its full sync has begun, and it then looks like any new replica.
+    pub(super) fn record_unknown_stock_copies(&mut self, group: usize) {
+        let nodes = self.cluster().plan.nodes_of(group);
+        let Some(master) = nodes.clone().find(|node| self.is_committed_master(*node)) else { return };
+        self.discovery().record_replication(master);
+        let master = &self.nodes[master].node;
+        let ids = [Some(master.replid), master.replid2.map(|(id, _)| id)];
+        let has_other_data = |node: &usize| !ids.contains(&Some(self.nodes[*node].node.replid));
+        let unknown = Vec::from_iter(nodes.filter(|node| !self.must_be_known(*node)).filter(has_other_data));
+        self.discovery().with_earlier_id.extend(unknown);
     }
 
     /// Called when a group has committed another master process. Exempts what only servers hold that its mode or

@@ -140,6 +140,8 @@ impl World {
             // A replica stores the file that it receives.
             self.save_stock_snapshot(node);
         }
+        let has_earlier_id = matches!(output, Output::Resynced { .. })
+            && self.combined_mut().discovery.record_replication(node);
         match output {
             Output::Written { value, result } => {
                 if result.is_ok_and(|acks| acks >= self.confirming_replicas()) {
@@ -153,7 +155,7 @@ impl World {
                 );
                 None
             }
-            Output::Resynced { ref before, .. } if !self.follows_chosen_master(node) => {
+            Output::Resynced { ref before, .. } if has_earlier_id || !self.follows_chosen_master(node) => {
                 let after = self.copies(0);
                 let mut with_old_data = after.clone();
                 with_old_data.anywhere.extend(before.iter().copied());

@@ -125,13 +125,18 @@ impl World {
             if self.has_real_servers() {
                 self.record_rolled_back_writes(group);
                 self.record_new_group_id(group);
+            } else if !self.plan.bundled {
+                self.record_unknown_stock_copies(group);
             }
         }
     }
 
+    /// The saved position counts only in the epoch of the state file, so that file must be current.
     pub(super) fn record_clean_exit(&mut self, node: usize) {
-        let process = self.endpoint(node);
-        self.waits().saved.insert(process);
+        let (endpoint, process) = (self.endpoint(node), self.cluster().processes[node].process.as_ref());
+        if !process.is_some_and(|process| process.has_outdated_state_file) {
+            self.waits().saved.insert(endpoint);
+        }
     }
 
     pub(super) fn groups_at_failover_limit(&self) -> BTreeSet<usize> {
