@@ -36,7 +36,8 @@ impl World {
     /// Without an installation name, a clone differs from a moved server only while its original answers.
     pub(super) fn start_clone(&mut self, original: usize) {
         let clone = self.clone_node();
-        let is_healthy = self.network_faults.is_empty()
+        let is_healthy = self.must_be_known(original)
+            && self.network_faults.is_empty()
             && self.own_nodes().iter().all(|host| !host.paused && host.stutter_us == 0)
             && self.combined().operator.stopping.is_empty()
             && self.start_blocker().is_none();
