@@ -151,6 +151,13 @@ impl World {
         self.cluster().dns.connections.get(&id).map_or(&self.nodes[node].node.address, |open| &open.name)
     }
 
+    /// Whether a sentinel has dialled this server's name, and is connected to another server.
+    pub(super) fn is_name_misdirected(&self, node: usize) -> bool {
+        let (dns, name) = (&self.cluster().dns, &self.nodes[node].node.address);
+        let mut open = dns.connections.values().filter(|open| open.next_check_us < u64::MAX);
+        open.any(|open| open.from < self.sentinels.len() && open.name == *name && open.to.0 != node)
+    }
+
     /// Runs at every probe.
     pub(super) fn check_names(&mut self) {
         let due = self.cluster().dns.connections.iter().filter(|(_, open)| open.next_check_us <= self.now_us);

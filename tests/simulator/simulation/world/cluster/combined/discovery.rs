@@ -82,8 +82,8 @@ impl World {
     pub(super) fn track_discovery(&mut self) {
         for node in 0..self.plan.nodes {
             let is_reached = |index| self.network.is_fault_free(index, self.node_host(node));
-            if !self.is_up(node) || !self.has_working_disk(node) || !(0..self.sentinels.len()).all(is_reached)
-            {
+            let is_cut_off = !(0..self.sentinels.len()).all(is_reached) || self.is_name_misdirected(node);
+            if !self.is_up(node) || !self.has_working_disk(node) || is_cut_off {
                 self.note_absent(node);
             } else if !self.was_absent(node)
                 && self.nodes[node].node.connected_for(self.node_clock(node)) > NOTICE_US
