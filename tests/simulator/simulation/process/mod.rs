@@ -261,6 +261,11 @@ impl Process {
         self.server.gate().is_supervised()
     }
 
+    /// A server that only requires supervision belongs to no group yet, so its users are its own.
+    pub fn has_joined_group(&self) -> bool {
+        self.server.is_supervised() || (self.is_supervised() && self.directory.shared_state.is_some())
+    }
+
     /// Since when the process has seen every message of its group.
     pub fn has_messages_since(&self) -> Instant {
         self.out.streaming_since.unwrap_or(self.started_at)

@@ -8,6 +8,7 @@
 //! changes, and the sentinels cannot wait for it, because a lost host looks the same. It must keep the earlier ones.
 
 use crate::simulation::combined::features::{Bug, FeatureCount};
+use crate::simulation::process::Process;
 use crate::simulation::world::World;
 use crate::simulation::world::cluster::processes::Endpoint;
 use crate::simulation::world::cluster::shared_change::{Change, SETTINGS};
@@ -73,7 +74,10 @@ impl Users {
 
     fn send_change(&mut self, world: &mut World) {
         let mut servers = servers_with_slots(world);
-        servers.retain(|node| !world.nodes[*node].paused && world.is_process_supervised(*node));
+        let has_joined = |node: usize| {
+            world.cluster().processes[node].process.as_ref().is_some_and(Process::has_joined_group)
+        };
+        servers.retain(|node| !world.nodes[*node].paused && has_joined(*node));
         let Some(node) = self.rng.choice(servers) else { return };
         self.sent += 1;
         let created = self.acknowledged.iter().find(|change| matches!(change, Change::Create(_)));
