@@ -31,8 +31,8 @@ INSTALLATIONS: dict[str, Callable[[Site], Bundled]] = {
     "stock": Stock,
 }
 LIFETIME_S = 24 * 3600
-# The readiness checks find a fault within about 30 s, and its alert takes another 6 s.
-LAST_ALERT_S = 40
+# The readiness checks find a fault within about 30 s, and an archiver confirms a gap within 37 s. The alert takes another 6 s.
+LAST_ALERT_S = 45
 
 
 class TimedLog(io.TextIOWrapper):
