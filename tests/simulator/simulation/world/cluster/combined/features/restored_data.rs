@@ -105,9 +105,6 @@ fn check_old_data(world: &mut World, node: usize, markers: &Values) -> Result<()
     if is_protected(world) && world.is_master_with_lease(node) {
         // This applies the exemptions that have arisen since the last periodic check.
         world.check_copies();
-        if world.combined().operator.has_replaced_fleet && world.combined().waits.damaged.contains(&node) {
-            world.exempt_undiscovered_restore(node);
-        }
         if is_protected(world) {
             return Err("serves the old data after the restore".into());
         }
@@ -193,7 +190,7 @@ impl World {
         }
     }
 
-    /// Called when a restarted master is kept or adopted. If every restored copy is at an address that nobody has named,
+    /// Called when a restarted master is kept. If every restored copy has moved to an address that nobody has named,
     /// the sentinels see only a master that has lost its directory.
     pub(in crate::simulation::world::cluster::combined) fn exempt_undiscovered_restore(
         &mut self,
