@@ -26,7 +26,7 @@ pub(super) struct Discovery {
     absent_us: BTreeMap<usize, u64>,
     /// Servers that were absent when another one joined, and have not returned for long.
     may_have_moved: BTreeSet<usize>,
-    /// Servers that were unknown when this fleet adopted a master that has lost its past. They have the earlier group
+    /// Servers that were unknown when this fleet adopted a master without its earlier ID. They have the earlier group
     /// ID, or as stock servers the earlier replication ID, until they replicate again.
     with_earlier_id: BTreeSet<usize>,
 }
