@@ -20,7 +20,7 @@ done
 """
 # The Raft log grows until its first compaction, which takes more steps than most runs have. src/io/disk/raft_log_tests.rs
 # shows that the file then stays below this size.
-STATE_BYTES_MAX = 3 * MIB
+STATE_BYTES_MAX = 5 * MIB
 # Of the samples, the first that are the reference for all later ones, and the number that a trend needs.
 REFERENCE_STEPS, TREND_STEPS = 3, 30
 

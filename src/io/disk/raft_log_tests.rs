@@ -168,7 +168,8 @@ fn a_byte_flipped_anywhere_changes_nothing_or_is_refused() {
     }
 }
 
-/// A soak test of a few hours sees only a few compactions. This runs a day's worth, with the same sizes.
+/// A soak test of a few hours sees only a few compactions. This runs a day's worth, with the same sizes. The largest
+/// state is that of one group whose lists of events, incidents and drills are full.
 #[test]
 fn the_file_does_not_grow_from_one_compaction_to_the_next() {
     let dir = tempfile::tempdir().unwrap();
@@ -179,11 +180,11 @@ fn the_file_does_not_grow_from_one_compaction_to_the_next() {
             (index - 255..=index).map(|at| LogEntry { data: vec![1; rng.usize(50..400)], ..entry(at, 1) });
         log.append(&Persist { entries: entries.collect(), ..Persist::default() }).unwrap();
         if index % 4096 == 0 {
-            let state = vec![7; rng.usize(150_000..250_000)];
+            let state = vec![7; rng.usize(150_000..450_000)];
             let snapshot = SnapshotRecord { index, term: 1, voters: vec![1], learners: Vec::new(), state };
             log.append(&Persist { snapshot: Some(snapshot), ..Persist::default() }).unwrap();
         }
         largest_bytes = largest_bytes.max(log.path.metadata().unwrap().len());
     }
-    assert!(largest_bytes < 3 << 20, "{largest_bytes} bytes, after 50 MB were written");
+    assert!(largest_bytes < 5 << 20, "{largest_bytes} bytes, after 50 MB were written");
 }
