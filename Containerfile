@@ -17,7 +17,8 @@ COPY systemd systemd
 RUN cargo build --release --locked --bin vedette && cp target/release/vedette /vedette
 
 FROM scratch AS prebuilt
-COPY target/release/vedette /vedette
+# Also takes vedette.copyright, if it exists. An image for others needs those notices of the linked crates.
+COPY target/release/vedette* /
 
 FROM ${BINARY_FROM} AS binary
 
@@ -25,7 +26,7 @@ FROM ${BASE_IMAGE} AS files
 RUN if ! command -v strip >/dev/null || [ ! -s /etc/ssl/certs/ca-certificates.crt ]; then \
         apt-get update && apt-get install -y --no-install-recommends binutils ca-certificates; \
     fi
-COPY --from=binary /vedette /vedette
+COPY --from=binary /vedette* /
 COPY LICENSE-APACHE LICENSE-MIT NOTICE /image/usr/share/doc/vedette/
 # The version check stops the build if the base image's C library is too old. The package records in status.d let
 # vulnerability scanners identify the copied libraries.
@@ -34,8 +35,9 @@ RUN set -eu; \
     mkdir -p /image/usr/bin /image/etc /image/var/lib/dpkg/status.d /volume/data; \
     strip -o /image/usr/bin/vedette /vedette; \
     chmod 755 /image/usr/bin/vedette; \
+    [ ! -e /vedette.copyright ] || cp /vedette.copyright /image/usr/share/doc/vedette/copyright; \
     cp --parents --dereference $(ldd /vedette | grep -o '/[^ ]*') \
-        /etc/ssl/certs/ca-certificates.crt /etc/os-release /image; \
+        /etc/ssl/certs/ca-certificates.crt /etc/os-release /usr/share/common-licenses/* /image; \
     for package in libc6 libgcc-s1 ca-certificates; do \
         dpkg-query --status "$package" > "/image/var/lib/dpkg/status.d/$package"; \
         copyright=/usr/share/doc/$package/copyright; \
@@ -52,7 +54,8 @@ LABEL org.opencontainers.image.title="Vedette" \
 COPY --from=files /image/ /
 # A new named volume takes the owner of the directory that it covers.
 COPY --from=files --chown=65532:65532 /volume/ /
-ENV PATH=/usr/bin
+# No other directory is writable.
+ENV PATH=/usr/bin TMPDIR=/data
 # Numeric, because Kubernetes cannot check runAsNonRoot against a name.
 USER 65532:65532
 WORKDIR /data

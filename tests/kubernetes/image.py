@@ -10,6 +10,8 @@ from support import CACHE, ROOT, WORK, attempt, run, step
 
 NAME = "localhost/vedette:0.4.0"
 INPUTS = ("Containerfile", ".dockerignore", "LICENSE-APACHE", "LICENSE-MIT", "NOTICE")
+# Stands for the file that the release workflow takes from the Debian package.
+COPYRIGHT = "The notices of the linked crates.\n"
 
 
 def build():
@@ -35,6 +37,7 @@ def build():
     context = WORK / "context"
     (context / "target/release").mkdir(parents=True)
     shutil.copy(binary, context / "target/release/vedette")
+    (context / "target/release/vedette.copyright").write_text(COPYRIGHT)
     for name in INPUTS:
         shutil.copy(ROOT / name, context)
     arguments = ("--build-arg=BINARY_FROM=prebuilt", "--build-arg=BASE_IMAGE=localhost/base")

@@ -32,6 +32,8 @@ def main():
     image.build()
     check_image()
     start_podman()
+    step("running a drill, which needs temporary files")
+    run("podman", "run", "--rm", "--network=none", f"--cgroup-parent=/{CGROUP}", image.NAME, "drill", "kill")
     shutil.copy(ROOT / "packaging/compose/compose.yaml", WORK / "compose")
     refused("set it in .env", *COMPOSE, "up", "--detach")
     passwords = {name: secrets.token_hex(24) for name in ("DATA_PASSWORD", "SENTINEL_PASSWORD", "CLUSTER_SECRET")}
@@ -87,6 +89,8 @@ def check_image():
     files = [path for path in root.rglob("*") if path.is_file()]
     assert [path.name for path in files if path.parent.name in ("bin", "sbin")] == ["vedette"]
     assert (root / "etc/ssl/certs/ca-certificates.crt").stat().st_size > 0
+    assert (root / "usr/share/doc/vedette/copyright").read_text() == image.COPYRIGHT
+    assert (root / "usr/share/common-licenses/Apache-2.0").exists()
     assert config["User"] == "65532:65532"
     step(f"the image has {len(files)} files and {sum(path.stat().st_size for path in files) / 1e6:.0f} MB")
 
