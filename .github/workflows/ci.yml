@@ -17,7 +17,7 @@ jobs:
       # The tests create network namespaces and boot systemd in them.
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           # The upgrade tests build earlier releases.
           fetch-depth: 0

@@ -3,6 +3,8 @@ name: Release
 on:
   push:
     tags: ["v*"]
+  # Builds and tests the files without a tag, and publishes nothing.
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -19,15 +21,20 @@ jobs:
     env:
       ARCHITECTURE: ${{ matrix.architecture }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - name: Check that the tag names the version
         run: |
           version=$(python3 -c 'import tomllib; print(tomllib.load(open("Cargo.toml", "rb"))["package"]["version"])')
+          echo "VERSION=$version" >>"$GITHUB_ENV"
+          [ "$GITHUB_EVENT_NAME" = push ] || exit 0
           if [ "$GITHUB_REF_NAME" != "v$version" ]; then
             echo "The tag is $GITHUB_REF_NAME, but Cargo.toml has version $version. Tag this commit as v$version." >&2
             exit 1
           fi
-          echo "VERSION=$version" >>"$GITHUB_ENV"
+          if grep -F "## $version (unreleased)" CHANGELOG.md; then
+            echo "CHANGELOG.md calls $version unreleased. Remove that word, and move the tag." >&2
+            exit 1
+          fi
       # On Debian 12, because the runner's newer C library would exclude that system and the image's base.
       - name: Build the Debian package
         run: >-
@@ -39,16 +46,16 @@ jobs:
           tarball=$(packaging/tarball target/dist/*.deb)
           mkdir -p target/release
           tar --extract --file "$tarball" --directory target/release --strip-components 2 --wildcards '*/bin/vedette'
+          tar --extract --file "$tarball" --to-stdout --wildcards '*/doc/vedette/copyright' >target/release/vedette.copyright
       - name: Build the image
         run: |
           docker build --file Containerfile --build-arg BINARY_FROM=prebuilt --tag "vedette:$VERSION" .
-          docker run --rm "vedette:$VERSION" --version
           docker save --output "target/dist/vedette-image_${VERSION}_$ARCHITECTURE.tar" "vedette:$VERSION"
           gzip -9 --no-name target/dist/vedette-image_*.tar
       # CI runs only on x86-64, so this is the only run of the Arm program before its release.
       - name: Run a failover drill
-        run: target/release/vedette drill kill --durability sync
-      - uses: actions/upload-artifact@v4
+        run: docker run --rm "vedette:$VERSION" drill kill --durability sync
+      - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.architecture }}
           path: target/dist/*
@@ -56,12 +63,13 @@ jobs:
 
   publish:
     needs: build
+    if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           merge-multiple: true
       - name: Write the checksums
