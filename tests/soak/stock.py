@@ -56,8 +56,8 @@ class Stock(Bundled):
             if host is not operator:
                 operator.run(f"scp cluster.secret *.pass {host.address}:")
             host.run("mkdir -p target/release; cp /usr/bin/vedette target/release; ln -s /mnt/shared/release/10.0.0.1/systemd")
-            # The rest of the block is about bundled servers. The units go where an upgrade replaces them.
-            host.run(replaced(by_hand.partition("\ncat > ")[0], "*.service /etc/systemd/system/", "*.service /usr/lib/systemd/system/"))
+            # The rest of the block is about bundled servers.
+            host.run(by_hand.partition("\ncat > ")[0])
             host.run(f"touch data.extra sentinel.extra; install -m 640 -g vedette -t {SECRETS} *.extra")
             host.run("install -D -m 640 -g vedette -t /etc/vedette/tls tls/*; rm -r tls target")
         site.logins = read_logins(operator)

@@ -18,7 +18,7 @@ def on_master(host, command):
 with Fleet() as fleet:
     fleet.install("--tls")
     for host in fleet.hosts:
-        host.run("cp /mnt/checkout/systemd/vedette-archive@.service /etc/systemd/system/")
+        host.run("cp /mnt/checkout/systemd/vedette-archive@.service /usr/lib/systemd/system/")
         # /mnt is read-only in the sandbox.
         host.run("".join(blocks(PAGE, "Add archivers to an installed fleet")).replace("/mnt/archive", "/var/lib/archive"))
 
