@@ -83,7 +83,9 @@ impl Coverage {
     pub fn update(&mut self, group: &Group, is_counted_on: impl Fn(usize) -> bool) {
         if is_protected(group) {
             self.lost.retain(|node| is_counted_on(*node));
-            (self.copies, self.weakest_mode) = (usize::MAX, Durability::SyncDisk);
+            // A change from `sync` is in force before the earlier writes are fsynced, which full disks can delay.
+            let reached = if group.sets[0].on_disk { Durability::SyncDisk } else { Durability::Sync };
+            (self.copies, self.weakest_mode) = (usize::MAX, self.weakest_mode.max(reached));
             (self.was_degraded, self.has_removed_replica) = (false, false);
         }
         for set in &group.sets {
