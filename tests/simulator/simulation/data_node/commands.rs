@@ -379,6 +379,10 @@ impl DataNode {
             info.field("vedette_link_silence_ms", silence).field("vedette_synced", u8::from(self.synced));
             if let Some(cluster) = &self.cluster {
                 info.field("vedette_cluster", cluster.report(self).encode());
+                // Without it, no `+data-loss-risk` follows if a whole shard restarts empty, which I22 requires.
+                if self.role == Role::Master {
+                    info.field("vedette_wrote", self.offset());
+                }
             }
             if self.apply_error {
                 info.field("vedette_apply_error", "SET: syntax error");
