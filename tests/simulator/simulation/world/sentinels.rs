@@ -342,7 +342,7 @@ impl World {
             self.nodes[node].supervisors.insert(sentinel, channel);
         }
         if argv.get(1).is_some_and(|word| word == b"UNPAUSE") {
-            self.note_unpause_by_sentinel(node);
+            self.note_disturbed_fence(node);
         }
         let role = self.nodes[node].node.role.clone();
         let reply = match argv {

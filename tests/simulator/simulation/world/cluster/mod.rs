@@ -313,6 +313,7 @@ impl World {
             Output::MoveChanged => self.push_to_supervisors(node, "vedette-move-changed"),
             Output::BecameMaster { epoch } => {
                 self.note(format!("{} became master at epoch {epoch}", self.nodes[node].node.address));
+                self.note_disturbed_fence(node);
             }
             Output::Resynced { .. } => self.note(format!("{} resynced", self.nodes[node].node.address)),
             other => return Some(other),

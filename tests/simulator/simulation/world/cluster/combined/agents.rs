@@ -196,7 +196,8 @@ impl World {
         self.send_on(connection, AgentEvent::Input { connection, input });
     }
 
-    pub(in crate::simulation::world) fn note_unpause_by_sentinel(&mut self, node: usize) {
+    /// For what a probe can miss: a sentinel's CLIENT UNPAUSE, and a master that was a replica for a moment.
+    pub(in crate::simulation::world) fn note_disturbed_fence(&mut self, node: usize) {
         if self.is_combined() && node < self.combined().agents.len() {
             self.agent(node).disturbed_us = self.now_us;
         }
