@@ -16,8 +16,7 @@ pub(super) const SYNC: Limits = &[
 pub(super) const SYNC_DISK: Limits = &[
     (TooManyLosses, Limit { mean: 1170, max: 1420 }),
     (ForcedFailover, Limit { mean: 250, max: 420 }),
-    // Measured on 120 other seeds, because the usual ones have only one case.
-    (Asynchronous, Limit { mean: 400, max: 450 }),
+    (Asynchronous, Limit { mean: 90, max: 250 }),
 ];
 pub(super) const SYNC_CLUSTER: Limits = &[
     (TooManyLosses, Limit { mean: 3000, max: 3500 }),
