@@ -18,22 +18,25 @@ fn status(fleet: &Fleet) -> Option<Value> {
     serde_json::from_str(reply.as_str()?).ok()
 }
 
+fn committed_events(fleet: &Fleet) -> Vec<Value> {
+    let status = status(fleet).unwrap_or_default();
+    ["events", "newer_events"]
+        .into_iter()
+        .filter_map(|key| status[key].as_array())
+        .flatten()
+        .cloned()
+        .collect()
+}
+
 /// IDs of the recent committed events that the webhook should receive.
 fn committed_event_ids(fleet: &Fleet) -> BTreeSet<u64> {
-    let status = status(fleet).unwrap_or_default();
     // The catalogue defines which kinds are delivered. Unknown kinds cannot be in the log.
     let delivered = |event: &&Value| {
         let kind = event["kind"].as_str().unwrap();
         let row = vedette::base::model::event::EventKind::parse(kind).unwrap().row();
         row.severity >= vedette::base::model::event::Severity::Notice
     };
-    ["events", "newer_events"]
-        .into_iter()
-        .filter_map(|key| status[key].as_array())
-        .flatten()
-        .filter(delivered)
-        .map(|e| e["id"].as_u64().unwrap())
-        .collect()
+    committed_events(fleet).iter().filter(delivered).map(|e| e["id"].as_u64().unwrap()).collect()
 }
 
 fn received(receiver: &Receiver) -> BTreeSet<u64> {
@@ -83,9 +86,11 @@ fn no_event_is_lost_when_receiver_is_offline_and_leader_dies() {
     for value in 2..=6 {
         fleet.wait("a setting is changed", PATIENCE, || change(&fleet, value));
     }
+    // The sender's status shows a disabled webhook before that is committed. Only the event proves that the next
+    // leader knows of it.
     fleet.wait("the offline webhook has an error and the 410 webhook is disabled", PATIENCE, || {
         webhook_of(&fleet, "ops")["last_error"].is_string()
-            && webhook_of(&fleet, "gone")["disabled"].is_string()
+            && committed_events(&fleet).iter().any(|event| event["kind"] == "+webhook-disabled")
     });
     let leader = fleet.leader();
     fleet.sentinels[leader].kill();
