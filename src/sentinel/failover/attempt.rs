@@ -224,12 +224,15 @@ impl FailoverAttempt {
         self.switchover.pause.resume_pings(view, out, failover, self.inherited);
         let reason: String = reason.into();
         self.switchover.note_abort(failover, kind, &reason);
+        // `recover_master` commits a process before the copies are compared. A new epoch would promote it regardless.
+        let is_uncompared = failover.cause == Cause::Restarted
+            && view.master_info().is_some_and(|info| info.awaiting() && info.run_id == view.group.run_id);
         out.propose(Decision::Abort {
             group: view.group.name.clone(),
             epoch: failover.epoch,
             kind,
             reason,
-            untouched: self.switchover.is_untouched(),
+            untouched: is_uncompared || self.switchover.is_untouched(),
         });
     }
 

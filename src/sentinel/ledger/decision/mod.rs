@@ -202,7 +202,7 @@ pub enum Decision {
         epoch: Epoch,
         kind: AbortKind,
         reason: String,
-        /// No server has seen this epoch, so the master keeps its current one.
+        /// The master gets no new epoch, because no server has seen this one or the master must not get its role back.
         #[serde(default)]
         untouched: bool,
     },
