@@ -45,7 +45,12 @@ pub(crate) fn of_group(group: &GroupStatus, context: GroupContext<'_>) -> Vec<Pr
         found.extend(replicas::problems(group, context.cluster));
     }
     for server in group.servers() {
-        if !found.iter().any(|problem| problem.servers.contains(&server.address)) {
+        // A full disk can be the cause of a refused command, and the usual remedy for a refusal does not repair it.
+        let covers_disk = |problem: &Problem| {
+            problem.servers.contains(&server.address)
+                && (!problem.is(ProblemKind::CommandRefused) || problem.offers(Action::RepairDisk))
+        };
+        if !found.iter().any(covers_disk) {
             found.extend(persistence(group, server));
         }
         found.extend(certificate(group, server, context.now_ms));
