@@ -30,7 +30,8 @@ pub(super) fn advise(mut problem: Problem, group: &GroupStatus, cluster: Option<
         problem = problem.append(Step::new(Action::RepairNetwork, text));
     }
     if is_gone(master) && problem.is(ProblemKind::Unknown) && cluster.is_none() {
-        let text = "If only a replica is left, promote it and monitor its address instead";
+        let text = "If only replicas are left, promote the one with the newest data, point the others at it, and \
+                    monitor its address instead";
         problem = problem.append(Step::new(Action::Other, text));
     }
     // Only a foreign server answers without a known role.
