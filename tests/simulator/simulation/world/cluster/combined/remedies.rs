@@ -49,6 +49,8 @@ enum Step {
     MoveBack(usize, Address),
     /// Sends `REPLICAOF NO ONE`.
     Promote(usize),
+    /// Promotes a replica that the sentinels do not know, and adds the group again with it as the master.
+    MonitorReplica(String, usize),
     /// Each server at an address of another group returns to one of its own.
     UndoSwaps,
     /// Stops a retired server for good.
@@ -179,10 +181,15 @@ impl World {
             let prefers_repairs = self.combined().plan.operator == Some(Preference::Repairs);
             steps.insert(if prefers_repairs { 0 } else { steps.len() }, Step::Repairs(repairs));
         }
-        if problem.severity == Severity::Critical && offers(Action::Start) {
+        if offers(Action::Start) {
+            // While the group serves, a server that can reach another one must be found without an operator.
+            let movable = Vec::from_iter((0..self.plan.nodes).filter(|node| {
+                problem.severity == Severity::Critical || self.knows_only_stale_addresses(*node)
+            }));
             for address in problem.servers.iter().filter(|address| self.node_at(address).is_none()) {
                 let is_unknown = |node: &usize| {
-                    !self.is_destroyed(self.node_host(*node))
+                    movable.contains(node)
+                        && !self.is_destroyed(self.node_host(*node))
                         && self
                             .newest_ledger()
                             .is_some_and(|ledger| ledger.group_of(&self.nodes[*node].node.address).is_none())
@@ -203,6 +210,13 @@ impl World {
             let group = problem.group.as_deref().and_then(group_named);
             steps
                 .extend(group.and_then(|group| self.newest_replica_without_master(group)).map(Step::Promote));
+        }
+        // The step for a group of which only replicas are left has no action of its own.
+        if let Some(name) =
+            problem.group.as_ref().filter(|_| problem.kind == "unknown" && offers(Action::Other))
+        {
+            let replica = group_named(name).and_then(|group| self.successor_of_destroyed_master(group));
+            steps.extend(replica.map(|node| Step::MonitorReplica(name.clone(), node)));
         }
         if offers(Action::RestoreAddresses) && self.swapped_pair().is_some() {
             steps.insert(0, Step::UndoSwaps);
@@ -225,6 +239,17 @@ impl World {
         steps
     }
 
+    /// Whether a restarted bundled server waits for a role, and every server that it remembers has moved.
+    fn knows_only_stale_addresses(&mut self, node: usize) -> bool {
+        let Some(text) = self.server_info(node) else { return false };
+        let info = Info::parse(&text);
+        let lists = ["vedette_servers", "vedette_last_peers"].into_iter().filter_map(|field| info.get(field));
+        let mut remembered =
+            lists.flat_map(|list| list.split(',')).filter_map(|address| self.node_at(&address.parse().ok()?));
+        info.get("vedette_role") == Some("awaiting")
+            && !remembered.any(|other| other != node && self.group_of(other) == self.group_of(node))
+    }
+
     fn is_every_log_lost(&self) -> bool {
         let is_empty = |index: usize| {
             self.sentinels[index].core.as_ref().is_some_and(|core| core.ledger().cluster_id.is_empty())
@@ -245,6 +270,15 @@ impl World {
             offsets.push((info.number("slave_repl_offset"), self.committed_master_for(node) == node, node));
         }
         offsets.into_iter().max().map(|(.., node)| node)
+    }
+
+    /// `None` while a server that may have newer data can return.
+    fn successor_of_destroyed_master(&mut self, group: usize) -> Option<usize> {
+        let mut nodes = self.cluster().plan.nodes_of(group);
+        let is_destroyed = |node: usize| self.is_destroyed(self.node_host(node));
+        let is_final = is_destroyed(self.committed_master_for(nodes.start))
+            && nodes.all(|node| is_destroyed(node) || self.nodes[node].node.alive);
+        is_final.then(|| self.newest_replica_without_master(group))?
     }
 
     fn repairs_for(&mut self, problem: &Problem) -> Vec<(Host, Repair)> {
@@ -278,6 +312,15 @@ impl World {
         (is_in_group && is_implied) || servers.iter().any(|address| self.last_node_at(address) == Some(node))
     }
 
+    fn send_replicaof(&mut self, node: usize, host: &str, port: &str) {
+        let command = ["REPLICAOF", host, port];
+        if self.has_real_servers() {
+            self.query_process(node, &command);
+        } else if self.nodes[node].node.alive {
+            self.send_directly(node, &command);
+        }
+    }
+
     fn take_step(&mut self, via: usize, step: &Step) {
         let description = match step {
             Step::Command(arguments) => command_line(arguments),
@@ -287,6 +330,7 @@ impl World {
             Step::UndoSwaps => "start each server at its former address".to_owned(),
             Step::Disable(node) => format!("stop and disable n{}", node + 1),
             Step::Promote(node) => format!("REPLICAOF NO ONE on n{}", node + 1),
+            Step::MonitorReplica(name, node) => format!("promote n{} and add {name} again", node + 1),
             Step::Repairs(repairs) => Vec::from_iter(
                 repairs.iter().map(|(host, repair)| format!("{repair:?} {}", self.host_name(*host))),
             )
@@ -307,7 +351,16 @@ impl World {
             Step::Reinstall => self.rebuild_fleet(None),
             Step::UndoSwaps => self.undo_swaps(),
             Step::Disable(node) => self.destroy_host(self.node_host(*node), Some(*node)),
-            Step::Promote(node) => _ = self.query_process(*node, &["REPLICAOF", "NO", "ONE"]),
+            Step::Promote(node) => self.send_replicaof(*node, "NO", "ONE"),
+            Step::MonitorReplica(name, node) => {
+                let master = self.nodes[*node].node.address.clone();
+                self.send_replicaof(*node, "NO", "ONE");
+                for other in self.cluster().plan.nodes_of(self.group_of(*node)).filter(|other| other != node)
+                {
+                    self.send_replicaof(other, &master.host, &master.port.to_string());
+                }
+                self.replace_group(via, name, Some(master));
+            }
             Step::Repairs(repairs) => {
                 for &(host, repair) in repairs {
                     self.checker().counts.increase(Count::Repaired(repair), 1);
