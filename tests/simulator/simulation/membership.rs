@@ -36,8 +36,9 @@ fn draw(plan: &Plan) -> Vec<Fault> {
 #[test]
 fn guarantees_hold_while_sentinels_lose_directories_join_and_move() {
     let seeds = seeds(1..13);
-    // In this seed a non-voter loses its directory and moves while an operator gives it a vote.
-    let known_hard = [28];
+    // In the first seed a non-voter loses its directory and moves while an operator gives it a vote. In the second,
+    // all sentinels move, and one that joined later becomes the leader of another that did.
+    let known_hard = [28, 2867756724];
     let (mut rejoined, mut failures) = (0, Vec::new());
     for seed in seeds.clone().chain(known_hard) {
         let plan = Plan { spares: 2, core: false, chaos_ms: 15_000, ..Plan::from_seed(seed) };

@@ -17,6 +17,10 @@ pub struct Joining {
     directories: BTreeMap<usize, u64>,
     addresses: BTreeMap<usize, Address>,
     moves: u64,
+    /// Spares that an operator has tried to give a vote.
+    promoted: BTreeSet<usize>,
+    /// The voters that the operator wrote into `peers` of the files with `join`, when all sentinels moved.
+    pub listed_voters: Vec<usize>,
     /// Hosts that have not answered a client since they lost their directory.
     recovering: BTreeSet<usize>,
     /// Run ids of vanished machines, whose connections the servers still list.
@@ -97,8 +101,12 @@ impl World {
         }
     }
 
+    /// Follows the manual, which asks for all voters in every file. A moved sentinel has no other way to find a
+    /// leader that has moved too.
     pub(super) fn relocate_sentinels(&mut self, down_us: u64) {
         self.note("all sentinels move".to_owned());
+        self.joining.listed_voters =
+            (0..self.plan.sentinels).chain(self.joining.promoted.iter().copied()).collect();
         for index in 0..self.sentinels.len() {
             self.joining.relocate(index);
             if self.sentinels[index].enrolled {
@@ -124,6 +132,7 @@ impl World {
         self.sentinels[index].enrolled = true;
         self.start_sentinel(index);
         if let Some(after_us) = promote_after_us {
+            self.joining.promoted.insert(index);
             let add = PeerCommand::Add { id: index as u64 + 1, address: self.joining.address(index) };
             self.schedule(
                 self.now_us + after_us,
@@ -209,7 +218,12 @@ impl World {
         let dials = |from: usize, to: usize| {
             self.sentinels[from].core.as_ref().is_some_and(|core| {
                 let known = core.reach().remove(&(to as u64 + 1)).unwrap_or_default();
-                known.iter().chain(&core.config().join).any(|at| *at == self.joining.address(to))
+                // The daemon dials its join addresses only while it has no link. That is ignored for a new sentinel,
+                // because its join requests tell the fleet its address.
+                let dials_join = core.ledger().cluster_id.is_empty()
+                    || self.sentinels[from].connected_peers.iter().all(|peer| *peer == to);
+                let join = core.config().join.iter().filter(|_| dials_join);
+                known.iter().chain(join).any(|at| *at == self.joining.address(to))
             })
         };
         let is_dialled = dials(a, b) || dials(b, a);

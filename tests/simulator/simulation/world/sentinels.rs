@@ -36,6 +36,8 @@ impl World {
         };
         let is_founder =
             index < self.plan.sentinels && self.joining.survivor.is_none_or(|survivor| survivor == index);
+        let peers =
+            if is_founder { (0..self.plan.sentinels).collect() } else { self.joining.listed_voters.clone() };
         let mut config = SentinelConfig {
             id: index as u64 + 1,
             bind: "10.0.0.1".into(),
@@ -43,8 +45,8 @@ impl World {
             announce_port: self.joining.enabled.then(|| self.joining.address(index).port),
             lease_milliseconds: self.plan.lease_ms,
             port: sentinel_address(index).port,
-            peers: (0..self.plan.sentinels)
-                .filter(|_| is_founder)
+            peers: peers
+                .into_iter()
                 .map(|peer| PeerConfig { id: peer as u64 + 1, address: self.joining.address(peer) })
                 .collect(),
             join: (0..self.plan.sentinels)
