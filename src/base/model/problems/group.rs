@@ -107,6 +107,10 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
         Some(kind) if replicas::SITUATIONS.contains(&kind) => return None,
         // Only the leader counts the votes.
         Some(ProblemKind::MasterSuspect) if master.odown => ProblemKind::MasterDown,
+        // A late reply is only a warning, which must not hide that every write is refused.
+        Some(ProblemKind::MasterSuspect) if master.fault == Some(ServerFault::Memory) && !master.sdown => {
+            return master_fault(group);
+        }
         Some(kind) => kind,
         None if group.situation == "ok" => return None,
         // A situation of another release.
@@ -118,6 +122,10 @@ fn situation(group: &GroupStatus, context: GroupContext<'_>) -> Option<Problem> 
     let mut problem = Problem::new(kind, name, situation_evidence(group)).with_steps(steps(group, kind));
     match kind {
         ProblemKind::MasterSuspect if master.sdown || group.lease_lost => {
+            problem.severity = Severity::Critical
+        }
+        // This situation takes precedence over those of a master that does not serve.
+        ProblemKind::CommandRefused if group.why_not_served().is_some() => {
             problem.severity = Severity::Critical
         }
         ProblemKind::Held if master.reachable && group.why_not_served().is_none() => {
