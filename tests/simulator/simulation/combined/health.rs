@@ -59,6 +59,8 @@ pub struct Alert {
     pub group: String,
     pub kind: String,
     pub has_recurred: bool,
+    /// Such a sentinel resolves its alert as soon as it joins.
+    pub is_from_unjoined_sentinel: bool,
 }
 
 pub struct Observation {
@@ -68,6 +70,8 @@ pub struct Observation {
     pub is_intact: bool,
     /// By running sentinel and its life, the problems that make it report the fleet as unhealthy.
     pub statuses: BTreeMap<(usize, u64), Vec<Problem>>,
+    /// The sentinel that leads with a majority, and its life.
+    pub leader: Option<(usize, u64)>,
     /// By deduplication key.
     pub alerts: BTreeMap<String, Alert>,
     /// By key, the group that owns its slot.
@@ -90,10 +94,14 @@ struct KeyHistory {
 pub struct HealthChecker {
     pub down_after_us: u64,
     keys: BTreeMap<Key, KeyHistory>,
+    /// By group, the last check at which none of its keys had been served for `STEADY_US`.
+    stopped_us: BTreeMap<usize, u64>,
     findings_since_us: BTreeMap<Finding, u64>,
     /// Findings that a status or the receiver lacks.
     omitted_since_us: BTreeMap<Finding, u64>,
     running_since_us: BTreeMap<(usize, u64), u64>,
+    /// When each finding last had an alert from a member of the fleet.
+    alerted_us: BTreeMap<Finding, u64>,
     /// Open alerts for whose group no status has a problem.
     unfounded_since_us: BTreeMap<String, u64>,
     impaired_us: u64,
@@ -119,19 +127,28 @@ fn covers(problem: &Problem, (impairment, group): Finding) -> bool {
     problem.kind == NO_MAJORITY || (is_about_group && is_severe_enough)
 }
 
+fn alerts_for(finding: Finding, seen: &Observation) -> impl Iterator<Item = &Alert> {
+    let covering = move || seen.statuses.values().flatten().filter(move |problem| covers(problem, finding));
+    seen.alerts.values().filter(move |alert| match alert.group.as_str() {
+        "" => alert.kind == NO_MAJORITY || covering().any(|problem| problem.kind == alert.kind),
+        name => finding.1.is_some_and(|group| name == group_name(group)),
+    })
+}
+
 /// I38 and I39.
-fn check_reported(finding: Finding, sentinel: usize, problems: &[Problem], seen: &Observation) -> Verdict {
+fn check_reported(
+    finding: Finding,
+    sentinel: usize,
+    problems: &[Problem],
+    seen: &Observation,
+    is_alert_due: bool,
+) -> Verdict {
     let (impairment, subject) = (finding.0, finding.1.map_or("the fleet".into(), group_name));
     if !problems.iter().any(|problem| covers(problem, finding)) {
         let listed: Vec<_> = problems.iter().map(|problem| (&problem.key, problem.severity)).collect();
         return Err(format!("I38: {subject} has {impairment:?}, and s{} lists {listed:?}", sentinel + 1));
     }
-    let covering = || seen.statuses.values().flatten().filter(|problem| covers(problem, finding));
-    let is_relevant = |alert: &Alert| match alert.group.as_str() {
-        "" => alert.kind == NO_MAJORITY || covering().any(|problem| problem.kind == alert.kind),
-        name => name == subject,
-    };
-    if !seen.alerts.values().any(is_relevant) {
+    if is_alert_due && alerts_for(finding, seen).next().is_none() {
         return Err(format!(
             "I39: {subject} has {impairment:?}, and the open alerts are {:?}",
             seen.alerts.keys()
@@ -174,24 +191,54 @@ impl HealthChecker {
         !self.findings_since_us.is_empty()
     }
 
+    /// The outage of a whole group ends with its first acknowledgement. Over a lossy network, the clients can take
+    /// longer than `LAG_US` to reach its other keys, so their deadline begins again.
+    fn failing_writes(&mut self, now_us: u64, seen: &Observation) -> Vec<(Finding, u64)> {
+        let groups = |is_waiting: bool| -> BTreeSet<usize> {
+            let keys = self.keys.iter().filter(|(_, it)| it.has_waited(STEADY_US, now_us) == is_waiting);
+            keys.map(|(key, _)| seen.owners[*key]).collect()
+        };
+        let stopped = &groups(true) - &groups(false);
+        self.stopped_us.extend(stopped.iter().map(|group| (*group, now_us)));
+        let failing = self.keys.iter().filter_map(|(key, history)| {
+            let group = seen.owners[*key];
+            let resumed_us = self.stopped_us.get(&group).filter(|_| !stopped.contains(&group));
+            let since_us = history.waiting_since_us?.max(resumed_us.copied().unwrap_or(0));
+            Some(((Impairment::WritesFail, Some(group)), since_us))
+        });
+        failing.collect()
+    }
+
+    /// Only the leader opens alerts, so their deadline counts from its start. A restart does not excuse the early end
+    /// of an alert.
+    fn is_alert_due(&self, finding: Finding, now_us: u64, seen: &Observation) -> bool {
+        seen.leader.map(|leader| self.running_since_us[&leader]).is_none_or(|started_us| {
+            now_us + LAG_US >= started_us + self.deadline_us()
+                || self.alerted_us.get(&finding).is_some_and(|alerted_us| *alerted_us >= started_us)
+        })
+    }
+
     pub fn check(&mut self, now_us: u64, seen: &Observation, counts: &mut Counts) -> Verdict {
         track(&mut self.findings_since_us, seen.findings.iter().copied(), now_us);
         track(&mut self.running_since_us, seen.statuses.keys().copied(), now_us);
-        let failing_writes = self.keys.iter().filter_map(|(key, history)| {
-            Some(((Impairment::WritesFail, Some(seen.owners[*key])), history.waiting_since_us?))
-        });
-        let all: Vec<(Finding, u64)> = failing_writes.chain(self.findings_since_us.clone()).collect();
+        let mut all = self.failing_writes(now_us, seen);
+        all.extend(self.findings_since_us.clone());
         let mut omissions = BTreeMap::new();
         for (finding, since_us) in all {
+            if alerts_for(finding, seen).any(|alert| !alert.is_from_unjoined_sentinel) {
+                self.alerted_us.insert(finding, now_us);
+            }
+            let is_alert_due = self.is_alert_due(finding, now_us, seen);
             let witnesses = seen.statuses.iter().filter(|(process, _)| {
                 now_us + LAG_US >= since_us.max(self.running_since_us[process]) + self.deadline_us()
             });
-            let verdicts = Vec::from_iter(
-                witnesses.map(|((index, _), problems)| check_reported(finding, *index, problems, seen)),
-            );
+            let verdicts =
+                Vec::from_iter(witnesses.map(|((index, _), problems)| {
+                    check_reported(finding, *index, problems, seen, is_alert_due)
+                }));
             if let Some(Err(text)) = verdicts.iter().find(|verdict| verdict.is_err()) {
                 omissions.insert(finding, text.clone());
-            } else if !verdicts.is_empty() && self.reported.insert(finding) {
+            } else if is_alert_due && !verdicts.is_empty() && self.reported.insert(finding) {
                 counts.increase(Count::Reported(finding.0), 1);
             }
         }

@@ -48,7 +48,14 @@ impl World {
 
     pub(super) fn check_health(&mut self) {
         let status = |index: usize| ((index, self.sentinels[index].life), self.problems_at(index));
+        let leads = |index: &usize| {
+            let host = &self.sentinels[*index];
+            crate::simulation::adapter::is_leader(host)
+                && host.core.as_ref().is_some_and(|core| core.is_fresh(self.sentinel_now(*index).mono))
+        };
+        let leader = self.running_sentinels().into_iter().find(leads);
         let seen = Observation {
+            leader: leader.map(|index| (index, self.sentinels[index].life)),
             statuses: self.running_sentinels().into_iter().map(status).collect(),
             findings: self.findings(),
             is_intact: self.is_intact(),

@@ -148,6 +148,7 @@ impl World {
                 kind,
                 has_recurred: self.pager().resolved.contains(&key)
                     || self.pager().ended.contains(&text("/payload/custom_details/problem")),
+                is_from_unjoined_sentinel: key.contains(&format!("/s{}/", from + 1)),
             };
             self.pager().open.insert(key, alert);
         } else if self.pager().open.remove(&key).is_some() {
