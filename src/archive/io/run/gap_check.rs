@@ -68,14 +68,16 @@ fn log(shared: &Shared, path: &ShardPath, gap: Gap) {
 
 /// Lists the store until the gap stops shrinking. If a listing fails, the gap counts.
 fn final_remainder(shared: &Shared, path: &ShardPath, mut gap: Gap) -> Option<Gap> {
-    thread::sleep(FIRST_LISTING_DELAY);
+    // The other archiver holds back its open segment for this long, if it has the same options.
+    let upload_every = shared.settings.upload_every.unwrap_or_default();
+    thread::sleep(FIRST_LISTING_DELAY + upload_every);
     loop {
         let rest = remainder(shared, path, gap).unwrap_or(Some(gap))?;
         if rest == gap {
             return Some(gap);
         }
         gap = rest;
-        thread::sleep(NEXT_LISTING_DELAY + shared.settings.upload_every.unwrap_or_default());
+        thread::sleep(NEXT_LISTING_DELAY + upload_every);
     }
 }
 
