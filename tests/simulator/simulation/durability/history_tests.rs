@@ -82,6 +82,30 @@ fn unknown_write_cannot_take_effect_after_its_connection_is_closed() {
 }
 
 #[test]
+fn many_unknown_writes_do_not_exhaust_the_search() {
+    let history = |last| {
+        let mut history = Vec::from_iter((1..=40).map(|value| unknown(value, 900, Set(value))));
+        history.push(replied(100, 101, Swap(41), &[7]));
+        history.extend([replied(102, 103, Read, &[9]), replied(104, 105, Read, &[last])]);
+        history
+    };
+    assert_eq!(violated(KeyType::Register, &history(8)), None);
+    assert!(violated(KeyType::Register, &history(7)).is_some());
+}
+
+#[test]
+fn many_unknown_pushes_do_not_exhaust_the_search() {
+    let history = |length| {
+        let pushes = (1..=40).map(|value| unknown(value, 900, Push(value)));
+        Vec::from_iter(
+            pushes.chain([replied(100, 101, Push(41), &[20]), replied(102, 103, Push(42), &[length])]),
+        )
+    };
+    assert_eq!(violated(KeyType::List, &history(42)), None);
+    assert!(violated(KeyType::List, &history(43)).is_some());
+}
+
+#[test]
 fn error_reply_means_not_executed() {
     let history = |values: &[u64]| [operation(0, 1, Push(7), Outcome::Refused), replied(2, 3, Read, values)];
     assert_eq!(violated(KeyType::List, &history(&[])), None);
@@ -142,39 +166,50 @@ fn check_resumes_at_the_first_read_after_an_exemption() {
 }
 
 /// Tries every order of every subset of the unknown operations.
-fn has_valid_order(state: &State, remaining: &[Operation]) -> bool {
+fn has_valid_order(key_type: KeyType, state: &State, remaining: &[Operation]) -> bool {
     let without = |index: usize| [&remaining[..index], &remaining[index + 1..]].concat();
     remaining.is_empty()
         || remaining.iter().enumerate().any(|(index, next)| {
             let mut after = state.clone();
-            let output = after.apply(KeyType::Queue, next.command, next.start_us, next.end_us);
+            let output = after.apply(key_type, next.command, next.start_us, next.end_us);
             let is_unknown = next.outcome == Outcome::Unknown;
-            let can_be_first = remaining.iter().all(|other| next.start_us <= other.end_us);
+            let can_be_first = remaining.iter().all(|other| next.start_us <= other.end_us)
+                && remaining[..index].iter().all(|earlier| earlier.connection != next.connection);
             let is_consistent = is_unknown || next.outcome == Outcome::Replied(output);
-            (can_be_first && is_consistent && has_valid_order(&after, &without(index)))
-                || (is_unknown && has_valid_order(state, &without(index)))
+            (can_be_first && is_consistent && has_valid_order(key_type, &after, &without(index)))
+                || (is_unknown && has_valid_order(key_type, state, &without(index)))
         })
 }
 
-#[test]
-fn search_agrees_with_trying_every_order() {
+fn compare_with_every_order(key_type: KeyType, commands: fn(u64) -> [Command; 4]) {
     let mut rng = Rng::with_seed(1);
     let mut counts = [0, 0];
     for _ in 0..2_000 {
         let (mut state, mut history) = (State::default(), Vec::new());
+        let (connections, unknown_one_in) = (rng.u64(3..=6), rng.u32(2..=4));
         // The operations run in a valid order at times that need not match it.
         for index in 0..6 {
-            let command = [Push(index), Push(index), Pop, Read][rng.usize(0..4)];
-            let output = state.apply(KeyType::Queue, command, 0, 0);
-            let outcome = if rng.u32(0..4) == 0 { Outcome::Unknown } else { Outcome::Replied(output) };
+            let command = commands(index)[rng.usize(0..4)];
+            let output = state.apply(key_type, command, 0, 0);
+            let is_unknown = rng.u32(0..unknown_one_in) == 0;
+            let outcome = if is_unknown { Outcome::Unknown } else { Outcome::Replied(output) };
             let start_ms = index * 2 + rng.u64(0..10);
-            let drawn = operation(start_ms, start_ms + rng.u64(0..6), command, outcome);
-            history.push(Operation { connection: index, ..drawn });
+            // Operations without a reply often end together, when their connection is closed.
+            let end_ms = if is_unknown && rng.bool() { 20 } else { start_ms + rng.u64(0..6) };
+            let drawn = operation(start_ms, end_ms, command, outcome);
+            history.push(Operation { connection: index % connections, ..drawn });
         }
         history.sort_by_key(|operation| operation.start_us);
-        let is_valid = has_valid_order(&State::default(), &history);
-        assert_eq!(violated(KeyType::Queue, &history).is_none(), is_valid, "{history:#?}");
+        let is_valid = has_valid_order(key_type, &State::default(), &history);
+        assert_eq!(violated(key_type, &history).is_none(), is_valid, "{history:#?}");
         counts[usize::from(is_valid)] += 1;
     }
     assert!(counts.iter().all(|count| *count > 200), "too few bad or good histories: {counts:?}");
+}
+
+#[test]
+fn search_agrees_with_trying_every_order() {
+    compare_with_every_order(KeyType::Queue, |value| [Push(value), Push(value), Pop, Read]);
+    compare_with_every_order(KeyType::Register, |value| [Set(value), Swap(value), Swap(value), Read]);
+    compare_with_every_order(KeyType::Counter, |_| [Increment, Increment, Increment, Read]);
 }

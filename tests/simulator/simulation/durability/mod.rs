@@ -11,7 +11,7 @@
 //! history is linearizable (I26 to I31). An error reply means that the command was not executed. A command without a
 //! reply may have been executed, but only before the server closed its connection, or when a second failover brings
 //! back the old master's data before the first has a full sync set. A message to a subscriber counts as an
-//! acknowledgement. The checker's own tests compare it with an exhaustive search on 2,000 random histories. It does not
+//! acknowledgement. The checker's own tests compare it with an exhaustive search on 6,000 random histories. It does not
 //! check that a transaction is atomic across keys.
 //!
 //! The check of a group's keys pauses when an exception of P12 applies, and resumes once the group has one master

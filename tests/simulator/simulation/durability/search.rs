@@ -5,7 +5,7 @@
 //! ordered only when one of them ends, so the cost depends on the concurrency and grows linearly with the length.
 
 use super::model::{Command, KeyType, State};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A search that needs more configurations is stopped, so that it fails instead of using up the memory.
 const CONFIGURATIONS_MAX: usize = 500_000;
@@ -45,10 +45,15 @@ struct Configuration {
     state: State,
 }
 
+/// The configurations that the search has extended, by their state and their decided calls that are not optional.
+/// Each value lists sets of decided optional calls, smallest first.
+type Visited = BTreeMap<Configuration, Vec<BTreeSet<usize>>>;
+
 struct Search<'a> {
     key_type: KeyType,
     calls: &'a [Call<'a>],
     open: BTreeSet<usize>,
+    interchangeable: BTreeSet<usize>,
 }
 
 /// Gives one value to all pushes whose value no reply shows. No reply can tell them apart, and the search would
@@ -67,6 +72,22 @@ fn merge_unseen_values<'a>(calls: &[Call<'a>]) -> Vec<Call<'a>> {
     calls.iter().map(merge).collect()
 }
 
+/// The optional calls that only equal ones follow on their connection. Once such a call can take effect, it differs
+/// from another with the same command only in its end. With expiry, its start would matter too.
+fn find_interchangeable(key_type: KeyType, calls: &[Call<'_>]) -> BTreeSet<usize> {
+    let (mut found, mut following) = (BTreeSet::new(), BTreeMap::<u64, usize>::new());
+    for (index, call) in calls.iter().enumerate().rev() {
+        let is_equal = |next: usize| {
+            found.contains(&next) && (calls[next].command, calls[next].end_us) == (call.command, call.end_us)
+        };
+        let only_equal_follow = following.insert(call.connection, index).is_none_or(is_equal);
+        if only_equal_follow && call.expected == Expected::Optional && key_type.ttl_ms().is_none() {
+            found.insert(index);
+        }
+    }
+    found
+}
+
 pub fn find_conflict(key_type: KeyType, initial: &State, calls: &[Call<'_>]) -> Option<Conflict> {
     let calls = &merge_unseen_values(calls)[..];
     // Starts sort before ends at the same time, so such calls count as concurrent.
@@ -74,7 +95,8 @@ pub fn find_conflict(key_type: KeyType, initial: &State, calls: &[Call<'_>]) -> 
         |(index, call): (usize, &Call<'_>)| [(call.start_us, false, index), (call.end_us, true, index)];
     let mut events: Vec<_> = calls.iter().enumerate().flat_map(events).collect();
     events.sort_unstable();
-    let mut search = Search { key_type, calls, open: BTreeSet::new() };
+    let interchangeable = find_interchangeable(key_type, calls);
+    let mut search = Search { key_type, calls, open: BTreeSet::new(), interchangeable };
     let mut configurations =
         BTreeSet::from([Configuration { decided: BTreeSet::new(), state: initial.clone() }]);
     for (_, is_end, index) in events {
@@ -99,21 +121,59 @@ impl Search<'_> {
         if call.expected == Expected::Optional {
             after.extend(before.iter().filter(|skipped| !skipped.decided.contains(&index)).cloned());
         }
-        let mut visited = BTreeSet::new();
-        let mut stack: Vec<Configuration> = before.iter().cloned().collect();
-        while let Some(mut configuration) = stack.pop() {
+        let (mut visited, mut count) = (Visited::new(), 0);
+        let by_size = |configuration: Configuration| (configuration.decided.len(), configuration);
+        let mut queue: BTreeSet<_> = before.iter().cloned().map(by_size).collect();
+        while let Some((_, mut configuration)) = queue.pop_first() {
+            if !self.visit(&configuration, &mut visited) {
+                continue;
+            }
             if configuration.decided.remove(&index) {
                 after.insert(configuration);
                 continue;
             }
-            for next in self.open.difference(&configuration.decided) {
-                let successors = self.execute(*next, call.end_us, &configuration);
-                stack.extend(successors.into_iter().filter(|successor| visited.insert(successor.clone())));
+            for next in self.candidates(&configuration) {
+                queue.extend(self.execute(next, call.end_us, &configuration).into_iter().map(by_size));
             }
-            assert!(visited.len() < CONFIGURATIONS_MAX, "too many concurrent calls at {call:?}");
+            count += 1;
+            assert!(count + queue.len() < CONFIGURATIONS_MAX, "too many concurrent calls at {call:?}");
         }
         self.open.remove(&index);
         after
+    }
+
+    /// The calls to try next. Of interchangeable calls, the one that ends first is enough, because the others can
+    /// take its place later.
+    fn candidates(&self, from: &Configuration) -> Vec<usize> {
+        let mut connections = BTreeSet::new();
+        let (mut interchangeable, mut candidates): (Vec<_>, Vec<_>) =
+            self.open.difference(&from.decided).copied().partition(|index| {
+                let is_first = connections.insert(self.calls[*index].connection);
+                is_first && self.interchangeable.contains(index)
+            });
+        interchangeable.sort_by_key(|index| self.calls[*index].end_us);
+        let mut commands = Vec::new();
+        for index in interchangeable {
+            if !commands.contains(&self.calls[index].command) {
+                commands.push(self.calls[index].command);
+                candidates.push(index);
+            }
+        }
+        candidates
+    }
+
+    /// Returns false if a visited configuration differs only in leaving more optional calls undecided. That one can
+    /// still skip them, so it explains every history that this one explains. Without this rule, the search would try
+    /// every subset of the unanswered writes that a later write overwrites.
+    fn visit(&self, configuration: &Configuration, visited: &mut Visited) -> bool {
+        let is_optional = |index: &usize| self.calls[*index].expected == Expected::Optional;
+        let (optional, decided): (BTreeSet<_>, _) =
+            configuration.decided.iter().copied().partition(is_optional);
+        let known = visited.entry(Configuration { decided, state: configuration.state.clone() }).or_default();
+        let is_needed =
+            !known.iter().take_while(|set| set.len() < optional.len()).any(|set| set.is_subset(&optional));
+        known.extend(is_needed.then_some(optional));
+        is_needed
     }
 
     /// The configurations after this call takes effect next, at `now_us` or earlier.
