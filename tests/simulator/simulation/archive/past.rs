@@ -4,19 +4,29 @@ use super::archiver::Content;
 use super::hosts::{Hosts, Options};
 use super::shard::Values;
 use super::world::{START_MS, World};
-use super::{Faults, check_latest, restore, seeds, shape_of, timelines};
+use super::{Faults, Shape, check_latest, restore, seeds, shape_of, timelines};
 use std::collections::BTreeMap;
-use vedette::archive::format::{ObjectName, ShardPath};
+use vedette::archive::format::{ObjectKind, ObjectName, SegmentName, ShardPath};
 use vedette::archive::moment::Target;
 use vedette::archive::retention::expired;
 
 const RETAIN_MS: u64 = 25_000;
 const SAMPLE_MS: usize = 410;
+/// Two periods of polls or timestamps.
+const NEAR_MS: u64 = 200;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct StoredMark {
+    time_ms: u64,
+    /// A new master's first segment repeats it from the old master.
+    is_inherited: bool,
+}
 
 struct Answer {
     values: Values,
     /// Whether every shard had marks shortly before and after its time.
     is_marked: bool,
+    mark: Option<StoredMark>,
     /// The installation to name if several have this time.
     installation: String,
 }
@@ -43,10 +53,38 @@ fn is_marked(world: &World, time_ms: u64) -> bool {
     for (name, content) in world.store.objects.values() {
         let Content::Segment(segment) = content else { continue };
         let mut pairs = segment.header.marks.windows(2).map(|pair| pair[0].time_ms..pair[1].time_ms);
-        let is_near = pairs.any(|times| times.contains(&time_ms) && times.end - times.start <= 200);
+        let is_near = pairs.any(|times| times.contains(&time_ms) && times.end - times.start <= NEAR_MS);
         *shards.entry(&name.shard.shard).or_insert(false) |= is_near;
     }
     shards.values().all(|is_near| *is_near)
+}
+
+/// The last stored mark at or before this time.
+fn last_mark(world: &World, time_ms: u64) -> Option<StoredMark> {
+    let follows_branch = |segment: &SegmentName| {
+        let mut kinds = world.store.objects.values().map(|(name, _)| &name.kind);
+        kinds.any(|kind| {
+            matches!(kind, ObjectKind::Branch(it) if it.replid == segment.replid && segment.start <= it.offset)
+        })
+    };
+    let marks = world.store.objects.values().filter_map(|(_, content)| {
+        let Content::Segment(segment) = content else { return None };
+        let index = segment.header.marks.iter().rposition(|mark| mark.time_ms <= time_ms)?;
+        let is_inherited = index == 0 && follows_branch(&segment.name);
+        Some(StoredMark { time_ms: segment.header.marks[index].time_ms, is_inherited })
+    });
+    marks.max()
+}
+
+/// Two archivers poll stock servers at different times. The one that stores its segment later may therefore have a
+/// closer mark for the last writes before a failover, and the timeline prefers that to an inherited mark.
+fn is_more_exact(world: &World, time_ms: u64, first: &Answer, values: Values) -> bool {
+    let Some((old, new)) = first.mark.zip(last_mark(world, time_ms)) else { return false };
+    world.shape == Shape::Stock
+        && old.is_inherited
+        && !new.is_inherited
+        && (old.time_ms + 1..=old.time_ms + NEAR_MS).contains(&new.time_ms)
+        && values.iter().zip(first.values).all(|(&value, first)| value >= first)
 }
 
 /// Asks for the last seconds, or for all kept moments. Returns the number of answers that were compared.
@@ -60,9 +98,12 @@ fn compare(world: &World, answers: &mut Answers, is_complete: bool) -> Result<us
         let known = answers.get(&time_ms).map(|first| first.installation.clone());
         let installation = known.unwrap_or_else(|| world.installation_at(time_ms));
         let result = restore(world, &timelines, Target::Time(time_ms), &installation);
-        match (answers.get(&time_ms), result) {
+        match (answers.get_mut(&time_ms), result) {
             (Some(first), _) if is_repeated && !first.is_marked => {}
             (Some(first), Ok(values)) if values == first.values => compared += 1,
+            (Some(first), Ok(values)) if is_more_exact(world, time_ms, first, values) => {
+                (first.values, first.mark) = (values, last_mark(world, time_ms));
+            }
             (Some(Answer { values: first, .. }), result) => {
                 let (at, now) = (time_ms - START_MS, world.now_ms - START_MS);
                 return Err(format!("{at} ms gave {first:?}, but at {now} ms it gives {result:?}"));
@@ -74,8 +115,8 @@ fn compare(world: &World, answers: &mut Answers, is_complete: bool) -> Result<us
                 };
                 let ids = objects_by_shard(world).into_keys().map(|path| path.id);
                 let installation = ids.rev().find(gives_them).unwrap_or(installation);
-                answers
-                    .insert(time_ms, Answer { values, is_marked: is_marked(world, time_ms), installation });
+                let (is_marked, mark) = (is_marked(world, time_ms), last_mark(world, time_ms));
+                answers.insert(time_ms, Answer { values, is_marked, mark, installation });
             }
             (None, _) => {}
         }
@@ -129,4 +170,11 @@ fn a_restorable_moment_never_changes() {
         [compared, pruned, abandoned_writes, clock_returns, reinstallations].iter().all(|&n| n > 0),
         "{counts:?}"
     );
+}
+
+#[test]
+fn a_second_archiver_may_date_the_last_writes_before_a_failover_more_exactly() {
+    let seed = 2_867_756_797;
+    let mut world = World::new(seed, Shape::Stock, Faults::Disasters);
+    assert_eq!(check(&mut world, seed, &mut Counts::default()), Ok(()));
 }

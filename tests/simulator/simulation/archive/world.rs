@@ -31,8 +31,8 @@ pub(super) struct World {
     pub(super) clock_returns: Vec<RangeInclusive<u64>>,
     /// For each process, its restart time and an archiver for each shard.
     pub(super) processes: Vec<(u64, Vec<Archiver>)>,
+    pub(super) shape: Shape,
     rng: Rng,
-    shape: Shape,
     shards: Vec<Shard>,
     owners: [usize; KEYS],
     moving: Option<Move>,
