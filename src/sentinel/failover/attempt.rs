@@ -225,8 +225,10 @@ impl FailoverAttempt {
         let reason: String = reason.into();
         self.switchover.note_abort(failover, kind, &reason);
         // `recover_master` commits a process before the copies are compared. A new epoch would promote it regardless.
+        // The last INFO counts, because the loss of that master's link can be the reason for the abort.
+        let last_info = view.master().and_then(|master| master.facts.as_ref());
         let is_uncompared = failover.cause == Cause::Restarted
-            && view.master_info().is_some_and(|info| info.awaiting() && info.run_id == view.group.run_id);
+            && last_info.is_some_and(|info| info.awaiting() && info.run_id == view.group.run_id);
         out.propose(Decision::Abort {
             group: view.group.name.clone(),
             epoch: failover.epoch,
