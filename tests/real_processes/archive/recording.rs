@@ -6,6 +6,7 @@ use crate::support::fleet::{CLUSTER, Cluster, Data, Fleet, GROUP, info_field};
 use crate::support::{DEADLINE, Peer, Process, Wire, all_threads_stopped, eventually_with_logs};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
+use std::fs;
 use std::time::Duration;
 
 #[track_caller]
@@ -200,7 +201,7 @@ fn deleted_objects_are_reported_and_start_a_snapshot() {
     let archiver = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
     fleet.write(master, &["SET", "key", "1"]);
     archive.await_archived(&archiver);
-    std::fs::rename(archive.root().join(GROUP), archive.scratch().join("removed")).unwrap();
+    fs::rename(archive.root().join(GROUP), archive.scratch().join("removed")).unwrap();
     await_log(&archiver, "stored objects are missing");
     await_problem(&fleet, &archiver, "archive-gap", true);
     archive.await_archived(&archiver);
@@ -233,12 +234,12 @@ fn unsupported_data_is_a_problem_until_it_is_deleted() {
         || value().is_some_and(|it| it.as_str() == Some("x")),
     );
     let other = archive.root().join("mymaster/group-other/mymaster/snapshots");
-    std::fs::create_dir_all(&other).unwrap();
+    fs::create_dir_all(&other).unwrap();
     for suffix in ["", ".raw"] {
-        std::fs::write(other.join(format!("0000000001000-aa-0-00000000.v1.rdb.zst{suffix}")), "").unwrap();
+        fs::write(other.join(format!("0000000001000-aa-0-00000000.v1.rdb.zst{suffix}")), "").unwrap();
     }
     archive.fails("archive export URL --snapshot -o other.rdb", 2, "mymaster/group-other");
-    std::fs::remove_dir_all(archive.root().join("mymaster/group-other")).unwrap();
+    fs::remove_dir_all(archive.root().join("mymaster/group-other")).unwrap();
     let refused = format!("archive export URL -o refused.rdb --at {}", now());
 
     run(&mut Wire::connect(master), &["DEL array"]);
@@ -277,8 +278,7 @@ fn start_with_renamed(renames: &[&str]) -> Fleet {
     let builder =
         Fleet::builder().data(Data::Stock).nodes(1).sentinels(1).directive("repl-diskless-sync-delay", "0");
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, String::from_iter(renames.iter().map(|it| format!("rename-command {it}\n"))))
-        .unwrap();
+    fs::write(&file, String::from_iter(renames.iter().map(|it| format!("rename-command {it}\n")))).unwrap();
     builder.directive("include", file.path().to_str().unwrap()).start()
 }
 
@@ -355,9 +355,19 @@ fn has_logged_gap_at(archiver: &Archiver, moment: &str) -> bool {
 
 #[test]
 fn a_gap_that_another_archiver_has_covered_is_not_reported() {
+    assert_covered_gap_is_not_reported(&[], None);
+}
+
+#[test]
+fn a_gap_is_not_reported_before_the_upload_interval_has_passed() {
+    assert_covered_gap_is_not_reported(&["--upload-every", "15s"], Some(Duration::from_secs(5)));
+}
+
+/// The segments that cover the gap reach the store `upload_delay` after the first archiver has resumed.
+fn assert_covered_gap_is_not_reported(flags: &[&str], upload_delay: Option<Duration>) {
     let Some(fleet) = start(Data::Peer(Peer::Redis8), 1) else { return };
     let (archive, master) = (Destination::directory(), fleet.data[0].port);
-    let first = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
+    let first = archive.archiver(GROUP, fleet.sentinels[0].port, flags);
     archive.await_archived(&first);
     let mut second = archive.archiver(GROUP, fleet.sentinels[0].port, &[]);
     await_log(&second, "standing by");
@@ -372,11 +382,18 @@ fn a_gap_that_another_archiver_has_covered_is_not_reported() {
         now()
     };
 
+    let earlier_files = archive.files();
     let covered = pause_first_and_write("covered");
     archive.await_archived(&second);
     // Otherwise the first could stand by before it sees its gap.
     assert_eq!(second.terminate(), Some(0), "{}", second.log());
+    let mut late_files = archive.files();
+    late_files.retain(|file| upload_delay.is_some() && !earlier_files.contains(file));
+    let aside = |index: usize| archive.scratch().join(format!("late-{index}"));
+    late_files.iter().enumerate().for_each(|(index, file)| fs::rename(file, aside(index)).unwrap());
     signal(&first, Signal::CONT);
+    std::thread::sleep(upload_delay.unwrap_or_default());
+    late_files.iter().enumerate().for_each(|(index, file)| fs::rename(aside(index), file).unwrap());
     archive.await_archived(&first);
 
     // Gaps are checked in order, so the report of this one shows that the earlier check has ended.
