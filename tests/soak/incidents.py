@@ -13,6 +13,9 @@ from soak.deployment import DEADLINE_S, POLL_S, Json
 from soak.history import SENTINELS, AtRisk
 from soak.remedies import REPAIR_DISK, REPAIR_NETWORK, START, Fault, Operator
 
+# The most that `appendfsync everysec` loses in a power cut.
+UNSYNCED_S_MAX = 2
+
 
 def read_forecast(context: Context, lost: list[Host]) -> Json:
     options = " ".join(f"--lose {host.address}" for host in lost)
@@ -92,6 +95,8 @@ def cut_power(context: Context, role: str) -> None:
 def cut_all_power(context: Context) -> None:
     """No sentinel is left to page or to print a remedy, so the power returns by itself."""
     hosts = context.site.hosts
+    # The last step's writes are in the model, so they must be on disk. The client goes on writing.
+    time.sleep(UNSYNCED_S_MAX)
     expect(context, read_forecast(context, hosts), Paging.MAYBE)
     machine.cut_power(hosts)
     context.expected.fault_at = time.monotonic()
