@@ -26,6 +26,8 @@ const REPORT_US: u64 = 10 * SECOND;
 /// Clients notice the end of an outage later than the sentinels, so a report may be missing for this long. The checks
 /// begin earlier by the same time, which keeps the deadline.
 const LAG_US: u64 = 3 * SECOND;
+/// A leader opens no alert in its first 9 s, and the first one must then reach the receiver.
+const FIRST_ALERT_US: u64 = 10 * SECOND;
 /// An alert that recurs stays open this much longer, so that a flapping problem pages once.
 pub const RECURRENCE_US: u64 = 30 * SECOND;
 /// A key counts as served after this long without an interruption. A longer interruption is more than a switchover.
@@ -84,6 +86,10 @@ struct KeyHistory {
     /// The first attempt since the last acknowledgement.
     waiting_since_us: Option<u64>,
     served_since_us: u64,
+    /// The last check of the current wait's first outage of the whole group.
+    group_stopped_us: Option<u64>,
+    /// That outage has ended.
+    has_group_resumed: bool,
     /// The owner has been at its failover limit during the current wait.
     has_reached_failover_limit: bool,
     /// The last remedy that was applied while the key was served.
@@ -94,8 +100,6 @@ struct KeyHistory {
 pub struct HealthChecker {
     pub down_after_us: u64,
     keys: BTreeMap<Key, KeyHistory>,
-    /// By group, the last check at which none of its keys had been served for `STEADY_US`.
-    stopped_us: BTreeMap<usize, u64>,
     findings_since_us: BTreeMap<Finding, u64>,
     /// Findings that a status or the receiver lacks.
     omitted_since_us: BTreeMap<Finding, u64>,
@@ -169,6 +173,7 @@ impl HealthChecker {
     pub fn record_acknowledgement(&mut self, key: Key, now_us: u64) {
         let history = self.keys.entry(key).or_default();
         history.has_reached_failover_limit = false;
+        (history.group_stopped_us, history.has_group_resumed) = (None, false);
         if history.waiting_since_us.take().is_some_and(|since_us| now_us > since_us + REQUEST_US) {
             history.served_since_us = now_us;
         }
@@ -192,28 +197,27 @@ impl HealthChecker {
     }
 
     /// The outage of a whole group ends with its first acknowledgement. Over a lossy network, the clients can take
-    /// longer than `LAG_US` to reach its other keys, so their deadline begins again.
+    /// longer than `LAG_US` to reach its other keys, so their deadline begins again. That happens once per wait, or a
+    /// group that keeps stopping would never have to be reported.
     fn failing_writes(&mut self, now_us: u64, seen: &Observation) -> Vec<(Finding, u64)> {
         let groups = |is_waiting: bool| -> BTreeSet<usize> {
             let keys = self.keys.iter().filter(|(_, it)| it.has_waited(STEADY_US, now_us) == is_waiting);
             keys.map(|(key, _)| seen.owners[*key]).collect()
         };
         let stopped = &groups(true) - &groups(false);
-        self.stopped_us.extend(stopped.iter().map(|group| (*group, now_us)));
-        let failing = self.keys.iter().filter_map(|(key, history)| {
+        let failing = self.keys.iter_mut().filter_map(|(key, history)| {
             let group = seen.owners[*key];
-            let resumed_us = self.stopped_us.get(&group).filter(|_| !stopped.contains(&group));
-            let since_us = history.waiting_since_us?.max(resumed_us.copied().unwrap_or(0));
+            let since_us = history.report_due_since(stopped.contains(&group), now_us)?;
             Some(((Impairment::WritesFail, Some(group)), since_us))
         });
         failing.collect()
     }
 
-    /// Only the leader opens alerts, so their deadline counts from its start. A restart does not excuse the early end
-    /// of an alert.
+    /// Only the leader opens alerts, and one that has just started needs down-after to see a silent server. A restart
+    /// does not excuse the early end of an alert.
     fn is_alert_due(&self, finding: Finding, now_us: u64, seen: &Observation) -> bool {
         seen.leader.map(|leader| self.running_since_us[&leader]).is_none_or(|started_us| {
-            now_us + LAG_US >= started_us + self.deadline_us()
+            now_us + LAG_US >= started_us + FIRST_ALERT_US.max(self.down_after_us + STEADY_US)
                 || self.alerted_us.get(&finding).is_some_and(|alerted_us| *alerted_us >= started_us)
         })
     }
@@ -298,6 +302,19 @@ impl HealthChecker {
 }
 
 impl KeyHistory {
+    /// Records the state of the key's group, and returns the time from which the deadline for a report counts.
+    fn report_due_since(&mut self, is_group_stopped: bool, now_us: u64) -> Option<u64> {
+        let waiting_since_us = self.waiting_since_us?;
+        if is_group_stopped {
+            if !self.has_group_resumed {
+                self.group_stopped_us = Some(now_us);
+            }
+            return Some(waiting_since_us);
+        }
+        self.has_group_resumed = self.group_stopped_us.is_some();
+        Some(self.group_stopped_us.unwrap_or(waiting_since_us))
+    }
+
     fn has_waited(&self, duration_us: u64, now_us: u64) -> bool {
         self.waiting_since_us.is_some_and(|since_us| now_us > since_us + duration_us)
     }
