@@ -76,9 +76,8 @@ pub fn draw(plan: &Plan, cluster: &ClusterPlan, durability: &DurabilityPlan) -> 
     }
     // Random changes rarely select another mode, so a short sweep would otherwise have none.
     if plan.seed.is_multiple_of(8) {
-        let original = SETTINGS.iter().position(|(_, value)| *value == durability.mode.name()).unwrap_or(0);
         faults.push(fault(0, 0, Kind::SetDurability, Who::Nobody, 0));
-        faults.push(fault(600, 0, Kind::SetDurability, Who::Nobody, original as i64));
+        faults.push(return_to_mode(durability, 600));
     }
     faults.sort_by_key(|fault| fault.at_ms);
     let second_fault_rate = rng.u32(0..5);
@@ -98,10 +97,15 @@ fn add_setting_changes(plan: &Plan, durability: &DurabilityPlan, rng: &mut Rng, 
         faults.push(set(at_ms, setting));
         // The mode returns soon, because little can be checked in `async`.
         if SETTINGS[setting].0 == "durability" {
-            let original = SETTINGS.iter().position(|(_, value)| *value == durability.mode.name());
-            faults.extend(original.map(|original| set(at_ms + rng.u64(100..1_500), original)));
+            faults.push(return_to_mode(durability, at_ms + rng.u64(100..1_500)));
         }
     }
+}
+
+/// The command is repeated, because a fault can swallow it, and the rest of the run would then be in `async`.
+fn return_to_mode(durability: &DurabilityPlan, at_ms: u64) -> Fault {
+    let setting = SETTINGS.iter().position(|(_, value)| *value == durability.mode.name());
+    fault(at_ms, 5_000, Kind::SetDurability, Who::Nobody, setting.expect("every mode is a setting") as i64)
 }
 
 /// A fault of the master as soon as its group has recovered, and the faults that prepare it.

@@ -16,7 +16,7 @@ const REDIAL_US: u64 = 500 * MS;
 /// Attempts per operator command, which can be refused during a failover or an election. Repeating an
 /// accepted command has no effect.
 const ATTEMPTS: u32 = 6;
-const RETRY_US: u64 = 700 * MS;
+pub(super) const RETRY_US: u64 = 700 * MS;
 
 impl World {
     pub(super) fn boot_members(&mut self) {

@@ -6,6 +6,7 @@ use crate::simulation::durability::draw::SETTINGS;
 use crate::simulation::network::{Host, NetworkFault};
 use crate::simulation::process::Process;
 use crate::simulation::schedule::{Fault, Kind, Who};
+use crate::simulation::world::members::RETRY_US;
 use crate::simulation::world::{MS, PROBE_US, World};
 use vedette::base::model::{Address, RunId};
 use vedette::sentinel::ledger::Group;
@@ -32,7 +33,7 @@ impl World {
             }
             (Kind::PowerCut, _) => self.cut_all_power(for_us),
             (Kind::SetDurability, _) => {
-                self.change_durability(SETTINGS[fault.size as usize % SETTINGS.len()])
+                self.change_durability(SETTINGS[fault.size as usize % SETTINGS.len()], for_us)
             }
             _ => return false,
         }
@@ -75,7 +76,8 @@ impl World {
         self.has_workload() && self.workload().groups[self.group_of(node)].coverage.survives_power_cut()
     }
 
-    fn change_durability(&mut self, (option, value): (&str, &str)) {
+    /// For a group, the operator repeats the command for `for_us`.
+    fn change_durability(&mut self, (option, value): (&str, &str), for_us: u64) {
         if value == "async" {
             self.workload_mut().groups.iter_mut().for_each(|group| group.coverage.record_async_selected());
         }
@@ -83,7 +85,8 @@ impl World {
             return self.send_cluster_command(&format!("SET {CLUSTER} {option} {value}"));
         }
         let options = vec![(option.to_owned(), value.to_owned())];
-        self.schedule_operator_command(&Command::Set { name: group_name(0), options }, 1);
+        let attempts = 1 + (for_us / RETRY_US) as u32;
+        self.schedule_operator_command(&Command::Set { name: group_name(0), options }, attempts);
     }
 
     /// Sentinels promote no replica after a master that wrote alone has lost its data. The operator then accepts
