@@ -192,6 +192,12 @@ class ZonedFleet(DefaultFleet):
         (self.start_data if machine in self.data else self.start_sentinel)(machine)
         self.await_answer(machine)
 
+    def restart_failed_sentinels(self) -> None:
+        """As the systemd unit does, for example after a failed write to the Raft log."""
+        for machine in self.sentinels:
+            if machine.processes[machine.name].poll() == 1:
+                self.start_sentinel(machine)
+
     def status(self, sentinel: Machine) -> dict[str, Any]:
         """Empty if the sentinel does not answer."""
         status: dict[str, Any] = json.loads(self.ask(sentinel, "SENTINEL", "STATUS") or "{}")
