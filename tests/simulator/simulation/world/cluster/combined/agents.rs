@@ -185,6 +185,10 @@ impl World {
             }
             (Peer::Server, ..) => self.send_directly(node, &words),
             (Peer::Sentinel(index), ..) => {
+                // A link can work for less than the time between two probes.
+                if self.network.reachable(self.node_host(node), index) {
+                    self.agent(node).reached_sentinel_us = self.now_us;
+                }
                 let core = self.sentinels[index].core.as_ref().expect("its process runs");
                 let facts = core.facts(self.sentinel_now(index).mono, ProcessFacts::default());
                 let (argv, mut bytes) = (Vec::from_iter(argv.iter().map(Vec::as_slice)), Vec::new());
