@@ -12,3 +12,6 @@ with Fleet(binary=False) as fleet:
         host.run("mkdir -p target/release; ln -s /mnt/shared/vedette target/release; ln -s /mnt/checkout/systemd")
         host.run(install.replace("id=1\n", f"id={host.number}\n"), quiet=True)
     fleet.wait_until_healthy()
+    status = first.run("vedette status")
+    assert "require-supervision" not in status, status
+    first.run("vedette backup mymaster --output backup.rdb")
