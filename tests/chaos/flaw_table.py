@@ -56,6 +56,8 @@ class Flaw:
     reconnects: tuple[str, ...]
     # A regular expression that the remedy of that problem must contain.
     remedy: str
+    # A sentinel exits if it cannot write its Raft log. No other flaw may end one.
+    suspects_may_exit: bool
 
 
 FLAWS: dict[str, Flaw] = {}
@@ -96,7 +98,7 @@ def add(name: str, setups: str, inject: Break, suspects: str = "", loss: Loss = 
     for setup in setups.split():
         key = f"{name}/{setup}"
         remedy = next(words for pattern, words in REMEDIES.items() if fnmatch.fnmatch(key, pattern)) if suspects else ""
-        FLAWS[key] = Flaw(replace(SETUPS[setup], **changes), inject, tuple(suspects.split()), loss, reconnects, remedy)
+        FLAWS[key] = Flaw(replace(SETUPS[setup], **changes), inject, tuple(suspects.split()), loss, reconnects, remedy, name.startswith("disk-"))
 
 
 def machines(fleet: ZonedFleet, names: str) -> list[Machine]:

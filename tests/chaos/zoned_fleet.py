@@ -192,10 +192,10 @@ class ZonedFleet(DefaultFleet):
         (self.start_data if machine in self.data else self.start_sentinel)(machine)
         self.await_answer(machine)
 
-    def restart_failed_sentinels(self) -> None:
-        """As the systemd unit does, for example after a failed write to the Raft log."""
-        for machine in self.sentinels:
-            if machine.processes[machine.name].poll() == 1:
+    def restart_failed_sentinels(self, among: list[Machine]) -> None:
+        """As the systemd unit does."""
+        for machine in among:
+            if machine in self.sentinels and machine.processes[machine.name].poll() == 1:
                 self.start_sentinel(machine)
 
     def status(self, sentinel: Machine) -> dict[str, Any]:
