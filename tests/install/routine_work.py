@@ -134,7 +134,7 @@ def upgrade(fleet, application):
         if host is not last:
             host.run(replica)
             fleet.wait_until_healthy()
-    failover, restart = master.splitlines()
+    failover, restart = master.split(" && ")
     switch_over(application, last, failover)
     last.run(restart)
     fleet.wait_until_healthy()

@@ -25,7 +25,7 @@ def upgrade(context: Context) -> None:
         for host in site.others(last):
             host.run(replica)
             site.wait_until_healthy()
-        failover, restart = master.splitlines()
+        failover, restart = master.split(" && ")
         switch_over(context, last, failover)
         last.run(restart)
         site.wait_until_healthy()
