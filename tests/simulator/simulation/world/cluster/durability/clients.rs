@@ -105,11 +105,13 @@ impl Client {
             KeyType::Queue if rng.u32(0..9) < 5 => Command::Pop,
             KeyType::List | KeyType::Queue => Command::Push(value),
         };
+        // As in Redis, a script that fails in a transaction does not stop the message that follows it.
+        let may_publish = !matches!(command, Command::Read | Command::Release(_));
         let form = match rng.u32(0..10) {
             0 => Form::Script,
             1 => Form::Transaction,
-            2 if command != Command::Read => Form::Published,
-            3 if command != Command::Read => Form::Notified,
+            2 if may_publish => Form::Published,
+            3 if may_publish => Form::Notified,
             _ => Form::Plain,
         };
         (command, form)
