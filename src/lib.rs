@@ -8,15 +8,14 @@
 //!
 //! `docs/reference/locks.md` has an example and the guarantees.
 //!
-//! All other modules are internal. They are public for the binary, the tests and the benchmarks, and their
-//! released paths keep compiling. `docs/internals/architecture.md` describes them.
+//! All other modules are internal. They are public only for the binary, the tests and the benchmarks, and change
+//! without notice. `docs/internals/architecture.md` describes them.
 
 pub mod lock;
 #[doc(inline)]
 pub use lock::redlock;
 
 mod client;
-mod compat;
 mod deploy;
 
 #[doc(hidden)]
@@ -41,10 +40,6 @@ pub mod proxy;
 pub mod sentinel;
 #[doc(hidden)]
 pub mod server;
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;
 
 // These two functions are the only references against the import order. Each command's row is next to its
 // handler, but `session` must parse the same ACL rules for a server and for a sentinel.

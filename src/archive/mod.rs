@@ -6,7 +6,6 @@ pub mod format;
 pub(crate) mod io;
 pub(crate) mod libraries;
 pub mod moment;
-#[doc(hidden)]
 pub mod policy;
 pub mod record;
 pub(crate) mod replay;

@@ -20,9 +20,7 @@ const UPTIME_BEFORE_EXPIRY_MS: u64 = 3_600_000;
 const DELETE_DELAY_MS: u64 = 60_000;
 
 /// The options of one archiver process. Its object's name has all of them, and the content has the public keys.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Policy {
     pub stored_ms: u64,
     pub started_ms: u64,
@@ -77,7 +75,6 @@ impl fmt::Display for Policy {
 }
 
 /// What one archiver knows of the others.
-#[doc(hidden)]
 pub struct Policies {
     /// Its `stored_ms` is the current time.
     own: Policy,

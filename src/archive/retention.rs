@@ -171,7 +171,6 @@ impl Expired {
 }
 
 /// The objects to delete, of those of one shard.
-#[doc(hidden)]
 pub fn expired(objects: &[ObjectName], retain_ms: u64, now_ms: u64) -> Vec<ObjectName> {
     let Some(first) = objects.first() else { return Vec::new() };
     let mut retention = Retention::new(&first.shard, retain_ms, now_ms);

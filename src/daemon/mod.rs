@@ -2,11 +2,6 @@
 //! contains no decision logic.
 
 pub mod agent;
-mod compat;
 pub mod delivery;
 pub mod sentinel;
 pub mod server;
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;

@@ -30,12 +30,12 @@
 mod member;
 pub mod redlock;
 
-pub use crate::base::model::auth::Auth;
-
 pub use crate::base::model::Address;
+pub use crate::base::model::auth::Auth;
 use crate::io::net::clock;
 pub use crate::io::net::dial::Dialer;
 pub use crate::io::net::probe_link::Route;
+pub use crate::io::net::tls::Connector;
 use crate::lock::redlock::wire::Keys;
 use crate::lock::redlock::{Action, BadPlan, Grant, Input, Lock, Loss, Plan, Refusal};
 use std::sync::Arc;

@@ -32,7 +32,6 @@ pub mod agent;
 pub mod api;
 mod archives;
 mod cluster;
-mod compat;
 pub mod consensus;
 pub mod drill;
 mod failover;
@@ -63,7 +62,6 @@ pub use fleet::local::Identity;
 pub use fleet::peer::PeerMessage;
 pub use fleet::proposals::REMOVED;
 pub use injected_bugs::InjectedBugs;
-#[doc(hidden)]
 pub use monitor::login_check::LoginResult;
 pub use monitor::rejection::Rejection;
 pub use monitor::request::{Request, RequestId};
@@ -73,9 +71,6 @@ use std::collections::BTreeMap;
 
 /// The id of an inbound client connection, assigned by the caller.
 pub use crate::base::session::SessionId;
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;
 
 /// An input to the state machine.
 #[derive(Debug)]

@@ -16,8 +16,6 @@ use crate::base::session::{Close, GateDecision, SessionId};
 use crate::base::stdx::number::parse_i64;
 use crate::base::stdx::time::{Duration, Now};
 use crate::data::commands::CommandError;
-#[doc(hidden)]
-pub use crate::server::compat::in_migrate::*;
 use crate::server::context::Context;
 use bytes::Bytes;
 use std::collections::BTreeMap;

@@ -15,7 +15,6 @@ pub mod admin;
 pub mod blocking;
 pub mod cluster;
 pub mod common;
-mod compat;
 mod context;
 mod durability;
 mod engine;
@@ -28,7 +27,6 @@ pub mod persistence;
 pub mod pipeline;
 mod proxied;
 pub mod replication;
-#[doc(hidden)]
 pub mod restore;
 pub mod script;
 mod shared_state;
@@ -46,12 +44,8 @@ use crate::data::commands::CommandError;
 use crate::data::store::garbage::Garbage;
 use bytes::Bytes;
 pub use common::gate::Gate;
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;
 pub use engine::Server;
 pub(crate) use engine::commands::all_commands;
-#[doc(hidden)]
 pub use injected_bugs::CompletionBugs;
 pub use injected_bugs::InjectedBugs;
 use replication::divergent::{Content, Diverged};

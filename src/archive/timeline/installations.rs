@@ -6,7 +6,6 @@ use crate::archive::moment::Target;
 impl Timeline {
     /// Takes timelines as [`Self::from_objects`] returns them. It never guesses between two that were archived at the
     /// same time: the error has their directories.
-    #[doc(hidden)]
     pub fn choose<'a>(
         timelines: &'a [Timeline],
         target: Target,

@@ -38,7 +38,6 @@ impl Timeline {
     }
 
     /// Objects that are dated well after `now_ms` do not count as the newest.
-    #[doc(hidden)]
     pub fn from_objects_at(
         objects: impl IntoIterator<Item = (ObjectName, u64)>,
         now_ms: u64,

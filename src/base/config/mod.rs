@@ -9,7 +9,6 @@ pub mod bind;
 pub mod bootstrap;
 pub mod cli;
 pub mod clusters;
-mod compat;
 pub(crate) mod conf_line;
 pub(crate) mod cron;
 pub mod drills;

@@ -347,7 +347,6 @@ pub fn parse(text: &str) -> Result<SentinelConfig, Vec<ConfigError>> {
 
 impl SentinelConfig {
     /// The webhooks, each with the name of the installation.
-    #[doc(hidden)]
     pub fn named_webhooks(&self) -> Vec<WebhookConfig> {
         let named = |webhook: &WebhookConfig| WebhookConfig {
             installation: self.installation.clone(),

@@ -1,9 +1,6 @@
 //! Allowed TLS versions and cipher suites, parsed from the OpenSSL syntax that Redis directives use. Only
 //! secure suites are supported, so a list can only narrow the set.
 
-#[doc(hidden)]
-pub use crate::base::config::compat::in_tls_rules::*;
-
 /// The default allows everything that is supported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TlsRules {

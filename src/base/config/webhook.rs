@@ -112,7 +112,6 @@ pub struct WebhookConfig {
 /// The values of the key `severity`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum MinimumSeverity {
     Verbose,
     Notice,

@@ -7,7 +7,6 @@ pub(crate) const POLICIES_LEVEL: u16 = 10;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum ArchiveState {
     /// The configuration expects an archive, and no archiver has reported.
     #[default]
@@ -35,7 +34,6 @@ impl ArchiveState {
 
 /// A period that cannot be restored, in milliseconds since the Unix epoch. Ordered by its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ArchiveGap {
     pub to_ms: u64,
     pub from_ms: u64,
@@ -43,7 +41,6 @@ pub struct ArchiveGap {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ArchiveStatus {
     /// The group or cluster.
     pub name: String,

@@ -25,7 +25,6 @@ impl Validity {
 
 /// A certificate file or CA file that the sentinel has loaded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct CertificateFile {
     /// `certificate` or `ca`.
     pub kind: String,
@@ -42,7 +41,6 @@ impl CertificateFile {
 
 /// The certificate that a data server presented in the last successful handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ServerCertificate {
     /// Of the certificate itself, or of an intermediate CA that expires earlier.
     #[serde(flatten)]

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// How a synchronous master currently handles writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum CommitState {
     /// It waits for the full sync quorum.
     Protected,
@@ -39,7 +38,6 @@ pub struct CommitHistogram {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct CommitStats {
     pub state: CommitState,
     /// Replica acknowledgements that a commit needs.

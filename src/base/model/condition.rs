@@ -18,7 +18,6 @@ pub(crate) const SUPERVISED_CLUSTER: &str = "supervised-cluster";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct MissingCondition {
     /// A stable name, such as `require-supervision`. A group lists each name at most once.
     pub name: String,

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Differences {
     /// The revision of the shared state that the servers were compared with.
     pub revision: Revision,
@@ -27,7 +26,6 @@ pub struct Differences {
 
 /// A server whose files define users differently from what is in effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct OverriddenFile {
     pub server: Address,
     /// Only the first few.
@@ -43,7 +41,6 @@ impl Differences {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct UserDifference {
     /// `None` if only the digests of all users could be compared.
     pub user: Option<String>,
@@ -55,7 +52,6 @@ pub struct UserDifference {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum UserMismatch {
     /// Only the reference has the user.
     Missing,
@@ -67,7 +63,6 @@ pub enum UserMismatch {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SettingDifference {
     pub name: String,
     pub server: Address,
@@ -81,7 +76,6 @@ pub struct SettingDifference {
 
 /// A reachable server that lacks a part of the shared state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Unapplied {
     pub server: Address,
     /// A clause, such as "it refuses CONFIG GET".

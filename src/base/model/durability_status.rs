@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct DurabilityStatus {
     /// The mode in force.
     #[serde(deserialize_with = "crate::base::model::reply::or_default")]

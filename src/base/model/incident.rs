@@ -2,8 +2,6 @@
 //! the same record through commands, the status page and JSON. Plain data with a few shared helpers; no clock
 //! or I/O.
 
-#[doc(hidden)]
-pub use crate::base::model::compat::in_incident::*;
 use crate::base::model::{Address, Epoch, NodeId, Offset};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

@@ -65,7 +65,6 @@ impl InstallationName {
 
 /// What a process finds in its directory. Data files do not count, because they hold no address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StoredState<'a> {
     Empty,
     /// Written by an earlier release, or without a configured name.
@@ -75,7 +74,6 @@ pub enum StoredState<'a> {
 
 /// What a process must do before it uses its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Startup<'a> {
     Proceed,
     /// Store this name.

@@ -11,7 +11,6 @@ const MISMATCHES_MAX: u8 = 3;
 
 /// The state of one connection.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct NameCheck {
     mismatches: u8,
 }

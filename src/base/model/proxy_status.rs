@@ -10,7 +10,6 @@ const NAME_BYTES_MAX: usize = 2048;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ProxyStatus {
     /// The group or cluster.
     pub name: String,

@@ -10,7 +10,6 @@ use std::fmt;
 /// What a step asks the operator to do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Action {
     Wait,
     /// Read a log or a report. It changes nothing.
@@ -49,7 +48,6 @@ pub enum Action {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Step {
     pub action: Action,
     /// One sentence without its period. It includes the commands.

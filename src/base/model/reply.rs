@@ -24,7 +24,6 @@ fn needs_newer_key(kind: EventKind) -> bool {
 
 impl Status {
     /// The reply to a connection's first `SENTINEL STATUS`. Deserializing it gives this status again.
-    #[doc(hidden)]
     pub fn into_reply(self) -> Vec<u8> {
         self.into_reply_after(u64::MAX)
     }

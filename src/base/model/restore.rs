@@ -10,7 +10,6 @@ pub(crate) type RestoreId = u64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum RestorePhase {
     /// The servers receive and verify the data. Clients see the old data.
     Staging,
@@ -45,7 +44,6 @@ impl RestorePhase {
 /// The data that clients get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Served {
     Old,
     /// Clients wait, and then get the restored data.
@@ -56,7 +54,6 @@ pub enum Served {
 
 /// The running or last restore of a group. All shards of a cluster have the same.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RestoreStatus {
     pub id: RestoreId,
     /// The group or cluster.
@@ -93,7 +90,6 @@ impl RestoreStatus {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum ServerPhase {
     Receiving,
     /// Verified and on disk.

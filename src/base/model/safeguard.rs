@@ -11,7 +11,6 @@ thread_local! {
 
 /// A protection of guarantee P15, P18 or P19.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Safeguard {
     /// The promotion rule covers every replica that can acknowledge to a stock master.
     StockAcknowledgers,

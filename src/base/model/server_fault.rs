@@ -7,7 +7,6 @@ pub(crate) const INFO_FIELD: &str = "vedette_writes_refused";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum ServerFault {
     /// It replies `MISCONF`.
     Disk,
@@ -30,7 +29,6 @@ pub enum ServerFault {
 /// What a sentinel's last login on a new connection has shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum LoginFault {
     CredentialsRefused,
     ProtectedMode,

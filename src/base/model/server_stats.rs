@@ -25,7 +25,6 @@ const POLICIES: [&str; 10] = [
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ServerStats {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub software: Option<Software>,
@@ -41,7 +40,6 @@ pub struct ServerStats {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct MemoryStats {
     pub used_bytes: Option<u64>,
     pub resident_bytes: Option<u64>,
@@ -53,7 +51,6 @@ pub struct MemoryStats {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ClientStats {
     pub connected: Option<u64>,
     pub blocked: Option<u64>,
@@ -70,7 +67,6 @@ pub struct ClientStats {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct CommandStats {
     pub total: Option<u64>,
     /// The server's own estimate, from its last few seconds.
@@ -93,7 +89,6 @@ impl CommandStats {
 /// Sums over all databases.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct KeyStats {
     pub count: u64,
     pub with_expiry: u64,
@@ -103,7 +98,6 @@ pub struct KeyStats {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct PersistenceStats {
     pub loading: Option<bool>,
     /// Milliseconds since the Unix epoch. A server that has not saved reports its start time.

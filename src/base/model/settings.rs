@@ -69,10 +69,8 @@ pub struct FileReport {
 
 /// A kind of setting that each sentinel takes from its own file. Except for a webhook, it applies only
 /// while that sentinel leads.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum LocalSetting {
     Webhook,
     Hook,
@@ -82,9 +80,7 @@ pub enum LocalSetting {
 }
 
 /// A setting that the connected sentinels do not all have with the same definition.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SentinelDifference {
     pub setting: LocalSetting,
     /// Such as `pager`, `pre-failover` or `mymaster notification-script`.

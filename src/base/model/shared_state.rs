@@ -155,7 +155,6 @@ impl SharedState {
 
 /// The argument of `VEDETTE SETSHARED`. An encoded [`SharedState`] is one too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Update {
     pub(crate) version: u32,
     /// The revision that the server must already have. With 0, `state` is complete.
@@ -207,7 +206,6 @@ pub(crate) fn decode_versioned<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> 
 
 /// Asks a server which of these deleted users could return if their tombstones were dropped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct TombstoneQuery {
     pub(crate) names: Vec<String>,
     /// Some servers cannot be asked.
@@ -290,7 +288,6 @@ impl RequestOutcome {
 /// Whether a server takes part in sharing users.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum UserSharing {
     #[default]
     Yes,
@@ -329,7 +326,6 @@ pub(crate) struct ServerReport {
 
 /// The reply to `SENTINEL SHARED STATUS`. It holds no ACL rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SharedStatus {
     /// The group or cluster.
     pub name: String,
@@ -341,7 +337,6 @@ pub struct SharedStatus {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SharedServerStatus {
     pub address: Address,
     pub group: String,

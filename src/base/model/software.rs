@@ -11,7 +11,6 @@ const VERSION_FIELDS: [(&str, &str); 3] =
     [("vedette", "vedette_version"), ("valkey", "valkey_version"), ("redis", "redis_version")];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Software {
     /// `vedette`, `valkey` or `redis`.
     pub name: String,

@@ -8,7 +8,6 @@ use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum PlaceKind {
     Host,
     Zone,
@@ -25,7 +24,6 @@ impl PlaceKind {
 
 /// A host or a zone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Place {
     pub kind: PlaceKind,
     pub name: String,
@@ -74,7 +72,6 @@ pub(crate) fn enumerate<T: ToString>(items: impl IntoIterator<Item = T>, conjunc
 /// Ordered from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Outcome {
     NoEffect,
     /// The master stays. Writes may stop until the sync set has shrunk, or until a leader is elected.
@@ -96,7 +93,6 @@ impl Outcome {
 /// The acknowledged writes that the remaining servers may lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum AtRisk {
     None,
     /// The newest ones that `WAIT` has not confirmed.
@@ -108,7 +104,6 @@ pub enum AtRisk {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct GroupForecast {
     pub group: String,
     pub outcome: Outcome,
@@ -125,7 +120,6 @@ pub struct GroupForecast {
 
 /// The effect of losing several places at once, in addition to what is down now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Forecast {
     pub lost: Vec<Place>,
     /// The sentinels keep their majority, and every group takes writes again without an operator.
@@ -139,7 +133,6 @@ pub struct Forecast {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SentinelPlace {
     pub id: NodeId,
     pub address: Address,
@@ -152,7 +145,6 @@ pub struct SentinelPlace {
 /// The forecasts for each single host and zone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Tolerance {
     pub summary: String,
     pub any_host: bool,

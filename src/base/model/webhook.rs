@@ -1,8 +1,6 @@
 //! Webhook delivery state. The delivering node replicates its progress so that the next owner resumes where
 //! it stopped.
 
-#[doc(hidden)]
-pub use crate::base::model::compat::in_webhook::*;
 use crate::base::model::event::Event;
 use serde::{Deserialize, Serialize};
 

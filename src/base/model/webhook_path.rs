@@ -11,7 +11,6 @@ pub(crate) const TEST_SENDER: &str = "sender";
 /// Part of the readiness report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[doc(hidden)]
 pub struct WebhookPath {
     pub(crate) format: String,
     pub(crate) activity: Activity,
@@ -56,7 +55,6 @@ pub(crate) enum Activity {
 /// The outcome of a sentinel's last attempt to send a `+webhook-test`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct TestResult {
     pub event: u64,
     pub error: Option<String>,
@@ -65,7 +63,6 @@ pub struct TestResult {
 /// A path, as the status shows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct WebhookPathStatus {
     pub webhook: String,
     pub sentinel: NodeId,

@@ -4,11 +4,9 @@
 pub mod batch;
 pub mod bulks;
 pub(crate) mod command;
-mod compat;
 pub mod decode;
 pub mod encode;
 pub mod peek;
-#[doc(hidden)]
 pub mod proxy;
 pub(crate) mod proxy_extensions;
 pub(crate) mod proxy_messages;
@@ -17,9 +15,6 @@ pub mod reply;
 pub mod spec;
 
 pub use batch::{Argv, Batch};
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;
 pub use decode::{Limits, Parser, ProtocolError};
 pub use encode::{Protocol, Writer};
 pub(crate) use redis_error::RedisError;

@@ -7,8 +7,6 @@ use super::acl::{Acl, User};
 use super::auth_throttle::AuthThrottle;
 use super::login::Login;
 use crate::base::config::Secret;
-#[doc(hidden)]
-pub use crate::base::session::compat::in_auth::*;
 use crate::base::stdx::time::Instant;
 use std::collections::BTreeMap;
 use std::net::IpAddr;

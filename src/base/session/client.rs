@@ -8,8 +8,6 @@ use super::{Class, Hub, ReplyMode, Session, SessionCommand, SessionRow};
 use super::{maintenance, tracking};
 use crate::base::resp::command::prelude::*;
 use crate::base::resp::{Protocol, Writer};
-#[doc(hidden)]
-pub use crate::base::session::compat::in_client::*;
 use crate::base::stdx::number::parse_i64;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use std::fmt::Write;

@@ -6,8 +6,6 @@ use super::memory::ClientMemory;
 use super::open_batch::OpenBatch;
 use super::{Auth, Class, Close, Outbox, Pause, PubSub, Session, SessionId, is_loopback, tracking};
 use crate::base::resp::Protocol;
-#[doc(hidden)]
-pub use crate::base::session::compat::in_hub::*;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -11,7 +11,6 @@ pub mod auth_throttle;
 pub mod client;
 mod client_filter;
 pub(crate) mod client_ids;
-mod compat;
 pub mod error;
 pub mod handshake;
 pub mod hub;
@@ -35,9 +34,6 @@ use crate::base::resp::spec::{ALLOW_BUSY, CommandSpec, MAY_REPLICATE, NO_SCRIPT}
 use crate::base::resp::{Protocol, Writer};
 use crate::base::stdx::time::{Instant, Now};
 pub use auth::Auth;
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;
 pub use error::SessionError;
 pub use hub::{Hub, HubSettings, KeysOf, PortCallbacks, Refusal};
 pub use outbox::{Close, Outbox};

@@ -188,9 +188,6 @@ fn pubsub(hub: &mut Hub, _: &mut Session, _: Now, argv: &[&[u8]], out: &mut Writ
     Ok(())
 }
 
-#[doc(hidden)]
-pub use crate::base::session::compat::in_subscribe::*;
-
 #[rustfmt::skip]
 pub(super) const SUBCOMMANDS: &[Command] = &[
     Command::new("pubsub|channels", AtLeast(2), PUBSUB | LOADING | STALE,

@@ -1,8 +1,6 @@
 //! The result of running a batch of requests, as reported to the connection.
 
 use super::outbox::Hold;
-#[doc(hidden)]
-pub use crate::base::session::compat::in_turn::*;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn {

@@ -7,7 +7,6 @@ pub(crate) mod buffer;
 pub(crate) mod byte_text;
 pub mod c_number;
 pub mod calendar;
-mod compat;
 pub(crate) mod copy;
 pub mod cursor;
 pub mod geohash;
@@ -28,8 +27,5 @@ pub(crate) mod text;
 pub mod time;
 pub(crate) mod version;
 
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;
 /// An RNG that its user owns and seeds, so that core logic never uses system randomness.
 pub use fastrand::Rng;

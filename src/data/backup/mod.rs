@@ -22,7 +22,6 @@ pub(crate) use extract::extract;
 pub(crate) use key::{Key, KeyFilter, Selection, Selector};
 pub use manifest::{Manifest, ShardEntry};
 pub(crate) use requirements::Requirements;
-#[doc(hidden)]
 pub use shared::SharedRecord;
 pub(crate) use shared::{SHARED_FIELD, SharedCounts, SharedField, is_restorable};
 pub(crate) use snapshot::copy_snapshot_with;

@@ -14,8 +14,6 @@ const ANNOTATIONS: [&str; 3] = ["own-passwords", "requirepass ", "commands "];
 
 /// It does not implement `Debug`, which keeps password hashes out of logs.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
-#[non_exhaustive]
 pub struct SharedRecord {
     pub(crate) revision: Revision,
     /// The arguments of `ACL SETUSER` for each user. `None` if the login was not allowed to read them.

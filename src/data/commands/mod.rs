@@ -7,7 +7,6 @@ mod algebra;
 mod args;
 mod bitfield;
 mod bitmap;
-mod compat;
 pub mod effects;
 mod expire;
 pub(crate) mod flush;
@@ -48,9 +47,6 @@ use crate::base::resp::spec::CommandSpec;
 use crate::base::stdx::Rng;
 use crate::base::stdx::time::Now;
 pub(crate) use args::cursor as parse_scan_cursor;
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;
 pub use effects::{Effects, Propagate};
 use notify::Notify;
 use std::sync::OnceLock;

@@ -36,8 +36,6 @@ impl Event<'_> {
 
 /// A command that changed something.
 pub struct ExecutedWrite<'a> {
-    /// Lowercase name from the command table.
-    pub name: &'static str,
     pub db: usize,
     pub argv: &'a [&'a [u8]],
     pub effects: &'a Effects,

@@ -4,7 +4,6 @@
 //! error is typed and gives its byte offset, and an unsupported type is rejected by name instead of dropped.
 //! This module does not depend on files, sockets or replication roles.
 
-mod compat;
 mod dialect;
 mod encode;
 mod error;
@@ -30,9 +29,6 @@ mod version;
 mod write;
 mod zipmap;
 
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;
 pub(crate) use dialect::Dialect;
 pub use encode::dump;
 pub(crate) use encode::dump_without_field_expiry;

@@ -2,8 +2,6 @@
 //! minutes and a logarithmic counter that decays over time. Does not depend on the eviction policy.
 
 use crate::base::stdx::Rng;
-#[doc(hidden)]
-pub use crate::data::store::compat::in_access::*;
 
 /// Initial LFU counter, so that new keys are not evicted first.
 pub const FRESH: u8 = 5;

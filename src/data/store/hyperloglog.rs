@@ -2,8 +2,6 @@
 //! followed by 16384 6-bit registers (dense), or by their run-length encoding while that is smaller (sparse).
 //! GET, DUMP and replicas see the same bytes that Redis would write.
 
-#[doc(hidden)]
-pub use crate::data::store::compat::in_hyperloglog::*;
 use multiversion::multiversion;
 use std::ops::Range;
 

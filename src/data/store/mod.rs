@@ -8,7 +8,6 @@
 pub mod access;
 pub mod bytes;
 pub(crate) mod checksum;
-mod compat;
 pub mod cow;
 pub(crate) mod defrag;
 mod entry;
@@ -52,9 +51,6 @@ pub mod zset;
 mod tests;
 
 pub use bytes::SmallBytes;
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;
 pub use entry::Entry;
 pub use format_needs::FormatNeeds;
 pub use garbage::Lazy;

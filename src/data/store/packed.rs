@@ -7,8 +7,6 @@ use super::listpack::{self, Element};
 use super::unaligned::UnalignedBytes;
 use crate::base::stdx::copy::CopyInline;
 use crate::base::stdx::number::parse_i64;
-#[doc(hidden)]
-pub use crate::data::store::compat::in_packed::*;
 use smallvec::SmallVec;
 use std::ops::Deref;
 

@@ -1,8 +1,6 @@
 //! Atomic replacement of a small file. A reader sees the old or the new contents, even after a power failure.
 
 use super::pending_file::{PendingFile, directory_of, sync_directory_of, with_suffix};
-#[doc(hidden)]
-pub use crate::io::disk::compat::in_atomic_file::*;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};

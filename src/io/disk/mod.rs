@@ -3,7 +3,6 @@
 pub mod aof;
 pub mod atomic_file;
 pub mod claim;
-mod compat;
 pub mod config_files;
 pub(crate) mod damaged;
 pub mod divergent;

@@ -6,8 +6,6 @@
 use crate::base::model::Address;
 use crate::base::model::auth::Auth;
 use crate::base::resp::{Reply, encode, reply};
-#[doc(hidden)]
-pub use crate::io::net::compat::in_client::*;
 use crate::io::net::dial::DialError;
 use crate::io::net::probe_link::Route;
 use crate::io::net::stream::Stream;

@@ -5,8 +5,6 @@ use super::names::Names;
 use super::stream::Stream;
 use super::tls::{Connector, TlsError};
 use crate::base::model::{Address, TlsFault};
-#[doc(hidden)]
-pub use crate::io::net::compat::in_dial::*;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -4,8 +4,6 @@ use super::io_threads::{Accepted, IoThreads};
 use super::pending::PendingConnections;
 use super::service::Service;
 use super::tls::{Acceptor, TlsError};
-#[doc(hidden)]
-pub use crate::io::net::compat::in_listener::*;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};

@@ -4,7 +4,6 @@ pub(crate) mod blocking;
 pub mod client;
 pub(crate) mod clock;
 pub(crate) mod cluster_link;
-mod compat;
 pub mod cooperative_yield;
 pub mod dial;
 pub mod http;
@@ -30,7 +29,3 @@ pub mod stream;
 pub(crate) mod temp_file;
 pub mod tls;
 pub mod unix;
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;

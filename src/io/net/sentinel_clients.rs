@@ -8,8 +8,6 @@
 use super::ready::Ready;
 use super::stream::Stream;
 use crate::base::session::{Close, Outbox, SessionId};
-#[doc(hidden)]
-pub use crate::io::net::compat::in_served::*;
 use bytes::{Buf, Bytes};
 use std::collections::BTreeMap;
 use std::future::poll_fn;

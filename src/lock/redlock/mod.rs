@@ -8,8 +8,7 @@
 //!
 //! ```
 //! use std::time::Duration;
-//! use vedette::redlock::{Action, Answer, Input, Lock, Plan, Request};
-//! use vedette::base::stdx::time::Instant;
+//! use vedette::redlock::{Action, Answer, Input, Instant, Lock, Plan, Request};
 //!
 //! // One server, to keep the example short; use three or five in production.
 //! let plan = Plan::new(1, Duration::from_secs(30)).unwrap();
@@ -36,10 +35,11 @@ mod tests;
 pub mod validity;
 pub mod wire;
 
+pub use crate::base::resp::Reply;
+pub use crate::base::stdx::time::Instant;
 pub use lock::Lock;
 pub use plan::{BadPlan, Plan, Wait};
 
-use crate::base::stdx::time::Instant;
 use std::time::Duration;
 
 /// An input to the state machine.

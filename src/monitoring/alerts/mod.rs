@@ -8,7 +8,6 @@
 
 mod alertmanager;
 mod cloudevents;
-mod compat;
 pub mod delivery;
 pub mod destination_guard;
 mod discord;
@@ -28,9 +27,6 @@ mod template;
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::webhook_path::TEST_SENDER;
 use crate::base::stdx::time::Wall;
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;
 use problems::Problems;
 use std::collections::BTreeSet;
 use std::fmt;

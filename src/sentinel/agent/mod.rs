@@ -6,7 +6,6 @@
 //! agent cannot block a server forever. If the agent never had a lease because all reachable sentinels reject
 //! it, it is misconfigured: it logs that and does not fence. Performs no I/O and reads no clock.
 
-mod compat;
 mod guard;
 mod polling;
 pub mod problem;
@@ -14,9 +13,6 @@ pub mod problem;
 use crate::base::model::{Address, Epoch};
 use crate::base::resp::Reply;
 use crate::base::stdx::time::{Duration, Instant};
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;
 use problem::LinkProblem;
 
 const RECONNECT_DELAY: Duration = Duration::from_millis(250);

@@ -7,9 +7,6 @@ use crate::base::model::{Address, Epoch, NodeId, Offset};
 use crate::sentinel::ledger::Scheduled;
 use std::sync::Arc;
 
-#[doc(hidden)]
-pub use crate::sentinel::compat::in_api::*;
-
 #[derive(Clone, Debug, Default)]
 pub struct ApiSnapshot {
     /// The run ID that clients see: 40 hex digits.

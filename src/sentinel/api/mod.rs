@@ -43,9 +43,6 @@ pub use facts::{ApiSnapshot, GroupFacts, InstanceFacts, PeerFacts, ProcessFacts,
 pub use groups::write_address;
 pub(crate) use groups::{is_handing_over, master_for_proxy};
 
-#[doc(hidden)]
-pub use crate::sentinel::compat::in_api::*;
-
 use super::fleet::command::Command;
 use crate::base::resp::Writer;
 

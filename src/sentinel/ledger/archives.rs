@@ -29,7 +29,6 @@ pub struct ArchiveRecord {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum ArchiveDecision {
     Register(ArchiveRecord),
     /// Has no effect if the archive was forgotten meanwhile.

@@ -35,7 +35,6 @@ pub(crate) mod seal;
 mod sentinel_down;
 mod servers;
 pub mod settings;
-#[doc(hidden)]
 pub mod shared_state;
 mod slow_master;
 mod switch;
@@ -52,8 +51,6 @@ use settings::node::OwnSettings;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-#[doc(hidden)]
-pub use crate::sentinel::compat::in_ledger::*;
 pub use apply::policy::{FleetHeld, Handover, Held, Pause, Policy, Recovery};
 pub use cluster::{Cluster, ClusterDecision};
 pub use drills::{CARDS_MAX, Considered, Drill, DrillDecision, Drills, Plan};

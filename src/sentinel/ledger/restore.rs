@@ -20,7 +20,6 @@ pub struct Restore {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum RestoreChange {
     Begin { token: String, source: String, is_staged: bool, merges: bool, saved: Option<String> },
     Step { id: RestoreId, step: Step },
@@ -28,7 +27,6 @@ pub enum RestoreChange {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Step {
     Renew,
     Commit,

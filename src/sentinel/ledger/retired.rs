@@ -56,7 +56,6 @@ pub(crate) enum RetiredState {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum RetiredChange {
     Watch,
     Running { process: RetiredProcess, history: Option<ReplId> },

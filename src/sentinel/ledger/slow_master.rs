@@ -24,7 +24,6 @@ pub(crate) struct Attempt {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum SlowMasterChange {
     /// A quorum finds the master slow. With `switchover`, one begins in the same entry.
     Found { evidence: String, switchover: bool },

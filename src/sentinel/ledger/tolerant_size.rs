@@ -7,8 +7,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
-#[non_exhaustive]
 pub struct FleetSize {
     pub servers: usize,
     pub sentinels: usize,

@@ -4,8 +4,6 @@
 use super::Ledger;
 use crate::base::model::event::Event;
 use crate::base::model::webhook::{DEAD_LETTERS_MAX, DeadLetter, WebhookAssignment};
-#[doc(hidden)]
-pub use crate::sentinel::compat::in_ledger_webhooks::*;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 

@@ -11,7 +11,6 @@ use crate::sentinel::ledger::Group;
 
 /// The server's answer to a login on a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LoginResult {
     /// Accepted without a password for the default user: as another user, or without credentials.
     Accepted,

@@ -2,7 +2,6 @@
 //! Nothing here is replicated. `Monitor` owns the state.
 
 pub(crate) mod admission;
-#[doc(hidden)]
 pub mod configuration;
 pub(crate) mod credentials;
 pub(crate) mod disks;

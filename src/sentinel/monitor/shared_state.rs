@@ -14,7 +14,6 @@ use std::sync::Arc;
 const ERROR_CHARS_MAX: usize = 300;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SharedRequest {
     SetState(Arc<SharedState>),
     Update(Update),

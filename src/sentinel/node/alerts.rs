@@ -15,14 +15,12 @@ use crate::sentinel::hooks::alerts::resolution;
 
 impl Sentinel {
     /// The input for `Delivery::update`, if anything has changed. Call it after executing the actions of an input.
-    #[doc(hidden)]
     pub fn take_alert_update(&mut self, now: Now) -> Option<AlertUpdate> {
         self.hooks.alerts.take_update(&view!(self), now)
     }
 
     /// Adds the summary of a failover to the event that ends it, and the present state to the end of a problem. These
     /// are not committed, so their wording is free to change.
-    #[doc(hidden)]
     pub fn event_for_webhooks(&self, mut event: Event) -> Event {
         if matches!(event.kind, EventKind::SwitchMaster | EventKind::Reconfirmed) {
             // First, because chats show only some details.

@@ -74,13 +74,11 @@ impl Sentinel {
         self.problem_inputs.process.proxies = proxies;
     }
 
-    #[doc(hidden)]
     pub fn open_problems(&self) -> impl Iterator<Item = &Problem> {
         self.problems.open()
     }
 
     /// Increases whenever [`Self::open_problems`] changes.
-    #[doc(hidden)]
     pub fn problems_revision(&self) -> u64 {
         self.problems.revision()
     }
@@ -91,14 +89,12 @@ impl Sentinel {
     }
 
     /// Records the limit on clients while this sentinel has reached it.
-    #[doc(hidden)]
     pub fn note_client_limit(&mut self, reached: Option<usize>) {
         self.problem_inputs.reached_client_limit = reached;
     }
 
     /// Treats these as open problems, so that a test can follow every kind to the receivers without causing it. No
     /// configuration or command calls this.
-    #[doc(hidden)]
     pub fn inject_problems(&mut self, problems: Vec<Problem>) {
         self.problem_inputs.injected = problems;
     }

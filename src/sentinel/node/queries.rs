@@ -200,7 +200,6 @@ impl Sentinel {
     }
 
     /// What the loss of these hosts and zones would do. The error is the reply for a client.
-    #[doc(hidden)]
     pub fn forecast(&self, now: Now, lost: &[&str]) -> Result<Forecast, String> {
         if self.config.observe {
             return Err("ERR this fleet only observes, so it would not fail over".to_owned());

@@ -14,7 +14,6 @@ use crate::sentinel::ledger::{Ledger, Survivor, Voter};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum RecoveryError {
     #[error("{0}; recover from another survivor")]
     Unusable(#[from] StartError),
@@ -26,7 +25,6 @@ pub enum RecoveryError {
 
 /// A computed recovery that is not stored yet.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Plan {
     /// Replaces the whole log in one commit.
     pub persist: Persist,

@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 
 impl Sentinel {
     /// Takes the result of `Delivery::paths`. Pass on the earlier progress first.
-    #[doc(hidden)]
     pub fn note_webhook_paths(&mut self, paths: BTreeMap<String, WebhookPath>) {
         self.hooks.senders.note_paths(paths);
     }

@@ -8,8 +8,6 @@ use crate::base::stdx::{byte_text, glob};
 use crate::data::commands::CommandError;
 use crate::server::Level;
 use crate::server::common::logins;
-#[doc(hidden)]
-pub use crate::server::compat::in_admin_config::*;
 use crate::server::context::Context;
 
 /// The current configuration and its proposed replacement.
@@ -38,13 +36,11 @@ pub trait ConfigApplier: Send + Sync {
     fn edit_file(&self, edit: &Edit<'_>) -> Result<(), String>;
 
     /// Reads the certificates and keys again, unless [`Self::adjust`] will, because the change has other TLS settings.
-    #[doc(hidden)]
     fn reload_certificates(&self, _change: &Change<'_>) -> Result<(), String> {
         Ok(())
     }
 
     /// The password that a start would now read from this file. `None` if that is not known.
-    #[doc(hidden)]
     fn read_password_file(&self, _path: &std::path::Path) -> Option<String> {
         None
     }

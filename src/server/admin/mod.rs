@@ -13,9 +13,6 @@ pub(super) mod time;
 pub(super) mod unsupported;
 pub(super) mod verify;
 
-#[doc(hidden)]
-pub use crate::server::compat::in_admin::*;
-
 /// Details of the process and its host, reported by INFO.
 #[derive(Clone, Debug, Default)]
 pub struct ProcessInfo {

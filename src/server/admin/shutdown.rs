@@ -10,8 +10,6 @@ use crate::base::session::{Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::data::commands::CommandError;
 use crate::server::Level;
-#[doc(hidden)]
-pub use crate::server::compat::in_admin_shutdown::*;
 use crate::server::context::Context;
 use crate::server::supervision::orders::SwitchoverWait;
 use bytes::Bytes;

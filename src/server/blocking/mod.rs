@@ -20,8 +20,6 @@ use crate::base::session::memory::watch_bytes;
 use crate::base::session::{Session, SessionId};
 use crate::base::stdx::time::{Instant, Now};
 use crate::data::commands::CommandError;
-#[doc(hidden)]
-pub use crate::server::compat::in_blocking::*;
 use crate::server::context::Context;
 use crate::server::pipeline::admit::redirect_error;
 use crate::server::proxied::link;

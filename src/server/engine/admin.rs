@@ -102,7 +102,6 @@ impl Server {
 
     /// Applies the users and settings that the last run stored. Call it after defining the server's own users, and
     /// before loading data. `is_own` is false for a new server, whose file can only be a copy of another one's.
-    #[doc(hidden)]
     pub fn restore_shared_file(&mut self, file: &[u8], is_own: bool) -> Result<(), String> {
         self.group_state.restore(&mut self.cx, file, is_own)?;
         let mut next = self.cx.config.clone();
@@ -121,7 +120,6 @@ impl Server {
     }
 
     /// Like [`Self::restore_shared_file`], without a record of the server's own files. An invalid state is ignored.
-    #[doc(hidden)]
     pub fn restore_shared_state(&mut self, state: SharedState) {
         let _ = self.restore_shared_file(&state.encode(), false);
     }

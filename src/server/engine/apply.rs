@@ -309,14 +309,12 @@ impl Server {
         Ok(())
     }
 
-    #[doc(hidden)]
     pub fn link_sync_options(&self) -> SyncOptions {
         SyncOptions::new(&self.cx, self.memory.used_bytes(&self.cx))
     }
 
     /// Frees the data set for a snapshot that is stored and `verified`. [`Self::link_end_load`] must follow, unless
     /// this fails or returns `None`, which asks the caller to try again shortly.
-    #[doc(hidden)]
     pub fn link_begin_load(
         &mut self,
         now: Now,
@@ -346,7 +344,6 @@ impl Server {
     }
 
     /// Installs the result of the load, even if its link was replaced meanwhile.
-    #[doc(hidden)]
     pub fn link_end_load(
         &mut self,
         now: Now,
@@ -409,13 +406,11 @@ LinkFault::Stale })?;
         self.replication.link_membership(&self.cx)
     }
 
-    #[doc(hidden)]
     pub fn link_asks_for_fork(&self) -> bool {
         self.replication.asks_for_fork()
     }
 
     /// Saves the writes after the fork point that the master has named, before a full sync replaces them.
-    #[doc(hidden)]
     pub fn link_fork_offset(&mut self, now: Now, generation: u64, offset: Offset) -> Result<(), LinkFault> {
         self.replication.check_generation(generation)?;
         self.replication.keep_writes_after(&mut self.cx, now, offset, self.persistence.aof().is_on());

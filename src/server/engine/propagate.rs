@@ -249,7 +249,7 @@ impl Server {
         let mut events = Vec::new();
         let keyspace = &self.cx.keyspace;
         let exists = |db: usize, key: &[u8]| keyspace.entry(db, key).is_some();
-        let write = ExecutedWrite { name: command.spec.name, db, argv, effects };
+        let write = ExecutedWrite { db, argv, effects };
         let has_rule =
             Events { write: &write, exists: &exists, sink: &mut |event| events.push(event) }.apply(rule);
         if !has_rule {

@@ -34,7 +34,6 @@ fn may_have_effects(spec: &CommandSpec) -> bool {
 
 impl Server {
     /// For tests of the simulator's checkers.
-    #[doc(hidden)]
     pub fn inject_completion_bugs(&mut self, bugs: CompletionBugs) {
         self.cx.completions.inject_bugs(bugs);
     }

@@ -46,7 +46,6 @@ impl Server {
     }
 
     /// Records the position up to which damaged files are intact.
-    #[doc(hidden)]
     pub fn set_repairable(&mut self, position: Option<Position>) {
         self.persistence.set_repairable(position);
     }
@@ -63,7 +62,6 @@ impl Server {
 
     /// Call it if the data files are damaged. Returns false unless this server was a supervised replica, which then
     /// starts empty. Until a full sync, it writes no data files, serves no reads and cannot be promoted.
-    #[doc(hidden)]
     pub fn await_resync(&mut self, now: Now) -> bool {
         if !self.is_supervised() || self.replication.supervision().was_master() {
             return false;

@@ -117,14 +117,12 @@ impl Server {
     }
 
     /// The revision with which the next handshake asks for the shared state, if it should.
-    #[doc(hidden)]
     pub fn link_shared_revision(&self, now: Now) -> Option<u64> {
         let peers = Peers { replication: &self.replication, supervisor: &self.supervisor };
         self.group_state.revision_to_exceed(&self.cx, peers, now.mono)
     }
 
     /// Takes the shared state that a handshake has received.
-    #[doc(hidden)]
     pub fn link_shared_state(&mut self, now: Now, state: &[u8]) {
         if self.link_shared_revision(now).is_some() {
             self.group_state.accept_from_peer(&mut self.cx, state);
@@ -196,7 +194,6 @@ impl Server {
 
 impl Server {
     /// Call it at startup if an earlier run has left a staged file.
-    #[doc(hidden)]
     pub fn recover_staged_restore(&mut self, now: Now, id: RestoreId, merges: bool) {
         self.restore.recover(now.mono, id, merges);
     }

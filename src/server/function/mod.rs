@@ -16,8 +16,6 @@ mod register;
 
 use super::script::{Flags, Machine};
 use crate::base::config::server::compatibility::Compatibility;
-#[doc(hidden)]
-pub use crate::server::compat::in_function::*;
 use library::Library;
 pub(crate) use load::LoadBudget;
 use std::collections::BTreeMap;

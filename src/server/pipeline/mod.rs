@@ -11,6 +11,3 @@ pub mod propagate;
 pub mod renames;
 pub(crate) mod route;
 pub mod transaction;
-
-#[doc(hidden)]
-pub use crate::server::compat::in_pipeline::*;

@@ -16,8 +16,6 @@ use crate::base::stdx::split_args::split_words;
 use crate::base::stdx::time::{Duration, Now};
 use crate::data::commands::CommandError;
 use crate::server::common::master::master_host;
-#[doc(hidden)]
-pub use crate::server::compat::in_replication_commands::*;
 use crate::server::context::Context;
 use crate::server::supervision::state::{AssignedRole, GroupIdentity};
 use crate::server::{Action, Level};

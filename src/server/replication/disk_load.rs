@@ -17,7 +17,6 @@ const SECOND_COPY_BYTES_MAX: u64 = 16 << 20;
 
 /// How the link receives a full sync.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct SyncOptions {
     pub(crate) channels: ChannelConfig,
     /// The directory for temporary files.

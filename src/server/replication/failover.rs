@@ -15,8 +15,6 @@ use crate::base::stdx::number::parse_i64;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::data::commands::CommandError;
 use crate::server::Level;
-#[doc(hidden)]
-pub use crate::server::compat::in_replication_failover::*;
 use crate::server::context::Context;
 
 type Done = Result<(), CommandError>;

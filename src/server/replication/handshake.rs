@@ -8,8 +8,6 @@ use crate::base::model::shared_state::{self, Revision};
 use crate::base::model::{Address, Epoch, Offset, ReplId, RunId};
 use crate::base::resp::RedisError;
 use crate::base::resp::encode::auth_command;
-#[doc(hidden)]
-pub use crate::server::compat::in_replication_handshake::*;
 use crate::server::supervision::state::GroupIdentity;
 use std::net::IpAddr;
 
@@ -171,7 +169,6 @@ impl Handshake {
 
     /// Asks a bundled server for its shared state, if that is newer than `revision`. The caller must then follow
     /// [`Self::take_shared_state`].
-    #[doc(hidden)]
     #[must_use]
     pub fn with_shared_revision(self, shared_revision: Option<Revision>) -> Self {
         Handshake { shared_revision, ..self }
@@ -183,35 +180,30 @@ impl Handshake {
     }
 
     /// The shared state that the last reply has held, or the error that has denied it.
-    #[doc(hidden)]
     pub fn take_shared_state(&mut self) -> Option<Vec<u8>> {
         self.shared_state.take()
     }
 
     /// Asks a bundled master where its data forked from this server's. The caller must then follow
     /// [`Self::take_fork_offset`].
-    #[doc(hidden)]
     #[must_use]
     pub fn with_fork_query(self, asks_for_fork: bool) -> Self {
         Handshake { asks_for_fork, ..self }
     }
 
     /// The fork point that the last reply has named.
-    #[doc(hidden)]
     pub fn take_fork_offset(&mut self) -> Option<Offset> {
         self.fork_offset.take()
     }
 
     /// Offers to take the snapshot on a second connection. The caller must then follow
     /// [`Self::is_on_snapshot_channel`], and read the snapshot there if the handshake has used it.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_snapshot_channel(self, options: &SyncOptions) -> Self {
         Handshake { channel_protocols: ChannelProtocol::enabled(options.channels).collect(), ..self }
     }
 
     /// Whether the last [`Outcome::Send`] and its reply belong on the second connection.
-    #[doc(hidden)]
     pub fn is_on_snapshot_channel(&self) -> bool {
         matches!(self.step, Step::ChannelAuth | Step::ChannelOptions | Step::ChannelSync)
     }

@@ -16,7 +16,6 @@ pub mod backlog;
 mod client_control;
 pub mod commands;
 mod dialects;
-#[doc(hidden)]
 pub mod disk_load;
 pub mod divergent;
 pub mod failover;
@@ -39,7 +38,6 @@ pub(crate) mod restore_marker;
 pub mod roles;
 mod snapshot_channel;
 pub mod snapshot_receiver;
-#[doc(hidden)]
 pub mod spill;
 mod state;
 pub mod stream;
@@ -56,8 +54,6 @@ use crate::base::session::SessionId;
 use crate::base::stdx::Rng;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::data::commands::CommandError;
-#[doc(hidden)]
-pub use crate::server::compat::in_replication::*;
 use crate::server::context::Context;
 use smallvec::SmallVec;
 pub use state::{Replication, Settings};

@@ -10,8 +10,6 @@ use crate::base::stdx::block::BlockSlice;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::data::rdb::Dialect;
 use crate::data::store::FormatNeeds;
-#[doc(hidden)]
-pub use crate::server::compat::in_replication_replicas::*;
 use bytes::Bytes;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;

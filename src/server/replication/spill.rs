@@ -16,7 +16,6 @@ pub type SnapshotId = [u8; MARK_BYTES];
 
 /// Work for the I/O layer, which does it in order.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Job {
     /// Appends to the file. Offset 0 starts a new one.
     Write {
@@ -33,7 +32,6 @@ pub enum Job {
 }
 
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Event {
     Written { offset: u64, len: usize },
     Read { offset: u64, bytes: Vec<u8> },

@@ -5,9 +5,6 @@ use super::backlog::Backlog;
 use crate::base::model::{Offset, ReplId};
 use crate::base::stdx::block::BlockSlice;
 use crate::base::stdx::buffer::BufferCounter;
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::server::compat::in_replication_stream::*;
 
 #[derive(Debug)]
 pub struct Stream {

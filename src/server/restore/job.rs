@@ -22,7 +22,6 @@ const CACHE_EXCESS_PERCENT: u64 = 5;
 
 /// Jobs run in order. `Data` and `Finish` outside an upload are ignored.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Job {
     /// Store and verify the following `Data`. Completes with [`Event::Staged`].
     Stage(Box<Stage>),
@@ -36,7 +35,6 @@ pub enum Job {
 }
 
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Event {
     Consumed(Bytes),
     Staged(RestoreId, Result<Summary, String>),
@@ -52,7 +50,6 @@ pub struct Summary {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LinkedBase {
     /// RDB version 10 with a checksum.
     Portable,

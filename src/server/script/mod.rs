@@ -44,8 +44,6 @@ use crate::base::config::server::compatibility::Compatibility;
 use crate::base::session::{Outbox, Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::data::commands::CommandError;
-#[doc(hidden)]
-pub use crate::server::compat::in_script::*;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 

@@ -131,9 +131,9 @@ fn assert_none(violations: &[String]) {
     assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }
 
-/// Product code, without the compatibility aliases, which may point anywhere.
+/// All source files except `lib.rs` and `main.rs`.
 fn product_files() -> impl Iterator<Item = File> {
-    files("src").into_iter().filter(|file| !file.module.is_empty() && !file.is_compat())
+    files("src").into_iter().filter(|file| !file.module.is_empty())
 }
 
 /// The row with the longest path that contains this module or item.
@@ -323,34 +323,6 @@ fn server_has_only_private_fields_and_context_has_one_impl() {
     let extends = |file: &File| file.module[0] == "server" && file.text.contains("impl Context ");
     let paths = Vec::from_iter(product_files().filter(extends).map(|file| file.path));
     assert_eq!(paths, ["src/server/context.rs"]);
-}
-
-/// The compiler does not warn about a deprecated re-export.
-#[test]
-fn product_code_uses_no_deprecated_alias() {
-    let product: Vec<File> = product_files().collect();
-    let imports = Vec::from_iter(product.iter().map(File::imports));
-    let mut violations = Vec::new();
-    for compat in files("src").iter().filter(|file| file.is_compat()) {
-        let folder = &compat.module[..compat.module.len() - 1];
-        // These are deprecated directly in the folder. The new path may have the same name elsewhere.
-        let direct = compat.top_level_exports();
-        // These are deprecated anywhere below the folder, because modules re-export parts of `compat.rs`.
-        let mut nested = compat.names_after(&["as", "mod"]);
-        for file in product.iter().filter(|file| file.module.starts_with(folder)) {
-            nested = &nested - &file.names_after(&["struct", "enum", "trait", "type", "const", "fn", "mod"]);
-        }
-        for (file, imports) in product.iter().zip(&imports) {
-            for (line, path) in imports {
-                let Some(rest @ [first, ..]) = path.strip_prefix(folder) else { continue };
-                let is_alias = direct.contains(first) || rest.iter().any(|name| nested.contains(name));
-                if is_alias && !path.iter().any(|name| name == "compat") {
-                    violations.push(format!("{}:{line}: {} is deprecated", file.path, path.join("::")));
-                }
-            }
-        }
-    }
-    assert_none(&violations);
 }
 
 fn is_core(file: &File) -> bool {

@@ -22,10 +22,6 @@ impl File {
         File { path: path.into(), module, text }
     }
 
-    pub fn is_compat(&self) -> bool {
-        self.path.ends_with("/compat.rs")
-    }
-
     pub fn is_tests(&self) -> bool {
         self.path.ends_with("tests.rs")
     }
@@ -72,18 +68,8 @@ impl File {
             .collect()
     }
 
-    /// The names of the `pub mod` and `pub use` items that are not inside a module. Skips groups in braces.
-    pub fn top_level_exports(&self) -> BTreeSet<String> {
-        let exports = self.text.lines().filter(|line| {
-            line.starts_with("pub mod ") || (line.starts_with("pub use ") && !line.contains('{'))
-        });
-        let names =
-            exports.filter_map(|line| line.rsplit(|c| !is_identifier(c)).find(|name| !name.is_empty()));
-        names.map(Into::into).collect()
-    }
-
     /// The identifiers that follow one of these keywords.
-    pub fn names_after(&self, keywords: &[&str]) -> BTreeSet<String> {
+    fn names_after(&self, keywords: &[&str]) -> BTreeSet<String> {
         let code = without_comments(&self.text);
         let tokens: Vec<&str> = code.split(|c| !is_identifier(c)).filter(|token| !token.is_empty()).collect();
         tokens.windows(2).filter(|pair| keywords.contains(&pair[0])).map(|pair| pair[1].into()).collect()
@@ -204,14 +190,6 @@ fn every_form_of_import_is_resolved() {
 fn reexport_is_traced_to_its_module() {
     let file = File::new("src/sentinel/mod.rs", "mod node;\npub use node::{Identity, Sentinel};\n".into());
     assert_eq!(file.reexports()["Sentinel"], ["node", "Sentinel"]);
-}
-
-#[test]
-fn exports_are_found_under_their_alias() {
-    let text = "pub use crate::base::model;\npub use crate::monitoring::status as observe;\n\
-                pub mod outer {\n    pub mod inner {}\n}\n";
-    let exports = File::new("src/compat.rs", text.into()).top_level_exports();
-    assert_eq!(Vec::from_iter(exports), ["model", "observe", "outer"]);
 }
 
 #[test]

@@ -26,11 +26,9 @@ fn releases() -> Vec<&'static str> {
 }
 
 #[test]
-fn every_release_has_fixtures_and_an_api_guard() {
+fn every_release_has_fixtures() {
     for commit in releases() {
         assert!(released_path(commit).join("reply-values.json").exists(), "{commit} has no fixtures");
-        let is_guarded = include_str!("../../api/definitions.inc").contains(&format!("\"{commit}/"));
-        assert!(is_guarded, "run tests/api/generate {commit}");
     }
 }
 

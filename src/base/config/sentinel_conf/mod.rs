@@ -18,8 +18,6 @@ use super::sentinel::{PeerConfig, SentinelConfig};
 use super::server::Reader;
 use super::yaml::Sources;
 use super::{ConfigError, Origins, Secret, conf_line, includes, limits};
-#[doc(hidden)]
-pub use crate::base::config::compat::in_sentinel_conf::*;
 use crate::base::model::{Address, NodeId};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -35,8 +35,6 @@ pub mod unix;
 pub(crate) mod values;
 
 use crate::base::config::Secret;
-#[doc(hidden)]
-pub use crate::base::config::compat::in_server::*;
 use crate::base::config::tls::AuthClients;
 use crate::base::model::Address;
 use crate::base::model::installation::InstallationName;

@@ -5,7 +5,6 @@ use super::values::choice;
 
 /// How a supervised master makes sure that it has not been replaced before it answers a read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ReadConsistency {
     /// Reads need the lease only in a synchronous group.
     #[default]

@@ -5,8 +5,6 @@
 //! is never written, and neither is a value that comes from a variable.
 
 use super::{DIRECTIVES, Directive, Reader, ServerConfig, directives};
-#[doc(hidden)]
-pub use crate::base::config::compat::in_server_rewrite::*;
 use crate::base::config::conf_line;
 use crate::base::stdx::byte_text;
 use crate::base::stdx::split_args::quote;

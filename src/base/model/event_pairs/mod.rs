@@ -3,8 +3,6 @@
 
 pub(crate) mod id;
 
-#[doc(hidden)]
-pub use crate::base::model::compat::in_problem::*;
 use crate::base::model::event::{CATALOGUE, Event, EventKind, Severity};
 
 /// `+`/`-` pairs that are not problems.

@@ -5,7 +5,6 @@ use super::Severity;
 use crate::base::model::remedy::{Action, Step};
 
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Kind {
     pub name: &'static str,
     /// The usual severity. A rule may choose another.

@@ -36,7 +36,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Ordered from the least to the most severe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Severity {
     /// Advice, or a deliberate choice. Nobody is paged.
     Notice,
@@ -59,7 +58,6 @@ impl Severity {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Problem {
     /// `KIND` or `KIND/SUBJECT`. The same on every sentinel.
     pub key: String,

@@ -7,8 +7,6 @@ use crate::base::resp::command::prelude::*;
 use crate::base::resp::{Protocol, Writer};
 use crate::base::stdx::number::parse_i64;
 use crate::data::commands::args::{int, is};
-#[doc(hidden)]
-pub use crate::data::commands::compat::in_stream_read::*;
 use crate::data::commands::notify::Notify;
 use crate::data::commands::{CommandContext, CommandError, CommandResult, DataRow, Propagate};
 use crate::data::store::stream::group::Pending;

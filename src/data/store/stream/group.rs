@@ -4,10 +4,6 @@
 use super::claim_order::ClaimOrder;
 use super::id::StreamId;
 use crate::data::store::bytes::SmallBytes;
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::data::store::compat::in_group::Consumer;
-use crate::data::store::compat::in_group::{CopyOnRead, GroupTrees};
 use crate::data::store::defrag::{Cycle, Defrag};
 use crate::data::store::sorted_map::SortedMap;
 use std::fmt;
@@ -57,8 +53,6 @@ pub struct Group {
     by_name: SortedMap<SmallBytes, ConsumerId>,
     next_consumer: ConsumerId,
     claim_order: ClaimOrder,
-    /// Must be cleared when the consumers or the pending entries change.
-    pub(in crate::data::store) trees: CopyOnRead<GroupTrees>,
 }
 
 impl Group {
@@ -100,7 +94,6 @@ impl Group {
 
     /// Gets or creates the named consumer and updates its seen time. Also returns whether it was created.
     pub fn meet(&mut self, name: &[u8], now_ms: u64) -> (ConsumerId, bool) {
-        self.trees.clear();
         if let Some(id) = self.consumer_id(name) {
             if let Some(consumer) = self.consumers.get_mut(&id) {
                 consumer.seen_at_ms = now_ms;
@@ -117,7 +110,6 @@ impl Group {
     }
 
     pub(crate) fn set_active_time(&mut self, id: ConsumerId, active_at_ms: i64) {
-        self.trees.clear();
         if let Some(consumer) = self.consumers.get_mut(&id) {
             consumer.active_at_ms = active_at_ms;
         }
@@ -125,7 +117,6 @@ impl Group {
 
     /// Removes a consumer and its pending entries. Returns the number of those entries.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
-        self.trees.clear();
         let consumer = self.by_name.remove(name).and_then(|id| self.consumers.remove(&id))?;
         for id in consumer.pending.keys() {
             self.pending.remove(id);
@@ -176,7 +167,6 @@ impl Group {
 
     /// Assigns a pending entry to `pending.consumer` or releases it, removing it from its previous owner.
     pub fn assign(&mut self, id: StreamId, pending: Pending) {
-        self.trees.clear();
         if pending.is_released() {
             self.claim_order.release(id);
         } else {
@@ -196,7 +186,6 @@ impl Group {
     /// Removes a pending entry and returns whether it was pending.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(pending) = self.pending.remove(&id) else { return false };
-        self.trees.clear();
         self.claim_order.remove(id);
         if let Some(consumer) = self.consumers.get_mut(&pending.consumer) {
             consumer.pending.remove(&id);

@@ -12,7 +12,6 @@ mod references;
 
 use super::FormatNeeds;
 use super::bytes::SmallBytes;
-use super::compat::in_group::{CopyOnRead, GroupsByName};
 use super::cow::{CowView, Retained};
 use super::defrag::{Cycle, Defrag};
 use super::sorted_map::SortedMap;
@@ -40,13 +39,11 @@ pub struct Stream {
 #[derive(Clone, Default, PartialEq)]
 struct Groups {
     by_name: SortedMap<SmallBytes, Group>,
-    tree: CopyOnRead<GroupsByName>,
     bounds: BoundsCache,
 }
 
 impl Groups {
     fn by_name_mut(&mut self) -> &mut SortedMap<SmallBytes, Group> {
-        self.tree.clear();
         self.bounds.invalidate();
         &mut self.by_name
     }
@@ -56,8 +53,7 @@ impl Groups {
     }
 }
 
-static NO_GROUPS: Groups =
-    Groups { by_name: SortedMap::new(), tree: CopyOnRead::new(), bounds: BoundsCache::EMPTY };
+static NO_GROUPS: Groups = Groups { by_name: SortedMap::new(), bounds: BoundsCache::EMPTY };
 
 impl Defrag for Stream {
     fn defrag(&mut self, cycle: &mut Cycle) {
@@ -411,10 +407,6 @@ impl Stream {
 
     pub(crate) fn consumer_groups(&self) -> &SortedMap<SmallBytes, Group> {
         &self.groups.as_deref().unwrap_or(&NO_GROUPS).by_name
-    }
-
-    pub(super) fn group_tree(&self) -> &CopyOnRead<GroupsByName> {
-        &self.groups.as_deref().unwrap_or(&NO_GROUPS).tree
     }
 
     pub(crate) fn groups_mut(&mut self) -> impl Iterator<Item = (&[u8], &mut Group)> {

@@ -22,8 +22,6 @@ use crate::base::stdx::Rng;
 use directory::{Directory, HashDirectory};
 use smallvec::SmallVec;
 
-#[doc(hidden)]
-pub use crate::data::store::compat::in_table::*;
 pub use cow::CowEntry;
 pub use prefetch::AHEAD_MAX;
 pub(crate) use scan::{CURSOR_BITS, SHORT_CURSOR_BITS};

@@ -13,8 +13,6 @@ use crate::base::config::http_users::{HttpRight, HttpView};
 use crate::base::session::auth::AuthResult;
 use crate::base::session::auth_throttle::AuthThrottle;
 use crate::base::stdx::time as core_time;
-#[doc(hidden)]
-pub use crate::io::net::compat::in_http_access::*;
 use axum::Json;
 use axum::extract::{FromRef, FromRequestParts};
 use axum::http::request::Parts;

@@ -16,8 +16,6 @@ mod stream;
 mod thread;
 
 use crate::base::model::status::Status;
-#[doc(hidden)]
-pub use crate::io::net::compat::in_http::*;
 use crate::io::net::names::Names;
 use crate::io::net::stream::Stream;
 use crate::io::net::tls::Acceptor;

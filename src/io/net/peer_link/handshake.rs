@@ -17,8 +17,6 @@ use super::frame::{FrameKey, PeerReader, PeerWriter};
 use super::{Check, HANDSHAKE, HandshakeError, Hello, PREFACE, PeerIdentity, Refusal, Secret};
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::cursor::{Malformed, Put, Reader};
-#[doc(hidden)]
-pub use crate::io::net::compat::in_peer_link_handshake::*;
 use crate::io::net::dial::{DialError, Dialer};
 use crate::io::net::stream::Stream;
 use crate::io::net::tls::Connector;

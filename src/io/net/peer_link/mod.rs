@@ -20,8 +20,6 @@ mod queue;
 use crate::base::model::{Address, NodeId, TlsFault};
 use std::time::Duration;
 
-#[doc(hidden)]
-pub use crate::io::net::compat::in_peer_link::*;
 pub use frame::{PeerReader, PeerWriter};
 pub use handshake::{PeerConnection, PeerTransport, accept, connect};
 pub use links::{LinkEvent, LinkSettings, PeerLinks};

@@ -23,8 +23,6 @@ pub(crate) use pinned::pinned_client;
 pub(crate) use self_test::{HandshakeFailure, failed_handshake, self_test};
 
 use crate::base::config::tls::VerifyName;
-#[doc(hidden)]
-pub use crate::io::net::compat::in_tls::*;
 use crate::io::net::stream::Stream;
 use parking_lot::RwLock;
 use rustls::pki_types::ServerName;

@@ -121,7 +121,6 @@ impl Delivery {
     }
 
     /// Alerts unless [`Input::Named`] soon brings the fleet's name. `name` identifies this sentinel across restarts.
-    #[doc(hidden)]
     pub fn await_fleet(&mut self, now: Instant, name: String) {
         self.unjoined.get_or_insert_with(|| UnjoinedAlert::new(now, name));
     }
@@ -142,7 +141,6 @@ impl Delivery {
     }
 
     /// Takes the result of `Sentinel::take_alert_update`.
-    #[doc(hidden)]
     pub fn update(&mut self, now: Now, update: AlertUpdate, actions: &mut Vec<Action>) {
         self.problems.follows_state = update.follows_state;
         self.set_majority_lost(update.majority_lost);

@@ -27,13 +27,11 @@ pub(super) struct Path {
 
 impl Delivery {
     /// The input for `Sentinel::note_webhook_paths`.
-    #[doc(hidden)]
     pub fn paths(&self) -> BTreeMap<String, WebhookPath> {
         self.webhooks.iter().map(|webhook| (webhook.target.name.clone(), webhook.path_report())).collect()
     }
 
     /// Takes the result of a connection check.
-    #[doc(hidden)]
     pub fn note_connection(&mut self, webhook: &str, error: Option<String>) {
         if let Some(webhook) = self.find(webhook) {
             webhook.path.connect_error = error;

@@ -7,7 +7,6 @@
 mod canary;
 mod cluster;
 mod cluster_writer;
-mod compat;
 mod discovery;
 mod initial_state;
 mod keys;
@@ -33,8 +32,6 @@ use crate::io::net::client::{Client, ClientError};
 use crate::io::net::dial::Dialer;
 use crate::io::net::probe_link::Route;
 use crate::sentinel::Auth;
-#[doc(hidden)]
-pub use compat::*;
 use std::time::Duration;
 
 /// The group and sentinels that a drill runs against, with credentials.

@@ -6,7 +6,6 @@
 pub(crate) mod application;
 pub(crate) mod archive;
 pub(crate) mod cluster;
-mod compat;
 pub mod evaluate;
 pub mod html;
 pub mod junit;
@@ -16,9 +15,6 @@ pub mod record;
 pub mod text;
 mod timeline;
 
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use compat::*;
 pub use evaluate::evaluate;
 pub(crate) use loss_rule::LossRule;
 pub use record::{Attempt, Holding, Record};

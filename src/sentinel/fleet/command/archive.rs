@@ -18,7 +18,6 @@ const NOTICES_MAX: usize = 4;
 const MILLISECONDS_MAX: u64 = 250_000_000_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ArchiveCommand {
     /// Every sentinel keeps it in memory; it is not committed.
     Report(Box<ArchiveReport>),

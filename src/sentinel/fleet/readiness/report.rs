@@ -12,7 +12,6 @@ pub(crate) const BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[doc(hidden)]
 pub struct Report {
     /// The peers with which it has a working link.
     pub(super) linked: BTreeSet<NodeId>,

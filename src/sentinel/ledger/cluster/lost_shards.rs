@@ -19,8 +19,6 @@ const LAYOUT_JUMP: u64 = 10_000_000;
 pub(crate) type NewOwners = BTreeMap<String, SlotSet>;
 
 /// Separate from `ClusterDecision`, which is released and cannot gain variants.
-#[doc(hidden)]
-#[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ShardDecision {

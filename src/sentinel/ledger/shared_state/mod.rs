@@ -45,7 +45,6 @@ impl Scope {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum SharedChange {
     /// Has no effect after a conflicting change, so it is safe to propose it twice.
     Users(UserRequest),

@@ -14,7 +14,6 @@ const COMMON_COMMANDS: &str = "append blpop decr del eval evalsha exec exists ex
     setbit shutdown slaveof smembers srem subscribe ttl unlink xadd xread zadd zrange zrem";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Users(BTreeMap<String, User>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]

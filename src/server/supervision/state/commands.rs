@@ -9,8 +9,6 @@ use crate::base::resp::command::prelude::*;
 use crate::base::stdx::time::Duration;
 use crate::data::commands::CommandError;
 use crate::server::common::master::{Fork, master_host};
-#[doc(hidden)]
-pub use crate::server::compat::in_supervised_commands::*;
 
 /// Maximum lease duration. A failover may have to wait for the lease to expire.
 const TTL_MAX: Duration = Duration::from_secs(60);

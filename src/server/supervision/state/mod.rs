@@ -11,14 +11,11 @@ pub(in crate::server) mod options;
 pub(in crate::server) mod orders;
 pub mod record;
 mod released_role;
-#[doc(hidden)]
 pub mod restore;
 
 use crate::base::model::{Address, Durability, Epoch, GroupId, ReplId, lease};
 use crate::base::session::SessionId;
 use crate::base::stdx::time::{Duration, Instant};
-#[doc(hidden)]
-pub use crate::server::compat::in_supervised::*;
 pub use identity::GroupIdentity;
 pub use record::{AssignedRole, Record};
 pub use released_role::ReleasedRole;

@@ -1,8 +1,6 @@
 //! The supervision state that survives a restart, and its text format in the state file.
 
 use crate::base::model::{Address, Durability, Epoch, GroupId, ReplId};
-#[doc(hidden)]
-pub use crate::server::compat::in_supervised_record::*;
 
 /// The role that a sentinel last assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

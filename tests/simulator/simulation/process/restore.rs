@@ -88,7 +88,6 @@ impl Process {
                 self.restore.load = Some(RunningLoad { done_at, writes, data, may_link_base });
             }
             Job::Discard => (self.restore.upload, self.directory.staged) = (None, None),
-            other => unreachable!("{other:?}"),
         }
         None
     }
