@@ -25,8 +25,6 @@ pub mod base;
 #[doc(hidden)]
 pub mod cli;
 #[doc(hidden)]
-pub mod daemon;
-#[doc(hidden)]
 pub mod data;
 #[doc(hidden)]
 pub mod io;

@@ -2,13 +2,13 @@
 
 use crate::base::stdx::text::shell_line;
 use crate::client::{Failure, confirm, print_result};
-use crate::io::disk::aof::Folder;
-use crate::io::disk::aof::check::check;
-use crate::io::disk::aof::manifest::{Manifest, Part};
-use crate::io::disk::aof::read::Cut;
-use crate::io::disk::aof::repair::repair;
 use crate::io::disk::claim::Claim;
 use crate::io::process::clock;
+use crate::server::io::disk::aof::Folder;
+use crate::server::io::disk::aof::check::check;
+use crate::server::io::disk::aof::manifest::{Manifest, Part};
+use crate::server::io::disk::aof::read::Cut;
+use crate::server::io::disk::aof::repair::repair;
 use std::path::{Path, PathBuf};
 
 #[derive(clap::Args)]

@@ -1,5 +1,5 @@
 //! The sentinel as a deterministic state machine: [`Sentinel`] takes an [`Input`] and returns [`Action`]s. The
-//! caller owns all sockets, files, clocks and randomness.
+//! shell in `io` owns all sockets, files, clocks and randomness.
 //!
 //! Every sentinel monitors the data servers. Only the Raft leader acts on them, and it commits a decision to the
 //! log before it acts on it.
@@ -27,6 +27,7 @@
 //! | `archives` | `Archives` | the reports of archivers, and the health of archives |
 //! | `api` | `ApiSnapshot` | replies to clients, the status and EXPLAIN, built from read-only state |
 //! | `node` | [`Sentinel`] | owns the components and routes inputs and decisions between them |
+//! | `io` | | the processes of the sentinel and the agent: connections, the Raft log's file, webhooks and hooks |
 
 pub mod agent;
 pub mod api;
@@ -40,6 +41,7 @@ pub(crate) mod forecast;
 mod group;
 pub mod hooks;
 mod injected_bugs;
+pub mod io;
 pub mod ledger;
 pub mod monitor;
 mod node;
@@ -50,11 +52,12 @@ mod shared_state;
 
 use crate::base::config::Secret;
 use crate::base::config::hooks::HookConfig;
-pub use crate::base::model::auth::Auth;
+use crate::base::model::auth::Auth;
 use crate::base::model::drill::Scorecard;
 use crate::base::model::event::{Event, EventKind};
-use crate::base::model::{Address, Epoch, NodeId, TlsFault};
+use crate::base::model::{Address, Epoch, NodeId};
 use crate::base::resp::Reply;
+use crate::base::resp::link::{LinkError, LoginResult, RequestId};
 pub use failover::pre_hook::Verdict;
 pub use fleet::command::Command;
 pub use fleet::command::failover_args::{FailoverRequest, Switchover};
@@ -62,9 +65,7 @@ pub use fleet::local::Identity;
 pub use fleet::peer::PeerMessage;
 pub use fleet::proposals::REMOVED;
 pub use injected_bugs::InjectedBugs;
-pub use monitor::login_check::LoginResult;
-pub use monitor::rejection::Rejection;
-pub use monitor::request::{Request, RequestId};
+pub use monitor::request::Request;
 pub(crate) use node::ProcessReport;
 pub use node::{Sentinel, StartError, recovery};
 use std::collections::BTreeMap;
@@ -164,27 +165,6 @@ pub enum Input {
         instance: Address,
         result: LoginResult,
     },
-}
-
-/// Why a link is down. Failure detection depends on the kind.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LinkError {
-    /// The host answered that nothing listens there.
-    Refused,
-    /// An established connection was closed or reset by the other side.
-    Reset,
-    /// No answer to the connection attempt within its deadline.
-    Timeout,
-    /// No route, unknown host name, or another local error.
-    Unreachable,
-    /// The server requires a password that is not configured, or rejected ours.
-    AuthRefused,
-    /// The server is reachable, but the TLS handshake failed.
-    Tls(TlsFault),
-    /// The server sent invalid RESP.
-    Malformed,
-    /// The server answered with an error and closed the connection.
-    Rejected(Rejection),
 }
 
 /// An output of the state machine. Actions are executed in order.

@@ -4,12 +4,12 @@
 //! batch runs in one call, [`Server::execute_batch`], which writes replies directly into the connection's buffer.
 //! For speed, this is the only exception to the `(state, now, input) -> actions` pattern. Everything else enters
 //! as an [`Input`] and leaves as an [`Action`]. Actions run in the order pushed, so pushing a write before a
-//! reply persists it first. This module does not depend on sockets, files, system clocks or threads.
+//! reply persists it first. Only `io`, the server's process, uses sockets, files, system clocks or threads.
 //!
 //! A folder may import only this file and the folders before it: `common`, `metrics`, `proxied::records`, `context`,
 //! `proxied::messages`, `memory`, `supervision::state`, `replication`, `supervision::orders`,
 //! `supervision::readiness`, `persistence`, `durability`, `cluster`, `proxied::link`, `pipeline`, `blocking`, `migrate`, `script`, `function`, `restore`,
-//! `shared_state`, `admin`, `engine`. Only `engine` sees the whole [`Server`].
+//! `shared_state`, `admin`, `engine`, `io`. In the core, only `engine` sees the whole [`Server`].
 
 pub mod admin;
 pub mod blocking;
@@ -20,6 +20,7 @@ mod durability;
 mod engine;
 pub mod function;
 mod injected_bugs;
+pub mod io;
 pub mod memory;
 pub mod metrics;
 pub mod migrate;

@@ -18,7 +18,7 @@ systemctl list-units --plain --no-legend --state running {UNITS} | while read -r
     echo "${{unit%%[@.]*}}" "$(awk '/^RssAnon/ {{ print $2 }}' /proc/$pid/status)" "$(ls /proc/$pid/fd | wc -l)" "$state"
 done
 """
-# The Raft log grows until its first compaction, which takes more steps than most runs have. src/io/disk/raft_log_tests.rs
+# The Raft log grows until its first compaction, which takes more steps than most runs have. src/sentinel/io/raft_log_tests.rs
 # shows that the file then stays below this size.
 STATE_BYTES_MAX = 5 * MIB
 # Of the samples, the first that are the reference for all later ones, and the number that a trend needs.

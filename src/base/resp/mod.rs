@@ -6,6 +6,7 @@ pub mod bulks;
 pub(crate) mod command;
 pub mod decode;
 pub mod encode;
+pub mod link;
 pub mod peek;
 pub mod proxy;
 pub(crate) mod proxy_extensions;

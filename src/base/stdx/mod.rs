@@ -9,6 +9,7 @@ pub mod c_number;
 pub mod calendar;
 pub(crate) mod copy;
 pub mod cursor;
+pub(crate) mod digest;
 pub mod geohash;
 pub mod glob;
 pub(crate) mod lzf;
@@ -26,6 +27,7 @@ pub(crate) mod test_allocator;
 pub(crate) mod text;
 pub mod time;
 pub(crate) mod version;
+pub(crate) mod yield_budget;
 
 /// An RNG that its user owns and seeds, so that core logic never uses system randomness.
 pub use fastrand::Rng;

@@ -8,7 +8,7 @@ use crate::base::model::status::GroupStatus;
 use crate::client::fleet::{FleetClient, list};
 use crate::client::sentinel::read_password;
 use crate::client::{Failure, duration};
-use crate::daemon::sentinel::{check_group_setting, group_setting_keys};
+use crate::sentinel::io::{check_group_setting, group_setting_keys};
 use std::collections::BTreeSet;
 use std::path::Path;
 

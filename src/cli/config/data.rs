@@ -15,7 +15,7 @@ use crate::client::fleet::{FleetClient, Sent, list, refuse_observers};
 use crate::client::output::render;
 use crate::client::sentinel::client::Client;
 use crate::client::{Failure, print_result};
-use crate::daemon::sentinel::group_setting_keys;
+use crate::sentinel::io::group_setting_keys;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 

@@ -9,8 +9,8 @@ use crate::client::dataset::resolve_name;
 use crate::client::fleet::{FleetClient, list};
 use crate::client::progress::warn;
 use crate::client::{Failure, print_result};
-use crate::daemon::sentinel::group_setting_keys;
 use crate::deploy::comparison::{Comparison, File};
+use crate::sentinel::io::group_setting_keys;
 use std::path::Path;
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]

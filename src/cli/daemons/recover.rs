@@ -8,9 +8,9 @@ use crate::base::stdx::text::shell_line;
 use crate::base::stdx::time::Wall;
 use crate::client::sentinel::defaults;
 use crate::client::{Failure, confirm, print, print_result};
-use crate::daemon::sentinel::Fatal;
-use crate::daemon::sentinel::recover::{GroupSummary, OtherVoter, Presence, Recovery};
 use crate::deploy::config_files::flags::SentinelStart;
+use crate::sentinel::io::Fatal;
+use crate::sentinel::io::recover::{GroupSummary, OtherVoter, Presence, Recovery};
 use serde_json::json;
 use std::io::Write;
 

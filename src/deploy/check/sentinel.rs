@@ -14,11 +14,11 @@ use crate::base::config::sentinel_conf::Fleet;
 use crate::base::config::tls::{AuthClients, VerifyName};
 use crate::base::config::webhook::TEMPLATE_BYTES_MAX;
 use crate::base::config::{ConfigError, validate};
-use crate::daemon::delivery::alert_sender;
-use crate::daemon::sentinel::{check_tls_and_cluster_secret, requires_password};
 use crate::deploy::config_files::flags::{ProcessOptions, SentinelStart};
 use crate::deploy::config_files::load::{self, Loaded};
 use crate::deploy::config_files::{check_startup, placeholder_fleet, state_dir};
+use crate::sentinel::io::delivery::alert_sender;
+use crate::sentinel::io::{check_tls_and_cluster_secret, requires_password};
 use clap::Parser;
 
 const WEBHOOK_CA_BYTES_MAX: u64 = 1 << 20;

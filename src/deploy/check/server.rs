@@ -9,9 +9,9 @@ use crate::base::config::bind::Bind;
 use crate::base::config::secret_warnings;
 use crate::base::config::server::{ConfigError, ConfigFile, ServerConfig};
 use crate::base::config::tls::{AuthClients, VerifyName};
-use crate::daemon::server;
 use crate::deploy::config_files::{check_startup, load};
 use crate::io::disk::config_files;
+use crate::server::io as server;
 use std::path::{Path, PathBuf};
 
 /// Reads the file with its includes, and with the flags of its unit.

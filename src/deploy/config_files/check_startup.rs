@@ -4,7 +4,7 @@
 use crate::base::config::ConfigError;
 use crate::base::config::bind::Bind;
 use crate::base::config::sentinel::SentinelConfig;
-use crate::daemon::sentinel;
+use crate::sentinel::io as sentinel;
 use std::net::ToSocketAddrs;
 
 pub(crate) fn errors(config: &SentinelConfig) -> Vec<ConfigError> {

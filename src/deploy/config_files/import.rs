@@ -9,8 +9,8 @@ use crate::base::config::sentinel_conf::{self, Import};
 use crate::base::stdx::byte_text;
 use crate::base::stdx::text::shell_word;
 use crate::client::{Failure, print_result};
-use crate::daemon::sentinel::PasswordConflict;
 use crate::io::disk::text_file;
+use crate::sentinel::io::PasswordConflict;
 use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ pub(crate) fn run(
     // Refuse what a start would refuse. The files that it names may be on another machine.
     let (config, _) =
         sentinel_conf::read_with(&text, &super::placeholder_fleet(), None, &files).map_err(report)?;
-    let refused = crate::daemon::sentinel::check_users(&config);
+    let refused = crate::sentinel::io::check_users(&config);
     if !refused.is_empty() {
         return Err(report(refused));
     }

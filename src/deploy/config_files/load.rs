@@ -8,7 +8,7 @@ use crate::base::config::sentinel::SentinelConfig;
 use crate::base::config::sentinel_conf::{self, Flags, Fleet};
 use crate::base::config::{ConfigError, Origins};
 use crate::base::stdx::byte_text;
-use crate::daemon::sentinel::PasswordConflict;
+use crate::sentinel::io::PasswordConflict;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;

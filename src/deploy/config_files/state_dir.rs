@@ -5,7 +5,7 @@
 
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::config::sentinel_conf::LOG_DIR_PREFIX;
-use crate::daemon::sentinel::has_state;
+use crate::sentinel::io::has_state;
 use std::path::{Path, PathBuf};
 
 const SAMPLE_DIR: &str = "/tmp";

@@ -12,10 +12,10 @@ use super::zones::{self, Role};
 use crate::base::config::Secret;
 use crate::base::model::{Address, NodeId};
 use crate::client::{Failure, print_result};
-use crate::daemon::sentinel::next_free_id;
 use crate::deploy::init::host::{self, Host};
 use crate::deploy::init::layout::{HOSTS_MAX, HTTP_PORT, SENTINEL_PORT};
 use crate::deploy::init::templates;
+use crate::sentinel::io::next_free_id;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 

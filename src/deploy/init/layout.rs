@@ -8,8 +8,8 @@ use super::topology::PlannedHost;
 use crate::base::model::Address;
 use crate::base::model::durability::{Durability, WhenDegraded};
 use crate::base::stdx::tally::majority;
-use crate::daemon::sentinel::{PlannedGroup, describe_layout};
 use crate::deploy::durability::DurabilityOptions;
+use crate::sentinel::io::{PlannedGroup, describe_layout};
 use serde::Serialize;
 
 pub(in crate::deploy) const HOSTS_MIN: usize = 3;

@@ -4,7 +4,7 @@
 //! The pacer's `YieldBudget` decides when to yield. `SCHED_IDLE` is not used, because such a thread can be
 //! descheduled while it holds a kernel lock that blocks writes or page faults in other threads.
 
-use crate::server::common::pacer::YieldBudget;
+use crate::base::stdx::yield_budget::YieldBudget;
 use std::time::Instant;
 
 /// Permanently lowers the calling thread's priority below that of threads that serve clients.

@@ -6,7 +6,6 @@
 
 #![allow(unsafe_code, reason = "io_uring passes raw buffers to the kernel")]
 
-use super::service::TOGETHER_MAX;
 use io_uring::{IoUring, opcode, squeue, types::Fd};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags};
@@ -15,9 +14,6 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 
 /// Bytes transferred for each socket. `None` if the operation was not attempted.
 type BatchResults<const N: usize> = [Option<Result<usize, Errno>>; N];
-
-/// The ring of a data server's I/O thread.
-pub(super) type Ring = SizedRing<TOGETHER_MAX>;
 
 /// Serves up to `N` sockets per call. The default ring is closed and attempts nothing.
 #[derive(Default)]
@@ -106,6 +102,8 @@ mod tests {
     use std::io::Write;
     use std::os::fd::AsFd;
     use std::os::unix::net::UnixStream;
+
+    type Ring = SizedRing<16>;
 
     /// Tells the test runner if the host has no io_uring.
     fn ring_or_skip() -> Option<Ring> {

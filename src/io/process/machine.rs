@@ -3,12 +3,10 @@
 use crate::base::config::server::ServerConfig;
 use crate::base::config::server::oom::OomConfig;
 use crate::io::net::listener;
-use crate::server::admin::ProcessInfo;
 use rustix::time::{ClockId, clock_gettime};
 use slog::{Logger, crit, error, warn};
 use std::fs::File;
 use std::io::Read;
-use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -138,21 +136,6 @@ pub(crate) fn set_oom_score(config: &OomConfig, is_replica: bool) -> Result<(), 
 pub(crate) fn disable_huge_pages(logger: &Logger) {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         warn!(logger, "cannot disable transparent huge pages, which may increase latency ({error})");
-    }
-}
-
-/// Host and process details for INFO.
-pub fn place_of(config: &ServerConfig) -> ProcessInfo {
-    let kernel = rustix::system::uname();
-    let shown =
-        |path: std::io::Result<PathBuf>| path.map_or(String::new(), |path| path.display().to_string());
-    let is_supervised = config.stock.supervised != "no" && std::env::var_os("NOTIFY_SOCKET").is_some();
-    ProcessInfo {
-        os: format!("Linux {} {}", kernel.release().to_string_lossy(), std::env::consts::ARCH),
-        executable: shown(std::env::current_exe()),
-        config_file: config.file.as_ref().map_or(String::new(), |file| shown(std::path::absolute(file))),
-        supervised: if is_supervised { "systemd" } else { "no" }.into(),
-        monotonic_clock: "POSIX clock_gettime",
     }
 }
 

@@ -6,9 +6,9 @@ use super::group::Kind;
 use crate::base::model::differences::UserMismatch;
 use crate::base::resp::Reply;
 use crate::base::session::acl::Acl;
+use crate::base::session::acl::digests::Users;
 use crate::client::data::connection::Connection;
 use crate::client::fleet::list;
-use crate::sentinel::monitor::configuration::users::Users;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Without these, the sentinels cannot supervise a bundled server, and its presence can block every failover.

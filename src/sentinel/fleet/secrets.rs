@@ -4,7 +4,7 @@
 use super::command::Command;
 use super::view::NodeView;
 use crate::base::config::hooks;
-use crate::sentinel::Auth;
+use crate::base::model::auth::Auth;
 use crate::sentinel::ledger::seal;
 use crate::sentinel::monitor::credentials::Credentials;
 

@@ -4,8 +4,8 @@
 use crate::base::model::Address;
 use crate::base::model::remedy::Finding;
 use crate::base::model::server_fault::ServerFault;
+use crate::base::resp::link::Rejection;
 use crate::base::stdx::time::Instant;
-use crate::sentinel::Rejection;
 use crate::sentinel::failover::loss::OffsetHistory;
 use crate::sentinel::failover::{refusal, unknown_master};
 use crate::sentinel::ledger::Phase;

@@ -1,4 +1,4 @@
-//! The leader batches the delivery progress of all senders into the log a few times per second. `daemon::delivery` sends
+//! The leader batches the delivery progress of all senders into the log a few times per second. `io::delivery` sends
 //! the requests.
 
 use super::Hooks;

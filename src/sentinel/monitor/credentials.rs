@@ -4,10 +4,11 @@
 use super::Monitor;
 use super::instances::Instance;
 use crate::base::config::Secret;
+use crate::base::model::auth::Auth;
 use crate::base::model::{Address, NodeId};
+use crate::sentinel::Action;
 use crate::sentinel::ledger::seal::{self, Vault};
 use crate::sentinel::ledger::{Group, Ledger};
-use crate::sentinel::{Action, Auth};
 use std::collections::BTreeMap;
 
 /// Credentials by group, from files and from the log.

@@ -3,34 +3,12 @@
 use super::Monitor;
 use super::instances::{Instance, Registry};
 use super::readiness::Cause;
-use super::rejection::Rejection;
+use crate::base::model::Address;
 use crate::base::model::server_fault::LoginFault;
-use crate::base::model::{Address, TlsFault};
+use crate::base::resp::link::LoginResult;
+use crate::base::resp::link::Rejection;
 use crate::base::stdx::time::Instant;
 use crate::sentinel::ledger::Group;
-
-/// The server's answer to a login on a new connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LoginResult {
-    /// Accepted without a password for the default user: as another user, or without credentials.
-    Accepted,
-    /// Accepted with the default user's password, which the server requires.
-    PasswordRequired,
-    /// Accepted, but the default user has no password although the sentinel has one for it.
-    NoPassword,
-    CredentialsRefused,
-    Rejected(Rejection),
-    /// The TLS handshake failed.
-    Tls(TlsFault),
-    /// Consecutive connections failed or got no answer.
-    Unanswered,
-}
-
-impl LoginResult {
-    pub(crate) fn is_accepted(self) -> bool {
-        matches!(self, LoginResult::Accepted | LoginResult::PasswordRequired | LoginResult::NoPassword)
-    }
-}
 
 /// The default user's password on one server. It outlasts the link, because a restart can drop the password.
 #[derive(Clone, Copy, Debug, Default)]

@@ -2,16 +2,17 @@
 //! and its login to the other servers. `fleet::readiness` combines the results of all sentinels.
 
 use super::admission::FailedCommands;
-use super::configuration::{digest, printable, replication_login};
+use super::configuration::{printable, replication_login};
 use super::info::InstanceInfo;
 use super::instances::{Instance, PingError};
-use super::rejection::Rejection;
 use super::request::Request;
 use super::{Monitor, sdown};
 use crate::base::model::info::Info;
 use crate::base::model::readiness::{LOGINS_MAX, ServerReport};
 use crate::base::model::{Address, TlsFault};
+use crate::base::resp::link::Rejection;
 use crate::base::resp::{RedisError, Reply};
+use crate::base::stdx::digest::digest;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
 use crate::sentinel::ledger::{Group, Ledger};

@@ -9,9 +9,6 @@ use crate::base::model::restore::RestoreId;
 use crate::base::model::{Address, Durability, Epoch, GroupId, NodeId, Offset, ReplId};
 use std::sync::Arc;
 
-/// A request number, unique within one sentinel process.
-pub type RequestId = u64;
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     Ping,

@@ -6,8 +6,8 @@ use crate::base::model::problems::ProblemKind;
 use crate::base::model::remedy::{Action, Finding, Step};
 use crate::base::model::status::REPLICA_AWAY;
 use crate::base::model::{Address, TlsFault};
+use crate::base::resp::link::Rejection;
 use crate::base::stdx::tally;
-use crate::sentinel::Rejection;
 use crate::sentinel::ledger::decision::Cause;
 
 /// Why a replica cannot currently back up its master.

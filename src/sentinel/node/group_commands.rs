@@ -3,13 +3,13 @@
 
 use super::Sentinel;
 use crate::base::model::{Address, NodeId};
+use crate::base::resp::link::RequestId;
 use crate::base::stdx::time::{Instant, Now};
 use crate::sentinel::failover::switchover::scheduled;
 use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::group::evidence::Observations;
 use crate::sentinel::group::precheck;
 use crate::sentinel::ledger::decision::Decision;
-use crate::sentinel::monitor::request::RequestId;
 use crate::sentinel::replicas::durability_replies::ModeChange;
 use crate::sentinel::replicas::{durability, reset};
 use crate::sentinel::roles::{min_replicas, release};

@@ -3,10 +3,12 @@
 use super::Sentinel;
 use crate::base::config::Secret;
 use crate::base::model::Address;
+use crate::base::model::auth::Auth;
 use crate::base::resp::Reply;
+use crate::base::resp::link::RequestId;
 use crate::base::stdx::time::Instant;
 use crate::sentinel::monitor::probe::{HelloSender, Urgency};
-use crate::sentinel::{Action, Auth, Request, RequestId};
+use crate::sentinel::{Action, Request};
 use std::collections::BTreeMap;
 
 impl Sentinel {

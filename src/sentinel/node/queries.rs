@@ -3,6 +3,7 @@
 use super::Sentinel;
 use crate::base::config::hooks::{HookConfig, HookKind};
 use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::auth::Auth;
 use crate::base::model::drill::{DrillsStatus, Scorecard};
 use crate::base::model::event::Event;
 use crate::base::model::explain::Explanation;
@@ -19,7 +20,7 @@ use crate::sentinel::hooks::job::{self, HookJob, Script};
 use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::instances::Registry;
 use crate::sentinel::monitor::peer_reports::Peer;
-use crate::sentinel::{Auth, Identity, drill};
+use crate::sentinel::{Identity, drill};
 use std::collections::BTreeMap;
 
 impl Sentinel {

@@ -6,8 +6,10 @@ use super::Sentinel;
 use super::apply::ApplyState;
 use super::durability::DurabilityChanges;
 use crate::base::config::sentinel::SentinelConfig;
+use crate::base::model::auth::Auth;
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::Now;
+use crate::sentinel::Action;
 use crate::sentinel::cluster::Clusters;
 use crate::sentinel::consensus::{self, Consensus};
 use crate::sentinel::drill::DrillCoordinator;
@@ -24,7 +26,6 @@ use crate::sentinel::ledger::settings::file::FileSettings;
 use crate::sentinel::ledger::{BadSnapshot, Ledger};
 use crate::sentinel::monitor::Monitor;
 use crate::sentinel::roles::release::Releases;
-use crate::sentinel::{Action, Auth};
 use std::collections::BTreeMap;
 
 #[derive(Debug, thiserror::Error)]

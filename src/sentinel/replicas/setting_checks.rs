@@ -6,13 +6,14 @@
 
 use crate::base::model::Address;
 use crate::base::model::shared_state::SharedState;
+use crate::base::resp::link::RequestId;
 use crate::base::resp::{RedisError, Reply};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::configuration::{config_refusal, settings, shared_report};
 use crate::sentinel::monitor::instances::Instance;
-use crate::sentinel::monitor::request::{Request, RequestId};
+use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::shared_state::SharedRequest;
 use crate::sentinel::monitor::{Monitor, sdown};
 use crate::sentinel::{Action, Command};

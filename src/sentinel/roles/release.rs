@@ -5,12 +5,13 @@
 //! answer or `ANSWER_LIMIT` expires.
 
 use crate::base::model::Address;
+use crate::base::resp::link::RequestId;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
 use crate::sentinel::fleet::proposals::ReplyTo;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::instances::Registry;
-use crate::sentinel::monitor::request::{Request, RequestId};
+use crate::sentinel::monitor::request::Request;
 use std::collections::BTreeMap;
 
 /// Timeout for the reply to `VEDETTE RELEASE`. After it, the operator must release the server.

@@ -1,8 +1,8 @@
 //! Fuzzes the sentinel's reader of ACL LIST.
 
 use super::Verdict;
+use vedette::base::session::acl::digests::Users;
 use vedette::base::stdx::Rng;
-use vedette::sentinel::monitor::configuration::users::Users;
 
 pub(super) fn user_list(bytes: &[u8], _: &mut Rng) -> Verdict {
     let text = String::from_utf8_lossy(bytes);

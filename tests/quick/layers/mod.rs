@@ -12,18 +12,17 @@ type Layers = &'static [(&'static str, &'static str)];
 const FOLDERS: Layers = &[
     ("base", ""),
     ("data", "base"),
-    ("server", "base data"),
-    ("sentinel", "base"),
     ("monitoring", "base"),
-    ("io", "base data server sentinel monitoring"),
+    ("io", "base monitoring"),
+    ("server", "base data io"),
     ("client", "base data monitoring io"),
     ("lock", "base io"),
-    ("proxy", "base data server sentinel io"),
-    ("archive", "base data server io client"),
-    ("ops", "base data sentinel io client archive"),
-    ("daemon", "base data server sentinel monitoring io client ops"),
-    ("deploy", "base data io client proxy archive ops daemon"),
-    ("cli", "base data monitoring io client lock proxy archive ops daemon deploy"),
+    ("proxy", "base data io server"),
+    ("archive", "base data io server client"),
+    ("ops", "base data io client archive"),
+    ("sentinel", "base monitoring io client ops"),
+    ("deploy", "base data io server client proxy archive ops sentinel"),
+    ("cli", "base data monitoring io server client lock proxy archive ops sentinel deploy"),
 ];
 
 /// Finer rules, which apply in addition. A file belongs to the row with the longest matching path, so `proxy`
@@ -44,27 +43,28 @@ const PARTS: Layers = &[
     ("sentinel", "base sentinel/consensus"),
     ("monitoring/alerts", "base/stdx base/model base/config"),
     ("monitoring/status", "base/stdx base/model base/config"),
-    ("io/net", "base data/rdb server sentinel/consensus sentinel monitoring"),
-    ("io/disk", "base/stdx base/model base/resp base/config data/store data/rdb server sentinel/consensus"),
-    ("io/process", "base server io/net"),
+    ("io/net", "base monitoring"),
+    ("io/disk", "base/stdx base/model base/resp base/config"),
+    ("io/process", "base io/net"),
     ("io/secrets", "base io/net io/disk io/process"),
     ("client", "base/stdx base/model base/resp base/config data/store data/backup monitoring io"),
     ("lock/redlock", "base/stdx base/resp"),
     ("lock", "base/stdx base/model base/resp io/net lock/redlock"),
     ("proxy", "base/stdx base/model base/resp base/session data/commands server"),
-    ("proxy/io", "base sentinel io proxy"),
+    ("proxy/io", "base io proxy"),
     ("archive", "base data server"),
     ("archive/io", "base data io client archive"),
     ("ops/drill/scoring", "base/stdx base/model base/resp"),
-    ("ops", "base data/backup sentinel io client archive archive/io ops/drill/scoring"),
-    ("daemon", "base data server sentinel/consensus sentinel/agent sentinel monitoring io client ops"),
+    ("ops", "base data/backup io client archive archive/io ops/drill/scoring"),
+    ("server/io", "base data server io"),
+    ("sentinel/io", "base sentinel/consensus sentinel/agent sentinel monitoring io client ops"),
     (
         "deploy",
-        "base/stdx base/model base/resp base/config base/session data/backup io client proxy/io archive archive/io ops/drill/scoring ops daemon",
+        "base/stdx base/model base/resp base/config base/session data/backup io client proxy/io archive archive/io ops/drill/scoring ops server/io sentinel/io",
     ),
     (
         "cli",
-        "base/stdx base/model base/resp base/config data/backup monitoring io client lock/redlock lock proxy/io archive archive/io ops daemon deploy",
+        "base/stdx base/model base/resp base/config data/backup monitoring io client lock/redlock lock proxy/io archive archive/io ops server/io sentinel/io deploy",
     ),
 ];
 
@@ -76,11 +76,11 @@ const ROOT_FUNCTIONS: &[&str] = &["all_commands", "sentinel_acl_entries"];
 const INNER_LAYERS: &[(&str, &str)] = &[
     (
         "server",
-        "injected_bugs common metrics proxied/records context proxied/messages memory supervision/state replication supervision/orders supervision/readiness persistence durability cluster proxied/link pipeline blocking migrate script function restore shared_state admin engine",
+        "injected_bugs common metrics proxied/records context proxied/messages memory supervision/state replication supervision/orders supervision/readiness persistence durability cluster proxied/link pipeline blocking migrate script function restore shared_state admin engine io",
     ),
     (
         "sentinel",
-        "consensus agent injected_bugs ledger monitor fleet rule shared_state replicas roles failover forecast cluster group hooks drill archives api node",
+        "consensus agent injected_bugs ledger monitor fleet rule shared_state replicas roles failover forecast cluster group hooks drill archives api node io",
     ),
     (
         "client",
@@ -92,7 +92,6 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ),
     ("archive", "format moment timeline failed_commands libraries record replay retention policy io"),
     ("ops", "drill/scoring drill/run failover cluster backup restore verify migrate import"),
-    ("daemon", "delivery agent server sentinel"),
     ("deploy", "config_files check comparison durability local_fleet drill up init rotate host kubernetes"),
     (
         "cli",
@@ -100,7 +99,8 @@ const INNER_LAYERS: &[(&str, &str)] = &[
     ),
 ];
 
-const SHELLS: &[&str] = &["io", "client", "lock", "proxy/io", "archive/io", "ops", "daemon", "deploy", "cli"];
+const SHELLS: &[&str] =
+    &["io", "client", "lock", "server/io", "sentinel/io", "proxy/io", "archive/io", "ops", "deploy", "cli"];
 const CORES_INSIDE_SHELLS: &[&str] = &["lock/redlock", "ops/drill/scoring"];
 
 /// Clocks, randomness, sockets, files and threads, which only shells may use.
@@ -208,10 +208,11 @@ fn layer_tables_have_no_cycle() {
 }
 
 #[test]
-fn sentinel_and_server_may_not_import_each_other() {
+fn sentinel_and_server_do_not_import_each_other_and_io_imports_neither() {
     let allowed = |name: &str| rows_named(FOLDERS, FOLDERS.iter().find(|row| row.0 == name).unwrap().1);
     assert!(!allowed("sentinel").contains(&"server"));
     assert!(!allowed("server").contains(&"sentinel"));
+    assert!(!allowed("io").contains(&"server") && !allowed("io").contains(&"sentinel"));
 }
 
 #[test]
@@ -275,7 +276,9 @@ const ORDER_READERS: &[(&str, &str)] = &[
 fn only_the_roles_folder_gives_orders_to_servers() {
     let lists = |list: &str, name: &str| list.split_whitespace().any(|listed| listed == name);
     let (mut violations, mut sent) = (Vec::new(), Vec::new());
-    for file in product_files().filter(|file| file.module[0] == "sentinel" && !file.is_tests()) {
+    for file in
+        product_files().filter(|file| file.module[0] == "sentinel" && is_core(file) && !file.is_tests())
+    {
         let readable = ORDER_READERS.iter().find(|(path, _)| file.path == format!("src/sentinel/{path}"));
         let code = without_comments(&without_tests(&file.text));
         let paths = code.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
@@ -306,7 +309,9 @@ fn names_server(file: &File) -> bool {
 fn only_the_engine_names_server() {
     // `server/mod.rs` exports the type.
     let (inside, outside): (Vec<_>, Vec<_>) = product_files()
-        .filter(|file| file.module[0] == "server" && file.module.len() > 1 && names_server(file))
+        .filter(|file| {
+            file.module[0] == "server" && file.module.len() > 1 && is_core(file) && names_server(file)
+        })
         .map(|file| file.path)
         .partition(|path| path.starts_with("src/server/engine/"));
     assert_none(&outside);

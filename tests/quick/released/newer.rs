@@ -8,10 +8,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use vedette::io::disk::raft_log::{self, OpenError};
 use vedette::sentinel::consensus::{LogEntry, Persist, SnapshotRecord, codec};
 use vedette::sentinel::fleet::bootstrap::Statement;
 use vedette::sentinel::fleet::peer::codec as peer_codec;
+use vedette::sentinel::io::raft_log::{self, OpenError};
 use vedette::sentinel::ledger::Ledger;
 use vedette::sentinel::ledger::decision::{BadEntry, ENTRY_BYTES_MAX, Entry, LOG_VERSION};
 

@@ -7,8 +7,8 @@ use std::path::Path;
 use vedette::base::config::Secret;
 use vedette::base::model::NodeId;
 use vedette::base::stdx::time::{Instant, Now, Wall};
-use vedette::io::disk::raft_log::{self, NodeIdentity};
 use vedette::sentinel::consensus::{Persist, Stored};
+use vedette::sentinel::io::raft_log::{self, NodeIdentity};
 use vedette::sentinel::{Identity, Sentinel, StartError};
 
 pub(super) const NODE: NodeId = 3;

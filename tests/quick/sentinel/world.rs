@@ -15,10 +15,11 @@ use vedette::base::model::Durability;
 use vedette::base::model::event::EventKind;
 use vedette::base::model::status::GroupStatus;
 use vedette::base::resp::Reply;
+use vedette::base::resp::link::LinkError;
 use vedette::base::stdx::time::{Instant, Now, Wall};
 use vedette::sentinel::consensus::{Persist, Stored};
 use vedette::sentinel::ledger::decision::LOG_VERSION;
-use vedette::sentinel::{Action, Command, Identity, Input, LinkError, Sentinel, Verdict};
+use vedette::sentinel::{Action, Command, Identity, Input, Sentinel, Verdict};
 
 pub struct World {
     now: u64,

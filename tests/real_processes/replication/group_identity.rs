@@ -118,8 +118,8 @@ fn a_newer_state_file_is_reported_as_newer_also_under_another_port() {
     for name in ["vedette-7001.state", "vedette-7002.state"] {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(name), "vedette-state 3\nsomething new\n").unwrap();
-        let error =
-            vedette::io::disk::state_file::StateFile::open(dir.path(), 7001, String::new()).unwrap_err();
+        let error = vedette::server::io::disk::state_file::StateFile::open(dir.path(), 7001, String::new())
+            .unwrap_err();
         assert!(
             error.contains("newer") && error.contains("version 3") && !error.contains("damaged"),
             "{error}"

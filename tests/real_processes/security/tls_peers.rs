@@ -5,11 +5,11 @@ use crate::support::{Authority, Pair, eventually, free_ports};
 use std::fs;
 use std::sync::Arc;
 use vedette::base::model::Address;
-use vedette::io::net::peer_link::handshake::ANYONE;
-use vedette::io::net::peer_link::{
+use vedette::io::net::tls::{ClientPems, Connector};
+use vedette::sentinel::io::peer_link::handshake::ANYONE;
+use vedette::sentinel::io::peer_link::{
     HandshakeError, PeerIdentity, PeerTransport, Secret, connect, id_of_asker,
 };
-use vedette::io::net::tls::{ClientPems, Connector};
 
 /// Connects as a sentinel without a fleet, which any sentinel accepts.
 fn connect_as_peer(port: u16, tls: Option<Connector>) -> Result<(), HandshakeError> {

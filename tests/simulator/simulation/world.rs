@@ -26,10 +26,11 @@ use event::Queue;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use vedette::base::model::Address;
 use vedette::base::resp::Reply;
+use vedette::base::resp::link::LinkError;
 use vedette::base::stdx::Rng;
 use vedette::base::stdx::time::{Instant, Now, Wall};
 use vedette::sentinel::ledger::Ledger;
-use vedette::sentinel::{Command, Input, LinkError, PeerMessage, Sentinel};
+use vedette::sentinel::{Command, Input, PeerMessage, Sentinel};
 
 pub const GROUP: &str = "mymaster";
 pub const MS: u64 = 1000;

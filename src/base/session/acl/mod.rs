@@ -9,6 +9,7 @@ pub mod catalogue;
 mod check;
 pub mod command;
 mod databases;
+pub mod digests;
 mod internal;
 pub mod log;
 pub mod selector;

@@ -3,11 +3,11 @@
 
 use super::login::Wire;
 use super::{REPLY_BYTES_MAX, to_link_error};
+use crate::base::resp::link::LinkError;
+use crate::base::resp::link::RequestId;
 use crate::base::resp::{Reply, reply};
 use crate::io::net::long_text::{CLIENT_LIST_BYTES_MIN, INFO_BYTES_MIN, LongText};
 use crate::io::net::stream::Stream;
-use crate::sentinel::LinkError;
-use crate::sentinel::monitor::request::RequestId;
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};

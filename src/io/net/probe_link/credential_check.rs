@@ -5,8 +5,8 @@
 use super::login::try_login;
 use super::{LinkEvent, Links, State};
 use crate::base::model::TlsFault;
+use crate::base::resp::link::{LinkError, LoginResult};
 use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::{LinkError, LoginResult};
 use tokio::task::{self, AbortHandle};
 use tokio::time::{sleep, timeout};
 

@@ -2,10 +2,11 @@
 
 use super::{Route, to_link_error};
 use crate::base::model::Address;
+use crate::base::model::auth::Auth;
+use crate::base::resp::link::{LinkError, LoginResult, Rejection};
 use crate::base::resp::{RedisError, Reply, encode, reply};
 use crate::io::net::dial::DialError;
 use crate::io::net::stream::Stream;
-use crate::sentinel::{Auth, LinkError, LoginResult, Rejection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const LOGIN_REPLY_BYTES_MAX: usize = 1 << 20;

@@ -1,8 +1,8 @@
 //! Links over real sockets, against a minimal scripted server.
 
 use super::*;
+use crate::base::resp::link::Rejection;
 use crate::base::stdx::time::Instant;
-use crate::sentinel::Rejection;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 

@@ -172,4 +172,4 @@ impl std::fmt::Debug for Connector {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -3,8 +3,6 @@
 use super::*;
 use crate::base::config::tls_rules::TlsRules;
 use crate::base::model::TlsFault;
-use crate::base::session::{Close, Outbox};
-use crate::io::net::sentinel_clients::{Arrived, Served};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -73,27 +71,24 @@ async fn echo(acceptor: &Acceptor, connector: &Connector) -> (Result<(), String>
     tokio::join!(accepting, dialling)
 }
 
-#[tokio::test]
-async fn disconnected_client_gets_close_notify() {
+/// The accepted and the dialled end of a TLS connection.
+pub(crate) async fn connected_pair() -> (Stream, Stream) {
     let ca = Ca::new();
     let acceptor = Acceptor::new(&server(&ca.issue("127.0.0.1", 2090), &ca, ClientAuth::Off)).unwrap();
     let connector = Connector::new(&client(&ca, None), None).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    for is_sentinel in [false, true] {
-        let dialled = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let accepted = listener.accept().await.unwrap().0;
-        let (accepted, dialled) =
-            tokio::join!(acceptor.accept(accepted), connector.connect(dialled, "127.0.0.1"));
-        if is_sentinel {
-            let (mut served, outbox) = (Served::default(), std::sync::Arc::new(Outbox::default()));
-            served.add(1, accepted.unwrap(), outbox.clone());
-            outbox.close(Close::Now);
-            assert_eq!(served.next().await, Arrived::End { id: 1 });
-        } else {
-            drop(accepted.unwrap().into_socket().unwrap());
-        }
-        assert_eq!(dialled.unwrap().read(&mut [0]).await.unwrap(), 0);
-    }
+    let dialled = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let accepted = listener.accept().await.unwrap().0;
+    let (accepted, dialled) =
+        tokio::join!(acceptor.accept(accepted), connector.connect(dialled, "127.0.0.1"));
+    (accepted.unwrap(), dialled.unwrap())
+}
+
+#[tokio::test]
+async fn disconnected_client_gets_close_notify() {
+    let (accepted, mut dialled) = connected_pair().await;
+    drop(accepted.into_socket().unwrap());
+    assert_eq!(dialled.read(&mut [0]).await.unwrap(), 0);
 }
 
 #[tokio::test]

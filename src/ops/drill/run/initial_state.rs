@@ -56,10 +56,8 @@ pub(super) fn not_started_scorecard(
 mod tests {
     use super::*;
     use crate::base::model::Address;
-    use crate::base::model::drill::{Scenario, Verdict};
+    use crate::base::model::drill::{Scenario, Scorecard, Verdict};
     use crate::ops::drill::run::{FaultInjector, run_drill};
-    use crate::sentinel::drill::DrillDecision;
-    use crate::sentinel::ledger::decision::{Decision, Entry};
     use tokio::sync::{mpsc, watch};
 
     struct Idle;
@@ -92,7 +90,6 @@ mod tests {
         let card = run_drill(&target, &plan, &mut Idle, &progress, abort_reason).await;
         assert_eq!((card.verdict, &card.old_master), (Verdict::Aborted, &None));
         assert!(card.summary.contains("it is late") && card.live, "{card:?}");
-        let decisions = vec![Decision::Drill(DrillDecision::End { card: Box::new(card) })];
-        assert!(Entry { at_ms: 1, by: 1, decisions }.encode().is_ok());
+        serde_json::from_slice::<Scorecard>(&serde_json::to_vec(&card).unwrap()).unwrap();
     }
 }

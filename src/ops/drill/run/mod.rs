@@ -28,10 +28,10 @@ pub(crate) use slot_move::MoveSide;
 pub(crate) use zone::require_survival;
 
 use crate::base::model::Address;
+use crate::base::model::auth::Auth;
 use crate::io::net::client::{Client, ClientError};
 use crate::io::net::dial::Dialer;
 use crate::io::net::probe_link::Route;
-use crate::sentinel::Auth;
 use std::time::Duration;
 
 /// The group and sentinels that a drill runs against, with credentials.

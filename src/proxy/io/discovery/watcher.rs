@@ -3,9 +3,9 @@
 use super::query::{self, DEADLINE, Query, Report};
 use super::{Discovery, Scope};
 use crate::base::model::Address;
+use crate::base::model::auth::Auth;
 use crate::io::net::client::{Client, ClientError};
 use crate::proxy::io::Credentials;
-use crate::sentinel::Auth;
 use futures_util::FutureExt;
 use slog::{info, warn};
 use std::convert::Infallible;

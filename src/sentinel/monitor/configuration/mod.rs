@@ -4,7 +4,6 @@
 mod poll;
 pub(super) mod replication_login;
 pub(crate) mod settings;
-pub mod users;
 
 use super::info::InstanceInfo;
 use super::instances::Instance;
@@ -13,14 +12,14 @@ use super::{Monitor, probe, timers};
 use crate::base::model::Address;
 use crate::base::model::shared_state::{Revision, ServerReport, SharedState};
 use crate::base::resp::{RedisError, Reply, redis_error};
+use crate::base::session::acl::digests::Users;
+use crate::base::stdx::digest::digest;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
 use crate::sentinel::ledger::Ledger;
 use poll::Poll;
 use settings::Settings;
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, Hash};
-use users::Users;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// A larger fleet is read less often, so that the cost stays constant.
@@ -203,8 +202,4 @@ pub(crate) fn printable(text: &str) -> String {
     let mut chars = text.chars().map(|c| if c.is_control() || c == '`' { '?' } else { c });
     let start: String = chars.by_ref().take(QUOTED_CHARS_MAX).collect();
     if chars.next().is_some() { start + "..." } else { start }
-}
-
-pub(super) fn digest(value: impl Hash) -> u64 {
-    foldhash::quality::FixedState::default().hash_one(value)
 }

@@ -37,9 +37,9 @@ pub(crate) fn compare(source: &ServerConfiguration, target: &ServerConfiguration
 
 #[cfg(test)]
 mod tests {
-    use super::super::users::Users;
     use super::*;
     use crate::base::resp::Reply;
+    use crate::base::session::acl::digests::Users;
     use crate::base::stdx::time::Instant;
 
     #[test]

@@ -4,8 +4,8 @@
 
 use super::{DIAL_PACE_MAX, DIAL_PACE_MIN, healthy_ping_interval};
 use crate::base::model::Address;
+use crate::base::resp::link::LinkError;
 use crate::base::stdx::time::{Duration, Instant};
-use crate::sentinel::LinkError;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::monitor::Monitor;
 use crate::sentinel::monitor::instances::{Link, PingError};

@@ -8,6 +8,7 @@ use crate::base::model::commit_stats::CommitStats;
 use crate::base::model::info::Info;
 use crate::base::model::server_stats::{PersistenceStats, ServerStats};
 use crate::base::model::{Address, GroupId};
+use crate::base::resp::link::RequestId;
 use crate::base::resp::{RedisError, Reply};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::Action;
@@ -15,7 +16,7 @@ use crate::sentinel::ledger::{Group, Ledger};
 use crate::sentinel::monitor::hello::{on_hello_reply, on_numsub_reply};
 use crate::sentinel::monitor::info::{InstanceInfo, Role};
 use crate::sentinel::monitor::instances::{Instance, PendingRequest, PingError};
-use crate::sentinel::monitor::request::{Request, RequestId};
+use crate::sentinel::monitor::request::Request;
 use crate::sentinel::monitor::{Monitor, disks, reboot_grace};
 use std::sync::Arc;
 

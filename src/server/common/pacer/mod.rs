@@ -7,16 +7,14 @@
 //! host) falls into the same idle period. Ticks take over when there are too few idle periods, so progress
 //! never depends on them.
 //!
-//! [`Pacer`] lives in the engine. [`IdleDetector`] and [`YieldBudget`] hold the state that belongs to a single
+//! [`Pacer`] lives in the engine. [`IdleDetector`] and `YieldBudget` hold the state that belongs to a single
 //! thread, so that the thread does not need the engine lock to consult it.
 
 mod idle;
 mod scan;
-mod yielding;
 
 pub(crate) use idle::IdleDetector;
 pub(crate) use scan::ScanPacer;
-pub(crate) use yielding::YieldBudget;
 
 use crate::base::stdx::time::{Duration, Instant};
 use crate::data::store::SliceSize;

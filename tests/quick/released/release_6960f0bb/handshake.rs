@@ -7,7 +7,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use vedette::base::model::Address;
-use vedette::io::net::peer_link::{self, PeerIdentity, Secret};
+use vedette::sentinel::io::peer_link::{self, PeerIdentity, Secret};
 
 const PREFACE: &[u8] = b"\0VEDETTE-PEER/1\n";
 /// After the preface, the length and the kind. Both recorded hellos have the same length.

@@ -6,8 +6,8 @@ use crate::released::raft_log::{CLUSTER_SECRET, start_sentinel};
 use crate::released::{assert_same_bytes, copy_path};
 use std::collections::BTreeMap;
 use vedette::base::config::Secret;
-use vedette::io::disk::raft_log;
 use vedette::sentinel::Sentinel;
+use vedette::sentinel::io::raft_log;
 
 const CLUSTER_ID: &str = "2d342365b94009dfab7b04e79526c3372aab386a";
 

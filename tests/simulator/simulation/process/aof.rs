@@ -1,4 +1,4 @@
-//! The append-only file of a simulated process. The writer follows `daemon/server/aof_writer`, and the files
+//! The append-only file of a simulated process. The writer follows `server/io/aof_writer`, and the files
 //! follow `io/disk/aof`: written bytes survive a crash of the process, and only fsynced ones survive a power cut.
 
 use std::collections::VecDeque;

@@ -1,4 +1,4 @@
-//! Runs the production server core in virtual time. This is the simulator's counterpart of `daemon/server`: it
+//! Runs the production server core in virtual time. This is the simulator's counterpart of `server/io`: it
 //! executes the core's actions on a directory in memory, and turns connections into [`Effect`]s.
 //!
 //! In cluster and durability worlds, a process without an append-only file writes a snapshot when it is killed.

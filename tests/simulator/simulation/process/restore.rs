@@ -1,4 +1,4 @@
-//! The simulator's counterpart of `daemon/server/restore_worker`. Loads take virtual time.
+//! The simulator's counterpart of `server/io/restore_worker`. Loads take virtual time.
 
 use super::contents::writes_of;
 use super::{DISK_FULL, Process};

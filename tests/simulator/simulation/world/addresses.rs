@@ -6,7 +6,7 @@ use crate::simulation::data_node::Role;
 use crate::simulation::schedule::Who;
 use std::collections::BTreeMap;
 use vedette::base::model::{Address, RunId};
-use vedette::sentinel::LinkError;
+use vedette::base::resp::link::LinkError;
 use vedette::sentinel::ledger::{Group, Rule};
 
 const WITHOUT_DIRECTORY: i64 = 1;

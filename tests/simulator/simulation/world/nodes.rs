@@ -6,7 +6,7 @@ use crate::simulation::network::Host;
 use crate::simulation::values::Values;
 use vedette::base::model::Address;
 use vedette::base::resp::Reply;
-use vedette::sentinel::LinkError;
+use vedette::base::resp::link::LinkError;
 
 impl World {
     pub(super) fn at_node(&mut self, index: usize, act: impl FnOnce(&mut DataNode, u64, &mut Vec<Output>)) {

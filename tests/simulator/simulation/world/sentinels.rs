@@ -9,8 +9,9 @@ use vedette::base::config::sentinel::{MasterConfig, Mode, PeerConfig, SentinelCo
 use vedette::base::model::Address;
 use vedette::base::model::event::{Event as ModelEvent, EventKind};
 use vedette::base::resp::Reply;
+use vedette::base::resp::link::LinkError;
 use vedette::sentinel::ledger::decision::LOG_VERSION;
-use vedette::sentinel::{Action, Identity, Input, LinkError, Sentinel};
+use vedette::sentinel::{Action, Identity, Input, Sentinel};
 
 impl World {
     pub(super) fn config(&self, index: usize) -> SentinelConfig {

@@ -11,7 +11,7 @@ use crate::simulation::world::{Event, MS, World, node_address};
 use std::collections::BTreeMap;
 use vedette::base::model::Address;
 use vedette::base::model::name_check::NameCheck;
-use vedette::sentinel::LinkError;
+use vedette::base::resp::link::LinkError;
 
 /// The longest time for which a connection may outlast the correction of its DNS record.
 const CORRECTION_MAX_US: u64 = 6_000 * MS;

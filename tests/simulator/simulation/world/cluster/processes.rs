@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use vedette::base::model::RunId;
 use vedette::base::model::cluster::{ExportPhase, ServerReport};
 use vedette::base::model::info::Info;
+use vedette::base::resp::link::LinkError;
 use vedette::base::resp::{Reply, encode, reply};
 use vedette::base::stdx::time::{Instant, Now, Wall};
 use vedette::data::rdb::{Decoded, Item, Reader};
-use vedette::sentinel::LinkError;
 
 /// Client connections have this bit in their ID. Sentinel channels are small numbers.
 pub(super) const CLIENT_CONNECTION: ConnectionId = 1 << 62;

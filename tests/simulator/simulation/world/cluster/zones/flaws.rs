@@ -7,8 +7,8 @@ use crate::simulation::layout::{Layout, Servers};
 use crate::simulation::network::NetworkFault;
 use crate::simulation::world::Event;
 use vedette::base::model::Durability;
+use vedette::base::resp::link::LinkError;
 use vedette::base::stdx::Rng;
-use vedette::sentinel::LinkError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Flaw {

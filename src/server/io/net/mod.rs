@@ -1,0 +1,12 @@
+//! The data server's connections: clients, the link to its master, and the links between shards.
+
+pub(crate) mod accept;
+pub(crate) mod cluster_link;
+pub mod io_threads;
+mod rdb_pipe;
+pub mod replica_link;
+pub(crate) mod replication_login;
+pub mod server_clients;
+pub mod service;
+pub(crate) mod temp_file;
+pub mod unix;
