@@ -12,6 +12,7 @@ mod raft_log;
 mod release_34b65939;
 mod release_5c745eb9;
 mod release_6960f0bb;
+mod release_6ca0e3f4;
 mod replies;
 mod server;
 mod shared_record;
