@@ -12,6 +12,10 @@ GROUP = "mymaster"
 PASSWORD = "upgrade-test-password"
 
 
+def webhook_settings(port: int, event: str) -> dict:
+    return {"webhooks": [{"name": "hook", "url": f"http://{HOST}:{port}/", "events": [event], "allow-private": True}]}
+
+
 class Fleet:
     """Three sentinels, and three servers in each group."""
 
@@ -82,6 +86,11 @@ class Fleet:
         for sentinel in self.sentinels:
             sentinel.start(binary)
 
+    def stop_all(self):
+        masters = [self.master(group) for group in self.groups]
+        for node in [*self.sentinels, *masters, *(server for server in self.servers if server not in masters)]:
+            node.stop()
+
     def kill_all(self):
         for node in self.sentinels + self.servers + self.others:
             node.kill()
@@ -119,14 +128,14 @@ class Fleet:
         return all(self.is_group_healthy(group) for group in self.groups)
 
     def is_group_healthy(self, name):
-        master = self.master(name)
+        master, replica_count = self.master(name), len(self.groups[name]) - 1
         for sentinel in self.sentinels:
             status = self.status(sentinel)
             group = next((group for group in status["groups"] if group["name"] == name), None)
             if not status["fresh"] or not group:
                 return False
             synced = [r for r in group["replicas"] if r["in_sync_set"] and r["link_up"] and r["reachable"]]
-            if group["failover"] or len(synced) != 2 or not all(p["connected"] for p in status["peers"]):
+            if group["failover"] or len(synced) != replica_count or not all(p["connected"] for p in status["peers"]):
                 return False
             if self.master(name, sentinel) is not master:
                 return False

@@ -25,8 +25,8 @@ def check(condition, message):
 class Connection:
     """A blocking RESP2 client. Latin-1 keeps binary values intact."""
 
-    def __init__(self, port, password=None):
-        self.socket = socket.create_connection((HOST, port), timeout=REPLY_SECONDS)
+    def __init__(self, port, password=None, host=HOST):
+        self.socket = socket.create_connection((host, port), timeout=REPLY_SECONDS)
         self.reader = self.socket.makefile("rb")
         if password:
             self.call("AUTH", password)
@@ -96,10 +96,13 @@ PORTS = reserve_ports()
 class Node:
     """One process, with a port and a directory that survive its restarts."""
 
-    def __init__(self, name, directory, password=None):
-        self.name, self.port, self.password = name, next(PORTS), password
+    host = HOST
+    working_directory = None
+
+    def __init__(self, name, directory, password=None, port=None):
+        self.name, self.port, self.password = name, port or next(PORTS), password
         self.directory = directory / name
-        self.directory.mkdir()
+        self.directory.mkdir(exist_ok=True)
         self.log = directory / f"{name}.log"
         self.arguments = []
         self.binary = None
@@ -109,7 +112,9 @@ class Node:
         self.binary = binary
         with self.log.open("ab") as log:
             command = [binary, *self.arguments]
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                command, cwd=self.working_directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
 
     def check_running(self):
         status = self.process.poll() if self.process else None
@@ -129,9 +134,13 @@ class Node:
             self.process = None
 
     def call(self, *arguments):
-        with contextlib.closing(Connection(self.port, self.password)) as connection:
+        with contextlib.closing(Connection(self.port, self.password, self.host)) as connection:
             return connection.call(*arguments)
 
     def info(self):
         lines = self.call("INFO", "everything").splitlines()
         return dict(line.split(":", 1) for line in lines if ":" in line)
+
+    def is_rewriting(self):
+        info = self.info()
+        return "1" in (info["aof_rewrite_in_progress"], info["aof_rewrite_scheduled"])

@@ -8,7 +8,7 @@ import threading
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
-from .fleet import CLUSTER, GROUP, PASSWORD, ClusterFleet, Fleet
+from .fleet import CLUSTER, GROUP, PASSWORD, ClusterFleet, webhook_settings
 from .node import DEADLINE_SECONDS, HOST, PORTS, Connection, ErrorReply, Node, check
 from .proxy import Counter
 from .scenarios import SWITCHOVER_TIMEOUT, Upgrade
@@ -40,22 +40,14 @@ class RejectingReceiver(BaseHTTPRequestHandler):
         pass
 
 
-class WebhookFleet(Fleet):
-    """A group and a webhook."""
+class FullFleet(ClusterFleet):
+    """A synchronous group, a cluster and a webhook."""
+
+    group_names = (GROUP, *ClusterFleet.group_names)
 
     def __init__(self, directory, _bundled):
         self.webhook_port = next(PORTS)
         super().__init__(directory, bundled=True)
-
-    def monitored(self):
-        webhook = {"name": "hook", "url": f"http://{HOST}:{self.webhook_port}/", "events": ["+shared-state"]}
-        return super().monitored() | {"webhooks": [webhook | {"allow-private": True}]}
-
-
-class FullFleet(WebhookFleet, ClusterFleet):
-    """A synchronous group, a cluster and a webhook."""
-
-    group_names = (GROUP, *ClusterFleet.group_names)
 
     def directives_of(self, server):
         return () if server in self.groups[GROUP] else self.directives
@@ -63,7 +55,7 @@ class FullFleet(WebhookFleet, ClusterFleet):
     def monitored(self):
         settings = super().monitored()
         settings["masters"][0]["durability"] = "sync"
-        return settings
+        return settings | webhook_settings(self.webhook_port, "+shared-state")
 
     def group_of(self, _key):
         return GROUP
@@ -75,9 +67,6 @@ class ReleasedPrograms(Upgrade):
     fleet_type = FullFleet
 
     def __init__(self, directory, bundled, old, new):
-        # The first release has no clusters or synchronous groups, and rejects a status with their events.
-        if subprocess.run([old, "cluster", "--help"], capture_output=True, check=False).returncode != 0:
-            self.fleet_type = WebhookFleet
         super().__init__(directory, bundled, old, new)
         self.directory = directory
         self.addresses = [f"{HOST}:{sentinel.port}" for sentinel in self.fleet.sentinels]
@@ -110,20 +99,13 @@ class ReleasedPrograms(Upgrade):
     def run_programs(self):
         self.run_queries()
         self.run_changes()
-        if self.help("proxy"):
-            self.run_relay()
-        if "transparent" in self.help("proxy"):
-            self.run_transparent_proxies(self.programs)
-        if self.help("archive"):
-            self.run_archiver(self.programs, self.login)
+        self.run_relay()
+        self.run_transparent_proxies(self.programs)
+        self.run_archiver(self.programs, self.login)
         self.run_agent()
 
     def conclude(self):
         self.verify()
-
-    def help(self, command):
-        """Empty if the tested version lacks the command."""
-        return subprocess.run([self.programs, command, "--help"], capture_output=True, text=True, check=False).stdout
 
     def add_node(self, name, password=PASSWORD):
         self.fleet.others.append(Node(name, self.directory, password))
@@ -160,8 +142,7 @@ class ReleasedPrograms(Upgrade):
         self.run_archiver(self.new, self.login)
         self.cli("upgrade", "hold")
         fleet.wait_for("a dead letter", lambda: self.status(self.new)["webhooks"][0]["dead"])
-        if isinstance(fleet, FullFleet):
-            self.use_cluster_and_durability()
+        self.use_cluster_and_durability()
 
     def use_cluster_and_durability(self):
         self.command("config", "set", GROUP, "durability", "sync-disk")
@@ -206,7 +187,7 @@ class ReleasedPrograms(Upgrade):
         check(fleet.master("shard-1").call("GETDEL", "b") == file.name, "the key was not restored")
 
     def run_queries(self):
-        queries = [query for query in (*QUERIES, ("incident", min(self.incidents))) if self.help(query[0])]
+        queries = [*QUERIES, ("incident", min(self.incidents))]
         print(f"  run {len(queries)} queries with the {self.label(self.programs)} command line")
         for query in queries:
             self.query(self.programs, *query)
@@ -215,13 +196,10 @@ class ReleasedPrograms(Upgrade):
         self.cli("pause", GROUP, binary=self.programs)
         self.cli("resume", GROUP, binary=self.programs)
         self.switch_over()
-        if self.help("backup"):
-            self.back_up_and_restore(self.programs)
-        if self.help("cluster"):
-            self.cli("cluster", "move", CLUSTER, "--slots", "0-9", "--to", "shard-1", binary=self.programs)
-        if self.help("verify"):
-            self.cli("verify", GROUP, *self.login, binary=self.programs)
-            self.cli("config", "set", GROUP, "maxmemory", "2gb", binary=self.programs)
+        self.back_up_and_restore(self.programs)
+        self.cli("cluster", "move", CLUSTER, "--slots", "0-9", "--to", "shard-1", binary=self.programs)
+        self.cli("verify", GROUP, *self.login, binary=self.programs)
+        self.cli("config", "set", GROUP, "maxmemory", "2gb", binary=self.programs)
 
     def switch_over(self):
         print(f"  switch over with the {self.label(self.programs)} command line")
@@ -315,8 +293,6 @@ class ReleasedPrograms(Upgrade):
 
 class NewPrograms(ReleasedPrograms):
     """The new programs on an old fleet, which is how an upgrade begins."""
-
-    required_option = "--archive"
 
     @property
     def programs(self):

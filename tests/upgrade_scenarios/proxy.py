@@ -25,27 +25,17 @@ class Counter(threading.Thread):
         self.value = 0
         self.failure = None
         self.stopping = threading.Event()
-        # Held for each write, so that a scenario can limit the client to reads.
-        self.writing = threading.Lock()
 
     def run(self):
         try:
             with contextlib.closing(Connection(self.port, PASSWORD)) as connection:
                 connection.socket.settimeout(DEADLINE_SECONDS)
                 while not self.stopping.wait(0.005):
-                    value = self.increment_or_read(connection)
+                    self.value += 1
+                    value = connection.call("INCR", self.key)
                     check(value == self.value, f"got {value} instead of {self.value}")
         except (CheckFailed, ErrorReply, OSError) as error:
             self.failure = error
-
-    def increment_or_read(self, connection):
-        if not self.writing.acquire(blocking=False):
-            return int(connection.call("GET", self.key))
-        try:
-            self.value += 1
-            return connection.call("INCR", self.key)
-        finally:
-            self.writing.release()
 
     def verify_progress(self, fleet):
         target = self.value + 20
@@ -100,17 +90,9 @@ class ProxySync(ThroughProxy, RollingSync):
     """The client keeps its connection from the old servers until after a crash of an upgraded master."""
 
     def steps(self):
-        self.crash_master_between_writes()
+        self.crash_master()
         self.upgrade_all_sentinels()
         self.upgrade_servers(GROUP)
-
-    def crash_master_between_writes(self):
-        """A master before 0.2.0 keeps no completion records, so a write in doubt would close the connection."""
-        counter = self.counters.pop()
-        with counter.writing:
-            self.crash_master()
-        self.counters.append(counter)
-        self.verify()
 
 
 class ProxyCluster(ThroughProxy, RollingCluster):

@@ -17,9 +17,6 @@ FORBIDDEN_IN_LOGS = ("state differs from the leader's", "damaged", "newer than",
 
 
 class Rollback(Upgrade):
-    # The servers of the first release cannot read the data types of later ones.
-    required_option = "--durability"
-
     def __init__(self, *arguments):
         super().__init__(*arguments)
         self.held = False
@@ -50,6 +47,9 @@ class Rollback(Upgrade):
         self.restart_all(self.old)
         self.restart_all(self.new)
         self.verify_logs()
+        self.confirm()
+
+    def confirm(self):
         print("  confirm the upgrade")
         self.held = False
         self.command("upgrade", "confirm")
@@ -100,7 +100,7 @@ class Rollback(Upgrade):
         self.verify()
         for server in servers:
             server.call("BGREWRITEAOF")
-        self.fleet.wait_for("the rewrites", lambda: not any(map(is_rewriting, servers)))
+        self.fleet.wait_for("the rewrites", lambda: not any(server.is_rewriting() for server in servers))
         self.samples.write(self.master(), "incremental")
         self.verify()
         for server in servers:
@@ -181,8 +181,3 @@ class RollbackReleased(Rollback):
         fleet.wait_for("the same roles", lambda: master.info()["connected_slaves"] == "2")
         check(master.info()["role"] == "master", f"{master.name} lost its role")
         self.verify_logs()
-
-
-def is_rewriting(server):
-    info = server.info()
-    return "1" in (info["aof_rewrite_in_progress"], info["aof_rewrite_scheduled"])

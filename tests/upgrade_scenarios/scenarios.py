@@ -10,8 +10,6 @@ from .writer import Writer
 # Each differs from the configuration file, so a lost setting is visible.
 SETTINGS = {"parallel-syncs": "2", "failover-timeout": "61000", "down-after-milliseconds": "8000"}
 SWITCHOVER_TIMEOUT = ("--timeout", "30000")
-GROUP_ID_LEVEL = 6
-SHARED_USERS_LEVEL = 8
 
 
 class Upgrade:
@@ -20,8 +18,6 @@ class Upgrade:
     fleet_type = Fleet
     tags = ("key",)
     uses_wait = True
-    # Two releases report the same version, so a feature is recognized by its option of `vedette up`.
-    required_option = None
 
     def __init__(self, directory, bundled, old, new):
         self.fleet, self.old, self.new = self.fleet_type(directory, bundled), old, new
@@ -60,12 +56,15 @@ class Upgrade:
         for group in fleet.groups:
             for name, value in {"auth-pass": PASSWORD, **SETTINGS}.items():
                 self.set_option(first, group, name, value)
-        self.old_level = fleet.log_version(first)
+        self.old_level = self.first_level()
         # Until `sync` is in force, a reply does not confirm a write.
         fleet.wait_for("a healthy fleet", fleet.is_healthy)
         for writer in self.writers:
             writer.start()
         self.verify()
+
+    def first_level(self):
+        return self.fleet.log_version(self.fleet.sentinels[0])
 
     def set_option(self, sentinel, group, name, value):
         self.fleet.wait_for(f"SET {name}", lambda: sentinel.call("SENTINEL", "SET", group, name, value))
@@ -82,8 +81,11 @@ class Upgrade:
         self.incidents = fleet.incidents(fleet.sentinels[0])
         if self.sentinels_running(self.old):
             self.verify_level_is_unchanged()
-        if fleet.bundled and self.old_level >= SHARED_USERS_LEVEL:
+        if self.shares_users():
             self.replace_shared_user()
+
+    def shares_users(self):
+        return self.fleet.bundled
 
     def replace_shared_user(self):
         """Checks that every server still has only the last user, and replaces it through another server each time."""
@@ -137,7 +139,7 @@ class Upgrade:
 
         fleet.wait_for(f"feature level {level}", reached)
         print(f"  the feature level was {self.old_level}, and is {level}")
-        if fleet.bundled and level >= GROUP_ID_LEVEL:
+        if fleet.bundled:
             fleet.wait_for("one id per group", lambda: all(map(share_an_id, fleet.groups.values())))
             print("  all servers of a group have the same group id")
 
@@ -187,15 +189,9 @@ class Upgrade:
     def upgrade(self, node):
         self.restart(node, self.new)
 
-    def stop_all(self):
-        fleet = self.fleet
-        masters = [fleet.master(group) for group in fleet.groups]
-        for node in [*fleet.sentinels, *masters, *(server for server in fleet.servers if server not in masters)]:
-            node.stop()
-
     def restart_all(self, binary):
         print(f"  stop everything, start the {self.label(binary)} version")
-        self.stop_all()
+        self.fleet.stop_all()
         self.fleet.start_all(binary)
         self.verify()
 
@@ -256,7 +252,6 @@ class RollingSync(Upgrade):
 
     fleet_type = SyncFleet
     uses_wait = False
-    required_option = "--durability"
 
     def steps(self):
         self.upgrade_sentinels(self.fail_over_under)
@@ -272,7 +267,6 @@ class RollingCluster(Upgrade):
     # Slot 3300 moves. Slots 7365 and 15495 stay, so that each shard always takes writes.
     tags = ("b", "c", "a")
     moving_slots = "3000-3999"
-    required_option = "--shards"
 
     def steps(self):
         self.upgrade_sentinels(self.move_under)
