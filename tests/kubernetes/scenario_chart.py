@@ -184,6 +184,15 @@ def main():
     }.items():
         refused(reason, "helm", "upgrade", "db", CHART, f"--set={value}")
 
+    step("refusing an upgrade from a chart before 0.4.0")
+    relabel = ("kubectl", "label", "--overwrite", "statefulset", "db-vedette-sentinel")
+    for version in ("0.1.0", "0.3.0"):
+        run(*relabel, f"helm.sh/chart=vedette-{version}")
+        refused(f"has chart {version}", "helm", "upgrade", "db", CHART)
+    for version in ("0.4.0", "0.4.0-rc.1", "0.10.0_build.1"):
+        run(*relabel, f"helm.sh/chart=vedette-{version}")
+        run("helm", "upgrade", "db", CHART, "--dry-run=server")
+
     step("reinstalling")
     passwords = ("kubectl", "get", "secret", "db-vedette-auth", "-o", "jsonpath={.data}")
     before = run(*passwords)

@@ -15,35 +15,39 @@ def install_released(release):
     root, config = release.kubelet.image
     shutil.copytree(root, WORK / "released-image", symlinks=True)
     shutil.copy(os.environ["RELEASED_BIN"], WORK / "released-image/usr/bin/vedette")
-    release.kubelet.other_images["vedette:0.1.0"] = (WORK / "released-image", config)
+    version = run(os.environ["RELEASED_BIN"], "--version").split()[1]
+    release.kubelet.other_images[f"vedette:{version}"] = (WORK / "released-image", config)
     tree = f"{os.environ['RELEASED_COMMIT']}:{CHART.relative_to(ROOT)}"
     run("git", "-C", ROOT, "archive", "--prefix=vedette/", f"--output={WORK}/released.tgz", tree)
     release.chart = WORK / "released.tgz"
     release.apply()
     release.chart = CHART
+    return version
 
 
 def main():
     release = Release("proxy.replicas=1")
-    install_released(release)
+    version = install_released(release)
+    level = release.json("status")["feature_level"]
     password = release.secret("vedette-auth", "data.pass")
     writer = Writer(MASTER, password=password)
     writer.verify()
 
     step("upgrading with a held feature level")
-    run("helm", "upgrade", "vedette", CHART, "--reuse-values", "--set=sentinel.featureLevelMax=7", *WAIT)
+    run("helm", "upgrade", "vedette", CHART, "--reuse-values", f"--set=sentinel.featureLevelMax={level}", *WAIT)
     release.wait_until_healthy()
     writer.verify()
-    assert release.json("status")["feature_level"] == 7
+    assert release.json("status")["feature_level"] == level
+    assert release.json("status")["version"] != version
     release.roll_back(1)
     writer.verify()
-    assert release.json("status")["version"] == "0.1.0"
+    assert release.json("status")["version"] == version
 
     release.apply("tls.enabled=true", "tls.step=add")
     writer.verify()
     release.apply("tls.step=use")
     writer.verify()
-    assert release.json("status")["feature_level"] > 7
+    assert release.json("status")["version"] != version
     assert run("kubectl", "get", "configmaps", "-o", "name").split() == ["configmap/vedette-layout"]
     release.expect_refusal("plaintext client", release.helm_command("tls.step=finish"))
 

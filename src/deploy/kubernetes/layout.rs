@@ -43,7 +43,7 @@ impl Layout {
         Self::parse(&std::env::var("POD_LAYOUT").unwrap_or_default())
     }
 
-    /// The layout of the manifests that were applied last. `None` before an installation, and with chart 0.1.0.
+    /// The layout of the manifests that were applied last. `None` before an installation.
     pub(super) fn applied() -> Result<Option<Self>, Failure> {
         match std::fs::read_to_string(APPLIED_FILE) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),

@@ -1,22 +1,17 @@
 {{- /* Refuses upgrades that would lose data or the sentinels' majority. Renders no resource. */}}
 {{- $name := include "vedette.fullname" . }}
+{{- /* A rolling update would mix processes that refuse each other. Every version of the chart has this StatefulSet. */}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-sentinel" $name) }}
+  {{- $installed := dig "metadata" "labels" "helm.sh/chart" "" . | regexFind "[0-9]+\\.[0-9]+\\.[0-9]+" }}
+  {{- if and $installed (semverCompare "<0.4.0" $installed) }}
+    {{- fail (printf "this release has chart %s, whose pods cannot run beside the new ones; first upgrade to the chart and image of 0.4.0 and run `vedette upgrade confirm`, then upgrade again (see docs/containers.md#rolling-updates)" $installed) }}
+  {{- end }}
+{{- end }}
 {{- $durability := get .Values.group.settings "durability" | default "async" }}
 {{- $next := include "vedette.layout" . | fromJson }}
 {{- $live := dict }}
 {{- with (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-layout" $name)).data }}
   {{- $live = get . "layout.json" | fromJson }}
-{{- else }}
-  {{- /* Chart 0.1.0 has no layout. */}}
-  {{- with (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-sentinel" $name)).data }}
-    {{- $file := get . "sentinel.yaml" | fromYaml }}
-    {{- range $file.masters }}
-      {{- $_ := set . "hosts" (append .replicas .address) }}
-    {{- end }}
-    {{- $live = dict "groups" $file.masters "peers" $file.peers "tlsStep" (ternary "finish" "off" (hasKey $file "tls-port")) }}
-    {{- range $file.clusters }}
-      {{- $_ := set $live "cluster" .name }}
-    {{- end }}
-  {{- end }}
 {{- end }}
 {{- if $live }}
   {{- if ne (empty $live.cluster) (empty $next.cluster) }}
