@@ -19,7 +19,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The upgrade tests build earlier releases.
+          # The upgrade tests build the last release.
           fetch-depth: 0
       # For Redis 8.8, Valkey 9.1 and MinIO.
       - uses: mamba-org/setup-micromamba@v2

@@ -23,7 +23,7 @@ class AsDocumentedUsers(ReleasedPrograms):
         # No process runs an old version.
         self.old = None
         self.rules = rules
-        self.users = {name: tasks for name, tasks in self.tasks_of_users().items() if self.has(tasks[-1])}
+        self.users = self.tasks_of_users()
         for server in self.fleet.servers:
             self.add_users(server, self.users)
         for sentinel in self.fleet.sentinels:
@@ -33,10 +33,6 @@ class AsDocumentedUsers(ReleasedPrograms):
     def programs(self):
         return self.new
 
-    def has(self, task):
-        """False for a feature that is newer than the release."""
-        return (task, SERVERS) in self.rules
-
     def rules_of(self, tasks, place):
         return [rule for task in tasks for rule in self.rules.get((task, place), ())]
 
@@ -45,7 +41,7 @@ class AsDocumentedUsers(ReleasedPrograms):
 
     def add_users(self, server, users):
         lines = [f"user {self.user(name, self.rules_of(tasks, SERVERS))}" for name, tasks in users.items()]
-        comparison = ["Verify, stock servers", "Migrate a group"] if self.has("Migrate a group") else []
+        comparison = ["Verify, stock servers", "Migrate a group"]
         lines.append(f"user {self.user('migrate', [*MIGRATE_BASE, *self.rules_of(comparison, SERVERS)])}")
         with server.arguments[-1].open("a") as config:
             config.write("\n".join([*lines, "masteruser replication", "enable-debug-command local", ""]))
@@ -139,9 +135,8 @@ class OnBundledServers(AsDocumentedUsers):
         """Uses the cluster, because a restore of the group would remove confirmed writes."""
         self.restore_as(CLUSTER, "shard-1", "restore")
         check(self.restore_as(CLUSTER, "shard-1", "restore-atomic")["atomic"], "the restore was not atomic")
-        if "restore-shared" in self.users:
-            self.restore_as(CLUSTER, "shard-1", "restore-shared", "--restore-users")
-            check("shop" in self.fleet.master("shard-1").call("ACL", "USERS"), "the user was not restored")
+        self.restore_as(CLUSTER, "shard-1", "restore-shared", "--restore-users")
+        check("shop" in self.fleet.master("shard-1").call("ACL", "USERS"), "the user was not restored")
 
     def verify_and_repair(self):
         self.report("verify", "verify", GROUP)

@@ -1,10 +1,8 @@
-"""Replaces every host of a group that release 6960f0bb generated, after rotations, edits and failovers."""
+"""Replaces every host of a group that the last release generated, after rotations, edits and failovers."""
 
 import shutil
-import subprocess
-import sys
 
-from harness import ROOT, Fleet, blocks
+from harness import Fleet, blocks, previous_program
 from hosts import (
     PAGE,
     assert_refused,
@@ -17,17 +15,11 @@ from hosts import (
 )
 from rotation import Application, change_data_password
 
-# That release did not write the directive.
-OF_ORIGINAL_HOSTS = ["require-supervision"]
-
-released = subprocess.run([ROOT / "tests/tools/released-binary", "6960f0bb"], stdout=subprocess.PIPE, text=True, check=False)
-if released.returncode == 3:
-    sys.exit("this checkout does not have the commit 6960f0bb; run `git fetch --unshallow`")
-released.check_returncode()
+RELEASED = previous_program()
 
 with Fleet(spare=3) as fleet:
     first, second, third, fourth, fifth, sixth = fleet.machines
-    shutil.copy(released.stdout.strip(), fleet.shared / "released")
+    shutil.copy(RELEASED, fleet.shared / "released")
     fleet.install("--tls", program="/mnt/shared/released")
     with Application(fleet) as application:
         change_data_password(fleet, application)
@@ -39,6 +31,8 @@ with Fleet(spare=3) as fleet:
             application.configure(ca=first.read("/etc/vedette/tls/ca.crt"))
         for host in fleet.hosts:
             host.run("cd /etc/vedette; echo 'hz 20' > tuning.inc; echo include $PWD/tuning.inc >> server-6379.conf")
+            # A new host must get the fleet's lines, and not those that `vedette init` would write.
+            host.run("sed -i '/^redis-compatibility /d' /etc/vedette/server-6379.conf")
         first.run("scp -r vedette-fleet 10.0.0.3:; scp -r vedette-fleet 10.0.0.6:")
         assert_refused(sixth, "add 10.0.0.4", "run the command there with sudo")
         assert_refused(third, "add 10.0.0.2", "already a host")
@@ -53,13 +47,13 @@ with Fleet(spare=3) as fleet:
         with application.outage():
             cut_power(fleet, first)
             install(fleet, third, steps, fourth)
-        assert_settled(fleet, voters=3, expected=OF_ORIGINAL_HOSTS)
+        assert_settled(fleet, voters=3)
 
         with application.outage():
             steps = third.run("vedette host replace 10.0.0.2 10.0.0.5")
             dismiss(fleet, install(fleet, third, steps, fifth), second)
         assert "+sync-set" in third.journal(10000) and "+sync-quorum-raised" not in third.journal(10000)
-        assert_settled(fleet, voters=3, expected=OF_ORIGINAL_HOSTS)
+        assert_settled(fleet, voters=3)
 
         print("The last original host loses its directories. Its files name no other current host.")
         with application.outage():
@@ -67,7 +61,7 @@ with Fleet(spare=3) as fleet:
             fleet.wait_until_healthy()
             third.run("systemctl stop vedette-server@6379; rm -r /var/lib/vedette/server-6379/*")
             third.power_on()
-        assert_settled(fleet, voters=3, expected=OF_ORIGINAL_HOSTS)
+        assert_settled(fleet, voters=3)
 
         third.run("scp -r vedette-fleet 10.0.0.4:")
         with application.outage():

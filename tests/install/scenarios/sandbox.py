@@ -127,24 +127,6 @@ def run_agent(host):
     wait_until("the agent pauses writes", lambda: host.attempt("timeout 1 redis-cli -p 6400 SET a 1").returncode == 124)
 
 
-def keep_old_units(fleet):
-    """A host may keep the units of 0.3.0, which hide most of /proc."""
-    for host in fleet.hosts:
-        for daemon in ("server", "sentinel", "proxy"):
-            host.run(f"mkdir -p /etc/systemd/system/vedette-{daemon}@.service.d", quiet=True)
-            host.write(f"/etc/systemd/system/vedette-{daemon}@.service.d/old.conf", "[Service]\nProcSubset=pid\n")
-        host.run("systemctl daemon-reload")
-        host.power_on()
-
-    def has_recovered():
-        """All archivers were stopped, so the archive has a gap."""
-        reply = fleet.hosts[0].attempt("vedette status --json").stdout
-        status = json.loads(reply or "{}")
-        return "groups" in status and {problem["kind"] for problem in status.get("problems", [])} <= {"archive-gap"}
-
-    wait_until("the fleet has recovered", has_recovered)
-
-
 BEGAN = time.time()
 subprocess.run([ROOT / "tests/tools/install-packages", "curl", "redis-server", "strace"], check=True)
 with Fleet() as fleet:
@@ -168,8 +150,4 @@ with Fleet() as fleet:
         tracer.wait()
     found = sorted(set().union(*map(denials, fleet.hosts)))
     assert not found, "the sandbox denies what the daemons use:\n" + "\n".join(found)
-
-    keep_old_units(fleet)
-    restore(fleet, master_host(fleet))
-    start_times += scrape(first)
     assert all(BEGAN - 5 < started < time.time() + 5 for started in start_times), start_times
