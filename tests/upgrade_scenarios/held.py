@@ -61,6 +61,8 @@ class Held(Rollback):
 
     def set_up(self) -> None:
         self.fleet.set_level_max(self.level)
+        # The status shows that limit as a hold too.
+        self.held = True
         super().set_up()
         self.hold()
         if not self.keeps_level_max:
