@@ -11,7 +11,7 @@ use crate::base::resp::{RedisError, Reply, redis_error};
 use crate::client::interrupt::Interrupt;
 use crate::client::output::cluster::with_shell_commands;
 use crate::client::progress::note;
-use crate::client::sentinel::client::Client;
+use crate::client::sentinel::client::{Client, require_supported};
 use crate::client::sentinel::options::Target;
 use crate::client::{Failure, SentinelOptions};
 use std::time::{Duration, Instant};
@@ -141,7 +141,13 @@ impl FleetClient {
 
     /// The status of one sentinel, even without quorum contact. The next call then prefers one that has it.
     pub(crate) fn status_once(&mut self) -> Result<Status, Failure> {
-        let status = self.with_client(Client::status)?;
+        let status = self.with_client(Client::status_of_any_release)?;
+        self.accept_status(status)
+    }
+
+    /// Fails if the sentinel is too old, which no retry changes.
+    fn accept_status(&mut self, status: Status) -> Result<Status, Failure> {
+        let status = require_supported(self.address(), status).inspect_err(|_| self.use_next_sentinel())?;
         if self.learns_peers {
             self.target.learn_peers(&status);
         }
@@ -155,12 +161,13 @@ impl FleetClient {
     pub(crate) fn status(&mut self) -> Result<Status, Failure> {
         let since = Instant::now();
         loop {
-            let failure = match self.status_once() {
-                Ok(status) if status.fresh && status.raft_applied >= self.applied => {
-                    self.applied = status.raft_applied;
-                    return Ok(status);
-                }
-                Ok(_) => {
+            let failure = match self.with_client(Client::status_of_any_release) {
+                Ok(status) => {
+                    let status = self.accept_status(status)?;
+                    if status.fresh && status.raft_applied >= self.applied {
+                        self.applied = status.raft_applied;
+                        return Ok(status);
+                    }
                     let problem =
                         format!("the sentinel at {} has no contact with a majority", self.address());
                     self.use_next_sentinel();
@@ -440,6 +447,15 @@ mod tests {
         assert_eq!(session.status_once().unwrap().node, 1);
         assert!(session.status_once().is_err(), "it is gone");
         assert_eq!(session.status_once().unwrap().node, 2);
+    }
+
+    #[test]
+    fn a_sentinel_that_is_too_old_is_refused_without_a_retry() {
+        let status = Status { version: "0.3.0".into(), fresh: true, ..Status::default() };
+        let address = sentinel(vec![bulk(&serde_json::to_string(&status).unwrap())]);
+        let failure = session(&address).status().unwrap_err();
+        assert!(failure.message.starts_with(&format!("the sentinel at {address} runs vedette 0.3.0")));
+        assert!(failure.message.ends_with(crate::base::model::upgrade::UPGRADE_PATHS), "{failure:?}");
     }
 
     #[test]

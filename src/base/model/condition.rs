@@ -11,6 +11,8 @@ pub(crate) const DIFFERENT_DATA: &str = "had different data in the last verifica
 /// The text of that condition once an operator has decided which side is right.
 pub(crate) const CHOSEN_DATA: &str =
     "an operator promoted the master, and replicas still hold different data";
+/// The condition that names the bundled servers whose release is too old.
+pub(crate) const SERVER_VERSION: &str = "server-version";
 /// The condition that a master lacks while an operator may choose its modified data.
 pub(crate) const UNMODIFIED_MASTER: &str = "unmodified-master";
 /// The condition that a group lacks while its servers belong to a cluster that the sentinels do not know.

@@ -74,6 +74,9 @@ pub struct Status {
     /// The sentinels that a recovery dropped and that have no replacement yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreplaced_sentinels: Vec<NodeId>,
+    /// The running sentinels that this one refuses because of their release.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub too_old_sentinels: Vec<NodeId>,
     /// The other sentinels whose hosts are in maintenance. Only within the sentinel.
     #[serde(skip)]
     pub sentinels_in_maintenance: Vec<NodeId>,

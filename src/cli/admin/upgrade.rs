@@ -1,20 +1,17 @@
 //! `vedette upgrade`: holds the feature level so that an upgrade can be undone, and confirms the upgrade.
 //!
-//! `hold` and `status` also work while the sentinels still run an earlier release.
+//! `hold` and `status` also work while the sentinels still run the previous release.
 
 use crate::base::model::status::Status;
-use crate::base::model::upgrade::{FIRST_LEVEL, HOLD_TIMER, HOLD_TIMER_MS, NEWEST_LEVEL};
+use crate::base::model::upgrade::{NEWEST_LEVEL, OLDEST_RELEASE, UPGRADE_PATHS, is_too_old};
 use crate::base::model::{Address, NodeId};
-use crate::base::resp::Reply;
-use crate::client::fleet::FleetClient;
+use crate::client::fleet::{FleetClient, list};
 use crate::client::interrupt::Interrupt;
 use crate::client::output::render;
 use crate::client::{Failure, SentinelOptions, print_result};
 use serde::Serialize;
 use std::time::Duration;
 
-/// The version of both releases that have no `SENTINEL UPGRADE`.
-const LEGACY_VERSION: &str = "0.1.0";
 /// How long a follower may take to apply a committed entry.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -82,14 +79,16 @@ pub(in crate::cli) fn run(options: &UpgradeOptions) -> Result<(), Failure> {
 
 fn hold(session: &mut FleetClient) -> Result<Report, Failure> {
     let before = session.status()?;
-    // The session may move on to any sentinel.
-    if before.peer_versions.values().chain([&before.version]).any(|version| version == LEGACY_VERSION) {
-        session.request(&["SENTINEL", "DEBUG", HOLD_TIMER, &HOLD_TIMER_MS.to_string()])?;
-    } else {
-        session.request(&["SENTINEL", "UPGRADE", "HOLD"])?;
+    let too_old = too_old_processes(&before);
+    if !too_old.is_empty() {
+        return Err(Failure::new(format!(
+            "nothing was changed, because these run a release before {OLDEST_RELEASE}: {}. {UPGRADE_PATHS}",
+            list(too_old.iter().map(String::as_str))
+        )));
     }
+    session.request(&["SENTINEL", "UPGRADE", "HOLD"])?;
     let report = wait_until_applied(session, true)?;
-    if report.feature_level > level_of(&before) {
+    if report.feature_level > before.feature_level {
         return Err(Failure::new(format!(
             "the feature level rose to {} before the hold took effect, so this upgrade cannot be undone; end the \
              hold with `{}`",
@@ -98,6 +97,20 @@ fn hold(session: &mut FleetClient) -> Result<Report, Failure> {
         )));
     }
     Ok(report)
+}
+
+/// The sentinels and servers whose last known version cannot run beside this release.
+fn too_old_processes(status: &Status) -> Vec<String> {
+    let sentinels = status.peers.iter().filter(|peer| {
+        status.too_old_sentinels.contains(&peer.id)
+            || status.sentinel_version(peer.id).is_some_and(is_too_old)
+    });
+    let servers = status.groups.iter().flat_map(|group| group.servers()).filter(|server| {
+        let software = server.stats.as_ref().and_then(|stats| stats.software.as_ref());
+        software.is_some_and(|software| software.name == "vedette" && is_too_old(&software.version))
+    });
+    let sentinels = sentinels.map(|peer| format!("sentinel {}", peer.id));
+    sentinels.chain(servers.map(|server| format!("server {}", server.address))).collect()
 }
 
 fn wait_until_applied(session: &mut FleetClient, held: bool) -> Result<Report, Failure> {
@@ -111,25 +124,9 @@ fn wait_until_applied(session: &mut FleetClient, held: bool) -> Result<Report, F
     }
 }
 
-/// The first release reports no level.
-fn level_of(status: &Status) -> u16 {
-    status.feature_level.max(FIRST_LEVEL)
-}
-
-/// An earlier release stores a hold without reporting it in its status.
-fn has_hold_timer(session: &mut FleetClient) -> Result<bool, Failure> {
-    let timers = session.call(&["SENTINEL", "DEBUG"])?;
-    let words: Vec<&str> = timers.as_array().unwrap_or_default().iter().filter_map(Reply::as_str).collect();
-    Ok(words
-        .windows(2)
-        .any(|pair| pair[0].eq_ignore_ascii_case(HOLD_TIMER) && pair[1].parse() == Ok(HOLD_TIMER_MS)))
-}
-
 impl Report {
     fn fetch(session: &mut FleetClient) -> Result<Self, Failure> {
         let status = session.status()?;
-        let held =
-            status.feature_level_held || (status.version == LEGACY_VERSION && has_hold_timer(session)?);
         let peers = status.peers.iter().filter(|peer| peer.id != status.node);
         let mut sentinels: Vec<SentinelVersion> = peers
             .map(|peer| (peer.id, &peer.address, peer.connected))
@@ -159,9 +156,9 @@ impl Report {
             }));
         }
         Ok(Report {
-            feature_level: level_of(&status),
+            feature_level: status.feature_level,
             supported_level: NEWEST_LEVEL,
-            held,
+            held: status.feature_level_held,
             sentinels,
             servers,
         })

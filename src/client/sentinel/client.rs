@@ -6,6 +6,7 @@ use super::options::Target;
 use crate::base::model::Address;
 use crate::base::model::message::Message;
 use crate::base::model::status::Status;
+use crate::base::model::upgrade::{self, OLDEST_RELEASE, UPGRADE_PATHS};
 use crate::base::resp::{RedisError, Reply};
 use crate::client::{Failure, SentinelOptions};
 use crate::io::net::blocking::{BlockingClient, CallError};
@@ -143,6 +144,12 @@ impl Client {
 
     /// The fleet as this sentinel sees it.
     pub(crate) fn status(&mut self) -> Result<Status, Failure> {
+        let status = self.status_of_any_release()?;
+        require_supported(&self.address, status)
+    }
+
+    /// The caller must pass the result through [`require_supported`].
+    pub(crate) fn status_of_any_release(&mut self) -> Result<Status, Failure> {
         self.call_json(STATUS, "a status")
     }
 
@@ -151,7 +158,9 @@ impl Client {
         match self.call_raw(STATUS)? {
             Reply::Error(error) if RedisError::of(&error) == RedisError::NoPerm => Ok(None),
             Reply::Error(error) => Err(self.error_reply(&error, STATUS)),
-            reply => parse_json(&self.address, &reply, "a status").map(Some),
+            reply => {
+                require_supported(&self.address, parse_json(&self.address, &reply, "a status")?).map(Some)
+            }
         }
     }
 
@@ -259,6 +268,17 @@ impl Client {
             "the sentinel at {} refused the {command} command: {error}{remedy}",
             self.address
         ))
+    }
+}
+
+/// Refuses the status of a sentinel that is too old, because it lacks facts that the commands rely on.
+pub(crate) fn require_supported(sender: &Address, status: Status) -> Result<Status, Failure> {
+    match upgrade::is_too_old(&status.version) {
+        true => Err(Failure::new(format!(
+            "the sentinel at {sender} runs vedette {}, and this program needs {OLDEST_RELEASE} or later. {UPGRADE_PATHS}",
+            status.version
+        ))),
+        false => Ok(status),
     }
 }
 

@@ -143,6 +143,7 @@ pub(crate) fn healthy() -> Status {
     Status {
         tolerance: None,
         unreplaced_sentinels: Vec::new(),
+        too_old_sentinels: Vec::new(),
         sentinels_in_maintenance: Vec::new(),
         cluster_warnings: Default::default(),
         config_path: None,

@@ -5,9 +5,10 @@
 
 use super::state_view::distinct_replicas;
 use crate::base::model::condition::{
-    CHOSEN_DATA, IDENTICAL_DATA, MissingCondition, SUPERVISED_CLUSTER, UNMODIFIED_MASTER,
+    CHOSEN_DATA, IDENTICAL_DATA, MissingCondition, SERVER_VERSION, SUPERVISED_CLUSTER, UNMODIFIED_MASTER,
 };
 use crate::base::model::remedy::{Action, Step};
+use crate::base::model::upgrade::{OLDEST_RELEASE, UPGRADE_PATHS};
 use crate::base::model::{Address, Durability};
 use crate::base::stdx::time::Instant;
 use crate::sentinel::failover::modified_master;
@@ -29,6 +30,7 @@ type Check = fn(&Facts<'_>) -> Option<MissingCondition>;
 const CHECKS: &[Check] = &[
     |facts| super::slow_master::condition(facts.group),
     current_info,
+    server_version,
     identical_data,
     scheduled_verify,
     durability_committed,
@@ -38,7 +40,6 @@ const CHECKS: &[Check] = &[
     persistence,
     full_quorum,
     require_supervision,
-    supervision_reported,
     unmodified_master,
     unmodified_replicas,
     identified_master,
@@ -132,6 +133,13 @@ fn current_info(facts: &Facts<'_>) -> Option<MissingCondition> {
     let problem = "a server's reply to INFO cannot be read, so its role and its replicas are not known";
     let remedy = configure("Allow the sentinels' user to run INFO, or put its new name in rename-commands");
     Some(MissingCondition { critical: true, ..facts.lacks("current-info", "P6", servers, problem, [remedy]) })
+}
+
+fn server_version(facts: &Facts<'_>) -> Option<MissingCondition> {
+    let servers = facts.servers_with(InstanceInfo::is_too_old)?;
+    let problem = format!("a server runs a release before {OLDEST_RELEASE}, so it is never promoted");
+    let condition = facts.lacks(SERVER_VERSION, "P14", servers, &problem, [configure(UPGRADE_PATHS)]);
+    Some(MissingCondition { critical: true, ..condition })
 }
 
 fn identical_data(facts: &Facts<'_>) -> Option<MissingCondition> {
@@ -301,19 +309,6 @@ fn require_supervision(facts: &Facts<'_>) -> Option<MissingCondition> {
         "a server that restarts without its directory would acknowledge writes that are then lost",
         [configure("Add `require-supervision yes` to its file and apply it with CONFIG SET")],
     ))
-}
-
-/// Only a warning, because the directive may be set, and a rolling upgrade waits for a healthy group.
-fn supervision_reported(facts: &Facts<'_>) -> Option<MissingCondition> {
-    let servers = facts.servers_with(|info| {
-        facts.is_synchronous()
-            && info.bundled.as_ref().is_some_and(|server| server.requires_supervision.is_none())
-    })?;
-    let problem = "an older release does not report whether `require-supervision` is on";
-    Some(MissingCondition {
-        critical: false,
-        ..facts.lacks("supervision-reported", "P12", servers, problem, [configure("Upgrade it")])
-    })
 }
 
 fn unmodified_master(facts: &Facts<'_>) -> Option<MissingCondition> {

@@ -98,6 +98,7 @@ pub(crate) fn sentinels_status(state: &StateView<'_>, now: Now) -> Status {
                 learner: true,
             }))
             .collect(),
+        too_old_sentinels: node.peers.too_old(mono).collect(),
         peer_versions: node
             .peers
             .iter()

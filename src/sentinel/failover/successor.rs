@@ -3,6 +3,7 @@
 
 use super::loss;
 use crate::base::model::incident::format_byte_count;
+use crate::base::model::upgrade::OLDEST_RELEASE;
 use crate::base::model::{Address, Offset};
 use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::frozen::FrozenReplica;
@@ -133,7 +134,7 @@ pub fn may_stay(group: &Group, master: &FrozenReplica, frozen: &BTreeMap<Address
 
 /// Whether the server can be the group's master if an operator names it.
 pub(super) fn may_be_forced(group: &Group, server: &FrozenReplica) -> bool {
-    !lacks_cluster_mode(group, server) && server.lacks_durability(group).is_none()
+    !server.is_too_old && !lacks_cluster_mode(group, server) && server.lacks_durability(group).is_none()
 }
 
 fn lacks_cluster_mode(group: &Group, server: &FrozenReplica) -> bool {
@@ -142,6 +143,9 @@ fn lacks_cluster_mode(group: &Group, server: &FrozenReplica) -> bool {
 
 /// Why this replica is never chosen automatically, regardless of its offset.
 pub fn ineligible_reason(group: &Group, address: &Address, frozen: &FrozenReplica) -> Option<String> {
+    if frozen.is_too_old {
+        return Some(format!("runs a release before {OLDEST_RELEASE}"));
+    }
     if frozen.priority == 0 {
         return Some("replica-priority 0".to_owned());
     }

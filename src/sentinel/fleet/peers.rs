@@ -11,13 +11,13 @@ use crate::base::model::software::is_version;
 use crate::base::model::{Address, NodeId, RunId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::consensus::Members;
-use crate::sentinel::ledger::{LAST_COPY_LEVEL, Ledger};
+use crate::sentinel::ledger::Ledger;
 use crate::sentinel::monitor::peer_reports::{Peer, View};
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
-/// The version of every release that does not send its version to peers.
-const UNREPORTED_VERSION: &str = "0.1.0";
+/// How long a refused peer counts as running. Both sides dial about once per second.
+const REFUSAL_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// What a peer reported when its link came up.
 pub(crate) struct Handshake {
@@ -33,6 +33,8 @@ pub(crate) struct Peers {
     peers: BTreeMap<NodeId, Peer>,
     /// Those of this sentinel, and of the connected peers that have reported theirs.
     settings: BTreeMap<NodeId, LocalSettings>,
+    /// When each sentinel was last refused because of its release.
+    too_old: BTreeMap<NodeId, Instant>,
 }
 
 impl Deref for Peers {
@@ -49,7 +51,19 @@ impl Peers {
         let others = config.peers.iter().filter(|peer| peer.id != config.id);
         let peers =
             others.map(|peer| (peer.id, Peer { address: Some(peer.address.clone()), ..Peer::default() }));
-        Peers { peers: peers.collect(), settings: BTreeMap::from([(config.id, LocalSettings::new(config))]) }
+        let settings = BTreeMap::from([(config.id, LocalSettings::new(config))]);
+        Peers { peers: peers.collect(), settings, too_old: BTreeMap::new() }
+    }
+
+    /// Records a refusal because of the peer's release. Returns false if it repeats a recent one.
+    pub(crate) fn record_too_old(&mut self, now: Instant, id: NodeId) -> bool {
+        self.too_old.retain(|_, at| now.since(*at) < REFUSAL_AGE_MAX);
+        self.too_old.insert(id, now).is_none()
+    }
+
+    /// The running sentinels that are refused because of their release.
+    pub(crate) fn too_old(&self, now: Instant) -> impl Iterator<Item = NodeId> {
+        self.too_old.iter().filter(move |(_, at)| now.since(**at) < REFUSAL_AGE_MAX).map(|(id, _)| *id)
     }
 
     /// Records a new link. Returns false if the peer is rejected.
@@ -62,6 +76,7 @@ impl Peers {
     ) -> bool {
         let Handshake { uuid, run_id, address, log_version } = handshake;
         self.settings.remove(&id);
+        self.too_old.remove(&id);
         let announced = address.clone();
         let address = ledger.address_override(id).or(address);
         let bound = ledger.voters.get(&id).map(|voter| voter.uuid.as_str());
@@ -70,7 +85,7 @@ impl Peers {
         let members = &ledger.membership.members;
         let peer = self.peers.entry(id).or_default();
         peer.log_version = log_version;
-        peer.version = (log_version < LAST_COPY_LEVEL).then(|| UNREPORTED_VERSION.to_owned());
+        peer.version = None;
         peer.learner |= !members.is_empty() && !members.contains_key(&id);
         peer.connected = true;
         peer.address = address.or(peer.address.take());

@@ -59,9 +59,13 @@ impl Layout {
     pub fn of(group: &Group, registry: &Registry, now: Instant) -> Layout {
         let is_ineligible = |at: &&Address| {
             let copy = registry.get(at).and_then(|server| FrozenReplica::from_facts(server.facts.as_ref()?));
-            // A wrong mode is a fault of the server, and costs the group tolerance that its layout has.
-            let repaired =
-                copy.map(|copy| FrozenReplica { cluster_mode: true, durability_limit: None, ..copy });
+            // A wrong mode or release is a fault of the server, and costs the group tolerance that its layout has.
+            let repaired = copy.map(|copy| FrozenReplica {
+                cluster_mode: true,
+                is_too_old: false,
+                durability_limit: None,
+                ..copy
+            });
             repaired.is_some_and(|copy| successor::ineligible_reason(group, at, &copy).is_some())
         };
         let is_expected = |at: &&Address| {

@@ -26,6 +26,7 @@ pub(crate) fn no_successor_can_write(group: &Group, registry: &Registry, now: In
     let can_take_over = |(address, replica): (&Address, &Instance)| {
         let is_eligible = replica.current().is_some_and(|info| {
             info.priority != 0
+                && !info.is_too_old()
                 && info.completed_sync()
                 && info.lacks_durability(group.required_durability()).is_none()
         });

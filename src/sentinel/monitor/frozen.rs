@@ -45,6 +45,7 @@ pub struct FrozenReplica {
     /// Its replication ID continues data that it had before, so it did not come with a full sync.
     pub(crate) continues_own_data: bool,
     pub(crate) cluster_mode: bool,
+    pub(crate) is_too_old: bool,
     pub(crate) durability_limit: Option<DurabilityLimit>,
 }
 
@@ -77,6 +78,7 @@ impl FrozenReplica {
             continues_own_data: facts.continues_own_data,
             has_damaged_files: false,
             cluster_mode: facts.cluster().is_some(),
+            is_too_old: facts.is_too_old(),
             durability_limit: facts.durability_limit(),
             synced: synced.as_integer() == Some(1),
             priority: facts.priority,
@@ -106,6 +108,7 @@ impl FrozenReplica {
             cannot_persist: facts.cannot_persist,
             at: facts.asked_at,
             cluster_mode: facts.cluster().is_some(),
+            is_too_old: facts.is_too_old(),
             durability_limit: facts.durability_limit(),
             heard_at: None,
             node: facts.node().map(str::to_owned),
@@ -199,6 +202,14 @@ impl FrozenReplica {
     pub(crate) fn for_test(run_id: &str, history: &str, offset: Offset) -> Self {
         let text = format!("run_id:{run_id}\r\nrole:slave\r\nmaster_replid:{history}\r\n");
         let copy = Self::from_facts(&InstanceInfo::read(&text, Instant::ZERO, 1).unwrap()).unwrap();
-        FrozenReplica { offset, synced: true, keys: 1, may_branch: false, durability_limit: None, ..copy }
+        FrozenReplica {
+            offset,
+            synced: true,
+            keys: 1,
+            may_branch: false,
+            is_too_old: false,
+            durability_limit: None,
+            ..copy
+        }
     }
 }

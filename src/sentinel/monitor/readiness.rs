@@ -224,9 +224,9 @@ impl Monitor {
         }
         let Some(group) = ledger.group(&instance.group) else { return };
         let Some(info) = instance.current().filter(|info| !info.loading) else { return };
-        let (users, can_check) = (instance.users_version(), info.bundled.as_ref().map(|it| it.can_check));
-        // A single server has no failover, and an earlier release has no check. Older results must not stay.
-        if group.replicas.is_empty() || can_check == Some(false) {
+        let (users, is_bundled) = (instance.users_version(), info.bundled.is_some());
+        // A single server has no failover, and one that is too old has no check. Older results must not stay.
+        if group.replicas.is_empty() || info.is_too_old() {
             let checks = &mut instance.checks;
             (checks.permission, checks.report, checks.is_overdue) = (None, None, false);
             return;
@@ -237,18 +237,18 @@ impl Monitor {
         let rules = digest((instance.generation, users, group.settings.renames.of("SLAVEOF")));
         let checks = &mut instance.checks;
         let is_check_denied = checks.check_denied_for == Some(rules);
-        if can_check != Some(true) || is_check_denied {
+        if !is_bundled || is_check_denied {
             (checks.report, checks.is_overdue) = (None, false);
         }
         let is_still_proven = checks.permission == Some(Ok(()))
             && checks.tested_rules == Some(rules)
             && (users.is_some()
                 || since_sent.is_some_and(|since| since < interval * INTERVALS_PER_BLIND_TEST));
-        let request = match can_check {
-            Some(true) if !is_check_denied => None,
+        let request = match is_bundled {
+            true if !is_check_denied => None,
             _ if is_still_proven => return,
-            Some(_) => Some(Request::TestPermission { words: TEST_PROMOTE }),
-            None => Some(Request::TestPermission { words: TEST_SLAVEOF }),
+            true => Some(Request::TestPermission { words: TEST_PROMOTE }),
+            false => Some(Request::TestPermission { words: TEST_SLAVEOF }),
         };
         (checks.sent, checks.tested_rules) = (Some((instance.generation, now)), Some(rules));
         let request = request.unwrap_or_else(|| {

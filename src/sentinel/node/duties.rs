@@ -5,7 +5,7 @@ use crate::base::model::NodeId;
 use crate::base::stdx::time::{Duration, Now};
 use crate::sentinel::Action;
 use crate::sentinel::consensus::Role;
-use crate::sentinel::fleet::leadership::{Takeover, liveness, reachability, takeover};
+use crate::sentinel::fleet::leadership::{liveness, reachability, takeover};
 use crate::sentinel::ledger::decision::Decision;
 
 impl Sentinel {
@@ -34,10 +34,8 @@ impl Sentinel {
 
     /// Runs the leader's fleet-wide duties, and expires or forwards waiting client commands.
     pub(super) fn run_fleet_duties(&mut self, now: Now, actions: &mut Vec<Action>) {
-        match self.leadership.takeover_step(now.mono, &self.consensus, &self.peers) {
-            Some(Takeover::Announce) => self.assume_leadership(now, actions),
-            Some(Takeover::Offer(older)) => self.transfer_leadership(now, |id| older.contains(&id), actions),
-            None => {}
+        if self.leadership.must_announce(&self.consensus) {
+            self.assume_leadership(now, actions);
         }
         if self.leadership.send_heartbeat(now.mono, &self.config, &self.consensus, actions) {
             let (ledger, peers) = (&self.ledger, &self.peers);

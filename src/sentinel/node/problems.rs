@@ -12,7 +12,7 @@ use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::api::status;
 use crate::sentinel::fleet::local_settings::LocalSettings;
 use crate::sentinel::fleet::readiness::{ProcessChecks, Readiness};
-use crate::sentinel::ledger::{Group, LAST_COPY_LEVEL};
+use crate::sentinel::ledger::Group;
 use crate::sentinel::monitor::configuration::shared_report;
 use crate::sentinel::monitor::instances::Instance;
 use crate::sentinel::monitor::situation::Situation;
@@ -28,8 +28,6 @@ const HEALTHY_GROUP_INTERVAL: Duration = Duration::from_millis(3500);
 const FOLLOWER_GROUP_INTERVAL: Duration = Duration::from_secs(15);
 /// Outlasts one lost report.
 const CLIENT_LIMIT_AGE_MAX: Duration = Duration::from_millis(2500);
-/// An older peer closes the link on [`PeerMessage::ClientLimit`].
-const CLIENT_LIMIT_LOG_VERSION: u16 = 9;
 
 /// The facts that only the daemon knows.
 #[derive(Debug, Default)]
@@ -99,6 +97,11 @@ impl Sentinel {
         self.problem_inputs.injected = problems;
     }
 
+    /// Records that a peer was refused because of its release. Returns false if that is already known.
+    pub(crate) fn note_too_old_peer(&mut self, now: Instant, id: NodeId) -> bool {
+        self.peers.record_too_old(now, id)
+    }
+
     pub(super) fn note_peer_client_limit(&mut self, now: Instant, id: NodeId, limit: u64) {
         self.problem_inputs.peer_client_limits.insert(id, (limit, now));
     }
@@ -107,7 +110,7 @@ impl Sentinel {
     fn report_client_limit(&self, actions: &mut Vec<Action>) {
         let Some(limit) = self.problem_inputs.reached_client_limit else { return };
         for (id, peer) in self.peers.iter() {
-            if peer.connected && peer.log_version >= CLIENT_LIMIT_LOG_VERSION {
+            if peer.connected {
                 actions.push(Action::SendPeer { to: *id, message: PeerMessage::ClientLimit(limit as u64) });
             }
         }
@@ -138,7 +141,7 @@ impl Sentinel {
         }
         let settings = self.local_settings();
         for (id, peer) in self.peers.iter() {
-            if peer.connected && peer.log_version >= LAST_COPY_LEVEL {
+            if peer.connected {
                 actions.push(Action::SendPeer { to: *id, message: settings.message() });
             }
         }

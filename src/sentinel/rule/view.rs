@@ -7,7 +7,6 @@ use crate::base::model::shared_state::SharedState;
 use crate::base::model::{Address, Durability, Epoch, NodeId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::injected_bugs::InjectedBugs;
-use crate::sentinel::ledger::DURABILITY_LEVEL;
 use crate::sentinel::ledger::Group;
 use crate::sentinel::ledger::Ledger;
 use crate::sentinel::ledger::settings::file_durability::{FileDurability, WantedDurability};
@@ -156,15 +155,13 @@ impl<'a> GroupView<'a> {
 
     /// A stronger mode than the group's setting that the file or the servers ask for.
     pub(crate) fn uncommitted_durability(&self) -> Option<WantedDurability> {
-        let is_older = |peer: &Peer| (1..DURABILITY_LEVEL).contains(&peer.log_version);
         let wanted = wanted_durability::uncommitted(
             self.group,
             self.registry,
             self.file_durability,
             self.feature_level,
         )?;
-        // An older sentinel would neither relay the mode nor keep it as leader.
-        (self.group.settings.safe() && !self.peers.values().any(is_older)).then_some(wanted)
+        self.group.settings.safe().then_some(wanted)
     }
 
     /// The strongest mode up to `wanted` that the group and all its servers support.

@@ -339,22 +339,6 @@ fn new_leader_waits_for_predecessors_longer_leases() {
     assert_eq!(committed, BTreeSet::from([Some(500)]));
 }
 
-/// A newer leader could write entries that crash the older sentinel. If the older one is down, a leader is
-/// still elected.
-#[test]
-fn older_version_is_preferred_as_leader() {
-    let mut world = World::new(3, 2, true, "safe", 1, 0);
-    world.run(3000);
-    let old = (1..=3).find(|id| *id != world.leader()).unwrap();
-    world.versions.insert(old, 0);
-    world.restart_fleet(&[1, 2, 3]);
-    world.run(3000);
-    assert_eq!(world.leader(), old);
-    world.sentinels.remove(&old);
-    world.run(5000);
-    assert!(![0, old].contains(&world.leader()), "{}", world.leader());
-}
-
 /// Regression: the master kept the newer sync set that it had in the same epoch, so it confirmed writes through a
 /// replica that no failover would have read.
 #[test]

@@ -309,6 +309,7 @@ impl Node {
                 self.writes_wait_until = 0;
                 Reply::Simple("OK".into())
             }
+            "VEDETTE" if word(1) == "CHECK" => Reply::Bulk(b"{}".to_vec()),
             "VEDETTE" => self.supervised(now, args),
             _ => Reply::Simple("OK".into()),
         }
@@ -496,7 +497,7 @@ impl Node {
                 info.field("vedette_wrote", self.offset);
             }
             if !self.older_release {
-                info.field("vedette_capabilities", "durability");
+                info.field("vedette_capabilities", "durability,check");
             }
             if let Some((mode, _acks)) = self.durability.as_ref().and_then(|option| option.split_once(' ')) {
                 info.field("vedette_durability", mode);

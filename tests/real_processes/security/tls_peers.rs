@@ -20,7 +20,7 @@ fn connect_as_peer(port: u16, tls: Option<Connector>) -> Result<(), HandshakeErr
         uuid: "newcomer".to_owned(),
         run_id: "newcomer".to_owned(),
         address: None,
-        log_version: 1,
+        log_version: vedette::sentinel::ledger::decision::LOG_VERSION,
     };
     let at = Address::new("127.0.0.1", port);
     let runtime = tokio::runtime::Runtime::new().unwrap();

@@ -302,7 +302,7 @@ pub const CONDITIONS: &[&str] = &[
     "persistence",
     "full-quorum",
     "require-supervision",
-    "supervision-reported",
+    "server-version",
     "unmodified-master",
     "unmodified-replicas",
     "one-fleet",

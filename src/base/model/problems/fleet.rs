@@ -10,6 +10,7 @@ use crate::base::model::remedy::{Action, Step};
 use crate::base::model::settings::{FileReport, LocalSetting, SentinelDifference};
 use crate::base::model::status::{Status, WebhookStatus};
 use crate::base::model::tolerance::enumerate;
+use crate::base::model::upgrade::{OLDEST_RELEASE, UPGRADE_PATHS};
 use crate::base::model::webhook_path::ANY_SENDER_LEVEL;
 use crate::base::stdx::calendar;
 use crate::base::stdx::time::Wall;
@@ -120,6 +121,17 @@ fn sentinels(status: &Status) -> Vec<Problem> {
                 .with_steps(steps.into_iter().chain(start)),
         ];
     }
+    // The refused sentinels may be a working majority, so this remedy must not lead to `vedette recover`.
+    if !status.fresh && !status.too_old_sentinels.is_empty() {
+        let evidence = format!(
+            "Sentinel {} has no contact with a majority, because it refuses the sentinels that run a release before \
+             {OLDEST_RELEASE}: {}.",
+            status.node,
+            enumerate(&status.too_old_sentinels, "and")
+        );
+        let upgrade = Step::new(Action::Configure, UPGRADE_PATHS);
+        return vec![Problem::new(ProblemKind::NoMajority, "", evidence).with_step(upgrade)];
+    }
     if !status.fresh {
         let evidence = format!(
             "Sentinel {} has no contact with a majority, so it cannot fail over and its details may be stale. {lost}",
@@ -138,6 +150,15 @@ fn sentinels(status: &Status) -> Vec<Problem> {
             servers: vec![peer.address.clone()],
             ..Problem::new(ProblemKind::SentinelDown, &id, evidence)
         };
+        if status.too_old_sentinels.contains(&peer.id) {
+            let evidence = format!(
+                "{} It is refused, because it runs a release before {OLDEST_RELEASE}.",
+                problem.evidence
+            );
+            // The majority has this release already, so the sentinel can follow at once.
+            let restart = Step::new(Action::Configure, "Restart it with this release");
+            return Problem { evidence, ..problem }.with_step(restart);
+        }
         // Without a majority the problem is `no-majority`, which maintenance never silences.
         if status.sentinels_in_maintenance.contains(&peer.id) {
             let evidence = format!("{} Its host is in maintenance.", problem.evidence);

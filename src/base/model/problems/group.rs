@@ -7,7 +7,7 @@ use super::ProblemKind::{
 };
 use super::{Problem, ProblemKind, Severity, differences, fleet, login, lost_servers, replicas, sentence};
 use crate::base::model::Address;
-use crate::base::model::condition::{IDENTICAL_DATA, MissingCondition, SUPERVISED_CLUSTER};
+use crate::base::model::condition::{IDENTICAL_DATA, MissingCondition, SERVER_VERSION, SUPERVISED_CLUSTER};
 use crate::base::model::remedy::{Action, Step};
 use crate::base::model::server_fault::ServerFault;
 use crate::base::model::status::{GroupStatus, InstanceStatus};
@@ -277,7 +277,7 @@ fn is_explained(missing: &MissingCondition, found: &[Problem]) -> bool {
 
 fn condition(group: &GroupStatus, missing: &MissingCondition) -> Problem {
     let severity = match missing.critical {
-        true if missing.name == IDENTICAL_DATA => Severity::Critical,
+        true if [IDENTICAL_DATA, SERVER_VERSION].contains(&missing.name.as_str()) => Severity::Critical,
         true => Severity::Warning,
         false => Severity::Notice,
     };

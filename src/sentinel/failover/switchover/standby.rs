@@ -2,6 +2,7 @@
 //! before any write is paused.
 
 use super::Context;
+use crate::base::model::upgrade::OLDEST_RELEASE;
 use crate::base::model::{Address, Offset, RunId};
 use crate::base::stdx::time::Instant;
 use crate::sentinel::failover::{differing_replica, successor};
@@ -115,7 +116,9 @@ pub(super) fn check_eligibility(
     let info = replica.since(since).filter(|_| live).ok_or("does not answer")?;
     let run_id = info.run_id.clone().ok_or("does not report a run ID")?;
     let is_synced = info.bundled.as_ref().is_none_or(|b| b.synced && b.epoch >= view.group.epoch);
-    if info.priority == 0 {
+    if info.is_too_old() {
+        Err(format!("runs a release before {OLDEST_RELEASE} and cannot be promoted"))
+    } else if info.priority == 0 {
         Err("has priority 0 and cannot be promoted".into())
     } else if view.group.requires_cluster_mode() && info.cluster().is_none() {
         Err("is not in cluster mode".into())

@@ -7,20 +7,12 @@ pub(crate) mod state_check;
 pub(crate) mod takeover;
 
 use super::heartbeat::HeartbeatTracker;
-use super::peers::Peers;
 use crate::base::config::sentinel::{RaftConfig, SentinelConfig};
 use crate::base::model::NodeId;
 use crate::base::stdx::time::{Duration, Instant};
 use crate::sentinel::consensus::{Consensus, Role};
-use crate::sentinel::ledger::BASE_LEVEL;
-use crate::sentinel::monitor::peer_reports::Peer;
 use crate::sentinel::{Action, PeerMessage};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// How long a newer leader tries to transfer leadership to a sentinel of an older version, and the retry
-/// interval.
-const OFFER_LIMIT: Duration = Duration::from_secs(3);
-const OFFER_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(crate) struct Leadership {
@@ -38,14 +30,6 @@ pub(crate) struct Leadership {
     offered_at: Option<Instant>,
     /// The voters that reach more servers than this leader, and since when.
     better_since: BTreeMap<NodeId, Instant>,
-}
-
-/// The next step of an elected leader that has not proposed its `Lead` entry yet.
-pub(crate) enum Takeover {
-    /// Propose the `Lead` entry.
-    Announce,
-    /// Transfer leadership to one of these sentinels of an older version.
-    Offer(BTreeSet<NodeId>),
 }
 
 impl Leadership {
@@ -100,30 +84,9 @@ impl Leadership {
         self.since = self.since.map(|at| at + pause);
     }
 
-    /// Decides whether a new leader takes over or transfers leadership. Log versions below the base level
-    /// have no feature level to protect them, so a connected sentinel with such a version should be the
-    /// leader. Transfer attempts are time-limited, because a fleet without a leader monitors nothing.
-    pub(crate) fn takeover_step(
-        &mut self,
-        now: Instant,
-        consensus: &Consensus,
-        peers: &Peers,
-    ) -> Option<Takeover> {
-        if !consensus.leads_and_is_current() || self.announced_term == consensus.term() {
-            return None;
-        }
-        let is_older = |peer: &Peer| peer.connected && !peer.learner && peer.log_version < BASE_LEVEL;
-        let older: BTreeSet<NodeId> =
-            peers.iter().filter(|(_, peer)| is_older(peer)).map(|(id, _)| *id).collect();
-        let offers = self.since.is_some_and(|since| now.since(since) < OFFER_LIMIT);
-        if older.is_empty() || !offers {
-            return Some(Takeover::Announce);
-        }
-        if self.offered_at.is_none_or(|at| now.since(at) >= OFFER_RETRY_INTERVAL) {
-            self.offered_at = Some(now);
-            return Some(Takeover::Offer(older));
-        }
-        None
+    /// Whether this node is the leader and has applied all earlier terms, but has not proposed its `Lead` entry.
+    pub(crate) fn must_announce(&self, consensus: &Consensus) -> bool {
+        consensus.leads_and_is_current() && self.announced_term != consensus.term()
     }
 
     /// Records that the `Lead` entry of this term was proposed.

@@ -9,6 +9,7 @@
 
 use super::MembershipManager;
 use super::join::{JoinReply, JoinRequest, JoinVerdict};
+use crate::base::model::upgrade::{OLDEST_RELEASE, UPGRADE_PATHS};
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::consensus::MessageClass;
@@ -267,8 +268,8 @@ impl MembershipManager {
                 "another running sentinel has the id {id}. Stop that one, or give this one an id of its own"
             ),
             JoinVerdict::Unsupported => format!(
-                "its fleet admits sentinels automatically only after all members have run this version at the same time. \
-                 Until then use `vedette peer add {id} {address}`"
+                "its fleet runs a release before {OLDEST_RELEASE}, or is held at the feature level of one. \
+                 {UPGRADE_PATHS}"
             ),
             JoinVerdict::Removed => {
                 format!("the id {id} was removed from its fleet. Start it with an empty directory and a new id")

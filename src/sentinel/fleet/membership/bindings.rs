@@ -43,21 +43,13 @@ impl Bindings {
 
     /// Checks whether a peer may connect. `has_fleet` means that the peer reported a cluster name, which the
     /// handshake has already compared with ours.
-    pub fn check(
-        &self,
-        id: NodeId,
-        uuid: &str,
-        has_fleet: bool,
-        log_version: u16,
-    ) -> Result<(), LinkRefusal> {
+    pub fn check(&self, id: NodeId, uuid: &str, has_fleet: bool) -> Result<(), LinkRefusal> {
         if self.removed.contains(&id) {
             Err(LinkRefusal::Removed)
         } else if self.replaced.contains(uuid) {
             Err(LinkRefusal::WrongDirectory)
         } else if self.uuids.get(&id).is_none_or(|bound| bound == uuid) {
             Ok(())
-        } else if log_version < IDENTITY_LEVEL {
-            Err(LinkRefusal::WrongDirectory)
         } else if has_fleet {
             // It was admitted in entries that this log lacks, and may be the leader that has to send them.
             Ok(())

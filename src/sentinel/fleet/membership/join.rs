@@ -1,7 +1,7 @@
 //! The join request and its reply: how a sentinel without a log asks a fleet to admit it.
 //!
 //! Both are JSON and travel on a one-shot connection after the peer handshake, so the sender has no Raft link until it
-//! is admitted. The first release answers any such connection with its bootstrap statement.
+//! is admitted.
 
 use crate::base::model::{Address, NodeId, RunId};
 use serde::{Deserialize, Serialize};
@@ -44,7 +44,7 @@ pub enum JoinVerdict {
     NoMajority,
     /// Another running process has this id.
     Duplicate,
-    /// The fleet is below feature level 6.
+    /// The fleet is too old, or is held at a feature level without admissions.
     Unsupported,
     /// An operator removed this id, or another directory replaced this one.
     Removed,

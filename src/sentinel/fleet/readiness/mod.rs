@@ -117,9 +117,7 @@ impl Readiness {
         peers: &'a Peers,
     ) -> impl Iterator<Item = NodeId> + use<'a> {
         let is_enabled = ledger.feature_level() >= READINESS_LEVEL;
-        let able = peers.iter().filter(move |(_, peer)| {
-            is_enabled && peer.connected && !peer.rejected && peer.log_version >= READINESS_LEVEL
-        });
+        let able = peers.iter().filter(move |(_, peer)| is_enabled && peer.connected && !peer.rejected);
         able.map(|(id, _)| *id)
     }
 

@@ -8,9 +8,8 @@ use crate::base::stdx::time::Now;
 use crate::io::net::probe_link::LinkEvent;
 use crate::sentinel::io::lifecycle::identity;
 use crate::sentinel::io::lifecycle::restart::Restart;
-use crate::sentinel::io::peer_link::{self, Refusal};
+use crate::sentinel::io::peer_link::{self, HandshakeError, Refusal};
 use crate::sentinel::io::{Fatal, Shell};
-use crate::sentinel::ledger::LAST_COPY_LEVEL;
 use crate::sentinel::{Input, PeerMessage};
 use slog::{debug, error, info, warn};
 
@@ -22,11 +21,9 @@ impl Shell {
                 info!(self.logger, "peer connected"; "peer" => peer.id);
                 let peer_link::PeerIdentity { id, uuid, address, log_version, .. } = peer;
                 let run_id = identity::my_id(&uuid);
-                // The handshake has a fixed layout, and an older peer closes the link on an unknown message.
-                if log_version >= LAST_COPY_LEVEL {
-                    let _ = self.peers.send(id, &PeerMessage::Version(env!("CARGO_PKG_VERSION").to_owned()));
-                    let _ = self.peers.send(id, &self.core.local_settings().message());
-                }
+                // The handshake has a fixed layout, so these follow as messages.
+                let _ = self.peers.send(id, &PeerMessage::Version(env!("CARGO_PKG_VERSION").to_owned()));
+                let _ = self.peers.send(id, &self.core.local_settings().message());
                 self.input(now, Input::PeerUp { id, uuid, run_id, address, log_version })
             }
             LinkEvent::Down { id, why } => {
@@ -36,6 +33,12 @@ impl Shell {
             LinkEvent::Message { from, message } => self.input(now, Input::Peer { from, message }),
             LinkEvent::Failed { whom, error, fatal: None } => {
                 warn!(self.logger, "no link to {}: {}", whom, error);
+                Ok(())
+            }
+            LinkEvent::TooOld { id } => {
+                if self.core.note_too_old_peer(now.mono, id) {
+                    error!(self.logger, "no link to peer {}: {}", id, HandshakeError::TooOld(id));
+                }
                 Ok(())
             }
             LinkEvent::JoinRequested { request, reply } => {

@@ -14,7 +14,7 @@
 //! guessing the secret offline.
 
 use super::frame::{FrameKey, PeerReader, PeerWriter};
-use super::{Check, HANDSHAKE, HandshakeError, Hello, PREFACE, PeerIdentity, Refusal, Secret};
+use super::{Check, HANDSHAKE, HandshakeError, Hello, PREFACE, PeerIdentity, Refusal, Secret, asks};
 use crate::base::model::{Address, NodeId};
 use crate::base::stdx::cursor::{Malformed, Put, Reader};
 use crate::io::net::dial::{DialError, Dialer};
@@ -161,12 +161,14 @@ impl Side<'_> {
             Some(verdict) => verdict,
             None => return Err(refuse(stream, Refusal::WrongSecret).await),
         };
-        if let Err(refusal) = verdict {
-            return Err(HandshakeError::Refused { refusal, proven: true });
-        }
-        let decision = self.check_peer(&peer, self.identity.id, true);
+        let decision = match verdict {
+            Ok(()) => self.check_peer(&peer, self.identity.id, true),
+            // The remedy for its refusal would not bring the link up.
+            Err(Refusal::NotAdmitted) if peer.is_too_old() => return Err(HandshakeError::TooOld(peer.id)),
+            Err(refusal) => return Err(HandshakeError::Refused { refusal, proven: true }),
+        };
         write(stream, None, VERDICT, &proofs.encode_verdict("dialler", decision)).await?;
-        decision.map_err(HandshakeError::Refusing)?;
+        decision.map_err(|refusal| refusing(refusal, &peer))?;
         let (sending, receiving) = proofs.frame_keys();
         Ok((peer, Keys { sending, receiving }))
     }
@@ -209,7 +211,7 @@ impl Side<'_> {
         }
         let decision = self.check_peer(&peer, target, false);
         write(stream, None, VERDICT, &proofs.encode_verdict("acceptor", decision)).await?;
-        decision.map_err(HandshakeError::Refusing)?;
+        decision.map_err(|refusal| refusing(refusal, &peer))?;
         let verdict = expect(stream, VERDICT).await?;
         match proofs.verify_verdict("dialler", &verdict) {
             Some(Ok(())) => {}
@@ -233,6 +235,10 @@ impl Side<'_> {
         if !ours.cluster.is_empty() && !peer.cluster.is_empty() && ours.cluster != peer.cluster {
             return Err(Refusal::of_other_cluster(&ours.cluster, peer));
         }
+        // One-shot requests pass, because a sentinel that sees no fleet would bootstrap or recover a second one.
+        if peer.is_too_old() && !asks(peer) && !asks(ours) {
+            return Err(Refusal::Version);
+        }
         (self.check)(peer)
     }
 
@@ -250,6 +256,14 @@ impl Side<'_> {
         out.put_bytes(address.as_bytes());
         out.put_u16(self.identity.log_version);
         Ok(out)
+    }
+}
+
+/// The error for our refusal of an authenticated peer.
+fn refusing(refusal: Refusal, peer: &Hello) -> HandshakeError {
+    match refusal {
+        Refusal::Version => HandshakeError::TooOld(peer.id),
+        _ => HandshakeError::Refusing(refusal),
     }
 }
 

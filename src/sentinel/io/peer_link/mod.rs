@@ -17,6 +17,7 @@ pub mod links;
 mod one_shot;
 mod queue;
 
+use crate::base::model::upgrade::{OLDEST_LOG_VERSION, OLDEST_RELEASE, UPGRADE_PATHS};
 use crate::base::model::{Address, NodeId, TlsFault};
 use std::time::Duration;
 
@@ -93,6 +94,12 @@ pub struct PeerIdentity {
     pub log_version: u16,
 }
 
+impl PeerIdentity {
+    fn is_too_old(&self) -> bool {
+        self.log_version < OLDEST_LOG_VERSION
+    }
+}
+
 /// The authenticated identity of the other side, as passed to the daemon's check.
 pub type Hello = PeerIdentity;
 
@@ -147,8 +154,6 @@ impl Refusal {
     /// The refusal for a peer whose cluster name differs from `ours`.
     fn of_other_cluster(ours: &str, peer: &Hello) -> Self {
         match crate::base::model::recovery::supersedes(ours, &peer.cluster) {
-            // The first release does not know `Superseded`. `Removed` also makes it stop voting.
-            true if peer.log_version < crate::sentinel::ledger::IDENTITY_LEVEL => Refusal::Removed,
             true => Refusal::Superseded,
             false => Refusal::OtherCluster,
         }
@@ -185,6 +190,9 @@ pub enum HandshakeError {
     /// We refused the peer.
     #[error("refused: {0}")]
     Refusing(Refusal),
+    /// We refused the authenticated peer with this ID. It gets [`Refusal::Version`].
+    #[error("refused: it runs a release before {OLDEST_RELEASE}. {UPGRADE_PATHS}")]
+    TooOld(NodeId),
 }
 
 impl From<std::io::Error> for HandshakeError {

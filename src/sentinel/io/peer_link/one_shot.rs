@@ -63,15 +63,18 @@ pub(crate) async fn request_join(
 ) -> Option<JoinReply> {
     let connection = connect(address, transport, identity, secret).await.ok()?;
     let (from, has_fleet) = (connection.peer.id, !connection.peer.cluster.is_empty());
+    let verdict = if has_fleet { JoinVerdict::Unsupported } else { JoinVerdict::NoFleet };
+    // Its fleet would admit this sentinel, which could then never connect.
+    if connection.peer.is_too_old() {
+        return Some(JoinReply { from, verdict });
+    }
     let reply = match exchange(connection, &request.encode()).await {
         Ok(bytes) => JoinReply::decode(&bytes),
         // The handshake alone shows that a fleet exists.
         Err(_) if has_fleet => None,
         Err(_) => return None,
     };
-    // A sentinel that runs the first release or is still bootstrapping replies with its bootstrap statement,
-    // which does not decode as a `JoinReply`.
-    let verdict = if has_fleet { JoinVerdict::Unsupported } else { JoinVerdict::NoFleet };
+    // A sentinel that is still bootstrapping replies with its bootstrap statement, which is no `JoinReply`.
     Some(reply.unwrap_or(JoinReply { from, verdict }))
 }
 

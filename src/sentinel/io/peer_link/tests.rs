@@ -16,7 +16,7 @@ fn identity(id: NodeId) -> PeerIdentity {
         uuid: format!("uuid-{id}"),
         run_id: format!("run-{id}"),
         address: Some(Address::new("127.0.0.1", 26379)),
-        log_version: 1,
+        log_version: OLDEST_LOG_VERSION,
     }
 }
 
@@ -248,6 +248,42 @@ async fn another_version_and_plain_garbage_are_told_apart() {
             None => assert!(matches!(error, HandshakeError::NotAPeer), "{error}"),
         }
     }
+}
+
+#[tokio::test]
+async fn a_peer_that_is_too_old_gets_no_link_whichever_side_dials() {
+    let old = |id| (PeerIdentity { log_version: OLDEST_LOG_VERSION - 1, ..identity(id) }, secret(b'a'));
+    let new = |id| (identity(id), secret(b'a'));
+    let (new_dialler, old_acceptor) = run_handshake(new(1), old(2)).await;
+    let (old_dialler, new_acceptor) = run_handshake(old(1), new(2)).await;
+    for (ours, theirs, id) in [(new_dialler, old_acceptor, 2), (new_acceptor, old_dialler, 1)] {
+        let (ours, theirs) = (error(ours), error(theirs));
+        assert!(matches!(ours, HandshakeError::TooOld(refused) if refused == id), "{ours}");
+        assert!(ours.to_string().ends_with(UPGRADE_PATHS), "{ours}");
+        assert!(matches!(theirs, HandshakeError::Refused { refusal: Refusal::Version, .. }), "{theirs}");
+        assert_eq!(theirs.fatal(), None);
+    }
+}
+
+/// Without a reply, sentinels with empty directories would bootstrap a second fleet.
+#[tokio::test]
+async fn a_fleet_that_is_too_old_is_seen_but_not_asked_for_admission() {
+    use crate::sentinel::fleet::membership::{JoinReply, JoinRequest, JoinVerdict};
+    let (listener, address) = listener().await;
+    let key = secret(b'a');
+    let old = async {
+        let identity = PeerIdentity { log_version: OLDEST_LOG_VERSION - 1, ..identity(2) };
+        let (stream, _) = listener.accept().await.unwrap();
+        answer(accept(stream.into(), &identity, &key, &accept_all).await.unwrap(), b"").await
+    };
+    let me = PeerIdentity { cluster: String::new(), ..identity(id_of_asker(1)) };
+    let (uuid, run_id) = (me.uuid.clone(), me.run_id.clone());
+    let request =
+        JoinRequest { id: 1, uuid, run_id, address: address.clone(), announced: true, empty_log: true };
+    let transport = PeerTransport::plain();
+    let (received, reply) = tokio::join!(old, request_join(&address, &transport, &me, &key, &request));
+    assert!(received.is_err(), "it received {received:?}");
+    assert_eq!(reply, Some(JoinReply { from: 2, verdict: JoinVerdict::Unsupported }));
 }
 
 #[tokio::test]

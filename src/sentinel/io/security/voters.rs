@@ -26,8 +26,7 @@ impl Voters {
     pub(crate) fn check(&self) -> Arc<Check<'static>> {
         let bindings = self.bindings.clone();
         Arc::new(move |peer: &Hello| {
-            let checked =
-                bindings.lock().check(peer.id, &peer.uuid, !peer.cluster.is_empty(), peer.log_version);
+            let checked = bindings.lock().check(peer.id, &peer.uuid, !peer.cluster.is_empty());
             checked.map_err(|refusal| match refusal {
                 LinkRefusal::Removed => Refusal::Removed,
                 LinkRefusal::WrongDirectory => Refusal::LostLog,

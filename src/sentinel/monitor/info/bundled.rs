@@ -58,8 +58,8 @@ pub struct Bundled {
     pub(crate) takes_down_after: bool,
     /// The down-after value that the server uses.
     pub(crate) down_after_ms: Option<u64>,
-    /// It knows `VEDETTE CHECK`.
-    pub(crate) can_check: bool,
+    /// It runs a release before the oldest supported one, which added the capability `check`.
+    pub(crate) is_too_old: bool,
     /// It knows `VEDETTE RELEASE`.
     pub(crate) can_release: bool,
     /// It accepts `DURABILITY` in LEASE and PROMOTE.
@@ -185,7 +185,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
             .get("vedette_shared")
             .filter(|_| capable(shared_state::CAPABILITY))
             .and_then(parse_report),
-        can_check: capable(crate::base::model::readiness::CAPABILITY),
+        is_too_old: !capable(crate::base::model::readiness::CAPABILITY),
         can_release: capable("release"),
         supports_durability: capable("durability"),
         durability: info.get("vedette_durability").and_then(|mode| mode.parse().ok()).unwrap_or_default(),

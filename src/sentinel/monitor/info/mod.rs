@@ -121,6 +121,11 @@ impl InstanceInfo {
         self.bundled.as_ref().filter(|bundled| bundled.epoch > 0)
     }
 
+    /// Whether it is a bundled server whose release is no longer supported. Such a server is never promoted.
+    pub(crate) fn is_too_old(&self) -> bool {
+        self.bundled.as_ref().is_some_and(|bundled| bundled.is_too_old)
+    }
+
     /// The report of a server in cluster mode.
     pub(crate) fn cluster(&self) -> Option<&ServerReport> {
         self.bundled.as_ref()?.cluster.as_deref()

@@ -3,7 +3,6 @@
 mod cluster;
 mod data;
 mod fleet;
-mod handshake;
 mod join;
 pub(super) mod json;
 mod ledger;

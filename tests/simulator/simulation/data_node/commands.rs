@@ -88,6 +88,10 @@ impl DataNode {
     }
 
     fn supervised(&mut self, now_us: u64, args: &[&str], out: &mut Vec<Output>) -> Reply {
+        // The model has no logins and no ACL, so a readiness check finds nothing.
+        if args.first() == Some(&"CHECK") {
+            return Reply::Bulk(b"{}".to_vec());
+        }
         let (args, id) = match args {
             [command @ .., "GROUPID", id] => (command, *id),
             command => (command, ""),
@@ -366,8 +370,11 @@ impl DataNode {
                 until if self.role == Role::Master && now_us < until => "yes",
                 _ => "no",
             };
-            info.section("Vedette").field("vedette_version", "0.1.0").field("vedette_node", self.uuid());
-            let capabilities = if self.detailed { "group-id,supply,down-after" } else { "group-id,supply" };
+            info.section("Vedette")
+                .field("vedette_version", env!("CARGO_PKG_VERSION"))
+                .field("vedette_node", self.uuid());
+            let capabilities =
+                if self.detailed { "group-id,supply,down-after,check" } else { "group-id,supply,check" };
             info.field("vedette_capabilities", capabilities).field("vedette_group_id", &self.group.id);
             info.field("vedette_group", &self.group.name)
                 .field("vedette_epoch", self.epoch)

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use vedette::base::model::Address;
 use vedette::sentinel::Command;
 use vedette::sentinel::fleet::membership::{JoinReply, JoinRequest, LinkRefusal, PeerCommand};
-use vedette::sentinel::ledger::decision::LOG_VERSION;
 
 #[derive(Default)]
 pub struct Joining {
@@ -209,7 +208,7 @@ impl World {
     pub(super) fn link_refusal(&self, at: usize, peer: usize) -> Option<LinkRefusal> {
         let (here, there) = (self.sentinels[at].core.as_ref()?, self.sentinels[peer].core.as_ref()?);
         let has_fleet = !there.ledger().cluster_id.is_empty();
-        here.bindings().check(peer as u64 + 1, &self.joining.uuid(peer), has_fleet, LOG_VERSION).err()
+        here.bindings().check(peer as u64 + 1, &self.joining.uuid(peer), has_fleet).err()
     }
 
     /// Whether at least one of the two knows the other's current address, and neither refuses the other's

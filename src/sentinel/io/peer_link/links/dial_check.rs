@@ -22,7 +22,7 @@ impl PeerLinks {
                     let (mut identity, secret) =
                         (shared.identity.lock().clone(), shared.secret.lock().clone());
                     identity.id = one_shot::id_of_asker(identity.id);
-                    // Every release answers a request that it does not know with its bootstrap statement.
+                    // A sentinel answers a request that it does not know with its bootstrap statement.
                     let error =
                         one_shot::ask(address, &shared.transport, &identity, &secret, &[0]).await.err()?;
                     fault.get_or_insert(error.to_string());

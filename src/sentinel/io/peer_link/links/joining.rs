@@ -34,8 +34,7 @@ impl PeerLinks {
         });
     }
 
-    /// Tells the sentinel at `address` that this fleet exists. The message is the bootstrap statement, which every
-    /// release accepts.
+    /// Tells the sentinel at `address` that this fleet exists. The message is the bootstrap statement.
     ///
     /// Attempts may overlap, so that one which began while the host was down does not delay the next.
     pub(crate) fn invite(&self, address: Address) {
@@ -61,12 +60,13 @@ impl Shared {
     /// Answers a one-shot request. The sentinel core answers a join request; any other request gets the
     /// bootstrap statement. A statement from a fleet member is an invitation.
     pub(super) async fn answer(&self, connection: PeerConnection, source: Option<IpAddr>) {
-        let has_fleet = !connection.peer.cluster.is_empty();
+        let (has_fleet, is_too_old) = (!connection.peer.cluster.is_empty(), connection.peer.is_too_old());
         let respond = |question: &[u8]| {
             if has_fleet && let Ok(statement) = Statement::decode(question) {
                 *self.inviter.lock() = Some(statement.who.address);
             }
-            let request = JoinRequest::decode(question);
+            // A sentinel that could never connect must not become a member.
+            let request = JoinRequest::decode(question).filter(|_| !is_too_old);
             async move {
                 let Some(mut request) = request else { return Some(self.statement.lock().clone()) };
                 if request.address.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {

@@ -50,6 +50,10 @@ impl Shared {
     }
 
     pub(super) async fn report_failure(&self, id: NodeId, whom: String, error: &HandshakeError) {
+        if let &HandshakeError::TooOld(id) = error {
+            let _ = self.events.send(LinkEvent::TooOld { id }).await;
+            return;
+        }
         let text = error.to_string();
         let fatal = error.fatal();
         // All inbound failures share ID 0, so a port scan produces one log line instead of thousands.

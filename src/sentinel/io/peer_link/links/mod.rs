@@ -69,6 +69,10 @@ pub enum LinkEvent {
     Duplicate {
         id: NodeId,
     },
+    /// A peer was refused because of its release. It is reported at each attempt, about once per second.
+    TooOld {
+        id: NodeId,
+    },
     /// A connection attempt failed for a different reason than the previous one. For logging. `fatal` is set
     /// if an authenticated peer reported that this process must stop.
     Failed {
@@ -335,6 +339,7 @@ async fn keep_dialling(shared: Arc<Shared>, id: NodeId) {
                     match error {
                         HandshakeError::Refused { .. }
                         | HandshakeError::Refusing(_)
+                        | HandshakeError::TooOld(_)
                         | HandshakeError::Tls(_) => REDIAL_REFUSED,
                         _ => Duration::ZERO,
                     }
