@@ -1,6 +1,8 @@
 //! Compatibility with commit 6ca0e3f4, version 0.4.0, whose fixtures are in `tests/released/6ca0e3f4`.
 //! `tests/stopped_fleets` opens the files of its servers.
 
+mod handshake;
+
 use super::raft_log::start_sentinel;
 use super::release_6960f0bb::json::assert_keeps_values;
 use super::{assert_same_bytes, released_path};
