@@ -6,7 +6,7 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
-from .fleet import GROUP, Fleet, webhook_settings
+from .fleet import Fleet, webhook_settings
 from .node import HOST, PORTS, Node, check
 from .rollback import Rollback
 
@@ -26,7 +26,7 @@ class Receiver(BaseHTTPRequestHandler):
 
 
 class WebhookFleet(Fleet):
-    """Its files ask for synchronous durability, which a sentinel postpones until the level allows it."""
+    """Its files ask for synchronous durability, which the log can hold only from level 7."""
 
     def __init__(self, directory: Path, bundled: bool) -> None:
         self.webhook_port = next(PORTS)
@@ -128,9 +128,15 @@ class Held(Rollback):
         fleet.wait_for("the leader's problems", lambda: all(serious(node) == serious(leader) for node in fleet.sentinels))
 
     def verify_durability(self) -> None:
-        mode = "sync" if self.old_level >= SYNC_DURABILITY_LEVEL else "async"
-        master = self.fleet.master(GROUP)
-        self.fleet.wait_for(f"durability {mode}", lambda: master.info().get("vedette_durability", "async") == mode)
+        fleet = self.fleet
+        fleet.wait_for("a synchronous master", lambda: self.master().info().get("vedette_durability") == "sync")
+
+        def is_replicated(sentinel: Node) -> bool:
+            files = fleet.status(sentinel)["config_files"]
+            return all(difference["key"] != "durability" for file in files for difference in file["differences"])
+
+        expected = self.old_level >= SYNC_DURABILITY_LEVEL
+        fleet.wait_for("the durability in the log", lambda: all(is_replicated(it) == expected for it in fleet.sentinels))
 
 
 class HeldAt9(Held):
