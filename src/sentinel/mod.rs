@@ -106,11 +106,6 @@ pub enum Input {
     LinkUp {
         instance: Address,
     },
-    /// Like `LoginChecked`, for a caller that knows only whether the credentials were accepted.
-    LoginTried {
-        instance: Address,
-        accepted: bool,
-    },
     /// The link failed to connect, or broke. Unanswered requests are lost.
     LinkDown {
         instance: Address,

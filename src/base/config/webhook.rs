@@ -13,7 +13,7 @@ use crate::base::model::installation::InstallationName;
 use crate::base::model::problems;
 use crate::base::stdx::glob;
 use crate::base::stdx::time::Duration;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -42,7 +42,7 @@ const HEADER_BYTES_MAX: usize = 4096;
 pub const TEMPLATE_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(remote = "Self", rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct WebhookConfig {
     pub name: String,
     /// Either this or `url-file`.
@@ -59,12 +59,8 @@ pub struct WebhookConfig {
     pub events: Vec<String>,
     /// Minimum severity to send. The default is any severity if `events` is set. Otherwise it depends on the
     /// format: alerts for pagers, alerts and notable events for chats, and warnings for other receivers.
-    #[serde(skip)]
-    pub severity: Option<Severity>,
-    /// The key `severity`. Reading moves a severity of events into the field above, whose released type has no value
-    /// for `critical`.
-    #[serde(rename = "severity", default, skip_serializing_if = "Option::is_none")]
-    pub severity_key: Option<MinimumSeverity>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub severity: Option<MinimumSeverity>,
     /// Group names, with `*` and `?` wildcards. If empty, all groups and fleet-wide events.
     #[serde(default)]
     pub groups: Vec<String>,
@@ -120,26 +116,6 @@ pub enum MinimumSeverity {
     Critical,
 }
 
-impl Serialize for WebhookConfig {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let written = WebhookConfig { severity_key: self.minimum_severity(), ..self.clone() };
-        WebhookConfig::serialize(&written, serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for WebhookConfig {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let webhook = WebhookConfig::deserialize(deserializer)?;
-        let severity = match webhook.severity_key {
-            Some(MinimumSeverity::Verbose) => Severity::Verbose,
-            Some(MinimumSeverity::Notice) => Severity::Notice,
-            Some(MinimumSeverity::Warning) => Severity::Warning,
-            Some(MinimumSeverity::Critical) | None => return Ok(webhook),
-        };
-        Ok(WebhookConfig { severity: Some(severity), severity_key: None, ..webhook })
-    }
-}
-
 impl WebhookConfig {
     /// A webhook with default settings.
     pub fn new(name: &str, url: &str) -> Self {
@@ -150,7 +126,6 @@ impl WebhookConfig {
             format: defaults::webhook_format(),
             events: Vec::new(),
             severity: None,
-            severity_key: None,
             groups: Vec::new(),
             secret_file: None,
             key_file: None,
@@ -168,21 +143,17 @@ impl WebhookConfig {
         }
     }
 
-    pub(crate) fn minimum_severity(&self) -> Option<MinimumSeverity> {
-        let of_events = self.severity.map(|severity| match severity {
-            Severity::Verbose => MinimumSeverity::Verbose,
-            Severity::Notice => MinimumSeverity::Notice,
-            Severity::Warning => MinimumSeverity::Warning,
-        });
-        of_events.or(self.severity_key)
-    }
-
     pub fn filter(&self) -> Filter {
         Filter {
             webhook: self.name.clone(),
             events: self.events.clone(),
-            severity: self.severity,
-            is_critical_only: self.minimum_severity() == Some(MinimumSeverity::Critical),
+            severity: self.severity.and_then(|minimum| match minimum {
+                MinimumSeverity::Verbose => Some(Severity::Verbose),
+                MinimumSeverity::Notice => Some(Severity::Notice),
+                MinimumSeverity::Warning => Some(Severity::Warning),
+                MinimumSeverity::Critical => None,
+            }),
+            is_critical_only: self.severity == Some(MinimumSeverity::Critical),
             installation: self.installation.clone(),
             groups: self.groups.clone(),
             needs_resolve: PAIRING_FORMATS.contains(&self.format.as_str()),
@@ -397,8 +368,7 @@ fn heartbeat_error(webhook: &WebhookConfig) -> Option<&'static str> {
         Some(
             "this receiver cannot notice a missing heartbeat; use format generic, cloudevents, alertmanager or template",
         )
-    } else if !webhook.events.is_empty() || webhook.minimum_severity().is_some() || !webhook.groups.is_empty()
-    {
+    } else if !webhook.events.is_empty() || webhook.severity.is_some() || !webhook.groups.is_empty() {
         Some(
             "a heartbeat webhook gets no events; remove events, severity and groups, or add a second webhook",
         )

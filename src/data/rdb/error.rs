@@ -42,11 +42,6 @@ pub enum RdbError {
     )]
     ModuleMetadata { key: String, name: String },
     /// No longer returned, because such data is skipped.
-    #[error(
-        "the module type '{name}' stored data outside of keys, such as search indexes, which this server does \
-         not support; delete that data or unload the module at the source first"
-    )]
-    ModuleAux { name: String },
     #[error("key '{key}' holds a value of unknown type {kind}")]
     UnknownType { key: String, kind: u8 },
 }

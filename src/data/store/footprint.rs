@@ -37,9 +37,9 @@ pub fn of_value(value: &Value, samples: usize) -> usize {
     match value {
         Value::Str(string) => string.heap_bytes(),
         Value::List(list) => size_of_val(&**list) + list.sampled_bytes(samples),
-        Value::Hash(hash) => hash.heap_bytes(samples),
-        Value::Set(set) => set.heap_bytes(samples),
-        Value::ZSet(zset) => zset.heap_bytes(samples),
+        Value::Hash(hash) => hash.heap_bytes(),
+        Value::Set(set) => set.heap_bytes(),
+        Value::ZSet(zset) => zset.heap_bytes(),
         Value::Stream(stream) => size_of_val(&**stream) + stream.sampled_bytes(samples),
     }
 }

@@ -463,7 +463,7 @@ impl Hash {
     }
 
     /// Heap memory in bytes. It needs no samples.
-    pub fn heap_bytes(&self, _samples: usize) -> usize {
+    pub fn heap_bytes(&self) -> usize {
         match &self.0 {
             Repr::Small(pairs) | Repr::Flat(pairs) => pairs.heap_bytes(),
             Repr::Large(table) => size_of_val(&**table) + table.total_bytes(),
@@ -539,7 +539,7 @@ mod tests {
                     (hash.encoding(), hash.is_small(), hash.expiry(b"token")),
                     ("hashtable", false, at_ms)
                 );
-                assert!(hash.heap_bytes(0) < 160, "{}", hash.heap_bytes(0));
+                assert!(hash.heap_bytes() < 160, "{}", hash.heap_bytes());
             }
         }
         for (fields, bytes) in [(FLAT_FIELDS_MAX - 1, 1), (2, FLAT_BYTES_MAX / 2), (1, FLAT_BYTES_MAX + 1)] {

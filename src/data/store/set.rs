@@ -297,7 +297,7 @@ impl Set {
     }
 
     /// Heap memory in bytes. It needs no samples.
-    pub fn heap_bytes(&self, _samples: usize) -> usize {
+    pub fn heap_bytes(&self) -> usize {
         match &self.0 {
             Repr::Ints(ints) => ints.heap_bytes(),
             Repr::Few(few) => few.heap_bytes(),

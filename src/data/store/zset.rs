@@ -470,7 +470,7 @@ impl ZSet {
     }
 
     /// Heap memory in bytes. It needs no samples.
-    pub fn heap_bytes(&self, _samples: usize) -> usize {
+    pub fn heap_bytes(&self) -> usize {
         match &self.0 {
             Repr::Small(small) => small.heap_bytes(),
             Repr::Large(large) => {

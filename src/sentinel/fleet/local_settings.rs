@@ -129,7 +129,7 @@ fn webhook_definition(webhook: &WebhookConfig) -> Value {
         without_login(&webhook.url),
         webhook.format,
         webhook.events.iter().collect::<BTreeSet<_>>(),
-        webhook.minimum_severity(),
+        webhook.severity,
         webhook.groups.iter().collect::<BTreeSet<_>>(),
         webhook.secret_file.is_some(),
         webhook.chat,

@@ -71,7 +71,6 @@ use super::shared_state::SharedStates;
 use super::{Action, Input};
 use crate::base::config::sentinel::SentinelConfig;
 use crate::base::model::problems::Tracker;
-use crate::base::resp::link::LoginResult;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::sentinel::consensus::{self, Consensus};
 use apply::ApplyState;
@@ -157,10 +156,6 @@ impl Sentinel {
             }
             Input::Peer { from, message } => self.on_peer_message(now, from, message, actions),
             Input::LinkUp { instance } => self.monitor.link_up(now.mono, &instance),
-            Input::LoginTried { instance, accepted } => {
-                let result = if accepted { LoginResult::Accepted } else { LoginResult::CredentialsRefused };
-                self.monitor.login_checked(now.mono, &instance, result)
-            }
             Input::LoginChecked { instance, result } => {
                 self.monitor.login_checked(now.mono, &instance, result)
             }

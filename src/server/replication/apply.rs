@@ -125,16 +125,16 @@ impl Replicator {
         is_script_busy: bool,
     ) -> Result<Option<(Box<Upstream>, Progress)>, LinkFault> {
         let is_paused = self.is_stream_paused(cx, now);
-        let upstream = self.state.current(generation)?;
+        let upstream = self.current(generation)?;
         if is_paused {
             return Ok(None);
         }
         upstream.last_io = Some(now.mono);
-        self.state.master_heard_at = Some(now.mono);
+        self.master_heard_at = Some(now.mono);
         if is_script_busy {
             return Ok(None);
         }
-        let Role::Replica(upstream) = std::mem::replace(&mut self.state.role, Role::Awaiting) else {
+        let Role::Replica(upstream) = std::mem::replace(&mut self.role, Role::Awaiting) else {
             return Err(LinkFault::Stale);
         };
         Ok(Some((upstream, Progress { durability: self.replica.master_durability, ..Progress::default() })))
@@ -154,23 +154,23 @@ impl Replicator {
         if progress.done != batch.len() {
             upstream.parser = Parser::default();
         }
-        self.state.role = Role::Replica(upstream);
+        self.role = Role::Replica(upstream);
         self.replica.master_durability = progress.durability;
         let consumed = batch.bytes_of(progress.done);
         cx.metrics.stats.replication_input_bytes += consumed as u64;
         let (data, control) = buffer[..consumed].split_at(progress.data_bytes(batch, buffer));
-        self.state.stream.repeat(data);
+        self.stream.repeat(data);
         if wrote {
-            self.state.stream.has_written();
+            self.stream.has_written();
         }
         if !control.is_empty() {
-            self.state.stream.repeat(control);
+            self.stream.repeat(control);
         }
         // A synchronous master waits for every write, and a GETACK after each would double the stream.
         let is_awaited = progress.acknowledge || (consumed > 0 && !progress.durability.is_async());
         Applied {
             consumed,
-            acknowledge: is_awaited.then(|| self.state.stream.offset()),
+            acknowledge: is_awaited.then(|| self.stream.offset()),
             awaits_exec: progress.awaits_exec,
             acknowledges_fsyncs: progress.durability == Durability::SyncDisk,
         }

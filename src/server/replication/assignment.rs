@@ -15,11 +15,11 @@ impl Replicator {
     /// Takes what every order carries. Returns false if the rest of the order is already in effect.
     pub(crate) fn begin_order(&mut self, cx: &mut Context, now: Now, request: &Pending) -> bool {
         self.cancel_failover(cx);
-        self.state.supervision.last_order_at = now.mono;
-        self.state.supervision.down_after = request.down_after.unwrap_or(self.state.supervision.down_after);
+        self.supervision.last_order_at = now.mono;
+        self.supervision.down_after = request.down_after.unwrap_or(self.supervision.down_after);
         match &request.order {
             Order::Lease { .. } => true,
-            Order::Supply => !self.state.supervision.is_supplying(),
+            Order::Supply => !self.supervision.is_supplying(),
             Order::Fence | Order::Promote => !self.has_role_of(request),
             Order::Follow { master, stock, .. } => {
                 !self.has_role_of(request)
@@ -29,8 +29,8 @@ impl Replicator {
     }
 
     fn has_role_of(&self, request: &Pending) -> bool {
-        self.state.supervision.epoch == request.epoch
-            && self.state.supervision.told == Some(request.order.assigned_role())
+        self.supervision.epoch == request.epoch
+            && self.supervision.told == Some(request.order.assigned_role())
     }
 
     pub(crate) fn renew_lease(
@@ -45,7 +45,7 @@ impl Replicator {
         if !self.has_role_of(request) {
             self.enter_master(cx, &request.group, request.epoch);
         }
-        let supervision = &mut self.state.supervision;
+        let supervision = &mut self.supervision;
         // A leader that sends `DOWNAFTER` also supports a switchover on shutdown, because both were added in the
         // same release.
         supervision.leader_can_switch_over = request.down_after.is_some();
@@ -56,82 +56,82 @@ impl Replicator {
             supervision.lease_until = now.mono + grant.ttl;
         }
         supervision.lessor = on_call.then_some(request.session);
-        self.state.refresh_gate();
+        self.refresh_gate();
     }
 
     /// Enters the epoch of a FENCE or FOLLOW, in which no write is acknowledged.
     pub(crate) fn enter_epoch(&mut self, request: &Pending) {
-        self.state.supervision.enter(&request.group, request.epoch, request.order.assigned_role());
+        self.supervision.enter(&request.group, request.epoch, request.order.assigned_role());
         if let Some(peers) = request.order.peers() {
-            self.state.supervision.know(peers);
+            self.supervision.know(peers);
         }
         self.silence();
     }
 
     pub(crate) fn begin_supply(&mut self, cx: &mut Context, epoch: Epoch) {
-        self.state.supervision.supply_epoch = Some(epoch);
+        self.supervision.supply_epoch = Some(epoch);
         cx.log(Level::Info, format!("fenced at epoch {epoch}, and serving syncs to replicas"));
     }
 
     pub(crate) fn end_promotion(&mut self, cx: &mut Context, now: Now, request: &Pending) {
-        self.state.supervision.durability = request.rule.durability;
-        self.state.supervision.is_sought = false;
-        self.state.supervision.promoted_at = Some(now.mono);
+        self.supervision.durability = request.rule.durability;
+        self.supervision.is_sought = false;
+        self.supervision.promoted_at = Some(now.mono);
         self.enter_master(cx, &request.group, request.epoch);
     }
 
     /// Returns whether clients may still take this new replica for the master.
     pub(crate) fn end_demotion(&mut self, now: Now) -> bool {
-        let is_sought = std::mem::take(&mut self.state.supervision.is_sought);
+        let is_sought = std::mem::take(&mut self.supervision.is_sought);
         if is_sought {
-            self.state.supervision.demoted_at = Some(now.mono);
+            self.supervision.demoted_at = Some(now.mono);
         }
         is_sought
     }
 
     pub(crate) fn restore_record(&mut self, record: Record) {
-        self.state.supervision.restore(record);
+        self.supervision.restore(record);
         self.silence();
     }
 
     /// Starts this server's epoch as master, with no write lease yet.
     fn enter_master(&mut self, cx: &mut Context, group: &str, epoch: Epoch) {
         let fresh_id = crate::base::model::ReplId::random(&mut cx.rng);
-        self.state.supervision.enter(group, epoch, AssignedRole::Master);
-        self.state.stream.activate(|| fresh_id);
-        self.state.synced = true;
+        self.supervision.enter(group, epoch, AssignedRole::Master);
+        self.stream.activate(|| fresh_id);
+        self.synced = true;
         self.master.write_hold.reset_timer();
-        self.state.close_gate();
-        self.state.refresh_gate();
+        self.close_gate();
+        self.refresh_gate();
     }
 
     /// Restores the group id from the state file at startup.
     pub(crate) fn restore_group_id(&mut self, group_id: Option<GroupId>) {
-        self.state.supervision.group_id = group_id;
+        self.supervision.group_id = group_id;
     }
 
     pub(crate) fn order_reply(&self, now: Now, request: &Pending) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut out = Writer::new(&mut bytes, request.protocol);
-        let supervision = &self.state.supervision;
+        let supervision = &self.supervision;
         match &request.order {
             Order::Lease { .. } => {
                 out.array(4);
                 self.write_lease_status(now.mono, &mut out);
             }
             Order::Fence => {
-                let (replid2, second) = match self.state.stream.replid2() {
+                let (replid2, second) = match self.stream.replid2() {
                     Some((replid, upto)) => (replid.to_string(), *upto as i64 + 1),
                     None => ("0".repeat(40), -1),
                 };
                 out.array(7);
                 out.bulk(supervision.node.as_bytes());
-                out.bulk(self.state.stream.replid().as_str().as_bytes());
-                out.integer(self.state.stream.offset() as i64);
+                out.bulk(self.stream.replid().as_str().as_bytes());
+                out.integer(self.stream.offset() as i64);
                 out.bulk(replid2.as_bytes());
                 out.integer(second);
-                out.integer(self.state.silence_ms(now.mono));
-                out.integer(i64::from(self.state.synced));
+                out.integer(self.silence_ms(now.mono));
+                out.integer(i64::from(self.synced));
             }
             Order::Supply | Order::Promote | Order::Follow { .. } => out.ok(),
         }
@@ -140,7 +140,7 @@ impl Replicator {
 
     /// Returns whether the id is new to this server.
     pub(crate) fn adopt_group_id(&mut self, request: &Pending) -> bool {
-        let supervision = &mut self.state.supervision;
+        let supervision = &mut self.supervision;
         let is_new = supervision.group_id.is_none() && request.group_id.is_some();
         if is_new {
             supervision.group_id.clone_from(&request.group_id);
@@ -148,13 +148,13 @@ impl Replicator {
         if is_new || supervision.group.is_empty() {
             // These replicas connected before this server knew its group, so they were not checked then.
             let own = GroupIdentity { name: request.group.clone(), id: request.group_id.clone() };
-            self.state.replicas.close_where(|replica| replica.belongs_to_other_group(&own));
+            self.replicas.close_where(|replica| replica.belongs_to_other_group(&own));
         }
         is_new
     }
 
     pub(crate) fn check_supply(&self, epoch: Epoch) -> Result<(), CommandError> {
-        if !self.state.supervision.is_fenced_at(epoch) {
+        if !self.supervision.is_fenced_at(epoch) {
             return Err(CommandError::Text(format!(
                 "NOTFENCED this server is not fenced at epoch {epoch}; send VEDETTE FENCE first"
             )));
@@ -169,13 +169,13 @@ impl Replicator {
 
     /// The sync set, or the attached replicas while the sync set is empty.
     pub(crate) fn peers_of_master(&self) -> Vec<Address> {
-        match self.state.supervision.set.is_empty() {
+        match self.supervision.set.is_empty() {
             true => {
                 // A tool that fetches a snapshot announces no port, so it cannot be contacted later.
-                let attached = self.state.replicas.attached().map(|replica| &replica.address);
+                let attached = self.replicas.attached().map(|replica| &replica.address);
                 attached.filter(|address| address.port != 0).take(MEMBERS_MAX).cloned().collect()
             }
-            false => self.state.supervision.set.clone(),
+            false => self.supervision.set.clone(),
         }
     }
 }

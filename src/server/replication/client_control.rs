@@ -35,9 +35,9 @@ impl Replicator {
     /// Replaces a replica's link to its master. The new link resumes the stream.
     pub(crate) fn reconnect_to_master(&mut self, cx: &mut Context, now: Now, reason: &str) {
         cx.hub.master_link = None;
-        if matches!(self.state.role, Role::Replica(_)) {
-            self.state.generation += 1;
-            let generation = self.state.generation;
+        if matches!(self.role, Role::Replica(_)) {
+            self.generation += 1;
+            let generation = self.generation;
             if self.link_down(cx, now, generation, reason).is_ok() {
                 cx.actions.push(Action::Follow { generation });
             }
@@ -46,7 +46,7 @@ impl Replicator {
 
     /// Makes the link to the master stale, so that it applies and acknowledges nothing more.
     pub(crate) fn end_link_for_exit(&mut self) {
-        self.state.generation += 1;
+        self.generation += 1;
     }
 
     /// Extends a CLIENT PAUSE to the master's stream. A pause that a master has when it is demoted does not

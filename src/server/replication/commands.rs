@@ -90,8 +90,8 @@ impl Replicator {
         };
         let theirs = GroupIdentity::parse(&text(argv[2]), option(b"vedette-group-id").as_deref())
             .ok_or("ERR REPLCONF vedette-group takes a group name, and vedette-group-id 32 hex digits")?;
-        let own = self.state.supervision.identity();
-        let replica = self.state.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
+        let own = self.supervision.identity();
+        let replica = self.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
         let has_same_name = own.as_ref().is_some_and(|own| own.name == theirs.name);
         // Remembered even if it conflicts, so that a PSYNC on this connection is refused too.
         replica.group = Some(theirs);
@@ -99,7 +99,7 @@ impl Replicator {
         if let Err(refusal) = replica.check_group(own.as_ref()) {
             let address = replica.address.clone();
             if has_same_name && address.port != 0 {
-                self.state.replicas.note_other_group_id(address, now.mono);
+                self.replicas.note_other_group_id(address, now.mono);
             }
             return Err(refusal);
         }
@@ -125,7 +125,7 @@ impl Replicator {
         if argv.get(1).is_some_and(|option| option.eq_ignore_ascii_case(b"vedette-group")) {
             return self.exchange_groups(cx, session, now, argv, out).map(|()| false);
         }
-        let own_epoch = self.state.supervision.epoch;
+        let own_epoch = self.supervision.epoch;
         for pair in argv[1..].chunks_exact(2) {
             let (option, value) = (pair[0].to_ascii_lowercase(), pair[1]);
             match option.as_slice() {
@@ -152,8 +152,7 @@ impl Replicator {
                 }
                 _ => {}
             }
-            let replica =
-                self.state.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
+            let replica = self.replicas.entry(session.id, &session.outbox, peer_address(session), now.mono);
             match option.as_slice() {
                 b"listening-port" => {
                     let port = parse_i64(value).and_then(|port| u16::try_from(port).ok());
@@ -181,7 +180,7 @@ impl Replicator {
                     // Older versions send no `vedette-group`, and name their group only here.
                     let id = replica.group.take().and_then(|group| group.id);
                     replica.group = Some(GroupIdentity { name: text(value), id });
-                    replica.check_group(self.state.supervision.identity().as_ref())?;
+                    replica.check_group(self.supervision.identity().as_ref())?;
                     if replica.is_self {
                         return Err("ERR this address leads to the waiting server itself".into());
                     }
@@ -195,7 +194,7 @@ impl Replicator {
                 b"set-rdb-client-id" if replica.awaits_psync() => {
                     match replica.channel_session() == Some(session_id(value)?) {
                         // Through the outbox, like everything after a PSYNC.
-                        true => replica.send(Bytes::from_static(b"+OK\r\n"), &self.state.settings.limit),
+                        true => replica.send(Bytes::from_static(b"+OK\r\n"), &self.settings.limit),
                         false => replica.close_because("named the snapshot connection of another replica"),
                     }
                     return Ok(false);
@@ -231,17 +230,17 @@ impl Replicator {
     /// REPLCONF ACK, with an optional FACK. `value` is the acknowledged offset.
     fn record_ack(&mut self, cx: &Context, session: &Session, now: Now, value: &[u8], argv: &[&[u8]]) {
         let offset = parse_i64(value).and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0);
-        let limit = self.state.settings.limit;
-        self.state.replicas.acknowledge(session.id, now.mono, offset, &self.state.freshness, &limit);
+        let limit = self.settings.limit;
+        self.replicas.acknowledge(session.id, now.mono, offset, &self.freshness, &limit);
         if let [fack, synced] = argv.get(3..5).unwrap_or_default()
             && fack.eq_ignore_ascii_case(b"fack")
             && let Some(synced) = parse_i64(synced).and_then(|synced| u64::try_from(synced).ok())
         {
-            self.state.replicas.synced(session.id, synced);
+            self.replicas.synced(session.id, synced);
         }
-        self.state.refresh_gate();
+        self.refresh_gate();
         if cx.gate.is_vouched(now.mono) {
-            self.state.replicas.confirm_under_lease(session.id);
+            self.replicas.confirm_under_lease(session.id);
         }
     }
 
@@ -251,7 +250,7 @@ impl Replicator {
         argv: &[&[u8]],
         out: &mut Writer<'_>,
     ) -> Result<ReplicaOf, CommandError> {
-        let supervision = &self.state.supervision;
+        let supervision = &self.supervision;
         if supervision.is_supervised() {
             return Err(CommandError::Text(format!(
                 "ERR this server is supervised (group '{}', epoch {}): change its role through its sentinels, \
@@ -261,7 +260,7 @@ impl Replicator {
                 supervision.release_hint()
             )));
         }
-        if self.state.failover.is_running() {
+        if self.failover.is_running() {
             return Err("ERR REPLICAOF not allowed while failing over.".into());
         }
         if argv[1].eq_ignore_ascii_case(b"no") && argv[2].eq_ignore_ascii_case(b"one") {
@@ -315,27 +314,27 @@ impl Replicator {
         let timeout = u64::try_from(timeout).map_err(|_| "ERR timeout is negative")?;
         let needed = usize::try_from(needed).unwrap_or(0);
         // Waits for the writes of all clients, which include this session's.
-        let offset = self.state.stream.offset();
+        let offset = self.stream.offset();
         let have = self.count_acknowledged(offset);
         if have >= needed || session.multi.is_some() || in_exec {
             out.integer(have as i64);
             return Ok(());
         }
         let deadline = (timeout > 0).then(|| now.mono + Duration::from_millis(timeout));
-        self.state.waits.add(session.id, offset, needed, deadline);
-        self.state.getack_wanted = true;
+        self.waits.add(session.id, offset, needed, deadline);
+        self.getack_wanted = true;
         cx.block(session);
         Ok(())
     }
 
     /// Replies to clients whose WAIT is satisfied or has timed out.
     pub(crate) fn end_waits(&mut self, cx: &mut Context, now: Now) {
-        if self.state.waits.is_empty() {
+        if self.waits.is_empty() {
             return;
         }
-        let mut waits = std::mem::take(&mut self.state.waits);
+        let mut waits = std::mem::take(&mut self.waits);
         let done = waits.take_done(now.mono, |offset| self.count_acknowledged(offset));
-        self.state.waits = waits;
+        self.waits = waits;
         for (session, count) in done {
             cx.unblock(session, Bytes::from(format!(":{count}\r\n")), None);
         }
@@ -345,8 +344,8 @@ impl Replicator {
     /// latest writes. A replica of the same epoch, sent by the sentinels, may fetch what it lacks by partial
     /// resync; other requests are refused.
     pub(crate) fn is_fenced_with_data(&self) -> bool {
-        let fenced = self.state.supervision.told == Some(AssignedRole::Still);
-        fenced && self.state.synced && self.state.stream.is_active()
+        let fenced = self.supervision.told == Some(AssignedRole::Still);
+        fenced && self.synced && self.stream.is_active()
     }
 
     /// `wanted` is the replication ID and the first missing byte, counted from 1. It is `None` for SYNC.
@@ -360,25 +359,25 @@ impl Replicator {
         if let Some(resync) = self.continue_channel_sync(session)? {
             return Ok(resync);
         }
-        let own_group = self.state.supervision.identity();
-        if let Some(replica) = self.state.replicas.get_mut(session.id) {
+        let own_group = self.supervision.identity();
+        if let Some(replica) = self.replicas.get_mut(session.id) {
             replica.check_group(own_group.as_ref())?;
         }
         let is_fenced = self.is_fenced_with_data();
-        let is_supplying = self.state.supervision.is_supplying();
-        match &self.state.role {
+        let is_supplying = self.supervision.is_supplying();
+        match &self.role {
             Role::Master => {}
             Role::Replica(upstream) if upstream.is_up() => {}
             _ if is_fenced => {}
             _ => return Err(NO_MASTER_LINK.into()),
         }
         let peer = peer_address(session);
-        let own_epoch = self.state.supervision.epoch;
+        let own_epoch = self.supervision.epoch;
         self.flush(now);
         let fresh_id = ReplId::random(&mut cx.rng);
-        self.state.stream.activate(|| fresh_id);
-        let Settings { limit, .. } = self.state.settings;
-        let replica = self.state.replicas.entry(session.id, &session.outbox, peer, now.mono);
+        self.stream.activate(|| fresh_id);
+        let Settings { limit, .. } = self.settings;
+        let replica = self.replicas.entry(session.id, &session.outbox, peer, now.mono);
         if replica.is_attached() {
             // Redis ignores a second PSYNC on one connection as well.
             return Ok(Resync::Ignored);
@@ -389,11 +388,11 @@ impl Replicator {
         let marker_at = self.restore_marker_at.filter(|_| !replica.takes_restore_marker);
         let resumable =
             wanted.filter(|(_, first_missing)| marker_at.is_none_or(|at| *first_missing > at + 1));
-        let resume = resumable.and_then(|(replid, wanted)| self.state.stream.resume_offset(replid, wanted));
+        let resume = resumable.and_then(|(replid, wanted)| self.stream.resume_offset(replid, wanted));
         // The sentinels sent this replica to a master, but this server has since been demoted and may be
         // behind it. A full sync could erase writes that only the replica and the new master have. The
         // replica will soon be given the new master.
-        let demoted = own_epoch > 0 && !matches!(self.state.role, Role::Master);
+        let demoted = own_epoch > 0 && !matches!(self.role, Role::Master);
         let is_assigned = replica.epoch.is_some_and(|epoch| epoch > 0);
         let is_supplied = is_supplying && replica.epoch.is_none_or(|epoch| epoch == own_epoch);
         if !is_supplied && demoted && is_assigned && resume.is_none() {
@@ -415,7 +414,7 @@ impl Replicator {
             }
             self.check_full_sync(cx, session.id, &address, now)?;
         }
-        let Some(replica) = self.state.replicas.get_mut(session.id) else { return Ok(Resync::Ignored) };
+        let Some(replica) = self.replicas.get_mut(session.id) else { return Ok(Resync::Ignored) };
         session.class = Class::Replica;
         session.outbox.mark_as_replica();
         session.outbox.count_output_buffer(&cx.buffers, BufferKind::Stream);
@@ -427,7 +426,7 @@ impl Replicator {
         }
         match resume {
             Some(offset) => {
-                let stream = &self.state.stream;
+                let stream = &self.stream;
                 let reply = match replica.takes_new_id {
                     true => format!("+CONTINUE {}\r\n", stream.replid()),
                     false => "+CONTINUE\r\n".to_owned(),

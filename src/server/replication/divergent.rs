@@ -83,7 +83,7 @@ impl Replicator {
 
     /// The offset up to which this master's data has the stream with that replication ID, if it knows the ID.
     pub(super) fn fork_offset(&self, replid: &[u8]) -> Option<Offset> {
-        let stream = &self.state.stream;
+        let stream = &self.stream;
         let previous = stream.replid2().map(|(id, up_to)| (id, *up_to));
         let mut known = [(stream.replid(), stream.offset())].into_iter().chain(previous);
         known.find(|(id, _)| self.is_master() && id.as_str().as_bytes() == replid).map(|(_, offset)| offset)
@@ -91,8 +91,8 @@ impl Replicator {
 
     /// Takes the master's answer to `REPLCONF vedette-fork`.
     pub(crate) fn keep_writes_after(&mut self, cx: &mut Context, now: Now, offset: Offset, has_aof: bool) {
-        if std::mem::take(&mut self.replica.asks_for_fork) && self.state.stream.offset() > offset {
-            let fork = Fork { history: self.state.stream.replid().clone(), offset };
+        if std::mem::take(&mut self.replica.asks_for_fork) && self.stream.offset() > offset {
+            let fork = Fork { history: self.stream.replid().clone(), offset };
             self.keep_divergent(cx, &fork, has_aof);
             // The new link starts only once the file is on disk.
             self.reconnect_to_master(cx, now, "comparing the writes after the fork before the full sync");
@@ -101,7 +101,7 @@ impl Replicator {
 
     /// Saves the writes after `fork` to a file.
     pub(crate) fn keep_divergent(&mut self, cx: &mut Context, fork: &Fork, has_aof: bool) {
-        let stream = &self.state.stream;
+        let stream = &self.stream;
         let to = stream.offset();
         if *stream.replid() != fork.history || to <= fork.offset {
             return;
@@ -118,7 +118,7 @@ impl Replicator {
         let content = match tail.as_deref().and_then(writes) {
             Some((_, 0)) => {
                 report.bytes = 0;
-                self.state.diverged = Some(report);
+                self.diverged = Some(report);
                 return;
             }
             Some((kept, count)) => {
@@ -146,7 +146,7 @@ impl Replicator {
                         report.bytes
                     ),
                 );
-                self.state.diverged = Some(report);
+                self.diverged = Some(report);
                 return;
             }
         };
@@ -162,13 +162,10 @@ impl Replicator {
         offset: Offset,
         has_aof: bool,
     ) {
-        let (history, to) = (self.state.stream.replid(), self.state.stream.offset());
+        let (history, to) = (self.stream.replid(), self.stream.offset());
         let is_behind = history == replid && to <= offset;
-        let is_compared = self
-            .state
-            .diverged
-            .as_ref()
-            .is_some_and(|kept| kept.fork.history == *history && !kept.file.is_empty());
+        let is_compared =
+            self.diverged.as_ref().is_some_and(|kept| kept.fork.history == *history && !kept.file.is_empty());
         let is_at_risk = self.replica.follows_configured_master && cx.config.require_supervision;
         if !is_at_risk || is_behind || is_compared || cx.keyspace.is_empty() {
             return;
@@ -206,7 +203,7 @@ impl Replicator {
                 report.file.clear();
             }
         }
-        self.state.diverged = Some(report);
+        self.diverged = Some(report);
     }
 }
 

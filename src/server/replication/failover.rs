@@ -137,7 +137,7 @@ impl Replicator {
         now: Now,
         argv: &[&[u8]],
     ) -> Result<bool, CommandError> {
-        let supervision = &self.state.supervision;
+        let supervision = &self.supervision;
         if supervision.is_supervised() {
             return Err(CommandError::Text(format!(
                 "ERR this server is supervised (group '{}'): ask its sentinels, with SENTINEL FAILOVER or vedette failover. {}",
@@ -148,21 +148,21 @@ impl Replicator {
         if let [_, word] = argv
             && is(word, "abort")
         {
-            if !self.state.failover.is_running() {
+            if !self.failover.is_running() {
                 return Err("ERR No failover in progress.".into());
             }
             return Ok(true);
         }
         let running = Running::parse(&argv[1..], now.mono)?;
-        if self.state.failover.is_running() {
+        if self.failover.is_running() {
             return Err("ERR FAILOVER already in progress.".into());
         }
         if self.is_replica() {
             return Err("ERR FAILOVER is not valid when server is a replica.".into());
         }
-        running.check(&self.state.replicas)?;
+        running.check(&self.replicas)?;
         cx.hub.pause_writes(PauseReason::Failover, now.mono + PAUSE_MAX);
-        self.state.failover = Failover(Some(running));
+        self.failover = Failover(Some(running));
         // This GETACK is the last addition to the stream until the failover ends.
         self.want_acknowledgements();
         cx.log(Level::Warning, "failover: writes are paused until a replica has caught up");
@@ -171,12 +171,12 @@ impl Replicator {
 
     /// Checks whether a replica has caught up or the timeout has expired.
     pub(crate) fn tick_failover(&mut self, cx: &mut Context, now: Now) -> FailoverStep {
-        let Some(running) = self.state.failover.0.as_mut().filter(|running| !running.is_promoting) else {
+        let Some(running) = self.failover.0.as_mut().filter(|running| !running.is_promoting) else {
             return FailoverStep::Wait;
         };
-        let offset = self.state.stream.offset();
+        let offset = self.stream.offset();
         let late = running.deadline.is_some_and(|deadline| now.mono >= deadline);
-        let target = match running.caught_up(&self.state.replicas, offset) {
+        let target = match running.caught_up(&self.replicas, offset) {
             Some(target) => target,
             None if !late => return FailoverStep::Wait,
             None => match running.target.clone().filter(|_| running.force) {
@@ -187,7 +187,7 @@ impl Replicator {
                 None => return FailoverStep::TimedOut,
             },
         };
-        if let Some(running) = &mut self.state.failover.0 {
+        if let Some(running) = &mut self.failover.0 {
             running.is_promoting = true;
         }
         cx.log(Level::Warning, format!("failover: asking {target} to take over at offset {offset}"));
@@ -197,12 +197,12 @@ impl Replicator {
     /// Returns whether this server had already given up the master role.
     pub(crate) fn drop_failover(&mut self, cx: &mut Context, why: &str) -> bool {
         cx.log(Level::Warning, format!("failover aborted: {why}"));
-        self.state.failover.0.take().is_some_and(|running| running.is_promoting)
+        self.failover.0.take().is_some_and(|running| running.is_promoting)
     }
 
     /// Cancels a `FAILOVER` that began before supervision, because only sentinels may change the role now.
     pub(crate) fn cancel_failover(&mut self, cx: &mut Context) {
-        if self.state.failover.0.take().is_some() {
+        if self.failover.0.take().is_some() {
             cx.log(Level::Warning, "FAILOVER is cancelled: this server is supervised now");
             cx.hub.unpause(PauseReason::Failover);
         }
@@ -210,7 +210,7 @@ impl Replicator {
 
     /// Ends a FAILOVER once the link to the new master is up, or this server no longer controls its role.
     pub(crate) fn end_failover(&mut self, cx: &mut Context) {
-        if self.state.failover.0.take().is_some() {
+        if self.failover.0.take().is_some() {
             cx.log(Level::Warning, "failover: finished, this server is now a replica");
             cx.hub.unpause(PauseReason::Failover);
         }
@@ -218,7 +218,7 @@ impl Replicator {
 
     /// Handles a failed handshake with the master. Returns whether a FAILOVER must be aborted.
     pub(crate) fn handshake_failed(&mut self, cx: &mut Context, generation: u64, fault: &Fault) -> bool {
-        if let Ok(upstream) = self.state.current(generation) {
+        if let Ok(upstream) = self.current(generation) {
             upstream.should_announce = match fault {
                 Fault::Psync(reply) => RedisError::of(reply) == RedisError::NoMasterLink,
                 // A stock server shows no epoch, and cannot list a replica that does not sync.
@@ -226,7 +226,7 @@ impl Replicator {
                 _ => false,
             };
         }
-        let is_handing = self.state.generation == generation && self.state.failover.is_handing();
+        let is_handing = self.generation == generation && self.failover.is_handing();
         // The target already took over, and only its reply was lost.
         if is_handing && matches!(fault, Fault::Psync(why) if why.contains(IS_MASTER)) {
             self.end_failover(cx);
@@ -237,13 +237,13 @@ impl Replicator {
 
     /// PSYNC replid offset FAILOVER: the master asks this replica to take over.
     pub(crate) fn accept_failover(&mut self, cx: &mut Context, replid: &str) -> Done {
-        if matches!(self.state.role, Role::Master) {
+        if matches!(self.role, Role::Master) {
             return Err(CommandError::Text(format!("ERR {IS_MASTER}.")));
         }
-        if self.state.supervision.is_supervised() {
+        if self.supervision.is_supervised() {
             return Err("ERR this server is supervised and refuses PSYNC FAILOVER: ask its sentinels, with SENTINEL FAILOVER or vedette failover".into());
         }
-        if replid != self.state.stream.replid().as_str() || !self.state.synced {
+        if replid != self.stream.replid().as_str() || !self.synced {
             return Err("ERR PSYNC FAILOVER replid must match my replid.".into());
         }
         cx.log(Level::Warning, "failover: this replica was asked to take over by its master");

@@ -27,7 +27,7 @@ const STREAM_SILENCE_MIN: Duration = Duration::from_secs(1);
 impl Replicator {
     /// Time without data after which the link to the master is considered down.
     pub(crate) fn link_silence_max(&self) -> Duration {
-        self.state.settings.timeout
+        self.settings.timeout
     }
 
     /// The link timeout while streaming. A supervised bundled master sends something every 100 ms, so
@@ -35,16 +35,15 @@ impl Replicator {
     /// `repl-ping-replica-period`.
     pub(crate) fn link_stream_silence_max(&self) -> Duration {
         let Some(upstream) = self.upstream().filter(|_| self.is_supervised()) else {
-            return self.state.settings.timeout;
+            return self.settings.timeout;
         };
-        let minimum =
-            if upstream.stock { self.state.settings.ping_period * 3 / 2 } else { STREAM_SILENCE_MIN };
-        self.state.supervision.down_after.max(minimum).min(self.state.settings.timeout)
+        let minimum = if upstream.stock { self.settings.ping_period * 3 / 2 } else { STREAM_SILENCE_MIN };
+        self.supervision.down_after.max(minimum).min(self.settings.timeout)
     }
 
     /// `None` for a server that has never been supervised.
     pub(crate) fn link_membership(&self, cx: &Context) -> Option<Membership> {
-        let group = self.state.supervision.identity()?;
+        let group = self.supervision.identity()?;
         Some(Membership { group, run_id: cx.run_id.clone() })
     }
 
@@ -54,11 +53,11 @@ impl Replicator {
         let (user, password) = (config.masteruser.clone(), config.masterauth.clone());
         let announce_ip = config.replica_announce_ip.clone();
         let source = config.stock.source_address;
-        let stream = &self.state.stream;
-        let may_resume = self.state.synced && !self.replica.recovery.needs_full_sync();
+        let stream = &self.stream;
+        let may_resume = self.synced && !self.replica.recovery.needs_full_sync();
         let position = (stream.is_active() && may_resume).then(|| (stream.replid().clone(), stream.offset()));
-        let epoch = self.state.supervision.epoch;
-        let hands_over = self.state.failover.is_handing();
+        let epoch = self.supervision.epoch;
+        let hands_over = self.failover.is_handing();
         let common = HandshakeParams {
             master: Address::new("", 0),
             source,
@@ -73,13 +72,13 @@ impl Replicator {
             hands_over,
             position,
         };
-        if self.state.is_presence_link(generation) {
-            let presence_in = Some(self.state.supervision.group.clone());
-            let master = self.state.presence.as_ref()?.at()?.clone();
+        if self.is_presence_link(generation) {
+            let presence_in = Some(self.supervision.group.clone());
+            let master = self.presence.as_ref()?.at()?.clone();
             return Some(HandshakeParams { master, presence_in, ..common });
         }
-        let group = self.state.supervision.group.clone();
-        let upstream = self.state.current(generation).ok()?;
+        let group = self.supervision.group.clone();
+        let upstream = self.current(generation).ok()?;
         upstream.phase = LinkPhase::Connecting;
         upstream.parser = Parser::default();
         // The master has lost its role or its directory, and the sentinels may not know about this replica, which may
@@ -98,10 +97,10 @@ impl Replicator {
         generation: u64,
         phase: LinkPhase,
     ) -> Result<(), LinkFault> {
-        if self.state.is_presence_link(generation) {
+        if self.is_presence_link(generation) {
             return Ok(());
         }
-        let upstream = self.state.current(generation)?;
+        let upstream = self.current(generation)?;
         // Count the snapshot bytes received since the last progress report.
         if let LinkPhase::Sync { received, .. } = phase {
             let before = match upstream.phase {
@@ -113,7 +112,7 @@ impl Replicator {
         upstream.phase = phase;
         upstream.last_io = Some(now.mono);
         if matches!(phase, LinkPhase::Sync { .. }) {
-            self.state.master_heard_at = Some(now.mono);
+            self.master_heard_at = Some(now.mono);
         }
         Ok(())
     }
@@ -126,13 +125,13 @@ impl Replicator {
         generation: u64,
         why: &str,
     ) -> Result<(), LinkFault> {
-        if self.state.is_presence_link(generation) {
+        if self.is_presence_link(generation) {
             if let Some(peer) = self.presence_peers(generation).first() {
                 self.presence_failed(cx, generation, peer, why);
             }
             return Ok(());
         }
-        let was_syncing = matches!(self.state.current(generation)?.phase, LinkPhase::Sync { .. });
+        let was_syncing = matches!(self.current(generation)?.phase, LinkPhase::Sync { .. });
         let recovery = &mut self.replica.recovery;
         // No attempt runs during a retry delay, so a pending delay means that this attempt's failure is
         // already recorded and logged.
@@ -143,7 +142,7 @@ impl Replicator {
             // it holds data that the RDB version for this replica cannot represent.
             recovery.back_off(now.mono);
         }
-        let upstream = self.state.current(generation)?;
+        let upstream = self.current(generation)?;
         upstream.phase = LinkPhase::Down;
         upstream.down_since.get_or_insert(now.mono);
         if std::mem::take(&mut upstream.is_announcing) || is_recorded {
@@ -175,13 +174,13 @@ impl Replicator {
     /// script had already changed data.
     pub(crate) fn stream_failed(&mut self, cx: &mut Context, now: Now, fault: &LinkFault, is_partial: bool) {
         // Replicas receive what was applied in full, and can reconnect once this server has recovered.
-        self.state.replicas.finish();
+        self.replicas.finish();
         if is_partial {
             // The data matches no offset of the master's stream. Dropping the replication ID ensures that no
             // snapshot or AOF records a position and no partial resync starts from here, even after a
             // promotion.
-            self.state.stream.forget(ReplId::random(&mut cx.rng));
-            self.state.synced = false;
+            self.stream.forget(ReplId::random(&mut cx.rng));
+            self.synced = false;
         }
         let reason = one_line(&fault.to_string()).into_owned();
         let is_new = self.replica.recovery.command_failed(now.mono, reason.clone(), is_partial);
@@ -201,7 +200,7 @@ impl Replicator {
         generation: u64,
         error: &RdbError,
     ) {
-        if self.state.current(generation).is_ok() {
+        if self.current(generation).is_ok() {
             let logged = error.clone().hiding_key(cx.config.stock.hides_user_data);
             self.reject_snapshot(cx, now, describe_snapshot(error), &describe_snapshot_with_key(&logged));
         }
@@ -235,7 +234,7 @@ impl Replicator {
         generation: u64,
         replid: Option<ReplId>,
     ) -> Result<(), LinkFault> {
-        self.state.current(generation)?;
+        self.current(generation)?;
         let recovery = &self.replica.recovery;
         if recovery.needs_full_sync() || recovery.has_partial_write() {
             return Err(LinkFault::Protocol(
@@ -243,11 +242,11 @@ impl Replicator {
             ));
         }
         if let Some(replid) = replid
-            && replid != *self.state.stream.replid()
+            && replid != *self.stream.replid()
         {
             // Disconnect replicas so that they learn the new replication ID. They can then resync partially.
-            self.state.stream.rename(replid);
-            self.state.replicas.close_where(|_| true);
+            self.stream.rename(replid);
+            self.replicas.close_where(|_| true);
         }
         self.link_is_up(cx, now, generation)?;
         cx.log(Level::Info, "partial resynchronization accepted by the master");
@@ -255,7 +254,7 @@ impl Replicator {
     }
 
     pub(crate) fn check_generation(&mut self, generation: u64) -> Result<(), LinkFault> {
-        self.state.current(generation).map(drop)
+        self.current(generation).map(drop)
     }
 
     /// After a full sync, the stream may continue in this database without a SELECT.
@@ -265,7 +264,7 @@ impl Replicator {
         generation: u64,
         db: usize,
     ) -> Result<(), LinkFault> {
-        self.state.current(generation)?.select(cx.keyspace.database(db as u64)?);
+        self.current(generation)?.select(cx.keyspace.database(db as u64)?);
         Ok(())
     }
 
@@ -277,16 +276,15 @@ impl Replicator {
         offset: Offset,
         has_aof: bool,
     ) {
-        self.state
-            .replicas
+        self.replicas
             .iter_mut()
             .for_each(|replica| replica.close_because("follows data that a full sync replaces"));
         self.abort_full_sync(cx);
         self.keep_unsupervised_data(cx, &replid, offset, has_aof);
         cx.keyspace.replace_data(data);
         self.restore_marker_at = None;
-        self.state.stream.adopt(replid, offset);
-        self.state.synced = true;
+        self.stream.adopt(replid, offset);
+        self.synced = true;
         if self.holds_modified_data() || self.has_damaged_files() {
             self.modified_files = Some(super::ModifiedFiles::Replaced);
         }
@@ -298,13 +296,13 @@ impl Replicator {
         now: Now,
         generation: u64,
     ) -> Result<(), LinkFault> {
-        self.state.master_heard_at = Some(now.mono);
-        self.state.current(generation)?;
+        self.master_heard_at = Some(now.mono);
+        self.current(generation)?;
         self.replica.recovery.link_up(now.mono);
         self.replica.follows_configured_master &= !self.is_supervised();
         self.replica.asks_for_fork = false;
         self.end_failover(cx);
-        let upstream = self.state.current(generation)?;
+        let upstream = self.current(generation)?;
         upstream.phase = LinkPhase::Up;
         upstream.down_since = None;
         upstream.last_logged = None;
@@ -316,7 +314,7 @@ impl Replicator {
 
     /// The replication offset to send in REPLCONF ACK.
     pub(crate) fn link_offset(&mut self, generation: u64) -> Result<Offset, LinkFault> {
-        self.state.current(generation)?;
-        Ok(self.state.stream.offset())
+        self.current(generation)?;
+        Ok(self.stream.offset())
     }
 }

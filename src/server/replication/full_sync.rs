@@ -29,9 +29,8 @@ impl Replicator {
     /// Produces a slice during an idle period and returns whether it did. The next tick is postponed even if
     /// the replicas need no more data yet, because a tick could not produce a slice either.
     pub(crate) fn advance_full_sync_when_idle(&mut self, cx: &mut Context, now: Now) -> bool {
-        let Some(mut image) = self.state.image.take() else { return false };
-        let slice =
-            if self.is_urgent(cx, &image) { None } else { self.state.pacer.take_idle_slice(now.mono) };
+        let Some(mut image) = self.image.take() else { return false };
+        let slice = if self.is_urgent(cx, &image) { None } else { self.pacer.take_idle_slice(now.mono) };
         let slice = slice.filter(|_| self.needs_more_data(cx, &image));
         if let Some(slice) = slice {
             produce_snapshot_slice(cx, &mut image, slice);
@@ -46,18 +45,18 @@ impl Replicator {
                 snapshot_bytes: image.produced_bytes(),
                 keys_written: cx.keyspace.snapshot_written() as u64,
                 keys_total: cx.keyspace.total_len() as u64,
-                buffered_bytes: self.state.stream.offset().saturating_sub(image.offset),
-                buffer_limit: self.state.settings.limit.bytes_max() as u64,
+                buffered_bytes: self.stream.offset().saturating_sub(image.offset),
+                buffer_limit: self.settings.limit.bytes_max() as u64,
             })
     }
 
     fn needs_more_data(&self, cx: &Context, image: &SyncSnapshot) -> bool {
-        image.is_hungry(self.state.replicas.is_whole_image_needed()) || must_run_ahead(cx, image)
+        image.is_hungry(self.replicas.is_whole_image_needed()) || must_run_ahead(cx, image)
     }
 
     /// Passes on the old values that a burst of writes has left with the snapshot, without waiting for a tick.
     pub(crate) fn flush_early_output(&mut self, cx: &mut Context) {
-        let Some(mut image) = self.state.image.take_if(|image| !image.is_complete()) else { return };
+        let Some(mut image) = self.image.take_if(|image| !image.is_complete()) else { return };
         if must_run_ahead(cx, &image) {
             produce_snapshot_slice(cx, &mut image, CATCH_UP_SLICE);
         }
@@ -65,7 +64,7 @@ impl Replicator {
     }
 
     pub(crate) fn on_spill_event(&mut self, cx: &mut Context, id: SnapshotId, event: Event) {
-        let Some(image) = self.state.image.as_mut().filter(|image| image.id() == id) else { return };
+        let Some(image) = self.image.as_mut().filter(|image| image.id() == id) else { return };
         match event {
             Event::Written { offset, len } => image.spill_mut().on_written(offset, len),
             Event::Read { offset, bytes } => {
@@ -87,14 +86,13 @@ impl Replicator {
     }
 
     pub(crate) fn take_sync_tick(&mut self, now: Now) -> bool {
-        (self.state.image.is_some() || self.state.replicas.is_any_waiting())
-            && self.state.pacer.take_sync_tick(now.mono)
+        (self.image.is_some() || self.replicas.is_any_waiting()) && self.pacer.take_sync_tick(now.mono)
     }
 
     pub(crate) fn continue_full_sync(&mut self, cx: &mut Context, now: Now) {
-        let Some(mut image) = self.state.image.take() else { return };
+        let Some(mut image) = self.image.take() else { return };
         if self.needs_more_data(cx, &image) {
-            let slice = self.state.pacer.take_sync_slice(now.mono);
+            let slice = self.pacer.take_sync_slice(now.mono);
             produce_snapshot_slice(cx, &mut image, slice);
         }
         self.send_snapshot_chunks(cx, image);
@@ -102,7 +100,7 @@ impl Replicator {
 
     /// Sends each replica as much as it can accept, and keeps the snapshot while any replica needs it.
     fn send_snapshot_chunks(&mut self, cx: &mut Context, mut image: SyncSnapshot) {
-        let limit = self.state.settings.limit;
+        let limit = self.settings.limit;
         if !image.is_complete() {
             // Writes force keys out while the scan waits for a slow link. One large buffer of them would block clients
             // while it is encoded, and stay allocated until its last byte is sent.
@@ -110,20 +108,19 @@ impl Replicator {
         }
         image.request_file_jobs(|job| cx.actions.push(Action::Spill(job)));
         if image.spill().has_failed() && image.is_beyond_whole() {
-            self.state
-                .replicas
+            self.replicas
                 .iter_mut()
                 .filter(|replica| replica.phase == Phase::Image { next_chunk: 0 } && !replica.takes_eof_mark)
                 .for_each(|replica| {
                     replica.close_because("lacks `capa eof`, so its snapshot needs free space in `dir`")
                 });
         }
-        self.state.replicas.serve_image(&mut image, &limit);
-        let wanted = self.state.replicas.is_any_reading_image();
+        self.replicas.serve_image(&mut image, &limit);
+        let wanted = self.replicas.is_any_reading_image();
         if wanted {
-            self.state.image = Some(image);
+            self.image = Some(image);
         } else if !image.is_complete() {
-            self.state.image = Some(image);
+            self.image = Some(image);
             self.abort_full_sync(cx);
             cx.log(Level::Warning, "full sync aborted: no replica is receiving it");
         } else {
@@ -133,11 +130,7 @@ impl Replicator {
     }
 
     pub(crate) fn is_full_sync_due(&self, now: Now) -> bool {
-        self.state.replicas.have_gathered(
-            now.mono,
-            self.state.settings.sync_delay,
-            self.state.settings.sync_replicas_max,
-        )
+        self.replicas.have_gathered(now.mono, self.settings.sync_delay, self.settings.sync_replicas_max)
     }
 
     /// Starts a snapshot for the waiting replicas, unless one is running. Returns whether it did.
@@ -150,23 +143,23 @@ impl Replicator {
     ) -> bool {
         // Flush first: bytes already produced precede the snapshot's offset.
         self.flush(now);
-        if self.state.replicas.is_replica_waiting() {
+        if self.replicas.is_replica_waiting() {
             self.abort_export(cx, "a replica waits for a full sync");
         }
         // A late replica waits for the next snapshot, because it would also need the stream since this one started.
-        if self.state.image.is_some() || cx.keyspace.is_snapshot_running() {
+        if self.image.is_some() || cx.keyspace.is_snapshot_running() {
             return false;
         }
-        let limit = self.state.settings.limit;
+        let limit = self.settings.limit;
         let needs = cx.keyspace.format_needs();
-        let Some(dialect) = self.state.replicas.next_dialect(needs) else { return false };
+        let Some(dialect) = self.replicas.next_dialect(needs) else { return false };
         let (position, created_s) = (self.position(), now.wall.as_millis() / 1000);
         let writer = RdbWriter::with_dialect(dialect, sync_rdb_options(cx), position.as_ref(), created_s);
         let writer = writer.with_records(records).with_functions(functions);
         cx.keyspace.begin_snapshot(Box::new(writer));
         let mark = new_eof_mark(cx);
-        let stream = &mut self.state.stream;
-        if matches!(self.state.role, Role::Master) {
+        let stream = &mut self.stream;
+        if matches!(self.role, Role::Master) {
             stream.forget_selected();
         }
         let (replid, offset) = (stream.replid().clone(), stream.offset());
@@ -177,13 +170,10 @@ impl Replicator {
                 None => format!("+FULLRESYNC {replid} {offset}\r\n"),
             })
         };
-        self.state.image = Some(SyncSnapshot::new(offset, mark, cx.buffers.clone()));
-        self.state.pacer.sync_started();
-        self.state.replicas.join_snapshot(announce, &limit, needs, dialect);
-        cx.log(
-            Level::Info,
-            format!("full sync begins at offset {}, in {dialect}", self.state.stream.offset()),
-        );
+        self.image = Some(SyncSnapshot::new(offset, mark, cx.buffers.clone()));
+        self.pacer.sync_started();
+        self.replicas.join_snapshot(announce, &limit, needs, dialect);
+        cx.log(Level::Info, format!("full sync begins at offset {}, in {dialect}", self.stream.offset()));
         true
     }
 
@@ -196,7 +186,7 @@ impl Replicator {
         now: Now,
     ) -> Result<(), CommandError> {
         let needs = cx.keyspace.format_needs();
-        let Err(refusal) = self.state.replicas.check_full_sync(session, now.mono, needs) else {
+        let Err(refusal) = self.replicas.check_full_sync(session, now.mono, needs) else {
             return Ok(());
         };
         if refusal.should_log {
@@ -223,10 +213,10 @@ impl Replicator {
             WithoutKeys::Nothing => writer,
         };
         let (body, mark) = (writer.finish(), new_eof_mark(cx));
-        let limit = self.state.settings.limit;
-        if let Some(replica) = self.state.replicas.get_mut(session) {
+        let limit = self.settings.limit;
+        if let Some(replica) = self.replicas.get_mut(session) {
             if !replica.is_of_old {
-                let stream = &self.state.stream;
+                let stream = &self.stream;
                 let announce = format!("+FULLRESYNC {} {}\r\n", stream.replid(), stream.offset());
                 replica.send(announce.into(), &limit);
             }
@@ -242,17 +232,17 @@ impl Replicator {
 
     /// Aborts the running snapshot if it is an export. Its readers get no EOF mark, or fewer bytes than announced.
     pub(crate) fn abort_export(&mut self, cx: &mut Context, reason: &str) {
-        let Some(reader) = self.state.replicas.export_reader() else { return };
+        let Some(reader) = self.replicas.export_reader() else { return };
         cx.log(Level::Warning, format!("snapshot export to {} aborted: {reason}", reader.address.host));
         self.abort_full_sync(cx);
     }
 
     /// Aborts the running full sync, because its data set was replaced or its replicas are gone.
     pub(crate) fn abort_full_sync(&mut self, cx: &mut Context) {
-        if let Some(image) = self.state.image.take() {
+        if let Some(image) = self.image.take() {
             release(cx, &image);
         }
-        self.state.replicas.close_where(|replica: &Replica| matches!(replica.phase, Phase::Image { .. }));
+        self.replicas.close_where(|replica: &Replica| matches!(replica.phase, Phase::Image { .. }));
     }
 }
 

@@ -113,6 +113,24 @@ enum Step {
     ChannelPsync,
 }
 
+/// What a handshake offers and asks for beyond a plain `PSYNC`.
+#[derive(Debug, Default)]
+pub struct HandshakeOptions {
+    /// Makes the handshake compare groups with the other side.
+    pub membership: Option<Membership>,
+    /// Tells the master that this server is in cluster mode, and so can get pub/sub messages over the bus.
+    pub cluster_node_id: Option<String>,
+    /// Asks a bundled server for its shared state, if that is newer. The caller must then follow
+    /// [`Handshake::take_shared_state`].
+    pub shared_revision: Option<Revision>,
+    /// Asks a bundled master where its data forked from this server's. The caller must then follow
+    /// [`Handshake::take_fork_offset`].
+    pub asks_for_fork: bool,
+    /// Offers to take the snapshot on a second connection. The caller must then follow
+    /// [`Handshake::is_on_snapshot_channel`], and read the snapshot there if the handshake has used it.
+    pub snapshot_channel: Option<SyncOptions>,
+}
+
 #[derive(Debug)]
 pub struct Handshake {
     terms: HandshakeParams,
@@ -136,42 +154,33 @@ pub struct Handshake {
 }
 
 impl Handshake {
-    pub fn new(terms: HandshakeParams) -> Self {
+    pub fn new(terms: HandshakeParams, options: HandshakeOptions) -> Self {
+        let HandshakeOptions {
+            membership,
+            cluster_node_id,
+            shared_revision,
+            asks_for_fork,
+            snapshot_channel,
+        } = options;
         Handshake {
             terms,
-            membership: None,
-            cluster_node_id: None,
+            membership,
+            cluster_node_id,
             step: Step::Start,
             master_lacks_group_id: false,
             master_epoch: None,
             is_master_bundled: false,
-            shared_revision: None,
+            shared_revision,
             shared_state: None,
-            asks_for_fork: false,
+            asks_for_fork,
             fork_offset: None,
-            channel_protocols: Vec::new(),
+            channel_protocols: snapshot_channel
+                .iter()
+                .flat_map(|sync| ChannelProtocol::enabled(sync.channels))
+                .collect(),
             main_client_id: None,
             snapshot_position: None,
         }
-    }
-
-    /// Makes the handshake compare groups with the other side.
-    #[must_use]
-    pub fn with_membership(self, membership: Option<Membership>) -> Self {
-        Handshake { membership, ..self }
-    }
-
-    /// Tells the master that this server is in cluster mode, and so can get pub/sub messages over the bus.
-    #[must_use]
-    pub(crate) fn with_cluster_node_id(self, cluster_node_id: Option<String>) -> Self {
-        Handshake { cluster_node_id, ..self }
-    }
-
-    /// Asks a bundled server for its shared state, if that is newer than `revision`. The caller must then follow
-    /// [`Self::take_shared_state`].
-    #[must_use]
-    pub fn with_shared_revision(self, shared_revision: Option<Revision>) -> Self {
-        Handshake { shared_revision, ..self }
     }
 
     /// Whether the next reply may be a shared state, which is far longer than the others.
@@ -184,23 +193,9 @@ impl Handshake {
         self.shared_state.take()
     }
 
-    /// Asks a bundled master where its data forked from this server's. The caller must then follow
-    /// [`Self::take_fork_offset`].
-    #[must_use]
-    pub fn with_fork_query(self, asks_for_fork: bool) -> Self {
-        Handshake { asks_for_fork, ..self }
-    }
-
     /// The fork point that the last reply has named.
     pub fn take_fork_offset(&mut self) -> Option<Offset> {
         self.fork_offset.take()
-    }
-
-    /// Offers to take the snapshot on a second connection. The caller must then follow
-    /// [`Self::is_on_snapshot_channel`], and read the snapshot there if the handshake has used it.
-    #[must_use]
-    pub fn with_snapshot_channel(self, options: &SyncOptions) -> Self {
-        Handshake { channel_protocols: ChannelProtocol::enabled(options.channels).collect(), ..self }
     }
 
     /// Whether the last [`Outcome::Send`] and its reply belong on the second connection.
@@ -512,7 +507,7 @@ mod tests {
 
     /// Runs a handshake against scripted replies. Returns the commands sent and the outcome.
     fn run(terms: HandshakeParams, answers: &[&str]) -> (Vec<String>, Outcome) {
-        let mut handshake = Handshake::new(terms);
+        let mut handshake = Handshake::new(terms, HandshakeOptions::default());
         let mut sent = Vec::new();
         let mut outcome = handshake.start();
         let mut answers = answers.iter();
@@ -537,7 +532,7 @@ mod tests {
             assert!(!fault.to_string().contains("secret"), "{fault}");
         }
         assert!(describe_auth_error("WRONGPASS x").contains("WRONGPASS"));
-        assert!(!format!("{:?}", Handshake::new(terms(0))).contains("secret"));
+        assert!(!format!("{:?}", Handshake::new(terms(0), HandshakeOptions::default())).contains("secret"));
     }
 
     #[test]

@@ -11,7 +11,7 @@ impl Replicator {
     /// A configured replica must not report itself as a master while it loads its files.
     pub(crate) fn begin_startup_load(&mut self, cx: &mut Context) {
         if cx.config.replicaof.is_some() && self.is_master() {
-            self.state.role = Role::Awaiting;
+            self.role = Role::Awaiting;
             cx.hub.role = "replica";
         }
     }
@@ -49,11 +49,11 @@ impl Replicator {
         let position =
             position.filter(|position| is_complete && position.stream_db < cx.keyspace.databases());
         // Without a replication ID and offset, a server that awaits its role cannot claim to be in sync.
-        self.state.synced = is_master || position.is_some();
+        self.synced = is_master || position.is_some();
         let Some(position) = position else { return false };
         let Some(replid) = ReplId::parse(&position.replid) else { return false };
-        self.state.stream.adopt(replid, position.offset);
-        self.state.restored_db = position.stream_db;
+        self.stream.adopt(replid, position.offset);
+        self.restored_db = position.stream_db;
         true
     }
 
@@ -76,11 +76,11 @@ impl Replicator {
     /// Starts the history of a new master. Returns whether it thereby accepts data from modified files.
     pub(crate) fn begin_history(&mut self, replid: ReplId) -> bool {
         if !self.holds_modified_data() {
-            self.state.stream.fork(replid);
+            self.stream.fork(replid);
             return false;
         }
         // With a previous ID, the sentinels would count the other copies as a prefix of this one.
-        self.state.stream.adopt(replid, self.state.stream.offset());
+        self.stream.adopt(replid, self.stream.offset());
         self.modified_files = Some(ModifiedFiles::Accepted);
         true
     }

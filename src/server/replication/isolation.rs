@@ -57,10 +57,10 @@ impl Replicator {
 
     /// A replica that this master had at its last lease and that no longer follows it.
     fn possible_successor(&self, now: Instant) -> Option<&Address> {
-        let supervision = &self.state.supervision;
+        let supervision = &self.supervision;
         let limit = supervision.down_after.max(REPLICA_SILENCE_MIN);
         supervision.peers.iter().filter(|peer| !peer.is_placeholder()).find(|peer| {
-            let mut links = self.state.replicas.attached().filter(|replica| replica.address == **peer);
+            let mut links = self.replicas.attached().filter(|replica| replica.address == **peer);
             // A replica sends nothing during a full sync.
             !links.any(|replica| !replica.is_online() || now.since(replica.heard_at) < limit)
         })

@@ -29,7 +29,7 @@ impl Replicator {
 
     pub(crate) fn push_to_supervisors(&self, cx: &mut Context, message: &'static [u8]) {
         let bytes_max = cx.hub.settings.output_bytes_max(Class::Normal);
-        for &id in &self.state.supervision.supervisors {
+        for &id in &self.supervision.supervisors {
             if let Some(session) = cx.hub.session_mut(id) {
                 session.outbox.push_at_once(Bytes::from_static(message), bytes_max);
             }
@@ -38,14 +38,11 @@ impl Replicator {
 
     /// Requests a lease if the current one is about to expire. Runs with every request for acknowledgements.
     pub(crate) fn request_lease_if_due(&self, cx: &mut Context, now: Instant) {
-        let Some(lessor) = self.state.supervision.lessor else { return };
-        let remaining = self.state.vouched_until().since(now);
+        let Some(lessor) = self.supervision.lessor else { return };
+        let remaining = self.vouched_until().since(now);
         if self.is_replica()
             || remaining
-                >= lease::lease_request_threshold_in(
-                    self.state.supervision.durability,
-                    self.state.supervision.ttl,
-                )
+                >= lease::lease_request_threshold_in(self.supervision.durability, self.supervision.ttl)
         {
             return;
         }
@@ -62,11 +59,11 @@ impl Replicator {
     /// Writes the timestamp, the epoch, the lease state (0: none, 1: held, 2: backed by replicas) and the
     /// sync set version.
     pub(crate) fn write_lease_status(&self, now: Instant, out: &mut Writer<'_>) {
-        let supervision = &self.state.supervision;
+        let supervision = &self.supervision;
         out.integer(now.as_millis() as i64);
         out.integer(supervision.epoch as i64);
         let by_replicas = now < supervision.by_replicas(&self.fresh_members());
-        let has_lease = by_replicas || now < self.state.vouched_until();
+        let has_lease = by_replicas || now < self.vouched_until();
         out.integer(i64::from(has_lease) + i64::from(by_replicas));
         out.integer(supervision.set_version as i64);
     }

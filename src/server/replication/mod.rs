@@ -48,16 +48,16 @@ pub mod waits;
 mod write_hold;
 
 use super::Gate;
-use crate::base::config::server::ServerConfig;
 use crate::base::model::{Address, Durability, Offset, ReplId, lease};
-use crate::base::session::SessionId;
-use crate::base::stdx::Rng;
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::data::commands::CommandError;
+use crate::server::common::pacer::Pacer;
 use crate::server::context::Context;
+use crate::server::supervision::state::Supervision;
 use smallvec::SmallVec;
-pub use state::{Replication, Settings};
+pub use state::Settings;
 use std::sync::Arc;
+use stream::Stream;
 pub use upstream::Upstream;
 use write_hold::WriteHold;
 
@@ -88,7 +88,39 @@ pub(crate) enum ModifiedFiles {
 }
 
 pub(crate) struct Replicator {
-    state: Replication,
+    settings: Settings,
+    stream: Stream,
+    replicas: replicas::Replicas,
+    role: Role,
+    supervision: Supervision,
+    image: Option<rdb_transfer::SyncSnapshot>,
+    waits: waits::Waits,
+    failover: failover::Failover,
+    presence: Option<presence::Presence>,
+    freshness: freshness::Freshness,
+    /// The data set comes from a completed sync, or this server is or was its master.
+    synced: bool,
+    /// Divergent writes found when this server was last told to follow a master.
+    diverged: Option<divergent::Diverged>,
+    /// When data was last received from a master.
+    master_heard_at: Option<Instant>,
+    /// The database selected at the current stream offset, used while there is no link.
+    restored_db: usize,
+    /// A script that started while this server was master is finishing after its demotion.
+    outlives_reign: bool,
+    /// Incremented whenever the link is reconfigured. Calls from older link tasks are rejected.
+    generation: u64,
+    /// Held requests may be able to run, for example because the lease was extended since the last tick.
+    is_retry_due: bool,
+    gate: Arc<Gate>,
+    vouched_until: Instant,
+    next_getack: Instant,
+    next_check: Instant,
+    pacer: Pacer,
+    /// Send GETACK at the end of this batch, for example after WAIT.
+    getack_wanted: bool,
+    /// A shutdown has fixed the offset of the data files. A later GETACK would put the replicas ahead of them.
+    is_offset_final: bool,
     master: MasterSide,
     replica: ReplicaSide,
     /// `None` until an archiver asks for them.
@@ -134,41 +166,8 @@ struct ReplicaSide {
 }
 
 impl Replicator {
-    pub(crate) fn new(config: &ServerConfig, rng: &mut Rng, gate: Arc<Gate>) -> Self {
-        Replicator {
-            state: Replication::new(config, rng, gate),
-            master: MasterSide::default(),
-            replica: ReplicaSide::default(),
-            timestamps: None,
-            modified_files: None,
-            is_stopping: false,
-            restore_marker_at: None,
-        }
-    }
-
-    /// The error for a write, if writes are refused. A master refuses them after down-after without a lease.
-    #[inline]
-    pub(crate) fn refuse_write(&self, now: Now) -> Option<CommandError> {
-        if self.master.write_hold.has_timed_out() && self.lacks_lease(now.mono) {
-            return Some(self.lease_error());
-        }
-        self.state.refuse_write(now)
-    }
-
-    pub(crate) fn session_closed(&mut self, id: SessionId) {
-        self.master.write_hold.forget(id);
-        self.state.session_closed(id);
-    }
-
-    pub(crate) fn next_wakeup(&self, now: Instant) -> Option<Instant> {
-        [self.state.next_wakeup(), self.master.write_hold.next_wakeup(), self.state.failover.next_wakeup(now)]
-            .into_iter()
-            .flatten()
-            .min()
-    }
-
     pub(crate) fn is_awaiting_role(&self) -> bool {
-        matches!(self.state.role, Role::Awaiting)
+        matches!(self.role, Role::Awaiting)
     }
 
     pub(crate) fn holds_modified_data(&self) -> bool {
@@ -178,58 +177,58 @@ impl Replicator {
     pub(crate) fn lease_error(&self) -> CommandError {
         CommandError::Text(format!(
             "READONLY This master is not vouched for by its sentinels at the moment; ask them who is master. {}",
-            self.state.supervision.release_hint()
+            self.supervision.release_hint()
         ))
     }
 
     /// Makes the periodic request for acknowledgements due at the next tick.
     pub(crate) fn ask_for_acknowledgements_soon(&mut self, now: Instant) {
-        self.state.next_getack = now;
+        self.next_getack = now;
     }
 
     /// The offsets that count for a commit, highest first.
     pub(crate) fn member_offsets(&self, on_disk: bool) -> SmallVec<[Offset; 4]> {
-        self.state.replicas.member_offsets(&self.state.supervision.set, self.state.supervision.epoch, on_disk)
+        self.replicas.member_offsets(&self.supervision.set, self.supervision.epoch, on_disk)
     }
 
     /// Makes the next tick due, which resumes held requests.
     pub(crate) fn retry_held_requests(&mut self) {
-        self.state.is_retry_due = true;
+        self.is_retry_due = true;
     }
 
     /// Opens the gate after supervision is released, because writes then need no lease.
     pub(crate) fn open_gate(&mut self) {
-        self.state.vouched_until = Instant::ZERO;
-        self.state.gate.open();
+        self.vouched_until = Instant::ZERO;
+        self.gate.open();
     }
 
     /// Whether this server is supervised, even if no sentinel is connected now.
     pub(crate) fn is_supervised(&self) -> bool {
-        self.state.supervision.is_supervised()
+        self.supervision.is_supervised()
     }
 
     /// With `is_held`, nothing is appended to the stream.
     pub(crate) fn tick(&mut self, cx: &mut Context, now: Now, is_held: bool) {
-        let supervised = self.state.supervision.is_supervised();
+        let supervised = self.supervision.is_supervised();
         // The final snapshot records the end of the stream, so nothing may be appended.
-        let master = matches!(self.state.role, Role::Master) && !is_held;
-        if supervised && master && now.mono >= self.state.next_getack {
-            self.state.next_getack = now.mono + lease::ack_period(self.state.supervision.durability);
-            self.state.ask_for_acknowledgements(now.mono);
+        let master = matches!(self.role, Role::Master) && !is_held;
+        if supervised && master && now.mono >= self.next_getack {
+            self.next_getack = now.mono + lease::ack_period(self.supervision.durability);
+            self.ask_for_acknowledgements(now.mono);
         }
-        if now.mono >= self.state.next_check {
-            self.state.next_check = now.mono + CHECK_PERIOD;
-            let Settings { limit, timeout, ping_period, .. } = self.state.settings;
+        if now.mono >= self.next_check {
+            self.next_check = now.mono + CHECK_PERIOD;
+            let Settings { limit, timeout, ping_period, .. } = self.settings;
             // CONFIG SET may have shortened the period.
             self.master.next_ping = self.master.next_ping.min(now.mono + ping_period);
             if now.mono >= self.master.next_ping {
                 self.master.next_ping = now.mono + ping_period;
-                if master && !self.state.replicas.is_empty() {
-                    self.state.stream.control(&[b"PING"]);
+                if master && !self.replicas.is_empty() {
+                    self.stream.control(&[b"PING"]);
                 }
-                self.state.replicas.keep_waiting_alive(&limit);
+                self.replicas.keep_waiting_alive(&limit);
             }
-            for cut in self.state.replicas.check_limits(now.mono, timeout, &limit) {
+            for cut in self.replicas.check_limits(now.mono, timeout, &limit) {
                 cx.log(
                     super::Level::Warning,
                     format!("replica {} disconnected: it {}", cut.address, cut.why),
@@ -237,7 +236,7 @@ impl Replicator {
             }
         }
         self.expire_unused_backlog(cx, now);
-        self.state.refresh_gate();
+        self.refresh_gate();
         self.request_lease_if_due(cx, now.mono);
         self.end_waits(cx, now);
     }
@@ -245,17 +244,17 @@ impl Replicator {
     /// Frees the backlog of a master that has had no replicas for `repl-backlog-ttl`. Later replicas need a
     /// full sync.
     fn expire_unused_backlog(&mut self, cx: &mut Context, now: Now) {
-        let ttl = self.state.settings.backlog_ttl;
-        let keeps_backlog = !matches!(self.state.role, Role::Master)
-            || self.state.supervision.is_supervised()
-            || !self.state.replicas.is_empty()
-            || !self.state.stream.is_active()
+        let ttl = self.settings.backlog_ttl;
+        let keeps_backlog = !matches!(self.role, Role::Master)
+            || self.supervision.is_supervised()
+            || !self.replicas.is_empty()
+            || !self.stream.is_active()
             || ttl.is_zero();
         if keeps_backlog {
             self.master.no_replicas_since = None;
         } else if now.mono.since(*self.master.no_replicas_since.get_or_insert(now.mono)) >= ttl {
             self.master.no_replicas_since = None;
-            self.state.stream.forget(ReplId::random(&mut cx.rng));
+            self.stream.forget(ReplId::random(&mut cx.rng));
             cx.log(super::Level::Info, "replication backlog freed: no replicas for repl-backlog-ttl");
         }
     }

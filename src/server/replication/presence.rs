@@ -7,7 +7,7 @@
 //! No data is replicated from these peers: the sentinels decide which server is more up to date. The
 //! announcement ends with the first role assignment.
 
-use super::{Replication, Replicator, Role};
+use super::{Replicator, Role};
 use crate::base::model::Address;
 use crate::server::context::Context;
 use crate::server::{Action, Level};
@@ -27,39 +27,37 @@ impl Presence {
     }
 }
 
-impl Replication {
+impl Replicator {
     /// Whether the link of this generation only announces this server.
     pub(super) fn is_presence_link(&self, generation: u64) -> bool {
         self.presence.is_some() && self.generation == generation
     }
-}
 
-impl Replicator {
     /// Starts announcing this server to its peers, if it awaits a role after startup.
     pub(crate) fn announce_presence(&mut self, cx: &mut Context) {
-        let supervision = &self.state.supervision;
+        let supervision = &self.supervision;
         let mut peers = [supervision.peers.as_slice(), &supervision.known].concat();
         peers.retain(|peer| !peer.is_placeholder());
         peers.extend(cx.config.replicaof.clone().filter(|master| !peers.contains(master)));
-        if peers.is_empty() || !matches!(self.state.role, Role::Awaiting) {
+        if peers.is_empty() || !matches!(self.role, Role::Awaiting) {
             return;
         }
-        self.state.presence = Some(Presence { peers, logged: BTreeMap::new() });
-        self.state.generation += 1;
-        let generation = self.state.generation;
+        self.presence = Some(Presence { peers, logged: BTreeMap::new() });
+        self.generation += 1;
+        let generation = self.generation;
         cx.actions.push(Action::Follow { generation });
     }
 
     /// The peers to announce this server to. Empty unless `generation` is that of the current presence link.
     pub(crate) fn presence_peers(&self, generation: u64) -> Vec<Address> {
-        let presence = self.state.presence.as_ref().filter(|_| self.state.generation == generation);
+        let presence = self.presence.as_ref().filter(|_| self.generation == generation);
         presence.map_or_else(Vec::new, |presence| presence.peers.clone())
     }
 
     /// Each peer is retried every second, so only a changed reason is logged.
     pub(crate) fn presence_failed(&mut self, cx: &mut Context, generation: u64, peer: &Address, why: &str) {
-        let is_current = self.state.generation == generation;
-        let Some(presence) = self.state.presence.as_mut().filter(|_| is_current) else { return };
+        let is_current = self.generation == generation;
+        let Some(presence) = self.presence.as_mut().filter(|_| is_current) else { return };
         if presence.logged.insert(peer.clone(), why.to_owned()).as_deref() != Some(why) {
             cx.log(Level::Info, format!("waiting for a role; {peer} does not list this server: {why}"));
         }

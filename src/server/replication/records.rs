@@ -12,30 +12,28 @@ pub(super) const READS_CAPABILITY: &str = "vedette-reads";
 impl Replicator {
     /// An unsupervised master sends none until a bundled replica has asked, so that tools get the stream of Redis.
     pub(crate) fn sends_records(&self) -> bool {
-        self.is_master()
-            && self.state.stream.is_active()
-            && (self.master.sends_records || self.is_supervised())
+        self.is_master() && self.stream.is_active() && (self.master.sends_records || self.is_supervised())
     }
 
     pub(crate) fn takes_records(&mut self, session: SessionId) -> bool {
-        self.state.replicas.get_mut(session).is_some_and(|replica| replica.takes_records)
+        self.replicas.get_mut(session).is_some_and(|replica| replica.takes_records)
     }
 
     /// A replica that keeps sessions but skips read records would lack replies after its promotion.
     pub(crate) fn replicas_take_read_records(&self) -> bool {
-        self.state.replicas.attached().all(|replica| replica.takes_read_records || !replica.takes_records)
+        self.replicas.attached().all(|replica| replica.takes_read_records || !replica.takes_records)
     }
 
     /// Whether the next full sync goes only to replicas that apply read records. An export shares no snapshot with a
     /// replica.
     pub(crate) fn next_full_sync_takes_read_records(&self) -> bool {
-        let replicas = &self.state.replicas;
+        let replicas = &self.replicas;
         let mut waiting = replicas.attached().filter(|it| it.awaits_snapshot() && !it.is_export());
         replicas.is_replica_waiting() && waiting.all(|replica| replica.takes_read_records)
     }
 
     /// Appends a record that no reply waits for.
     pub(crate) fn feed_record(&mut self, record: StateRecord<'_>) {
-        self.state.stream.control(&[b"PING", &record.encode()]);
+        self.stream.control(&[b"PING", &record.encode()]);
     }
 }

@@ -1,7 +1,7 @@
 //! Replication status: the Replication and Vedette sections of INFO, and ROLE.
 
 use super::upstream::LinkPhase;
-use super::{ModifiedFiles, Replication, Replicator, Role, Settings};
+use super::{ModifiedFiles, Replicator, Role, Settings};
 use crate::base::config::server::ServerConfig;
 use crate::base::model::info::InfoWriter;
 use crate::base::resp::Writer;
@@ -12,7 +12,7 @@ use crate::server::supervision::state::record::list;
 /// Protocol extensions that a sentinel may use with this server.
 const CAPABILITIES: &str = "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify,restore,shared-state,proxy,check";
 
-/// What INFO shows besides the state in [`Replication`].
+/// What INFO shows besides the role, the stream and the replicas.
 #[derive(Default)]
 struct Status<'a> {
     fleet: Option<&'a str>,
@@ -35,7 +35,7 @@ impl Replicator {
         let apply_error = self.replica.recovery.error().map(|error| (error, self.replica.recovery.backoff()));
         let status =
             Status { fleet, is_stopping: self.is_stopping, apply_error, modified_files: self.modified_files };
-        self.state.write_info(now, &status, out);
+        self.write_info(now, &status, out);
         if has_pending_replies {
             out.field("vedette_replies_pending", 1);
         }
@@ -45,20 +45,13 @@ impl Replicator {
         if let Some(reason) = write_refusal {
             out.field(crate::base::model::server_fault::INFO_FIELD, reason);
         }
-        let refused =
-            Vec::from_iter(self.state.replicas.with_other_group_id(now.mono).map(ToString::to_string));
+        let refused = Vec::from_iter(self.replicas.with_other_group_id(now.mono).map(ToString::to_string));
         if !refused.is_empty() {
             out.field("vedette_refused_replicas", refused.join(","));
         }
     }
-}
 
-impl Replication {
     /// Writes the Replication and Vedette sections of INFO.
-    pub fn info(&self, now: Now, out: &mut InfoWriter) {
-        self.write_info(now, &Status::default(), out);
-    }
-
     fn write_info(&self, now: Now, status: &Status<'_>, out: &mut InfoWriter) {
         out.section("Replication");
         match &self.role {

@@ -24,18 +24,16 @@ impl Replicator {
     /// Call it with the stream flushed, just before the marker is appended. [`Self::end_disk_load`] must follow.
     pub(crate) fn begin_restore_load(&mut self, cx: &mut Context) {
         self.abort_full_sync(cx);
-        for replica in
-            self.state.replicas.iter_mut().filter(|it| it.is_attached() && !it.takes_restore_marker)
-        {
+        for replica in self.replicas.iter_mut().filter(|it| it.is_attached() && !it.takes_restore_marker) {
             replica.close_because("needs a full sync after a restore");
         }
-        self.restore_marker_at = Some(self.state.stream.offset());
+        self.restore_marker_at = Some(self.stream.offset());
         self.replica.is_loading = true;
     }
 
     pub(crate) fn feed_restore_marker(&mut self, id: RestoreId) {
-        self.state.stream.control(&[b"VEDETTE", b"RESTORED", id.to_string().as_bytes()]);
-        self.state.stream.has_written();
+        self.stream.control(&[b"VEDETTE", b"RESTORED", id.to_string().as_bytes()]);
+        self.stream.has_written();
     }
 
     pub(crate) fn feed_restore_confirmation(&mut self, id: RestoreId) {

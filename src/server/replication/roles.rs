@@ -34,9 +34,9 @@ impl Replicator {
     /// Takes the master role. Returns the ID of the new replication history, if one must begin.
     pub(crate) fn enter_master_role(&mut self, cx: &mut Context) -> Option<ReplId> {
         self.stop_following(cx);
-        self.state.role = Role::Master;
+        self.role = Role::Master;
         self.replica.follows_configured_master = false;
-        self.state.synced = true;
+        self.synced = true;
         // Only an operator can promote a server with damaged files, after releasing it.
         self.modified_files.take_if(|files| *files == super::ModifiedFiles::Damaged);
         self.replica.recovery = Recovery::default();
@@ -44,12 +44,12 @@ impl Replicator {
         let replid = ReplId::random(&mut cx.rng);
         // Replicas reconnect and resync partially under the new ID. Connections still in the handshake can
         // stay.
-        self.state.replicas.close_where(Replica::is_attached);
-        self.state.freshness.clear();
-        self.state.refresh_gate();
-        let offset = self.state.stream.offset();
+        self.replicas.close_where(Replica::is_attached);
+        self.freshness.clear();
+        self.refresh_gate();
+        let offset = self.stream.offset();
         cx.log(Level::Warning, format!("this server is master now, from offset {offset} on"));
-        (self.state.stream.is_active() || self.holds_modified_data()).then_some(replid)
+        (self.stream.is_active() || self.holds_modified_data()).then_some(replid)
     }
 
     pub(crate) fn enter_replica_role(
@@ -62,20 +62,20 @@ impl Replicator {
     ) {
         if !delivers_last_writes {
             // Replicas that have not read the end of the old stream by now will get it from the new master.
-            self.state.replicas.close_where(|replica| replica.is_closed);
+            self.replicas.close_where(|replica| replica.is_closed);
         }
         self.stop_following(cx);
         // Data without a replication stream does not count as synced.
-        if !self.state.stream.is_active() {
-            self.state.synced = false;
+        if !self.stream.is_active() {
+            self.synced = false;
         }
         cx.hub.role = "replica";
-        self.replica.recovery.follow(now.mono, &master, self.state.supervision.epoch);
+        self.replica.recovery.follow(now.mono, &master, self.supervision.epoch);
         let mut upstream = Upstream::new(master.clone(), stock, now.mono);
         // A partial resync does not repeat the SELECT.
-        upstream.select(self.state.restored_db);
-        self.state.role = Role::Replica(Box::new(upstream));
-        let generation = self.state.generation;
+        upstream.select(self.restored_db);
+        self.role = Role::Replica(Box::new(upstream));
+        let generation = self.generation;
         cx.actions.push(Action::Follow { generation });
         cx.log(Level::Warning, format!("this server follows {master}"));
     }
@@ -83,18 +83,18 @@ impl Replicator {
     pub(crate) fn enter_awaiting_role(&mut self, cx: &mut Context) {
         self.stop_following(cx);
         cx.hub.role = "replica";
-        self.state.role = Role::Awaiting;
+        self.role = Role::Awaiting;
     }
 
     fn stop_following(&mut self, cx: &mut Context) {
         self.replica.master_durability = Durability::Async;
-        if self.state.presence.take().is_some() {
-            self.state.generation += 1;
+        if self.presence.take().is_some() {
+            self.generation += 1;
             cx.actions.push(Action::Unfollow);
         }
-        self.state.generation += 1;
+        self.generation += 1;
         if let Some(db) = self.upstream().map(Upstream::db) {
-            self.state.restored_db = db;
+            self.restored_db = db;
             cx.actions.push(Action::Unfollow);
         }
     }
@@ -109,32 +109,32 @@ impl Replicator {
     /// replicas get the whole stream.
     pub(crate) fn end_stream(&mut self, cx: &mut Context) {
         self.abort_full_sync(cx);
-        self.state.replicas.finish();
+        self.replicas.finish();
     }
 
     /// Discards the replies at the gate. A planned switchover first releases those up to the batch `committed`.
     pub(crate) fn end_replies(&mut self, committed: u64) {
         if self.master.switched_over_at.is_some() {
-            self.state.gate.release_generation(committed);
+            self.gate.release_generation(committed);
         }
         self.silence();
         // Clients reconnect here until a new master is announced.
-        self.state.supervision.is_sought = true;
+        self.supervision.is_sought = true;
     }
 
     /// After a promotion, disconnects clients that connected to read from a replica, so that they do not stay
     /// on the master forever. Redis Sentinel does the same, but this waits until a replica is available and
     /// spares clients that have since written.
     pub(crate) fn disconnect_replica_readers(&mut self, cx: &mut Context, now: Now) {
-        let Some(promoted_at) = self.state.supervision.promoted_at else { return };
-        let is_master = matches!(self.state.role, Role::Master);
-        let has_replica = self.state.replicas.online().next().is_some();
+        let Some(promoted_at) = self.supervision.promoted_at else { return };
+        let is_master = matches!(self.role, Role::Master);
+        let has_replica = self.replicas.online().next().is_some();
         if is_master && (now.mono.since(promoted_at) < READER_DISCONNECT_DELAY || !has_replica) {
             return;
         }
-        self.state.supervision.promoted_at = None;
+        self.supervision.promoted_at = None;
         if is_master && !cx.config.cluster.enabled {
-            let supervisors = &self.state.supervision.supervisors;
+            let supervisors = &self.supervision.supervisors;
             cx.hub.close_where(|session| {
                 session.reads_replica && session.class == Class::Normal && !supervisors.contains(&session.id)
             });
@@ -152,7 +152,7 @@ impl Replicator {
     }
 
     pub(crate) fn is_replica_or_sentinel(&self, session: &Session) -> bool {
-        session.class == Class::Replica || self.state.supervision.supervisors.contains(&session.id)
+        session.class == Class::Replica || self.supervision.supervisors.contains(&session.id)
     }
 
     /// Whether the client connected so long after this server stopped serving that it probably has no other address.
@@ -164,13 +164,13 @@ impl Replicator {
 
     /// Whether a client of this restarted, fenced or just demoted server may still take it for the master.
     pub(crate) fn is_taken_for_master(&self, config: &ServerConfig, session: &Session) -> bool {
-        (self.is_awaiting_role() && self.state.supervision.is_sought) || self.is_misdirected(config, session)
+        (self.is_awaiting_role() && self.supervision.is_sought) || self.is_misdirected(config, session)
     }
 
     /// Whether the client was probably sent here by a sentinel that did not yet know the new master. It would
     /// get READONLY errors forever.
     pub(crate) fn is_misdirected(&self, config: &ServerConfig, session: &Session) -> bool {
-        let demoted_at = self.state.supervision.demoted_at.filter(|_| !config.cluster.enabled);
+        let demoted_at = self.supervision.demoted_at.filter(|_| !config.cluster.enabled);
         demoted_at.is_some_and(|at| session.created <= at + MISDIRECTED_CLIENT_WINDOW)
     }
 }

@@ -100,11 +100,10 @@ impl Replicator {
         &mut self,
         session: &mut Session,
     ) -> Result<Option<Resync>, CommandError> {
-        let state = &mut self.state;
-        let Some(replica) = state.replicas.get_mut(session.id) else { return Ok(None) };
+        let Some(replica) = self.replicas.get_mut(session.id) else { return Ok(None) };
         if replica.awaits_psync() && replica.phase != Phase::WaitingImage {
-            replica.send(format!("+CONTINUE {}\r\n", state.stream.replid()).into(), &state.settings.limit);
-            replica.send_held_stream(&state.settings.limit);
+            replica.send(format!("+CONTINUE {}\r\n", self.stream.replid()).into(), &self.settings.limit);
+            replica.send_held_stream(&self.settings.limit);
             return Ok(Some(Resync::Ignored));
         }
         if replica.is_attached() || !replica.channel_options.is_second_connection {
@@ -112,7 +111,7 @@ impl Replicator {
         }
         let (named, port) = (replica.channel_options.main_session, replica.address.port);
         let candidates =
-            state.replicas.iter_mut().filter(|main| main.awaits_channel() && main.address.port == port);
+            self.replicas.iter_mut().filter(|main| main.awaits_channel() && main.address.port == port);
         let mut channels = candidates.filter_map(|main| Some((main.session, main.channel.as_mut()?)));
         // Valkey names no connection now, and confirms the match later with `set-rdb-client-id`.
         let found = channels.find(|(id, channel)| match named {
@@ -122,7 +121,7 @@ impl Replicator {
         let (_, channel) = found.ok_or("ERR no replica waits for this snapshot connection")?;
         channel.connection = Some((session.id, session.outbox.clone()));
         session.class = Class::Replica;
-        session.outbox.count_output_buffer(state.stream.buffers(), BufferKind::Snapshot);
+        session.outbox.count_output_buffer(self.stream.buffers(), BufferKind::Snapshot);
         Ok(Some(Resync::Full))
     }
 }

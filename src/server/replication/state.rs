@@ -1,9 +1,10 @@
-//! The state that both sides of replication use: the role, the stream and its readers, and the write lease.
+//! The operations that both sides of replication use: the role, the stream and its readers, and the write lease.
 
 use super::replica::OutputLimit;
 use super::stream::Stream;
 use super::{
-    READ_ONLY, Role, Upstream, divergent, failover, freshness, presence, rdb_transfer, replicas, roles, waits,
+    MasterSide, READ_ONLY, ReplicaSide, Replicator, Role, Upstream, failover, freshness, replicas, roles,
+    waits,
 };
 use crate::base::config::server::ServerConfig;
 use crate::base::model::{Offset, ReplId};
@@ -14,7 +15,7 @@ use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::data::commands::CommandError;
 use crate::server::Gate;
 use crate::server::common::pacer::Pacer;
-use crate::server::supervision::state::{self, AssignedRole, Supervision};
+use crate::server::supervision::state::{AssignedRole, Supervision};
 use std::sync::Arc;
 
 /// Without replicas, a longer transaction leaves the stream before it ends, except for what the backlog keeps.
@@ -67,59 +68,16 @@ impl Settings {
     }
 }
 
-/// Its public fields are released API. `Replicator` holds it privately.
-pub struct Replication {
-    pub settings: Settings,
-    pub stream: Stream,
-    pub replicas: replicas::Replicas,
-    pub role: Role,
-    pub supervision: Supervision,
-    pub image: Option<rdb_transfer::SyncSnapshot>,
-    /// Counts all buffers of the server, not only snapshot chunks.
-    pub image_transit: BufferCounter,
-    pub waits: waits::Waits,
-    pub failover: failover::Failover,
-    pub presence: Option<presence::Presence>,
-    pub freshness: freshness::Freshness,
-    /// The data set comes from a completed sync, or this server is or was its master.
-    pub synced: bool,
-    /// Divergent writes found when this server was last told to follow a master.
-    pub diverged: Option<divergent::Diverged>,
-    /// When data was last received from a master.
-    pub master_heard_at: Option<Instant>,
-    /// The database selected at the current stream offset, used while there is no link.
-    pub restored_db: usize,
-    /// A script that started while this server was master is finishing after its demotion.
-    pub outlives_reign: bool,
-    /// Incremented whenever the link is reconfigured. Calls from older link tasks are rejected.
-    pub generation: u64,
-    /// Always empty. The server keeps its pending orders in the `Supervisor`.
-    pub orders: state::commands::Orders,
-    /// Held requests may be able to run, for example because the lease was extended since the last tick.
-    pub(super) is_retry_due: bool,
-    pub(super) gate: Arc<Gate>,
-    pub(super) vouched_until: Instant,
-    pub(super) next_getack: Instant,
-    pub(super) next_check: Instant,
-    pub(super) pacer: Pacer,
-    /// Send GETACK at the end of this batch, for example after WAIT.
-    pub(super) getack_wanted: bool,
-    /// A shutdown has fixed the offset of the data files. A later GETACK would put the replicas ahead of them.
-    pub(super) is_offset_final: bool,
-}
-
-impl Replication {
+impl Replicator {
     pub fn new(config: &ServerConfig, rng: &mut Rng, gate: Arc<Gate>) -> Self {
         let backlog_bytes = usize::try_from(config.repl_backlog_bytes).unwrap_or(usize::MAX);
-        let buffers = BufferCounter::default();
-        Replication {
+        Replicator {
             settings: Settings::of(config),
-            stream: Stream::counted_in(buffers.clone(), ReplId::random(rng), backlog_bytes),
+            stream: Stream::counted_in(BufferCounter::default(), ReplId::random(rng), backlog_bytes),
             replicas: replicas::Replicas::default(),
             role: Role::Master,
             supervision: Supervision::new(roles::new_uuid(rng)),
             image: None,
-            image_transit: buffers,
             waits: waits::Waits::default(),
             failover: failover::Failover::default(),
             presence: None,
@@ -130,7 +88,6 @@ impl Replication {
             restored_db: 0,
             outlives_reign: false,
             generation: 0,
-            orders: state::commands::Orders::default(),
             is_retry_due: false,
             gate,
             vouched_until: Instant::ZERO,
@@ -139,6 +96,12 @@ impl Replication {
             pacer: Pacer::default(),
             getack_wanted: false,
             is_offset_final: false,
+            master: MasterSide::default(),
+            replica: ReplicaSide::default(),
+            timestamps: None,
+            modified_files: None,
+            is_stopping: false,
+            restore_marker_at: None,
         }
     }
 
@@ -153,14 +116,17 @@ impl Replication {
 
     /// Whether this server is a replica or awaits a role. Such a server hides expired keys but leaves their
     /// deletion to the master.
+    #[inline]
     pub fn is_replica(&self) -> bool {
         !self.is_master()
     }
 
+    #[inline]
     pub(crate) fn is_master(&self) -> bool {
         matches!(self.role, Role::Master)
     }
 
+    #[inline]
     pub fn upstream(&self) -> Option<&Upstream> {
         match &self.role {
             Role::Replica(upstream) => Some(upstream),
@@ -169,9 +135,12 @@ impl Replication {
     }
 
     /// The error for a write, if writes are refused: READONLY on a replica or on a server that awaits a role;
-    /// NOREPLICAS below `min-replicas-to-write`.
+    /// NOREPLICAS below `min-replicas-to-write`. A master also refuses them after down-after without a lease.
     #[inline]
     pub fn refuse_write(&self, now: Now) -> Option<CommandError> {
+        if self.master.write_hold.has_timed_out() && self.lacks_lease(now.mono) {
+            return Some(self.lease_error());
+        }
         if self.is_replica() {
             return Some(READ_ONLY.into());
         }
@@ -209,6 +178,7 @@ impl Replication {
     }
 
     /// Sends the bytes of this batch to all replicas, which share its blocks.
+    #[inline]
     pub fn flush(&mut self, now: Now) {
         if std::mem::take(&mut self.getack_wanted) {
             self.ask_for_acknowledgements(now.mono);
@@ -235,6 +205,7 @@ impl Replication {
     }
 
     pub fn session_closed(&mut self, id: SessionId) {
+        self.master.write_hold.forget(id);
         self.waits.forget(id);
         self.supervision.supervisors.remove(&id);
         self.supervision.lessor.take_if(|lessor| *lessor == id);
@@ -275,7 +246,14 @@ impl Replication {
         self.replicas.count_synced(offset, members)
     }
 
-    pub fn next_wakeup(&self) -> Option<Instant> {
+    pub fn next_wakeup(&self, now: Instant) -> Option<Instant> {
+        [self.next_stream_wakeup(), self.master.write_hold.next_wakeup(), self.failover.next_wakeup(now)]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    fn next_stream_wakeup(&self) -> Option<Instant> {
         if self.image.is_some() || self.replicas.is_any_waiting() {
             return Some(self.next_check.min(self.pacer.next_tick()).min(self.next_getack_due()));
         }

@@ -21,7 +21,7 @@ pub(super) struct Timestamps {
 
 impl Replicator {
     pub(super) fn enable_timestamps(&mut self, now: Now) {
-        let (offset, wrote) = (self.state.stream.offset(), self.state.stream.wrote());
+        let (offset, wrote) = (self.stream.offset(), self.stream.wrote());
         self.timestamps.get_or_insert(Timestamps { next: now.mono, offset, wrote, wrote_at: now.wall });
     }
 
@@ -44,13 +44,13 @@ impl Replicator {
         // need only one of the two, and a write without a timestamp would be a gap.
         // Messages, such as the sentinels' hello, also reach a master that has been replaced, so they do not count then.
         let lacks_lease = self.lacks_lease(now.mono);
-        let has_written = self.state.stream.wrote() != state.wrote
+        let has_written = self.stream.wrote() != state.wrote
             && (!lacks_lease || self.may_have_changed_data_after(state.offset));
         if now.mono >= state.next && self.is_master() && !is_held && (has_written || !lacks_lease) {
             let timestamp = Timestamp {
                 time_ms: now.wall.as_millis(),
                 unchanged_since_ms: state.wrote_at.as_millis(),
-                turn_bytes: self.state.stream.offset().saturating_sub(state.offset),
+                turn_bytes: self.stream.offset().saturating_sub(state.offset),
                 ownership: ownership(self),
             };
             if has_written || timestamp.ownership.is_some() == cx.config.cluster.enabled {
@@ -58,7 +58,7 @@ impl Replicator {
                 state.next = now.mono + PERIOD;
             }
         }
-        let stream = &self.state.stream;
+        let stream = &self.stream;
         if has_written {
             state.wrote_at = now.wall;
         }
@@ -69,7 +69,7 @@ impl Replicator {
     /// Bytes that have left the backlog count as a change.
     #[cold]
     fn may_have_changed_data_after(&self, offset: Offset) -> bool {
-        let tail = self.state.stream.backlog().and_then(|backlog| backlog.copy_after(offset));
+        let tail = self.stream.backlog().and_then(|backlog| backlog.copy_after(offset));
         tail.as_deref().and_then(divergent::writes).is_none_or(|(_, count)| count > 0)
     }
 }

@@ -3,7 +3,7 @@
 //! interpret the stream.
 
 use super::foreign::UnsupportedWrite;
-use super::{Replication, Role};
+use super::{Replicator, Role};
 use crate::base::model::Address;
 use crate::base::resp::{Batch, Limits, Parser};
 use crate::base::session::{Outbox, Session};
@@ -116,7 +116,7 @@ impl Upstream {
     }
 }
 
-impl Replication {
+impl Replicator {
     pub(super) fn current(&mut self, generation: u64) -> Result<&mut Upstream, LinkFault> {
         match &mut self.role {
             Role::Replica(upstream) if self.generation == generation => Ok(upstream),

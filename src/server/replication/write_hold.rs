@@ -97,7 +97,7 @@ impl Replicator {
     /// Whether this is a supervised master without a valid write lease.
     #[inline]
     pub(crate) fn lacks_lease(&self, now: Instant) -> bool {
-        !self.state.gate.is_vouched(now) && !self.is_replica()
+        !self.gate.is_vouched(now) && !self.is_replica()
     }
 
     /// Queues the session until the lease is renewed or, without `awaits_lease`, until writes can be committed.
@@ -113,7 +113,7 @@ impl Replicator {
     /// Whether the next tick resumes held writes or woken blocking commands.
     pub(crate) fn may_end_write_hold(&self, has_ready_keys: bool) -> bool {
         let waits = self.master.write_hold.count() > 0 || has_ready_keys;
-        waits && self.state.is_retry_due
+        waits && self.is_retry_due
     }
 
     /// Returns whether this master has just found that it is isolated.
@@ -124,7 +124,7 @@ impl Replicator {
         awaits_commits: bool,
         reads_need_lease: bool,
     ) -> bool {
-        self.state.is_retry_due = false;
+        self.is_retry_due = false;
         if !self.lacks_lease(now) {
             let hold = &mut self.master.write_hold;
             hold.reset_timer();
@@ -136,13 +136,13 @@ impl Replicator {
             resume_sessions(cx, due, false);
             return false;
         }
-        let limit = self.state.supervision.down_after;
+        let limit = self.supervision.down_after;
         if self.master.write_hold.count_tick(now, limit) {
             let message = format!(
                 "no write lease for {} ms: writes are refused until it is renewed, and outside cluster mode their \
                  clients are disconnected. {}",
                 limit.as_millis(),
-                self.state.supervision.release_hint()
+                self.supervision.release_hint()
             );
             cx.log(Level::Warning, message);
             self.master.stopped_serving_at = Some(now);

@@ -10,7 +10,6 @@ use crate::data::store::garbage::Garbage;
 use bytes::Bytes;
 use std::fmt;
 use std::io::Read;
-use std::sync::{Mutex, PoisonError};
 
 /// Data that is not kept is loaded and measured in portions of this size.
 const PORTION_BYTES: u64 = 4 << 20;
@@ -57,9 +56,8 @@ pub enum LinkedBase {
     Temporary,
 }
 
-#[derive(Debug)]
 pub struct DataSet {
-    pub(super) loaded: Moved<Box<Loaded>>,
+    pub(super) loaded: Box<Loaded>,
     pub(crate) rdb_bytes: u64,
     /// The staged file is in the place of a newly written AOF base.
     pub linked_base: Option<LinkedBase>,
@@ -67,12 +65,12 @@ pub struct DataSet {
 
 impl DataSet {
     fn new((loaded, rdb_bytes): (Loaded, u64)) -> Self {
-        DataSet { loaded: Moved::new(Box::new(loaded)), rdb_bytes, linked_base: None }
+        DataSet { loaded: Box::new(loaded), rdb_bytes, linked_base: None }
     }
 
     /// The keys that the server will install.
-    pub fn keyspace(&mut self) -> &Keyspace {
-        &self.loaded.0.get_mut().unwrap_or_else(PoisonError::into_inner).keyspace
+    pub fn keyspace(&self) -> &Keyspace {
+        &self.loaded.keyspace
     }
 }
 
@@ -169,13 +167,12 @@ impl Stage {
     }
 }
 
-#[derive(Debug)]
 pub struct Load {
     /// The staged file describes the whole data set, and the AOF takes a base of its format.
     pub may_link_base: bool,
     /// Empty, or the live data for a merge.
-    pub(super) base: Moved<Keyspace>,
-    pub(super) old: Moved<Vec<Garbage>>,
+    pub(super) base: Keyspace,
+    pub(super) old: Vec<Garbage>,
     pub(super) options: LoadOptions,
 }
 
@@ -183,27 +180,21 @@ impl Load {
     /// Frees the old data first, so that one data set must fit.
     pub fn run(self, staged: impl Read) -> Result<DataSet, String> {
         drop(self.old);
-        let loaded = rdb::load_into(self.base.into_inner(), staged, self.options, |_, _, _| {});
+        let loaded = rdb::load_into(self.base, staged, self.options, |_, _, _| {});
         loaded.map(DataSet::new).map_err(|error| error.hiding_key(true).to_string())
     }
 }
 
-/// Keys on their way to another thread. The mutex is never locked: it keeps the released types `Input` and `Action`
-/// `Sync` and unwind safe.
-pub(super) struct Moved<T>(Mutex<T>);
+// These two omit the keys, which are users' data.
 
-impl<T> Moved<T> {
-    pub(super) fn new(value: T) -> Self {
-        Moved(Mutex::new(value))
-    }
-
-    pub(super) fn into_inner(self) -> T {
-        self.0.into_inner().unwrap_or_else(PoisonError::into_inner)
+impl fmt::Debug for DataSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DataSet").field("rdb_bytes", &self.rdb_bytes).finish_non_exhaustive()
     }
 }
 
-impl<T> fmt::Debug for Moved<T> {
+impl fmt::Debug for Load {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("..")
+        f.debug_struct("Load").field("may_link_base", &self.may_link_base).finish_non_exhaustive()
     }
 }

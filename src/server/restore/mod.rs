@@ -21,7 +21,7 @@ use crate::server::persistence::Persistence;
 use crate::server::pipeline::admit::{Candidate, Rejection};
 use crate::server::{Action, Level};
 use hold::Hold;
-use job::{DataSet, Job, LinkedBase, Load, Moved, Summary};
+use job::{DataSet, Job, LinkedBase, Load, Summary};
 
 const SAVE_RETRY: Duration = Duration::from_secs(2);
 
@@ -174,12 +174,7 @@ impl Restore {
             && cx.config.aof.enabled
             && cx.config.aof.rdb_preamble
             && !options.accepts_newer_versions;
-        let load = Load {
-            may_link_base,
-            base: Moved::new(base),
-            old: Moved::new(cx.keyspace.take_garbage()),
-            options,
-        };
+        let load = Load { may_link_base, base, old: cx.keyspace.take_garbage(), options };
         cx.log(Level::Warning, format!("restore {}: switching to the staged data", current.id));
         cx.actions.push(Action::Restore(Job::Load(Box::new(load))));
     }
@@ -193,7 +188,7 @@ impl Restore {
         data: DataSet,
     ) {
         let Some(current) = &mut self.current else { return };
-        let loaded = data.loaded.into_inner();
+        let loaded = data.loaded;
         if !current.merges {
             functions.replace_all(cx, &loaded.functions);
         }

@@ -7,7 +7,7 @@ use vedette::base::model::Address;
 use vedette::base::model::installation::InstallationName;
 use vedette::base::stdx::Rng;
 use vedette::server::persistence::integrity::ShutdownPosition;
-use vedette::server::replication::handshake::{Handshake, Outcome};
+use vedette::server::replication::handshake::{Handshake, HandshakeOptions, Outcome};
 use vedette::server::supervision::state::{AssignedRole, Record, ReleasedRole};
 use vedette::server::{Action, Input};
 
@@ -75,7 +75,9 @@ fn group_reply(input: &[u8], _: &mut Rng) -> Verdict {
         _ => None,
     });
     let terms = generation.and_then(|generation| bench.server.link_terms(generation)).ok_or("no link")?;
-    let mut handshake = Handshake::new(terms).with_membership(bench.server.link_membership());
+    let options =
+        HandshakeOptions { membership: bench.server.link_membership(), ..HandshakeOptions::default() };
+    let mut handshake = Handshake::new(terms, options);
     let mut outcome = handshake.start();
     while let Outcome::Send(words) = &outcome {
         let asks_group = words.get(1).is_some_and(|word| word == b"vedette-group");
@@ -93,7 +95,9 @@ fn channel_reply(input: &[u8], _: &mut Rng) -> Verdict {
     bench.ask(&[b"CONFIG", b"SET", b"dual-channel-replication-enabled", b"yes"]);
     bench.ask(&[b"REPLICAOF", b"127.0.0.1", b"9"]);
     let terms = bench.server.link_terms(1).ok_or("no link")?;
-    let mut handshake = Handshake::new(terms).with_snapshot_channel(&bench.server.link_sync_options());
+    let snapshot_channel = Some(bench.server.link_sync_options());
+    let mut handshake =
+        Handshake::new(terms, HandshakeOptions { snapshot_channel, ..HandshakeOptions::default() });
     let mut outcome = handshake.start();
     while matches!(&outcome, Outcome::Send(words) if words[0] != b"PSYNC") {
         outcome = handshake.answer(b"+OK");

@@ -29,7 +29,7 @@ use vedette::sentinel::consensus::codec;
 use vedette::sentinel::fleet::peer::codec as peer_codec;
 use vedette::server::io::disk::aof::manifest::Manifest;
 use vedette::server::persistence::aof::replay::Replay;
-use vedette::server::replication::handshake::{Handshake, Outcome};
+use vedette::server::replication::handshake::{Handshake, HandshakeOptions, Outcome};
 use vedette::server::replication::snapshot_receiver::{SnapshotFraming, SnapshotReceiver};
 use vedette::server::{Action, Input, Server};
 
@@ -223,7 +223,7 @@ fn feed_replica(input: &[u8], rng: &mut Rng) -> Result<Bench, String> {
     });
     let generation = followed.ok_or("REPLICAOF is not followed")?;
     let terms = bench.server.link_terms(generation).ok_or("no terms")?;
-    let mut handshake = Handshake::new(terms);
+    let mut handshake = Handshake::new(terms, HandshakeOptions::default());
     let mut rest = input;
     let mut outcome = handshake.start();
     while let Outcome::Send(_) = outcome {

@@ -3,9 +3,10 @@
 
 use serde_json::Value;
 use std::path::Path;
+use vedette::base::config::webhook::MinimumSeverity;
 use vedette::base::config::webhook::WebhookConfig;
 use vedette::base::model::Address;
-use vedette::base::model::event::{Event, EventKind, Severity};
+use vedette::base::model::event::{Event, EventKind};
 use vedette::base::stdx::calendar::rfc3339;
 use vedette::base::stdx::time::Wall;
 use vedette::monitoring::alerts::{FORMATS, Files, Target, request};
@@ -267,7 +268,7 @@ fn filters_match_name_severity_and_group_and_pass_resolves() {
     );
     let downs = |c: &mut WebhookConfig| c.events = vec!["*down".into()];
     assert!(wants(&downs, EventKind::SDownEnd, "m") && !wants(&downs, EventKind::SwitchMaster, "m"));
-    let verbose = |c: &mut WebhookConfig| c.severity = Some(Severity::Verbose);
+    let verbose = |c: &mut WebhookConfig| c.severity = Some(MinimumSeverity::Verbose);
     assert!(wants(&verbose, EventKind::RoleChange, "m"));
     let orders = |c: &mut WebhookConfig| c.groups = vec!["orders-*".into()];
     assert!(wants(&orders, EventKind::ODown, "orders-1") && !wants(&orders, EventKind::ODown, "cart"));
@@ -292,7 +293,7 @@ fn filters_match_name_severity_and_group_and_pass_resolves() {
 fn chat_gets_few_messages_per_failover() {
     let script = include_str!("../../quick/sentinel/golden/crash_stock.txt");
     let (_, failover) = script.split_once("> kill 6379").unwrap();
-    let reported = |format: &str, severity: Option<Severity>| -> Vec<&str> {
+    let reported = |format: &str, severity: Option<MinimumSeverity>| -> Vec<&str> {
         let mut config = WebhookConfig::new("ops", "https://hook.example/");
         (config.format, config.severity) = (format.into(), severity);
         let filter = config.filter();
@@ -307,7 +308,7 @@ fn chat_gets_few_messages_per_failover() {
         assert_eq!(names[..2], ["+odown", "+switch-master"], "{format}: {names:?}");
         assert!(names.len() <= 5 && names.contains(&"-sdown"), "{format}: {names:?}");
         assert_eq!(
-            reported(format, Some(Severity::Warning)),
+            reported(format, Some(MinimumSeverity::Warning)),
             reported("generic", None),
             "an explicit severity overrides the chat default"
         );

@@ -85,8 +85,8 @@ pub struct Keyspace {
     opened: BTreeSet<usize>,
     seed: HashSeed,
     scan_tag: u16,
-    /// The encoded state records of the snapshot that this data came from, until the server takes them. The released
-    /// type `data::rdb::Loaded` has no field for them.
+    /// The encoded state records of the snapshot that this data came from, until the server takes them. That can wait
+    /// for a running script, and they must go if the data is replaced meanwhile.
     pub(crate) loaded_records: Vec<Vec<u8>>,
     /// Set in cluster mode.
     slot_counts: Option<SlotCounts>,

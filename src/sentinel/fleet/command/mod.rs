@@ -63,7 +63,7 @@ pub enum Command {
     /// Adds, replaces or removes a sentinel.
     Peer(PeerCommand),
     Cluster(ClusterCommand),
-    /// Gives up a lost shard. `ClusterOperation` is released and cannot gain a variant for it.
+    /// Gives up a lost shard. Unlike a `ClusterOperation`, it has no dry run and does not queue behind others.
     AbandonShard {
         cluster: String,
         shard: String,

@@ -7,7 +7,7 @@ use vedette::base::resp::encode;
 use vedette::base::stdx::time::{Duration, Instant, Now};
 use vedette::data::rdb;
 use vedette::server::Server;
-use vedette::server::replication::handshake::{Handshake, Outcome};
+use vedette::server::replication::handshake::{Handshake, HandshakeOptions, Outcome};
 use vedette::server::replication::snapshot_receiver::{SnapshotFraming, SnapshotReceiver};
 use vedette::server::replication::upstream::{LinkFault, LinkPhase};
 
@@ -180,13 +180,14 @@ impl ReplicaLink {
         self.deadline = now.mono + DIAL_MAX;
         let listed_for = if terms.is_brief { LISTED_BRIEFLY } else { LISTED };
         self.master = Some(terms.master.clone());
-        let mut handshake = Handshake::new(terms)
-            .with_membership(server.link_membership())
-            .with_fork_query(server.link_asks_for_fork())
-            .with_shared_revision(server.link_shared_revision(now));
-        if self.has_large_syncs {
-            handshake = handshake.with_snapshot_channel(&server.link_sync_options());
-        }
+        let options = HandshakeOptions {
+            membership: server.link_membership(),
+            cluster_node_id: None,
+            asks_for_fork: server.link_asks_for_fork(),
+            shared_revision: server.link_shared_revision(now),
+            snapshot_channel: self.has_large_syncs.then(|| server.link_sync_options()),
+        };
+        let mut handshake = Handshake::new(terms, options);
         if let Outcome::Send(argv) = handshake.start() {
             self.send(&argv, out);
         }

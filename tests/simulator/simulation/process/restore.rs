@@ -83,7 +83,7 @@ impl Process {
                 let (done_at, may_link_base) =
                     (now.mono + Duration::from_millis(took_ms), load.may_link_base);
                 let bytes = &self.directory.staged.as_ref().expect("only a staged file is loaded").bytes;
-                let mut data = load.run(&bytes[..]).expect("the staged file was verified");
+                let data = load.run(&bytes[..]).expect("the staged file was verified");
                 let writes = writes_of(data.keyspace());
                 self.restore.load = Some(RunningLoad { done_at, writes, data, may_link_base });
             }

@@ -92,11 +92,6 @@ pub enum LinkEvent {
     },
 }
 
-// The type was released with these auto traits, which `oneshot::Sender` lacks. Sending consumes the sender, so
-// it cannot be seen in a partly updated state after a panic.
-impl std::panic::UnwindSafe for LinkEvent {}
-impl std::panic::RefUnwindSafe for LinkEvent {}
-
 struct ActiveLink {
     number: u64,
     peer: Hello,

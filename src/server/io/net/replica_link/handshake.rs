@@ -5,7 +5,7 @@ use super::wire::Wire;
 use super::{AttemptEnd, Follower, Link, fault_of};
 use crate::base::model::shared_state::STATE_BYTES_MAX;
 use crate::io::net::dial::{DialError, Dialer};
-use crate::server::replication::handshake::{Handshake, HandshakeParams, Outcome};
+use crate::server::replication::handshake::{Handshake, HandshakeOptions, HandshakeParams, Outcome};
 use crate::server::replication::upstream::LinkPhase;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -37,14 +37,14 @@ impl<F: Follower> Link<'_, F> {
         let mut wire = self.dial(&terms).await?;
         self.follower.phase(self.generation, LinkPhase::Handshake)?;
         let listed_until = terms.is_brief.then(|| Instant::now() + LISTED_FOR);
-        let mut handshake = Handshake::new(terms.clone())
-            .with_membership(self.follower.membership())
-            .with_cluster_node_id(self.follower.cluster_node_id())
-            .with_fork_query(self.follower.asks_for_fork())
-            .with_shared_revision(self.follower.shared_revision());
-        if !self.channel_failed.take() {
-            handshake = handshake.with_snapshot_channel(&self.follower.sync_options());
-        }
+        let options = HandshakeOptions {
+            membership: self.follower.membership(),
+            cluster_node_id: self.follower.cluster_node_id(),
+            asks_for_fork: self.follower.asks_for_fork(),
+            shared_revision: self.follower.shared_revision(),
+            snapshot_channel: (!self.channel_failed.take()).then(|| self.follower.sync_options()),
+        };
+        let mut handshake = Handshake::new(terms.clone(), options);
         let mut channel = None;
         let mut outcome = handshake.start();
         loop {
