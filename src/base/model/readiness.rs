@@ -3,7 +3,7 @@
 use super::Address;
 use serde::{Deserialize, Serialize};
 
-/// Listed in `vedette_capabilities`.
+/// Listed in `vedette_capabilities` by every supported release, and by no older one.
 pub(crate) const CAPABILITY: &str = "check";
 /// `REPLCONF capa` with this value asks whether the user may run `PSYNC`. Other servers ignore it.
 pub(crate) const PSYNC_CHECK_CAPABILITY: &str = "vedette-check";

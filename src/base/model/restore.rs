@@ -2,9 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Announced in `vedette_capabilities` by servers that accept `VEDETTE RESTORE`.
-pub(crate) const CAPABILITY: &str = "restore";
-
 /// Grows with the Raft log, like an epoch.
 pub(crate) type RestoreId = u64;
 

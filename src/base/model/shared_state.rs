@@ -8,8 +8,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// Announced in `vedette_capabilities` by servers that accept `VEDETTE SETSHARED`.
-pub(crate) const CAPABILITY: &str = "shared-state";
 /// The push message of a server that has a [`UserRequest`].
 pub(crate) const REQUEST_PUSH: &str = "vedette-share-wanted";
 /// The push message of a server that needs the sentinels' current credentials to check a change for a lockout.

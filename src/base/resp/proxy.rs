@@ -230,7 +230,7 @@ impl Attached {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AttachReply {
     Attached(Attached),
-    /// A stock or older server. The link works without notices and sessions.
+    /// A stock server. The link works without notices and sessions.
     Unsupported,
     /// The server refuses this client, as for protected mode or `maxclients`. The frame is the client's error.
     Denied,

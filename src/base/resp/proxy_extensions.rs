@@ -1,4 +1,4 @@
-//! The `VPROXY` commands that release 0.2.0 lacks. A server announces them in its reply to `ATTACH`.
+//! The `VPROXY` commands that limit what completion records cost. A server announces them in its reply to `ATTACH`.
 //! `docs/internals/proxy-and-archive.md#completion-records` specifies them.
 
 use super::encode;

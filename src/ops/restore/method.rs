@@ -1,7 +1,6 @@
 //! Chooses how to restore, from the versions of the fleet and the user's permissions.
 
 use super::RestoreOptions;
-use crate::base::model::restore::CAPABILITY;
 use crate::base::model::status::Status;
 use crate::base::resp::RedisError;
 use crate::client::data::connection::{Access, Connection};
@@ -52,10 +51,9 @@ impl Method {
             shard.check_serving()?;
             for instance in shard.reachable_servers() {
                 let (address, mut server) = (&instance.address, Connection::new(&instance.address, access));
-                let info = server.info()?;
-                is_bundled &= instance.bundled || !info.text("vedette_capabilities").is_empty();
-                if !info.text("vedette_capabilities").split(',').any(|name| name == CAPABILITY) {
-                    obstacle = Some(format!("{address} runs an older version"));
+                if server.info()?.text("vedette_version").is_empty() {
+                    is_bundled = false;
+                    obstacle = Some(format!("{address} is a stock server"));
                 } else if is_denied(&mut server, &["VEDETTE", "RESTORE", "STATUS"])? {
                     obstacle = Some(format!("the user lacks +vedette|restore on {address}"));
                 }

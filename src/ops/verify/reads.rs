@@ -1,4 +1,4 @@
-//! Compares stock and older servers by reading every key from both, for `verify` and `migrate`.
+//! Compares stock servers by reading every key from both, for `verify` and `migrate`.
 //!
 //! They cannot be read at a chosen offset, so each key is compared at its own time. A reading counts only
 //! if the key did not change on the master while the replica caught up and was read.

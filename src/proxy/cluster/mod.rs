@@ -9,5 +9,5 @@ mod standalone;
 mod tests;
 
 pub(crate) use fanout::{Fanout, Merged, Target};
-pub(crate) use plan::{Plan, PlanOptions, SCAN_UNSUPPORTED, plan};
+pub(crate) use plan::{Plan, PlanOptions, plan};
 pub(crate) use standalone::rewrite_hello;

@@ -15,10 +15,6 @@ use crate::base::stdx::number::parse_i64;
 use crate::data::commands::parse_scan_cursor;
 use crate::proxy::commands::{Request, has_keyword};
 
-/// An older server ends a scan after its own keys.
-pub(crate) const SCAN_UNSUPPORTED: &[u8] =
-    b"-ERR SCAN of a cluster through the proxy needs newer servers; upgrade all shards\r\n";
-
 /// The owner of this slot checks new functions against the existing ones.
 const FUNCTIONS_SLOT: Slot = 0;
 

@@ -71,8 +71,6 @@ pub(super) struct Connection {
     pub(super) is_suspect: bool,
     pub(super) is_loopback: bool,
     pub(super) is_attached: bool,
-    /// The server knows DELAY and REJOIN.
-    pub(super) has_extensions: bool,
     /// Requests follow ATTACH without waiting for its reply.
     pub(super) is_attach_pipelined: bool,
     pub(super) awaits_attach: bool,
@@ -118,7 +116,6 @@ impl Connection {
             is_suspect: false,
             is_loopback: false,
             is_attached: false,
-            has_extensions: false,
             is_attach_pipelined: false,
             awaits_attach: false,
             awaits_spare: false,

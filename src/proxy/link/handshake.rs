@@ -36,18 +36,16 @@ impl Link {
             && self.master_id().is_some_and(|master| cx.shared.masters.was_just_attached(&master, cx.now))
         {
             self.connection.is_attach_pipelined = true;
-            self.continue_attached(cx, true);
+            self.continue_attached(cx);
         }
     }
 
-    fn continue_attached(&mut self, cx: &Context, has_extensions: bool) {
+    fn continue_attached(&mut self, cx: &Context) {
         let connection = &mut self.connection;
-        (connection.is_attached, connection.has_extensions) = (true, has_extensions);
+        connection.is_attached = true;
         connection.pushes = cx.pushes.attach(connection.output.tail());
-        if has_extensions {
-            ExtensionRequest::Delay { read_bytes_max: cx.shared.recorded_read_bytes }
-                .encode(connection.output.tail());
-        }
+        ExtensionRequest::Delay { read_bytes_max: cx.shared.recorded_read_bytes }
+            .encode(connection.output.tail());
         self.log_in(cx);
     }
 
@@ -118,6 +116,10 @@ impl Link {
                 return self.fail(cx, Cause::Local("another server has taken the master's address"));
             }
             Some(AttachReply::Attached(attached)) => {
+                // Its error replies to the extensions would be taken for replies to the client's requests.
+                let Some(extensions) = extensions else {
+                    return self.fail(cx, Cause::Local("the server is too old for this proxy; upgrade it"));
+                };
                 let group = if cx.topology.is_cluster() { &self.name } else { &cx.shared.settings.name };
                 if !group.is_empty() && attached.is_other_group(group, None) {
                     return self.fail(cx, Cause::Local("the server belongs to another group"));
@@ -136,11 +138,10 @@ impl Link {
                 cx.set_idle_timeout(attached.idle_timeout_s);
                 cx.requires_login = Some(attached.needs_login);
                 if !is_pipelined {
-                    self.continue_attached(cx, extensions.is_some());
+                    self.continue_attached(cx);
                 }
-                let has_events = extensions.is_none_or(|it| it.has_keyspace_events);
-                cx.pushes.note_keyspace_events(&mut self.connection.pushes, has_events);
-                if let Some(master) = self.master_id().filter(|_| extensions.is_some()) {
+                cx.pushes.note_keyspace_events(&mut self.connection.pushes, extensions.has_keyspace_events);
+                if let Some(master) = self.master_id() {
                     cx.shared.masters.note_attached(master, cx.now);
                 }
             }

@@ -143,7 +143,7 @@ impl Link {
 
     /// Whether the server may be holding a write until the proxy has read the replies before it.
     pub(super) fn may_delay_write(&self) -> bool {
-        self.connection.has_extensions && self.queue.sent().any(|request| request.effect == Effect::Recorded)
+        self.connection.is_attached && self.queue.sent().any(|request| request.effect == Effect::Recorded)
     }
 
     pub(super) fn is_connected(&self) -> bool {

@@ -148,7 +148,7 @@ impl Link {
         // RESUME waits until the master takes writes, so that the next write is not in doubt meanwhile.
         let awaits_writes = self.queue.first_unsent_write().is_some() && self.progress() != Progress::Refused;
         if let Some(session) = &mut self.session {
-            if self.connection.has_extensions && self.queue.sent_count() == 0 && !awaits_writes {
+            if self.queue.sent_count() == 0 && !awaits_writes {
                 session.write_rejoin(self.connection.output.tail());
             } else {
                 session.write_resume(self.connection.output.tail());

@@ -6,7 +6,6 @@ use super::{DISCARD, Link, UnconfirmedWrites};
 use crate::base::resp::proxy::Request as Command;
 use crate::base::resp::proxy_extensions::ExtensionRequest;
 use crate::base::stdx::time::Duration;
-use crate::proxy::cluster::SCAN_UNSUPPORTED;
 use crate::proxy::commands::{Class, Preload, ServerCache, blocking, encode_request};
 use crate::proxy::context::Context;
 use crate::proxy::framing::{elements, integer, with_argv};
@@ -132,10 +131,6 @@ impl Link {
         match request.command.name() {
             "publish" | "spublish" if self.connection_count > 1 => {
                 return self.is_due(cx.now, self.connection.started_at + PUBLISH_DELAY);
-            }
-            "scan" if cx.topology.is_cluster() => {
-                request.replace_with_failure();
-                request.details_mut().reply = Some(SCAN_UNSUPPORTED.to_vec());
             }
             _ => self.scans.prepare(request, self.epoch),
         }

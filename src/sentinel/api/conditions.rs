@@ -237,13 +237,13 @@ fn durability_in_force(facts: &Facts<'_>) -> Option<MissingCondition> {
 fn durability_supported(facts: &Facts<'_>) -> Option<MissingCondition> {
     let mode = facts.group.settings.durability.min(Durability::Sync);
     let servers = facts.servers_with(|info| info.lacks_durability(mode).is_some())?;
-    let problem = "a stock server or an older release cannot work synchronously";
+    let problem = "a stock server cannot work synchronously";
     Some(facts.lacks(
         "durability-supported",
         "P12",
         servers,
         problem,
-        [configure("Run the current `vedette server` there")],
+        [configure("Run `vedette server` there")],
     ))
 }
 
@@ -299,9 +299,8 @@ fn full_quorum(facts: &Facts<'_>) -> Option<MissingCondition> {
 }
 
 fn require_supervision(facts: &Facts<'_>) -> Option<MissingCondition> {
-    let servers = facts.servers_with(|info| {
-        info.bundled.as_ref().is_some_and(|server| server.requires_supervision == Some(false))
-    })?;
+    let servers =
+        facts.servers_with(|info| info.bundled.as_ref().is_some_and(|server| server.serves_unsupervised))?;
     Some(facts.lacks(
         "require-supervision",
         if facts.is_synchronous() { "P12" } else { "P3" },

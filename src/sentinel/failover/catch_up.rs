@@ -74,10 +74,6 @@ impl FailoverAttempt {
             self.abort(view, out, failover, AbortKind::CaughtUp, reason);
             return true;
         }
-        // An older bundled server can only serve a partial sync, and only to a bundled replica of its epoch.
-        if from.bundled.as_ref().is_some_and(|source| !source.can_supply) && to.bundled.is_none() {
-            return false;
-        }
         let epoch = view.acting_epoch(failover.epoch);
         let replica = Wanted::TemporaryReplica { of: source.clone(), epoch };
         for (address, wanted) in [(source, Wanted::SyncSource { epoch }), (target, replica)] {

@@ -81,9 +81,7 @@ impl RestoreDriver {
         let switching = open.filter(|it| it.phase == RestorePhase::Switching).map(|it| it.id);
         let mut is_active = false;
         for address in group.instances() {
-            let Some(info) =
-                view.info(address).filter(|info| info.supervised().is_some_and(|it| it.can_restore))
-            else {
+            let Some(info) = view.info(address).filter(|info| info.supervised().is_some()) else {
                 continue;
             };
             let leftover = report(info).map(|it| it.id).filter(|id| open.is_none_or(|open| open.id != *id));

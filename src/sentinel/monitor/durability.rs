@@ -11,7 +11,6 @@ use crate::sentinel::ledger::Group;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DurabilityLimit {
     Stock,
-    OlderRelease,
     NoAof,
 }
 
@@ -19,7 +18,7 @@ impl DurabilityLimit {
     /// The strongest mode of a server with this limit, or with none.
     pub(crate) fn strongest_mode(limit: Option<Self>) -> Durability {
         match limit {
-            Some(DurabilityLimit::Stock | DurabilityLimit::OlderRelease) => Durability::Async,
+            Some(DurabilityLimit::Stock) => Durability::Async,
             Some(DurabilityLimit::NoAof) => Durability::Sync,
             None => Durability::SyncDisk,
         }
@@ -33,7 +32,6 @@ impl DurabilityLimit {
     pub(crate) fn description(self) -> &'static str {
         match self {
             DurabilityLimit::Stock => "is a stock server",
-            DurabilityLimit::OlderRelease => "runs an older Vedette release",
             DurabilityLimit::NoAof => "has no append-only file",
         }
     }
@@ -41,7 +39,6 @@ impl DurabilityLimit {
     pub(crate) fn remedy(self) -> &'static str {
         match self {
             DurabilityLimit::Stock => "replace it with `vedette server`",
-            DurabilityLimit::OlderRelease => "upgrade it",
             DurabilityLimit::NoAof => "set `appendonly yes` on it",
         }
     }
@@ -51,7 +48,6 @@ impl InstanceInfo {
     pub(crate) fn durability_limit(&self) -> Option<DurabilityLimit> {
         match &self.bundled {
             None => Some(DurabilityLimit::Stock),
-            Some(bundled) if !bundled.supports_durability => Some(DurabilityLimit::OlderRelease),
             Some(bundled) if !bundled.aof_enabled => Some(DurabilityLimit::NoAof),
             Some(_) => None,
         }

@@ -61,8 +61,8 @@ pub(super) fn renewal(instance: &mut Instance, ledger: &Ledger, now: Instant) ->
 }
 
 fn request(instance: &Instance, ledger: &Ledger, ttl: Duration) -> Option<Request> {
-    let bundled = instance.current().filter(|info| !info.loading)?.bundled.as_ref()?;
-    bundled.takes_fleet.then(|| Request::Fleet {
+    let info = instance.current().filter(|info| !info.loading)?;
+    info.bundled.is_some().then(|| Request::Fleet {
         group: instance.group.clone(),
         fleet: ledger.cluster_id.clone(),
         ttl_ms: ttl.as_millis() as u64,

@@ -98,7 +98,7 @@ pub(crate) fn release_requests<'a>(group: &'a Group, registry: &Registry) -> Vec
         // A replaced master that was not demoted yet would accept writes again, which guarantee P3 (an old
         // master is fenced) forbids.
         let is_old_master = **address != group.master && info.is_master();
-        !is_old_master && info.bundled.as_ref().is_some_and(|bundled| bundled.can_release)
+        !is_old_master && info.bundled.is_some()
     };
     let release = || Request::Release { group: group.name.clone(), epoch: group.last_epoch };
     let is_frozen = |address: &&Address| {

@@ -102,10 +102,7 @@ impl Wanted {
                     fork: None,
                 }]
             }
-            // An older server has no such command, and serves a partial sync without it.
-            (&Wanted::SyncSource { epoch }, _, Some(bundled)) => {
-                Vec::from_iter(bundled.can_supply.then(|| Request::Supply { group: group(), epoch }))
-            }
+            (&Wanted::SyncSource { epoch }, _, Some(_)) => vec![Request::Supply { group: group(), epoch }],
 
             // Stock servers.
             (Wanted::Master { .. }, _, None) => vec![Request::ReplicaOfNoOne],
@@ -155,7 +152,7 @@ pub(super) fn follows_master(view: &GroupView, info: &InstanceInfo) -> bool {
 }
 
 fn lacks_group_settings(view: &GroupView, address: &Address, info: &InstanceInfo) -> bool {
-    let lacks_id = info.bundled.as_ref().is_some_and(|b| b.takes_group_id && b.group_id.is_none());
+    let lacks_id = info.bundled.as_ref().is_some_and(|b| b.group_id.is_none());
     let down_after_ms = info.bundled.as_ref().and_then(|b| b.down_after_ms);
     let outdated = down_after_ms.is_some_and(|ms| ms != view.group.settings.down_after_ms);
     let lacks_list = info.bundled.as_ref().is_some_and(|b| stored_list::is_outdated(view.group, address, b));

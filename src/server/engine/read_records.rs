@@ -57,7 +57,6 @@ impl Server {
             && repeatable_read(self.cx.table.entry(id), argv).is_some()
             && session.reply_mode == ReplyMode::On
             && output.get(start).is_some_and(|&marker| marker != b'-')
-            && self.replication.replicas_take_read_records()
         {
             let read = ReadCommand { db: session.db, protocol: out.protocol(), reply_bytes, argv };
             self.cx.completions.note_read(session.id, &read, now.wall, output);

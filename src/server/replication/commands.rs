@@ -48,7 +48,6 @@ fn add_capability(cx: &Context, replica: &mut Replica, value: &[u8]) {
     replica.takes_new_id |= value.eq_ignore_ascii_case(b"psync2");
     replica.takes_restore_marker |= value == super::restore_marker::CAPABILITY.as_bytes();
     replica.takes_records |= value == super::records::CAPABILITY.as_bytes();
-    replica.takes_read_records |= value == super::records::READS_CAPABILITY.as_bytes();
     let named = ChannelProtocol::enabled(cx.config.stock.channels)
         .find(|protocol| value.eq_ignore_ascii_case(protocol.capability().as_bytes()));
     replica.channel_options.protocol = replica.channel_options.protocol.or(named);

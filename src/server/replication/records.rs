@@ -6,7 +6,7 @@ use crate::base::session::SessionId;
 
 /// Announced by replicas that apply state records.
 pub(super) const CAPABILITY: &str = "vedette-records";
-/// Announced by replicas that also apply read records.
+/// Announced as well, because a master of the previous release sends read records only to such replicas.
 pub(super) const READS_CAPABILITY: &str = "vedette-reads";
 
 impl Replicator {
@@ -19,17 +19,11 @@ impl Replicator {
         self.replicas.get_mut(session).is_some_and(|replica| replica.takes_records)
     }
 
-    /// A replica that keeps sessions but skips read records would lack replies after its promotion.
-    pub(crate) fn replicas_take_read_records(&self) -> bool {
-        self.replicas.attached().all(|replica| replica.takes_read_records || !replica.takes_records)
-    }
-
-    /// Whether the next full sync goes only to replicas that apply read records. An export shares no snapshot with a
-    /// replica.
+    /// Whether the next full sync goes only to bundled replicas. An export shares no snapshot with a replica.
     pub(crate) fn next_full_sync_takes_read_records(&self) -> bool {
         let replicas = &self.replicas;
         let mut waiting = replicas.attached().filter(|it| it.awaits_snapshot() && !it.is_export());
-        replicas.is_replica_waiting() && waiting.all(|replica| replica.takes_read_records)
+        replicas.is_replica_waiting() && waiting.all(|replica| replica.takes_records)
     }
 
     /// Appends a record that no reply waits for.

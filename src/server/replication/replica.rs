@@ -87,7 +87,6 @@ pub struct Replica {
     pub takes_new_id: bool,
     pub(super) takes_restore_marker: bool,
     pub(super) takes_records: bool,
-    pub(super) takes_read_records: bool,
     /// Used SYNC instead of PSYNC, so no `+FULLRESYNC` line precedes its snapshot.
     pub is_of_old: bool,
     /// Wants only a snapshot (`REPLCONF rdb-only`), after which the connection is closed.
@@ -154,7 +153,6 @@ impl Replica {
             takes_new_id: false,
             takes_restore_marker: false,
             takes_records: false,
-            takes_read_records: false,
             is_of_old: false,
             reads_image_only: false,
             without_keys: None,

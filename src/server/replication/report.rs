@@ -10,6 +10,7 @@ use crate::server::supervision::state::LeaseSource;
 use crate::server::supervision::state::record::list;
 
 /// Protocol extensions that a sentinel may use with this server.
+/// The programs of the previous release use a feature only if it is listed here.
 const CAPABILITIES: &str = "group-id,supply,down-after,release,shutdown-switchover,cluster,durability,fleet,verify,restore,shared-state,proxy,check";
 
 /// What INFO shows besides the role, the stream and the replicas.

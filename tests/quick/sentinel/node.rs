@@ -84,6 +84,7 @@ pub struct Node {
     pub file: (Option<Address>, String),
     /// Lacks the capability `durability`.
     pub older_release: bool,
+    pub group_id: Option<String>,
     /// Reported as `vedette_node`, if set.
     pub node_id: Option<String>,
     /// The `DURABILITY` option of the last LEASE, if it had one.
@@ -145,6 +146,7 @@ impl Node {
             listeners: 0,
             file: (None, "0".into()),
             older_release: false,
+            group_id: None,
             node_id: None,
             durability: None,
             is_log_repaired: false,
@@ -310,6 +312,7 @@ impl Node {
                 Reply::Simple("OK".into())
             }
             "VEDETTE" if word(1) == "CHECK" => Reply::Bulk(b"{}".to_vec()),
+            "VEDETTE" if word(1) == "FLEET" => Reply::Simple("OK".into()),
             "VEDETTE" => self.supervised(now, args),
             _ => Reply::Simple("OK".into()),
         }
@@ -325,11 +328,14 @@ impl Node {
             return Reply::Error(format!("WRONGGROUP this server belongs to group '{}'", self.group));
         }
         self.group.clone_from(&args[2]);
+        if let [.., option, id] = args
+            && option == "GROUPID"
+        {
+            self.group_id = Some(id.clone());
+        }
+        let args = without_group_options(args);
         let int = |n: u64| Reply::Integer(n as i64);
         let durability = args.iter().position(|word| word == "DURABILITY").map(|at| args[at + 1..].join(" "));
-        if self.older_release && durability.is_some() {
-            return Reply::Error("ERR syntax error".into());
-        }
         // Sync set versions are compared only within an epoch.
         if epoch > self.epoch {
             self.set_version = 0;
@@ -497,12 +503,12 @@ impl Node {
                 info.field("vedette_wrote", self.offset);
             }
             if !self.older_release {
-                info.field("vedette_capabilities", "durability,check");
+                info.field("vedette_capabilities", "check");
             }
             if let Some((mode, _acks)) = self.durability.as_ref().and_then(|option| option.split_once(' ')) {
                 info.field("vedette_durability", mode);
             }
-            if self.append_only && !self.older_release {
+            if self.append_only {
                 info.field("vedette_fsynced_offset", self.offset);
                 if self.incarnation > 1 && !self.is_log_repaired {
                     let previous = (self.incarnation - 1) * 100_000 + u64::from(self.address.port);
@@ -511,6 +517,9 @@ impl Node {
                         info.field("vedette_saved_by", format!("{previous:040x}"));
                     }
                 }
+            }
+            if let Some(id) = &self.group_id {
+                info.field("vedette_group_id", id);
             }
             if let Some(id) = &self.node_id {
                 info.field("vedette_node", id);
@@ -540,4 +549,10 @@ fn split_list(args: Option<&String>) -> Vec<String> {
     args.map_or(Vec::new(), |args| {
         args.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect()
     })
+}
+
+/// A command without the options that end every `VEDETTE` command of its kind.
+pub fn without_group_options(words: &[String]) -> &[String] {
+    let end = words.iter().position(|word| word == "DOWNAFTER" || word == "GROUPID");
+    &words[..end.unwrap_or(words.len())]
 }

@@ -398,12 +398,18 @@ impl World {
                         self.hellos.insert((id, instance.port));
                     }
                     let routine = ["PING", "INFO", "PUBLISH", "PUBSUB"].contains(&words[0].as_str())
-                        || words.get(1).is_some_and(|word| word == "LEASE")
+                        || words
+                            .get(1)
+                            .is_some_and(|word| ["LEASE", "CHECK", "FLEET"].contains(&word.as_str()))
                         || words.get(2).is_some_and(|word| word == "acl-check")
                         || words.starts_with(&["CLIENT".into(), "LIST".into()])
                         || words.starts_with(&["CONFIG".into(), "GET".into()]);
                     if !routine {
-                        self.record(format!("  {} <- {}", instance.port, words.join(" ")));
+                        self.record(format!(
+                            "  {} <- {}",
+                            instance.port,
+                            super::node::without_group_options(&words).join(" ")
+                        ));
                     }
                     if let Some(&life) = self.links.get(&(id, instance.clone())) {
                         self.push(1, id, Message::Request { node: instance, life, request, words });

@@ -102,8 +102,8 @@ fn rdb_files_and_exports_lack_a_value_that_was_read_and_deleted() {
         assert!(held > secret.len(), "the server has no reply to leave out");
         Link::plain(server.port).send("SAVE").expect("+OK");
         check(&std::fs::read(server.path("dump.rdb")).unwrap(), "SAVE");
-        // The archiver and backups, a stock replica, and a replica of 0.3.0.
-        for options in ["rdb-only 1", "capa psync2", "capa vedette-records"] {
+        // The archiver and backups, and a stock replica.
+        for options in ["rdb-only 1", "capa psync2"] {
             let mut reader = Link::plain(server.port);
             check(&reader.send(&format!("REPLCONF {options}")).expect("+OK").full_sync(), options);
         }
@@ -158,20 +158,6 @@ fn one_ack_lets_all_delayed_batches_run() {
     let replies = ["GET a", "INCR n", "GET a", "INCR n"].map(|request| ask(bench, request));
     assert_eq!(replies, [v.as_str(), "@A", "", ""]);
     assert_eq!(ask(bench, "VPROXY ACK 1"), format!("@W|:1|{v}|@W|:2"));
-}
-
-#[test]
-fn write_waits_while_a_replica_would_skip_read_records() {
-    let (master, value) = (Process::vedette(&[]), "v".repeat(1000));
-    let mut older = Link::plain(master.port);
-    older.send("REPLCONF listening-port 9 capa vedette-records").expect("+OK").send("PSYNC ? -1");
-    await_field(master.port, "connected_slaves", "1");
-    let mut link = open_link(master.port, 1);
-    link.send(&format!("SET a {value}")).expect("@W|+OK");
-    link.send("GET a|INCR n").expect(&format!("{}|@A", bulk(&value))).send("VPROXY ACK 2").expect("@W|:1");
-    drop(older);
-    await_field(master.port, "connected_slaves", "0");
-    link.send("GET a|INCR n").expect(&format!("{}|@W|:2", bulk(&value)));
 }
 
 #[test]

@@ -184,14 +184,14 @@ fn group_id(shared: &Shared, status: &Status, group: &GroupStatus) -> Result<Str
     // The status of a new fleet does not show yet which servers are bundled.
     let info = |server: &InstanceStatus| Connection::new(&server.address, &shared.access()).info();
     let master = info(&group.master)?;
-    let takes_id = master.text("vedette_capabilities").split(',').any(|name| name == "group-id");
+    let is_bundled = !master.text("vedette_version").is_empty();
     let replicas = group.replicas.iter().filter(|replica| replica.reachable).flat_map(info);
     let identified = std::iter::once(master)
         .chain(replicas)
         .find(|info| info.text("vedette_group") == group.name && !info.text("vedette_group_id").is_empty());
     match identified {
         Some(info) => Ok(info.text("vedette_group_id").to_owned()),
-        None if takes_id => Err(unsupervised()),
+        None if is_bundled => Err(unsupervised()),
         None => Ok(status.cluster_id.clone()),
     }
 }

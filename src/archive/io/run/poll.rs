@@ -62,8 +62,8 @@ fn check_clock(address: &Address, master_ms: u64, own_ms: u64) -> Result<(), Str
 pub(super) struct Probe {
     pub(super) connection: Connection,
     run_id: String,
-    /// A bundled server that writes timestamps and tells an archiver from a replica.
-    supports_archivers: bool,
+    /// A bundled server writes timestamps and tells an archiver from a replica.
+    is_bundled: bool,
 }
 
 impl Probe {
@@ -71,30 +71,20 @@ impl Probe {
         let mut connection = Connection::new(address, &shared.access());
         let info = connection.info()?;
         let request = ["REPLCONF", TIMESTAMPS_OPTION, "1"];
-        let mut supports_archivers = !info.text("vedette_version").is_empty();
-        if supports_archivers && let Some(error) = connection.exchange(&request)?.error() {
-            // An older server is treated as a stock one, but only timestamps carry a shard's slots.
-            let mut refusal = connection.refusal(&request, error);
-            if refusal.is_permanent {
-                return Err(refusal);
-            }
-            if info.text("cluster_enabled") == "1" {
-                refusal.problem = format!("{address} is too old to be archived in cluster mode; upgrade it");
-                refusal.is_permanent = true;
-                return Err(refusal);
-            }
-            supports_archivers = false;
+        let is_bundled = !info.text("vedette_version").is_empty();
+        if is_bundled && let Some(error) = connection.exchange(&request)?.error() {
+            return Err(connection.refusal(&request, error));
         }
-        Ok(Probe { connection, run_id: info.text("run_id").to_owned(), supports_archivers })
+        Ok(Probe { connection, run_id: info.text("run_id").to_owned(), is_bundled })
     }
 
     pub(super) fn state(&mut self) -> Result<ServerState, RequestError> {
-        let is_stopping = !self.supports_archivers
+        let is_stopping = !self.is_bundled
             && !self.connection.info_section("server")?.text("shutdown_in_milliseconds").is_empty();
         let info = self.connection.info_section("replication")?;
         let replication = info.replication();
         // A stock master counts every reader of its stream for min-replicas-to-write, and waits for it at shutdown.
-        let would_count = !self.supports_archivers && !info.text("min_slaves_good_slaves").is_empty();
+        let would_count = !self.is_bundled && !info.text("min_slaves_good_slaves").is_empty();
         let replid = ReplId::parse(&replication.replid)
             .ok_or_else(|| format!("{} reports no replication ID", self.connection.address))?;
         // INFO counts these two offsets from 1.
@@ -111,7 +101,7 @@ impl Probe {
                 true => !would_count && !is_stopping,
                 false => replication.is_link_up,
             },
-            has_timestamps: self.supports_archivers,
+            has_timestamps: self.is_bundled,
         })
     }
 }

@@ -39,7 +39,7 @@ pub(crate) struct VerifyOptions {
     /// Directory for the files that --repair saves [default: the current directory]
     #[arg(long, value_name = "DIR", requires = "repair")]
     save_dir: Option<PathBuf>,
-    /// With stock or older servers, pause writes for up to 100 ms at a time to compare keys that keep changing
+    /// With stock servers, pause writes for up to 100 ms at a time to compare keys that keep changing
     #[arg(long)]
     pause_writes: bool,
     /// How long to retry a comparison that a failover, a full sync or a snapshot prevents

@@ -6,7 +6,7 @@ use crate::ops::verify::result::{GroupResult, KeyState, Method, ReplicaResult, V
 use std::fmt::{self, Formatter};
 
 const READS_NOTE: &str = "\
-Stock and older servers, and servers that are sending a snapshot, cannot be compared at one offset,
+Stock servers, and servers that are sending a snapshot, cannot be compared at one offset,
 so each key was read at its own time.
 Pending stream entries were compared by count, and before Redis 7.0 expiry times only by presence.";
 

@@ -6,13 +6,14 @@ use crate::base::model::cluster::ServerReport;
 use crate::base::model::fsync_stats::FsyncStats;
 use crate::base::model::info::Info;
 use crate::base::model::persistence::Persistence;
-use crate::base::model::{Address, Durability, Epoch, GroupId, Offset, ReplId, RunId, restore, shared_state};
+use crate::base::model::{
+    Address, Durability, Epoch, GroupId, Offset, ReplId, RunId, readiness, restore, shared_state,
+};
 use crate::base::stdx::time::Duration;
 use crate::sentinel::monitor::shared_state::parse_report;
 
 /// Limits the length of an apply error, because it is copied into the log and into events.
 const ERROR_CHARS_MAX: usize = 300;
-const CAPABILITIES_TYPICAL: usize = 32;
 
 /// The section `# Vedette` of a bundled server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +38,7 @@ pub struct Bundled {
     pub last_peers: Vec<Address>,
     /// On a master: the members that it counts.
     pub(crate) sync_set: Vec<Address>,
-    /// The other servers of its group, as sentinels last listed them. `None` from a release that rejects `SERVERS`.
+    /// The other servers of its group, as sentinels last listed them. `None` if it reports no such list.
     pub(crate) servers: Option<Vec<Address>>,
     /// After a restore from another installation: how many servers it knew, including itself. Otherwise 0.
     pub(crate) restored_servers: usize,
@@ -48,22 +49,12 @@ pub struct Bundled {
     /// On a master: the offset at the end of its latest write.
     pub wrote: Option<Offset>,
     pub group_id: Option<GroupId>,
-    /// It accepts `GROUPID` at the end of a `VEDETTE` command.
-    pub takes_group_id: bool,
-    /// It knows `VEDETTE SUPPLY`.
-    pub can_supply: bool,
     /// Why it cannot apply its master's stream.
     pub apply_error: Option<String>,
-    /// It accepts `DOWNAFTER` in LEASE and FOLLOW.
-    pub(crate) takes_down_after: bool,
     /// The down-after value that the server uses.
     pub(crate) down_after_ms: Option<u64>,
     /// It runs a release before the oldest supported one, which added the capability `check`.
     pub(crate) is_too_old: bool,
-    /// It knows `VEDETTE RELEASE`.
-    pub(crate) can_release: bool,
-    /// It accepts `DURABILITY` in LEASE and PROMOTE.
-    pub(crate) supports_durability: bool,
     /// Its mode as master, which survives a restart. On a replica, the mode of its master.
     pub(crate) durability: Durability,
     pub(crate) aof_enabled: bool,
@@ -71,12 +62,10 @@ pub struct Bundled {
     pub(crate) fsynced_offset: Option<Offset>,
     pub(crate) files: Option<Box<LoadedFiles>>,
     pub(crate) slow_fsyncs: u64,
-    /// `None` from an earlier release without an AOF, which may or may not save snapshots.
+    /// `None` if it is not reported and there is no AOF. The server may then still save snapshots.
     pub(crate) persistence: Option<Persistence>,
-    /// `None` from a release that does not report the directive.
-    pub(crate) requires_supervision: Option<bool>,
-    /// It knows `VEDETTE FLEET`.
-    pub(crate) takes_fleet: bool,
+    /// It has `require-supervision no`.
+    pub(crate) serves_unsupervised: bool,
     /// The live fleet that it obeys.
     pub(crate) fleet: Option<Box<str>>,
     /// Its data comes from files that changed while it was stopped, and it has not been master since.
@@ -91,10 +80,7 @@ pub struct Bundled {
     pub(crate) stopping: bool,
     /// On a paused master: a fence would discard replies, for example those that wait for a commit.
     pub(crate) has_pending_replies: bool,
-    /// It knows `VEDETTE SWITCH` and `VEDETTE ENDRESTORE`.
-    pub(crate) can_restore: bool,
     pub(crate) restore: Option<Box<restore::ServerReport>>,
-    /// `None` from a release that does not support shared users and settings.
     pub(crate) shared: Option<Box<shared_state::ServerReport>>,
     /// Set in cluster mode.
     pub(crate) cluster: Option<Box<ServerReport>>,
@@ -162,9 +148,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         _ => BundledRole::Unsupervised,
     };
     let silence = info.number("vedette_link_silence_ms").and_then(|ms| u64::try_from(ms).ok());
-    let mut capabilities = Vec::with_capacity(CAPABILITIES_TYPICAL);
-    capabilities.extend(info.get("vedette_capabilities").unwrap_or_default().split(','));
-    let capable = |name: &str| capabilities.contains(&name);
+    let mut capabilities = info.get("vedette_capabilities").unwrap_or_default().split(',');
     let peers = info.get("vedette_last_peers").into_iter().flat_map(|peers| peers.split(','));
     let (placeholders, last_peers): (Vec<Address>, Vec<Address>) =
         peers.filter_map(|peer| peer.parse().ok()).take(LISTED_MAX).partition(Address::is_placeholder);
@@ -173,21 +157,11 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
         sync_set: info.get("vedette_sync_set").map(addresses).unwrap_or_default(),
         servers: info.get("vedette_servers").map(addresses),
         group_id: info.get("vedette_group_id").and_then(GroupId::parse),
-        takes_group_id: capable("group-id"),
-        can_supply: capable("supply"),
-        takes_down_after: capable("down-after"),
         down_after_ms: info.offset("vedette_down_after_ms"),
-        takes_fleet: capable("fleet"),
         fleet: info.get("vedette_fleet").map(Into::into),
-        can_restore: capable(restore::CAPABILITY),
         restore: info.get("vedette_restore").and_then(|json| serde_json::from_str(json).ok()),
-        shared: info
-            .get("vedette_shared")
-            .filter(|_| capable(shared_state::CAPABILITY))
-            .and_then(parse_report),
-        is_too_old: !capable(crate::base::model::readiness::CAPABILITY),
-        can_release: capable("release"),
-        supports_durability: capable("durability"),
+        shared: info.get("vedette_shared").and_then(parse_report),
+        is_too_old: !capabilities.any(|name| name == readiness::CAPABILITY),
         durability: info.get("vedette_durability").and_then(|mode| mode.parse().ok()).unwrap_or_default(),
         persistence: info
             .get("vedette_persistence")
@@ -195,7 +169,7 @@ pub(super) fn bundled(info: &Info<'_>) -> Option<Bundled> {
             .or_else(|| (info.get("aof_enabled") == Some("1")).then_some(Persistence::Aof)),
         aof_enabled: info.get("aof_enabled") == Some("1"),
         slow_fsyncs: FsyncStats::read(info).slow_calls,
-        requires_supervision: info.get("vedette_require_supervision").map(|value| value == "1"),
+        serves_unsupervised: info.get("vedette_require_supervision") == Some("0"),
         holds_modified_data: info.get("vedette_modified_files") == Some("loaded"),
         replaced_modified_data: info.get("vedette_modified_files") == Some("replaced"),
         has_damaged_files: info.get("vedette_modified_files") == Some("damaged"),

@@ -52,12 +52,12 @@ pub(crate) fn send(
         let servers =
             bundled.filter(|_| has_settings).and_then(|b| stored_list::option_value(group, address, b));
         argv.extend(servers.into_iter().flat_map(|list| [b"SERVERS".to_vec(), list.into_bytes()]));
-        if has_settings && bundled.is_some_and(|b| b.takes_down_after) {
+        if has_settings && bundled.is_some() {
             argv.extend([b"DOWNAFTER".to_vec(), group.settings.down_after_ms.to_string().into_bytes()]);
         }
         // Until the ledger has an id, the server's own is sent back, because the server accepts no command
         // without it.
-        let id = bundled.filter(|b| b.takes_group_id).and_then(|b| group.id.as_ref().or(b.group_id.as_ref()));
+        let id = bundled.and_then(|b| group.id.as_ref().or(b.group_id.as_ref()));
         argv.extend(id.into_iter().flat_map(|id| [b"GROUPID".to_vec(), id.as_str().into()]));
     }
     group.settings.renames.apply(&mut argv);

@@ -92,6 +92,10 @@ impl DataNode {
         if args.first() == Some(&"CHECK") {
             return Reply::Bulk(b"{}".to_vec());
         }
+        // Its worlds have one fleet, so the model records no claim.
+        if args.first() == Some(&"FLEET") {
+            return Reply::Simple("OK".into());
+        }
         let (args, id) = match args {
             [command @ .., "GROUPID", id] => (command, *id),
             command => (command, ""),
@@ -373,9 +377,7 @@ impl DataNode {
             info.section("Vedette")
                 .field("vedette_version", env!("CARGO_PKG_VERSION"))
                 .field("vedette_node", self.uuid());
-            let capabilities =
-                if self.detailed { "group-id,supply,down-after,check" } else { "group-id,supply,check" };
-            info.field("vedette_capabilities", capabilities).field("vedette_group_id", &self.group.id);
+            info.field("vedette_capabilities", "check").field("vedette_group_id", &self.group.id);
             info.field("vedette_group", &self.group.name)
                 .field("vedette_epoch", self.epoch)
                 .field("vedette_role", role);

@@ -63,7 +63,7 @@ pub struct ProxyPlan {
     pub has_bulk_client: bool,
     /// `--wait` is shorter than a failover, so requests time out.
     pub has_short_wait: bool,
-    /// The servers do not know `VPROXY`, like those of an older release.
+    /// The servers do not know `VPROXY`, like stock servers.
     pub has_plain_links: bool,
     pub bug: Option<planted::Bug>,
 }

@@ -78,7 +78,7 @@ pub fn draw_step(context: &mut Context) -> String {
     let step = steps[context.rng.usize(..steps.len())].replace("<script>", SCRIPT);
     // These would block for ever after MASTERDOWN for the write before them.
     let may_block = context.plan.has_short_wait && (step.contains("BLPOP #q") || step.contains("BLOCK"));
-    // Older servers cannot limit KEYS to the slots of one map.
+    // A plain link cannot limit KEYS to the slots of one map.
     if may_block || (context.plan.has_plain_links && step.contains("KEYS #")) {
         return draw_step(context);
     }
