@@ -112,36 +112,8 @@ impl<'a> Resubscribe<'a> {
     }
 }
 
-/// Identifies a message on all servers of a cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MessageId {
-    /// The server process that ran the `PUBLISH` or `SPUBLISH`.
-    pub(crate) origin: u64,
-    /// Counts that process's messages.
-    pub(crate) number: u64,
-}
-
-impl MessageId {
-    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
-        let (origin, number) = std::str::from_utf8(text).ok()?.split_once('-')?;
-        Some(MessageId { origin: u64::from_str_radix(origin, 16).ok()?, number: number.parse().ok()? })
-    }
-
-    pub(crate) fn advanced_by(self, messages: u64) -> Self {
-        MessageId { number: self.number.saturating_add(messages), ..self }
-    }
-}
-
-impl fmt::Display for MessageId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}-{}", self.origin, self.number)
-    }
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MessageNotice<'a> {
-    /// The next frame belongs to this message of a cluster.
-    ClusterMessage(MessageId),
     /// The next frame belongs to the message at this position.
     Message(&'a [u8]),
     /// The link has been sent all its messages up to this position.
@@ -166,7 +138,6 @@ impl<'a> MessageNotice<'a> {
         let mut fields = text.split(|&byte| byte == b' ');
         let mut field = || fields.next().unwrap_or_default();
         Some(match kind {
-            b'U' => Self::ClusterMessage(MessageId::parse(field())?),
             b'M' => Self::Message(field()),
             b'P' => Self::Progress(field()),
             b'T' => Self::Ticket { position: field(), ticket: field() },
@@ -181,7 +152,6 @@ impl<'a> MessageNotice<'a> {
     pub(crate) fn to_vec(self) -> Vec<u8> {
         let line = |kind, text: &[u8]| Notice::Other { kind, text }.to_vec();
         match self {
-            Self::ClusterMessage(id) => line(b'U', id.to_string().as_bytes()),
             Self::Message(position) => line(b'M', position),
             Self::Progress(position) => line(b'P', position),
             Self::Ticket { position, ticket } => line(b'T', [position, ticket].join(&b' ').trim_ascii()),

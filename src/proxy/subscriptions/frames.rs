@@ -125,8 +125,8 @@ impl Pushes {
                     link.is_flush_due |= is_restoring && (self.has_lost_link || !at.is_home());
                 }
             }
-            // A later release may add notices, and only proxies of 0.2.0 use message IDs.
-            None | Some(MessageNotice::ClusterMessage(_)) => {}
+            // Servers of other releases may send more kinds of notice.
+            None => {}
         }
         Handled::Consumed
     }

@@ -201,7 +201,6 @@ impl Server {
     }
 
     fn before_publish(&mut self, session: &Session, is_sharded: bool, channel: &[u8], payload: &[u8]) {
-        self.cluster.announce_message(&mut self.cx, session);
         // What a replica's own clients publish stays on that replica.
         let is_kept = self.messages.has_history() && (self.replication.is_master() || session.id == 0);
         if is_kept {

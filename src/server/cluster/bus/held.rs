@@ -1,7 +1,6 @@
 //! Messages that a synchronous master sends to other servers only once the writes before them are committed.
 
 use super::outbound::Audience;
-use crate::base::resp::proxy_messages::MessageId;
 use crate::base::session::GateDecision;
 use crate::base::session::outbox::Hold;
 use crate::base::stdx::time::Now;
@@ -14,7 +13,6 @@ pub(super) struct HeldMessages {
     pub(super) hold: Option<Hold>,
     pub(super) audience: Audience,
     pub(super) bytes: Bytes,
-    pub(super) first_id: MessageId,
     pub(super) count: u64,
 }
 
@@ -27,13 +25,12 @@ impl Cluster {
             if decision == GateDecision::Wait {
                 return;
             }
-            let Some(HeldMessages { audience, bytes, first_id, count, .. }) = self.bus.held.pop_front()
-            else {
+            let Some(HeldMessages { audience, bytes, count, .. }) = self.bus.held.pop_front() else {
                 return;
             };
             if decision == GateDecision::Open {
                 let (outbound, mut context) = self.outbound_bus(cx, now);
-                outbound.send(&mut context, audience, bytes, first_id, count);
+                outbound.send(&mut context, audience, bytes, count);
             }
         }
     }

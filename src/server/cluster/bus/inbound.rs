@@ -1,9 +1,8 @@
 //! The receiving side of the bus. A link is a client connection that has sent `REPLCONF vedette-bus`.
 
-use super::{HANDSHAKE, IDS_ACCEPTED, IDS_OFFER, NEXT_ID, PUBLISH, SHARD_PUBLISH};
+use super::{HANDSHAKE, PUBLISH, SHARD_PUBLISH};
 use crate::base::model::GroupId;
 use crate::base::resp::Writer;
-use crate::base::resp::proxy_messages::{MessageId, MessageNotice};
 use crate::base::session::{Class, Session};
 use crate::data::commands::CommandError;
 use crate::server::cluster::Cluster;
@@ -16,8 +15,6 @@ const NO_HANDSHAKE: &str = "ERR send REPLCONF vedette-bus first";
 pub(super) struct InboundLink {
     /// The cluster that the handshake named.
     cluster: GroupId,
-    /// `None` on a link from an older server.
-    next_id: Option<MessageId>,
 }
 
 impl Cluster {
@@ -32,7 +29,7 @@ impl Cluster {
     ) -> Option<Done> {
         let (option, args) = argv.get(1..)?.split_first()?;
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
-        if !cx.config.cluster.enabled || ![PUBLISH, SHARD_PUBLISH, NEXT_ID, HANDSHAKE].into_iter().any(is) {
+        if !cx.config.cluster.enabled || ![PUBLISH, SHARD_PUBLISH, HANDSHAKE].into_iter().any(is) {
             return None;
         }
         // A message has no reply, which would corrupt the reply of EXEC.
@@ -40,8 +37,6 @@ impl Cluster {
             Err("ERR bus commands are not allowed in a transaction".into())
         } else if is(HANDSHAKE) {
             self.accept_bus_link(cx, session, args, out)
-        } else if is(NEXT_ID) {
-            self.set_next_bus_id(session, args)
         } else {
             self.deliver_bus_message(cx, session, is(SHARD_PUBLISH), args)
         })
@@ -71,18 +66,8 @@ impl Cluster {
             return Err("ERR this address leads to the sending server itself".into());
         }
         session.no_evict = true;
-        self.bus.inbound.insert(session.id, InboundLink { cluster: id, next_id: None });
-        match options.chunks(2).any(|pair| pair == IDS_OFFER.map(str::as_bytes)) {
-            true => out.raw(IDS_ACCEPTED),
-            false => out.ok(),
-        }
-        Ok(())
-    }
-
-    fn set_next_bus_id(&mut self, session: &Session, args: &[&[u8]]) -> Done {
-        let &[id] = args else { return Err(CommandError::Syntax) };
-        let id = MessageId::parse(id).ok_or("ERR REPLCONF vedette-next-id takes <origin in hex>-<number>")?;
-        self.bus.inbound.get_mut(&session.id).ok_or(NO_HANDSHAKE)?.next_id = Some(id);
+        self.bus.inbound.insert(session.id, InboundLink { cluster: id });
+        out.ok();
         Ok(())
     }
 
@@ -109,18 +94,11 @@ impl Cluster {
         // This server may have left the cluster since the handshake.
         self.check_bus_cluster(&link.cluster)?;
         self.bus.received += 1;
-        if let Some(InboundLink { next_id: Some(id), .. }) = self.bus.inbound.get_mut(&session.id) {
-            if cx.hub.pubsub.has_proxy_links() {
-                cx.hub.pubsub.set_next_notice(MessageNotice::ClusterMessage(*id).to_vec());
-            }
-            *id = id.advanced_by(1);
-        }
         let bytes_max = cx.hub.settings.output_bytes_max(Class::PubSub);
         match is_sharded {
             true => cx.hub.pubsub.publish_shard(channel, message, bytes_max),
             false => cx.hub.pubsub.publish(channel, message, bytes_max),
         };
-        cx.hub.pubsub.set_next_notice(Vec::new());
         Ok(())
     }
 }

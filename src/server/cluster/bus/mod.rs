@@ -1,8 +1,6 @@
 //! Pub/sub between the servers of a cluster. The server that runs PUBLISH or SPUBLISH sends the message
 //! directly to each other server that needs it. Receivers deliver it locally and never forward it, so no
 //! subscriber gets it twice. Messages are not retransmitted after a link fails.
-//!
-//! Each message has an ID, because a subscriber behind the proxy can move to a server that gets the message later.
 
 mod held;
 mod inbound;
@@ -13,7 +11,6 @@ mod outbound_tests;
 use super::routing::node_id;
 use crate::base::model::cluster::Shard;
 use crate::base::resp::encode;
-use crate::base::resp::proxy_messages::{MessageId, MessageNotice};
 use crate::base::session::{Session, SessionId};
 use crate::base::stdx::buffer::BufferKind;
 use crate::base::stdx::time::Now;
@@ -27,16 +24,11 @@ use held::HeldMessages;
 use inbound::InboundLink;
 use outbound::{Audience, LinkContext, Outbound, PeerStatus};
 use std::collections::{BTreeMap, VecDeque};
-use twox_hash::XxHash3_128;
 
 /// The `REPLCONF` options of the bus.
 const HANDSHAKE: &str = "vedette-bus";
 const PUBLISH: &str = "vedette-publish";
 const SHARD_PUBLISH: &str = "vedette-spublish";
-const NEXT_ID: &str = "vedette-next-id";
-/// A sender's offer of message IDs in its handshake, and the reply that accepts it. Older servers ignore the offer.
-const IDS_OFFER: [&str; 2] = ["vedette-ids", "yes"];
-const IDS_ACCEPTED: &[u8] = b"+OK vedette-ids\r\n";
 
 /// A batch of this size is sent before its turn ends, so that the link limits also bound a long script.
 const BATCH_BYTES_MAX: usize = 64 * 1024;
@@ -49,8 +41,6 @@ pub(crate) struct Bus {
     /// The encoded messages of this turn, which all go to `audience`.
     batch: Vec<u8>,
     batch_messages: u64,
-    /// The number of the first message in `batch`.
-    batch_start: u64,
     audience: Audience,
     held: VecDeque<HeldMessages>,
     /// Sessions that are links from other servers.
@@ -96,14 +86,6 @@ impl Cluster {
         self.bus.outbound.mark_links_outdated();
     }
 
-    /// Call it directly before the local delivery of a message that is then passed to [`Self::publish`].
-    pub(crate) fn announce_message(&self, cx: &mut Context, session: &Session) {
-        if cx.hub.pubsub.has_proxy_links() && self.own_shard().is_some() && session.id != 0 {
-            let id = message_id(cx, self.bus.batch_start + self.bus.batch_messages);
-            cx.hub.pubsub.set_next_notice(MessageNotice::ClusterMessage(id).to_vec());
-        }
-    }
-
     /// Passes a PUBLISH or SPUBLISH that was delivered locally on to other servers. Returns whether it must
     /// also be put into the replication stream.
     pub(crate) fn publish(
@@ -127,12 +109,7 @@ impl Cluster {
         let is_sharded = command.eq_ignore_ascii_case(b"spublish");
         let uses_stream = has_replica_without_bus(replication, shard);
         let audience = match (is_sharded, uses_stream) {
-            (true, true) => {
-                // The message has used up a number, and those of a batch are consecutive.
-                self.flush_bus(cx, commits, now);
-                self.bus.batch_start += 1;
-                return true;
-            }
+            (true, true) => return true,
             (true, false) => Audience::OwnShard,
             (false, true) => Audience::OtherShards,
             (false, false) => Audience::All,
@@ -166,13 +143,12 @@ impl Cluster {
         bus.batch.clear();
         bus.batch.shrink_to(2 * BATCH_BYTES_MAX);
         bus.batch_messages = 0;
-        let (audience, first_id) = (bus.audience, message_id(cx, bus.batch_start));
-        bus.batch_start += messages;
+        let audience = bus.audience;
         let hold = cx.hub.open_batch.hold();
         if hold.is_some() {
             commits.count_held_bytes(bytes.len());
         }
-        self.bus.held.push_back(HeldMessages { hold, audience, bytes, first_id, count: messages });
+        self.bus.held.push_back(HeldMessages { hold, audience, bytes, count: messages });
         self.release_bus_batches(cx, now);
     }
 
@@ -191,7 +167,7 @@ impl Cluster {
         {
             let (map, own_id) = (topology.map(), node_id(replication));
             let args = ["REPLCONF", HANDSHAKE, map.id.as_str(), "vedette-run-id", cx.run_id.as_str()];
-            encode::command(&mut handshake, &[args.as_slice(), &IDS_OFFER].concat());
+            encode::command(&mut handshake, &args);
             for shard in &map.shards {
                 let others = shard.nodes().filter(|node| node.announced.id != own_id);
                 let others = others.filter(|node| !node.address.is_placeholder());
@@ -225,10 +201,6 @@ impl Cluster {
         let (buffers, link_ids, actions) = (&cx.buffers, &mut self.link_ids, &mut cx.actions);
         (&mut self.bus.outbound, LinkContext { now: now.mono, link_bytes_max, buffers, link_ids, actions })
     }
-}
-
-fn message_id(cx: &Context, number: u64) -> MessageId {
-    MessageId { origin: XxHash3_128::oneshot(cx.run_id.as_str().as_bytes()) as u64, number }
 }
 
 /// Whether this master has a replica that is not in cluster mode or not in the map yet. Only the

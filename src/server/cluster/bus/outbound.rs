@@ -1,9 +1,6 @@
 //! The sending side of the bus: one link and one bounded queue for each other server.
 
-use super::{IDS_ACCEPTED, NEXT_ID};
 use crate::base::model::Address;
-use crate::base::resp::encode;
-use crate::base::resp::proxy_messages::MessageId;
 use crate::base::stdx::buffer::{BufferCounter, BufferKind, Charge};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::server::cluster::link::{LinkAction, LinkEvent, LinkId, LinkIds};
@@ -68,7 +65,6 @@ pub(super) struct Counters {
 /// Encoded messages that several queues share. They count towards the total until the last queue drops them.
 struct Batch {
     bytes: Bytes,
-    first_id: MessageId,
     messages: u64,
     total_bytes: Arc<AtomicUsize>,
     /// This header and its reference count. For short messages, they and the queue entries exceed the bytes.
@@ -83,8 +79,6 @@ impl Drop for Batch {
 
 struct QueuedBatch {
     batch: Arc<Batch>,
-    /// Includes the `vedette-next-id` that the link has sent before the batch, if any.
-    wire_bytes: usize,
     /// This entry, in a queue that grows by doubling.
     _memory: Charge,
 }
@@ -114,21 +108,10 @@ struct Link {
     reply: Vec<u8>,
     /// Opened with settings that have changed since. It is closed as soon as its queue is empty.
     is_outdated: bool,
-    accepts_ids: bool,
-    /// The ID that the receiver will give to the next message.
-    next_id: Option<MessageId>,
 }
 
 impl Link {
-    fn send(&mut self, context: &mut LinkContext<'_>, queued: &mut QueuedBatch) {
-        let batch = &queued.batch;
-        if self.accepts_ids && self.next_id != Some(batch.first_id) {
-            let mut command = Vec::new();
-            encode::command(&mut command, &["REPLCONF", NEXT_ID, &batch.first_id.to_string()]);
-            queued.wire_bytes += command.len();
-            context.link(LinkAction::Send { link: self.id, bytes: command.into() });
-        }
-        self.next_id = Some(batch.first_id.advanced_by(batch.messages));
+    fn send(&self, context: &mut LinkContext<'_>, batch: &Batch) {
         context.link(LinkAction::Send { link: self.id, bytes: batch.bytes.clone() });
     }
 }
@@ -182,14 +165,12 @@ impl Outbound {
         context: &mut LinkContext<'_>,
         audience: Audience,
         bytes: Bytes,
-        first_id: MessageId,
         messages: u64,
     ) {
         self.enforce_total_limit(context);
         self.total_bytes.fetch_add(bytes.len(), Relaxed);
         let _memory = context.buffers.charge(BufferKind::Bus, size_of::<(Batch, [usize; 2])>());
-        let batch =
-            Arc::new(Batch { bytes, first_id, messages, total_bytes: self.total_bytes.clone(), _memory });
+        let batch = Arc::new(Batch { bytes, messages, total_bytes: self.total_bytes.clone(), _memory });
         let mut lacks_link = false;
         for (address, peer) in &mut self.peers {
             if audience != Audience::All && peer.status.is_in_own_shard != (audience == Audience::OwnShard) {
@@ -217,13 +198,12 @@ impl Outbound {
             }
             peer.queued_bytes += batch.bytes.len();
             let _memory = context.buffers.charge(BufferKind::Bus, 2 * size_of::<QueuedBatch>());
-            let mut queued = QueuedBatch { batch: batch.clone(), wire_bytes: batch.bytes.len(), _memory };
-            match &mut peer.link {
-                Some(link) if link.is_accepted => link.send(context, &mut queued),
+            match &peer.link {
+                Some(link) if link.is_accepted => link.send(context, &batch),
                 Some(_) => {}
                 None => lacks_link = true,
             }
-            peer.queue.push_back(queued);
+            peer.queue.push_back(QueuedBatch { batch: batch.clone(), _memory });
         }
         if lacks_link {
             self.retry(context);
@@ -266,8 +246,6 @@ impl Outbound {
                 written_bytes: 0,
                 reply: Vec::new(),
                 is_outdated: false,
-                accepts_ids: false,
-                next_id: None,
             });
             self.addresses.insert(id, address.clone());
             context.link(LinkAction::Open { link: id, address: address.clone() });
@@ -330,10 +308,10 @@ impl Peer {
         link.handshake_bytes -= of_handshake;
         link.written_bytes += bytes - of_handshake;
         let mut messages = 0;
-        while let Some(QueuedBatch { batch, wire_bytes, .. }) = self.queue.front()
-            && *wire_bytes <= link.written_bytes
+        while let Some(QueuedBatch { batch, .. }) = self.queue.front()
+            && batch.bytes.len() <= link.written_bytes
         {
-            link.written_bytes -= wire_bytes;
+            link.written_bytes -= batch.bytes.len();
             self.queued_bytes -= batch.bytes.len();
             messages += batch.messages;
             self.queue.pop_front();
@@ -358,14 +336,14 @@ impl Peer {
             return Ok(());
         }
         let reply = std::mem::take(&mut link.reply);
-        if link.is_accepted || (reply != b"+OK\r\n" && reply != IDS_ACCEPTED) {
+        if link.is_accepted || reply != b"+OK\r\n" {
             let text = String::from_utf8_lossy(&reply);
             return Err(format!("it answered {:?}", text.lines().next().unwrap_or_default()));
         }
-        (link.is_accepted, link.accepts_ids) = (true, reply == IDS_ACCEPTED);
+        link.is_accepted = true;
         self.backoff = Duration::ZERO;
-        for queued in &mut self.queue {
-            link.send(context, queued);
+        for queued in &self.queue {
+            link.send(context, &queued.batch);
         }
         if self.failure.take().is_some() {
             context.log(Level::Info, format!("pub/sub messages reach {address} again"));

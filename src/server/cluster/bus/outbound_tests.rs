@@ -2,7 +2,6 @@
 
 use super::outbound::{Audience, Counters, FAILED_LINK_BYTES_MAX, LinkContext, Outbound, PeerStatus};
 use crate::base::model::Address;
-use crate::base::resp::proxy_messages::MessageId;
 use crate::base::stdx::buffer::BufferCounter;
 use crate::base::stdx::time::Instant;
 use crate::server::Action;
@@ -17,7 +16,6 @@ struct Sender {
     outbound: Outbound,
     link_ids: LinkIds,
     now_ms: u64,
-    last_id: MessageId,
     link_bytes_max: Option<usize>,
     is_failed: bool,
 }
@@ -49,9 +47,7 @@ impl Sender {
     }
 
     fn send(&mut self, audience: Audience, bytes: usize) -> Vec<LinkAction> {
-        self.last_id.number += 1;
-        let id = self.last_id;
-        self.run(|outbound, context| outbound.send(context, audience, vec![b'x'; bytes].into(), id, 1))
+        self.run(|outbound, context| outbound.send(context, audience, vec![b'x'; bytes].into(), 1))
     }
 
     fn event(&mut self, event: LinkEvent) -> Vec<LinkAction> {
@@ -158,20 +154,4 @@ fn any_reply_but_the_first_ok_closes_the_link() {
         assert_eq!(sender.receive(1, &reply), [LinkAction::Close { link: 1 }]);
         assert_eq!(sender.outbound.buffered_bytes(), 0);
     }
-}
-
-#[test]
-fn next_id_is_sent_at_the_start_and_after_a_gap() {
-    let send = |text: &str| LinkAction::Send { link: 1, bytes: text.to_owned().into() };
-    let next_id = |number| format!("*3\r\n$8\r\nREPLCONF\r\n$15\r\nvedette-next-id\r\n$3\r\n0-{number}\r\n");
-    let mut sender = Sender::with_peers(1);
-    sender.send(Audience::All, 1);
-    assert_eq!(sender.receive(1, b"+OK vedette-ids\r\n"), [send(&next_id(1)), send("x")]);
-    assert_eq!(sender.send(Audience::All, 1), [send("x")]);
-    assert_eq!(sender.send(Audience::OtherShards, 1), []);
-    assert_eq!(sender.send(Audience::All, 1), [send(&next_id(4)), send("x")]);
-    sender.written(1, HANDSHAKE.len() + 2 * next_id(1).len() + 2);
-    assert_eq!((sender.outbound.counters().sent, sender.outbound.buffered_bytes()), (2, 1));
-    sender.written(1, 1);
-    assert_eq!((sender.outbound.counters().sent, sender.outbound.buffered_bytes()), (3, 0));
 }

@@ -170,7 +170,7 @@ fn shared_state_and_restore_commands_get_the_same_replies() {
 }
 
 #[test]
-fn a_shard_accepts_the_slots_and_messages_of_the_released_one() {
+fn a_shard_accepts_the_slots_of_the_released_one() {
     let (source, target) = (MockServer::new(), Process::vedette(&["--cluster-enabled", "yes"]));
     let mut map = ClusterMap::decode(&fixture("source.slots")).unwrap();
     assert_eq!(map.encode(), fixture("source.slots"));
@@ -200,10 +200,4 @@ fn a_shard_accepts_the_slots_and_messages_of_the_released_one() {
     assert_eq!(ask_with_payload(wire, "VEDETTE MAP b", &map.encode()), "OK");
     assert_has_sample_data(wire);
     assert_eq!(ask(wire, &format!("EVALSHA {SCRIPT} 0")), 7);
-
-    assert_eq!(ask(wire, "SUBSCRIBE news")[2], 1);
-    let mut bus = target.connect();
-    bus.send_raw(&fixture("bus.resp"));
-    assert_eq!(to_json(&bus.next().unwrap()), "OK vedette-ids");
-    assert_eq!(to_json(&wire.next().unwrap()), json!(["message", "news", "hello"]));
 }

@@ -172,8 +172,6 @@ fn bus_messages_are_delivered_and_sent_unchanged() {
     let released = parse_resp(&fixture("bus.resp"));
     let mut hello = to_json(&released[0]);
     hello[4] = json!(info(&server)["run_id"]);
-    // The release ignores unknown options, and its plain `+OK` declines this one.
-    hello.as_array_mut().unwrap().extend([json!("vedette-ids"), json!("yes")]);
     let mut outbound = peer.accept();
     assert_eq!(to_json(&read_resp(&mut outbound)), hello);
     outbound.write_all(b"+OK\r\n").unwrap();
