@@ -210,16 +210,16 @@ impl Server {
         out: &mut Writer<'_>,
     ) -> CommandResult {
         match upload::Request::parse(args)? {
-            upload::Request::Begin { .. } if !self.is_supervised() => {
+            upload::Request::Begin(_) if !self.is_supervised() => {
                 return Err("TRYAGAIN no sentinels supervise this server yet".into());
             }
-            upload::Request::Begin { id, merges } => {
+            upload::Request::Begin(id) => {
                 let options = self.hash_seed();
                 let memory = upload::MemoryUse {
                     used_bytes: self.memory.used_bytes(&self.cx),
                     empty_bytes: empty_bytes(&self.cx, &self.memory, &self.overhead()),
                 };
-                self.restore.begin_upload(&mut self.cx, &memory, now, id, merges, options)?;
+                self.restore.begin_upload(&mut self.cx, &memory, now, id, options)?;
                 out.ok();
             }
             upload::Request::Data(id, chunk) => {

@@ -1,7 +1,6 @@
 //! The thread that stores, verifies and loads the data of a restore.
 
 use super::engine::Engine;
-use crate::data::store::footprint;
 use crate::io::process::{clock, memory_meter, memory_room};
 use crate::server::Input;
 use crate::server::io::disk::snapshot::SnapshotFile;
@@ -16,8 +15,6 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 const READ_BYTES: usize = 256 << 10;
-/// Elements from which the size of a collection is estimated.
-const SAMPLES: usize = 32;
 
 /// Tells the server about a file that an earlier run staged. The thread exits when the sender is dropped.
 pub(super) fn start(engine: Arc<Engine>, files: StagedFiles, new_base: PathBuf) -> io::Result<Sender<Job>> {
@@ -70,7 +67,7 @@ impl Worker {
     }
 
     fn stage(&mut self, stage: &Stage) -> Result<Summary, String> {
-        let path = self.files.path(stage.id, stage.merges);
+        let path = self.files.path(stage.id, false);
         let failed = |error: io::Error| {
             format!(
                 "{} cannot be written ({error}); free disk space or give this user access",
@@ -150,11 +147,6 @@ impl Gauges for Worker {
 
     fn obtainable_bytes(&self) -> u64 {
         memory_room::measure().limit
-    }
-
-    fn live_key_bytes(&self, db: usize, key: &[u8]) -> u64 {
-        let server = self.engine.server.lock();
-        server.keyspace().entry(db, key).map_or(0, |entry| footprint::of_entry(entry, SAMPLES) as u64)
     }
 }
 

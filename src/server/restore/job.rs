@@ -84,14 +84,11 @@ pub trait Gauges {
     fn obtainable_bytes(&self) -> u64 {
         self.available_bytes()
     }
-    /// Memory of this key in the live data set.
-    fn live_key_bytes(&self, db: usize, key: &[u8]) -> u64;
 }
 
 #[derive(Debug)]
 pub struct Stage {
     pub id: RestoreId,
-    pub merges: bool,
     /// The disk also needs room for a new snapshot or AOF base.
     pub(crate) is_persistent: bool,
     pub(super) options: LoadOptions,
@@ -112,19 +109,16 @@ impl Stage {
         from: impl Read,
         gauges: &impl Gauges,
     ) -> Result<(Summary, Option<DataSet>), String> {
-        let (mut summary, mut replaced_bytes) = (Summary::default(), 0);
+        let mut summary = Summary::default();
         let keyspace = self.options.empty_keyspace();
         let baseline = gauges.allocated_bytes();
         let held_bytes = || gauges.allocated_bytes().saturating_sub(baseline);
         let fits =
             |bytes| self.used_bytes + bytes <= self.max_bytes && gauges.available_bytes() >= RESERVE_BYTES;
-        let (mut keeps, mut next_check) = (!self.merges, PORTION_BYTES);
-        let loaded = rdb::load_into(keyspace, from, self.options, |keyspace, db, entry| {
+        let (mut keeps, mut next_check) = (true, PORTION_BYTES);
+        let loaded = rdb::load_into(keyspace, from, self.options, |keyspace, _, entry| {
             summary.keys += 1;
             summary.expired += u64::from(entry.expires_at_ms.is_some_and(|at_ms| at_ms < self.now_ms));
-            if self.merges {
-                replaced_bytes += gauges.live_key_bytes(db, &entry.key);
-            }
             let held = held_bytes();
             if held >= next_check {
                 keeps = keeps && fits(held);
@@ -138,15 +132,11 @@ impl Stage {
         })
         .map_err(|error| format!("the backup cannot be loaded: {}", error.hiding_key(self.hides_keys)))?;
         summary.memory_bytes += held_bytes();
-        let remaining =
-            if self.merges { self.used_bytes.saturating_sub(replaced_bytes) } else { self.empty_bytes };
         self.check_memory(
-            remaining + summary.memory_bytes,
+            self.empty_bytes + summary.memory_bytes,
             gauges.obtainable_bytes().saturating_add(held_bytes()),
         )?;
-        if !self.merges {
-            summary.functions.clone_from(&loaded.0.functions);
-        }
+        summary.functions.clone_from(&loaded.0.functions);
         Ok((summary, (keeps && fits(held_bytes())).then(|| DataSet::new(loaded))))
     }
 

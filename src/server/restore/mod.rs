@@ -3,7 +3,8 @@
 //! No client reaches the data between the switch and the end of the restore. Switching twice therefore gives the
 //! same data, and the staged file is the only state that must survive a restart.
 //!
-//! Only the command lines of releases 0.2.0 and 0.3.0 ask for a merge, and they have no fallback if it is refused.
+//! Servers up to 0.4.0 could also stage a file for a merge. It is still loaded as one, because a replacement would
+//! delete keys.
 
 mod hold;
 pub mod job;

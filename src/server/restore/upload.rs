@@ -29,7 +29,7 @@ pub(crate) struct MemoryUse {
 }
 
 pub(crate) enum Request<'a> {
-    Begin { id: RestoreId, merges: bool },
+    Begin(RestoreId),
     Data(RestoreId, &'a [u8]),
     Finish(RestoreId),
     Status,
@@ -43,12 +43,10 @@ impl<'a> Request<'a> {
             1 if is(0, "STATUS") => Request::Status,
             2 if is(0, "FINISH") => Request::Finish(number_at(args, 1)?),
             3 if is(0, "DATA") => Request::Data(number_at(args, 1)?, args[2]),
-            3 if is(0, "BEGIN") && (is(2, "REPLACE") || is(2, "MERGE")) => {
-                Request::Begin { id: number_at(args, 1)?, merges: is(2, "MERGE") }
-            }
+            3 if is(0, "BEGIN") && is(2, "REPLACE") => Request::Begin(number_at(args, 1)?),
             _ => {
                 return Err(
-                    "ERR expected VEDETTE RESTORE BEGIN id REPLACE|MERGE, DATA id bytes, FINISH id or STATUS"
+                    "ERR expected VEDETTE RESTORE BEGIN id REPLACE, DATA id bytes, FINISH id or STATUS"
                         .into(),
                 );
             }
@@ -63,7 +61,6 @@ impl Restore {
         memory: &MemoryUse,
         now: Now,
         id: RestoreId,
-        merges: bool,
         options: LoadOptions,
     ) -> CommandResult {
         // A second upload under one ID could replace data that the sentinels are committing.
@@ -78,7 +75,6 @@ impl Restore {
         let policy = policy_of(&cx.config.memory);
         let stage = Stage {
             id,
-            merges,
             is_persistent: configured_kind(&cx.config) != Persistence::None,
             options,
             now_ms: now.wall.as_millis(),
@@ -89,7 +85,7 @@ impl Restore {
             empty_bytes: memory.empty_bytes,
         };
         cx.actions.extend([Job::Discard, Job::Stage(Box::new(stage))].map(Action::Restore));
-        self.current = Some(Current::new(id, merges, File::Receiving));
+        self.current = Some(Current::new(id, false, File::Receiving));
         Ok(())
     }
 

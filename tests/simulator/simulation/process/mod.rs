@@ -202,7 +202,7 @@ impl Process {
             server.restore_map(now, ClusterMap::decode(map).expect("the server stored a valid map"));
         }
         if let Some(staged) = &directory.staged {
-            server.recover_staged_restore(now, staged.id, staged.merges);
+            server.recover_staged_restore(now, staged.id, false);
         }
         if directory.is_corrupt {
             directory.aof.writer = None;

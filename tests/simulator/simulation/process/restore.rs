@@ -10,7 +10,6 @@ use vedette::server::restore::job::{DataSet, Event, Gauges, Job, LinkedBase, Sta
 #[derive(Clone)]
 pub(super) struct StagedFile {
     pub(super) id: u64,
-    pub(super) merges: bool,
     bytes: Vec<u8>,
 }
 
@@ -37,10 +36,6 @@ impl Gauges for Unlimited {
 
     fn available_bytes(&self) -> u64 {
         u64::MAX
-    }
-
-    fn live_key_bytes(&self, _: usize, _: &[u8]) -> u64 {
-        0
     }
 }
 
@@ -73,8 +68,7 @@ impl Process {
                 } else {
                     stage.verify(&bytes[..], &Unlimited)
                 };
-                self.directory.staged =
-                    result.is_ok().then_some(StagedFile { id: stage.id, merges: stage.merges, bytes });
+                self.directory.staged = result.is_ok().then_some(StagedFile { id: stage.id, bytes });
                 return Some(Event::Staged(stage.id, result.map(|(summary, _)| summary)));
             }
             Job::Load(load) => {

@@ -27,13 +27,10 @@ use std::fmt;
 use std::str::FromStr;
 use vedette::base::stdx::Rng;
 
-/// The size of a `restore` line that keeps the keys which the backup lacks.
-pub const MERGE: i64 = 1;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Feature {
     Proxy,
-    /// Without it, a `restore` line sends FLUSHALL and the keys, as the command does with older servers.
+    /// Without it, a `restore` line sends FLUSHALL and the keys, as the command does with stock servers.
     Restore,
     Users,
     Archive,
@@ -71,7 +68,9 @@ impl Features {
             let fault_ms =
                 if rng.bool() { timed.min() } else { rng.choice(Vec::from_iter(timed)) }.unwrap_or(0);
             let at_ms = fault_ms.saturating_sub(pick(rng, &[80, 120, 150, 200, 500, 1000]));
-            faults.push(fault(at_ms, 0, Kind::Restore, Who::Nobody, pick(rng, &[0, 0, MERGE])));
+            // Without this draw, every listed seed would get another schedule.
+            let size = pick(rng, &[0, 0, 0]);
+            faults.push(fault(at_ms, 0, Kind::Restore, Who::Nobody, size));
         }
     }
 

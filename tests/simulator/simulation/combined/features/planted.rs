@@ -65,7 +65,7 @@ fn partial_restores_are_caught() {
     assert_caught(CLUSTER, restore, without(Safeguard::RestoreHold), "before the restore is done");
     assert_caught(GROUP, restore, with(Bug::BackupLacksKey), "a part of the backup");
     assert_caught(GROUP, restore, with(Bug::RestoreKeepsOldKeys), "beside the restored data");
-    assert_caught(CLUSTER, "at 1000 for 0 restore - - 1", with(Bug::ShardGetsEmptyBackup), "I32");
+    assert_caught(CLUSTER, restore, with(Bug::ShardGetsEmptyBackup), "I32");
     assert_caught(GROUP, restore, with(Bug::RestoreIsNeverCommitted), "has not left the restore");
 }
 

@@ -31,7 +31,6 @@ struct Run {
     world: World,
     rng: Rng,
     mode: Durability,
-    merges: bool,
     /// By group: the epoch in which the master last showed the client's write.
     written_in: BTreeMap<usize, u64>,
 }
@@ -47,14 +46,8 @@ impl Run {
         let cluster = ClusterPlan { shards, group_size, real_servers: true, ..ClusterPlan::default() };
         let plan =
             Plan { restore: Some((mode, persistence)), ..Plan::with_cluster(seed, shards.max(1), cluster) };
-        let mut rng = Rng::with_seed(!seed);
-        let mut run = Run {
-            world: World::new(plan, Vec::new()),
-            merges: rng.u32(..3) == 0,
-            rng,
-            mode,
-            written_in: BTreeMap::new(),
-        };
+        let rng = Rng::with_seed(!seed);
+        let mut run = Run { world: World::new(plan, Vec::new()), rng, mode, written_in: BTreeMap::new() };
         run.world.run_until(6 * SECOND);
         for group in 0..run.world.group_count() {
             let [both, only_old, _] = run.keys(group);
@@ -62,10 +55,7 @@ impl Run {
         }
         // Until the old data is replicated and saved.
         run.world.run_until(9 * SECOND);
-        run.world.note(format!(
-            "--- {shards} shards of {group_size}, {mode}, {persistence}, merges: {} ---",
-            run.merges
-        ));
+        run.world.note(format!("--- {shards} shards of {group_size}, {mode}, {persistence} ---"));
         run
     }
 
@@ -114,11 +104,10 @@ impl Run {
         }
         let reply = self.world.query_process(node, &["MGET", &both, &only_old, &only_new])?;
         let values = Vec::from_iter(reply.as_array()?.iter().map(Reply::as_str));
-        let kept = self.merges.then_some("old");
         match values[..] {
             [Some("old"), Some("old"), None] => Some(Seen::Old),
-            [Some("new"), other, Some("new")] if other == kept => Some(Seen::Restored),
-            [Some("written"), other, Some("new")] if other == kept => Some(Seen::Written),
+            [Some("new"), None, Some("new")] => Some(Seen::Restored),
+            [Some("written"), None, Some("new")] => Some(Seen::Written),
             // It has restarted without its data, and waits for a full sync.
             [None, None, None] if self.has_field(node, "vedette_synced:0") => None,
             _ => {
@@ -191,9 +180,8 @@ impl Run {
 
     /// The upload to the server `unfinished` never ends.
     fn stage_except(&mut self, unfinished: Option<usize>) -> String {
-        let scope = if self.merges { "MERGE" } else { "REPLACE" };
         self.wait("begin", |run| {
-            run.ask_sentinel("BEGIN", &["token", "STAGED", scope, "backup.rdb"]);
+            run.ask_sentinel("BEGIN", &["token", "STAGED", "REPLACE", "backup.rdb"]);
             run.status().is_some()
         });
         let id = self.status().map_or(0, |status| status.id).to_string();
@@ -201,7 +189,7 @@ impl Run {
             let [both, _, only_new] = self.keys(self.world.group_of(node));
             let entry = |key: String| [&[0, key.len() as u8], key.as_bytes(), b"\x03new"].concat();
             let rdb = [&b"REDIS0010"[..], &entry(both), &entry(only_new), &[0xff], &[0; 8]].concat();
-            self.send(node, &["VEDETTE", "RESTORE", "BEGIN", &id, scope].map(str::as_bytes));
+            self.send(node, &["VEDETTE", "RESTORE", "BEGIN", &id, "REPLACE"].map(str::as_bytes));
             rdb.chunks(40)
                 .for_each(|chunk| self.send(node, &[b"VEDETTE", b"RESTORE", b"DATA", id.as_bytes(), chunk]));
             if unfinished != Some(node) {

@@ -68,7 +68,7 @@ impl World {
                 self.at_process(node, Process::terminate);
             }
             (Kind::Save, Some(node)) => self.save(node),
-            (Kind::Restore, _) if self.has_feature(Feature::Restore) => self.begin_atomic_restore(fault),
+            (Kind::Restore, _) if self.has_feature(Feature::Restore) => self.begin_atomic_restore(),
             (Kind::Restore, Some(node)) => self.restore_backup(node),
             (Kind::Retire, Some(node)) => self.retire(node, for_us),
             // A fleet needs much of a short run to form, so a second replacement would leave little to check.
@@ -208,7 +208,7 @@ impl World {
         }
     }
 
-    /// Like `vedette restore` with older servers, deletes all keys and writes those of a backup, here the older half.
+    /// Like `vedette restore` with stock servers, deletes all keys and writes those of a backup, here the older half.
     fn restore_backup(&mut self, node: usize) {
         let before = self.writes_in_memory(node);
         self.query_process(node, &["FLUSHALL"]);

@@ -2,9 +2,8 @@
 
 use crate::simulation::SECOND;
 use crate::simulation::cluster::{CLUSTER, group_name};
-use crate::simulation::combined::features::{Bug, FeatureCount, MERGE};
+use crate::simulation::combined::features::{Bug, FeatureCount};
 use crate::simulation::process::Process;
-use crate::simulation::schedule::Fault;
 use crate::simulation::world::{GROUP, World};
 use vedette::base::model::restore::RestorePhase;
 use vedette::sentinel::Command;
@@ -13,7 +12,6 @@ use vedette::sentinel::Command;
 const STAGING_MAX_US: u64 = SECOND;
 
 pub(super) struct RestoreCommand {
-    merges: bool,
     uploaded_us: Option<u64>,
     has_ended: bool,
 }
@@ -23,10 +21,9 @@ impl RestoreCommand {
         let Some((via, ledger)) = world.answering_sentinel().filter(|_| !self.has_ended) else { return };
         let record = ledger.groups.values().find_map(|group| group.restore.as_ref());
         let status = record.map(|restore| (restore.status.phase, restore.status.id.to_string()));
-        let scope = if self.merges || world.has_bug(Bug::RestoreKeepsOldKeys) { "MERGE" } else { "REPLACE" };
         match (status, self.uploaded_us) {
             (None, None) if !world.chained_faults.over && world.is_turn_of(60) => {
-                ask(world, via, "BEGIN", &["token", "STAGED", scope, "backup.rdb"]);
+                ask(world, via, "BEGIN", &["token", "STAGED", "REPLACE", "backup.rdb"]);
             }
             (Some((RestorePhase::Staging, id)), None) => {
                 let is_target = |node: &usize| {
@@ -38,9 +35,9 @@ impl RestoreCommand {
                         })
                 };
                 let targets = Vec::from_iter((0..world.plan.nodes).filter(is_target));
-                let parts = world.create_backup(self.merges);
+                let parts = world.create_backup();
                 for node in targets {
-                    upload(world, node, &id, scope, &parts[world.group_of(node)]);
+                    upload(world, node, &id, &parts[world.group_of(node)]);
                 }
                 self.uploaded_us = Some(world.now_us);
             }
@@ -65,7 +62,7 @@ fn ask(world: &mut World, via: usize, verb: &str, args: &[&str]) {
     world.propose(via, 1, &Command::parse(&words).expect("the command is valid"));
 }
 
-fn upload(world: &mut World, node: usize, id: &str, scope: &str, writes: &[u64]) {
+fn upload(world: &mut World, node: usize, id: &str, writes: &[u64]) {
     let omitted = match world.has_bug(Bug::ShardGetsEmptyBackup) && world.group_of(node) == 1 {
         true => writes.len(),
         false => usize::from(world.has_bug(Bug::BackupLacksKey)),
@@ -76,7 +73,7 @@ fn upload(world: &mut World, node: usize, id: &str, scope: &str, writes: &[u64])
     }
     rdb.extend([0xff, 0, 0, 0, 0, 0, 0, 0, 0]);
     world.at_process(node, |process, now| {
-        process.send_command(now, &["VEDETTE", "RESTORE", "BEGIN", id, scope].map(str::as_bytes));
+        process.send_command(now, &["VEDETTE", "RESTORE", "BEGIN", id, "REPLACE"].map(str::as_bytes));
         process.send_command(now, &[b"VEDETTE", b"RESTORE", b"DATA", id.as_bytes(), &rdb]);
         process.send_command(now, &["VEDETTE", "RESTORE", "FINISH", id].map(str::as_bytes));
     });
@@ -84,8 +81,8 @@ fn upload(world: &mut World, node: usize, id: &str, scope: &str, writes: &[u64])
 
 impl World {
     /// A world has one restore, so later lines have no effect.
-    pub(in crate::simulation::world::cluster::combined) fn begin_atomic_restore(&mut self, fault: &Fault) {
-        let command = RestoreCommand { merges: fault.size == MERGE, uploaded_us: None, has_ended: false };
+    pub(in crate::simulation::world::cluster::combined) fn begin_atomic_restore(&mut self) {
+        let command = RestoreCommand { uploaded_us: None, has_ended: false };
         self.features().restore.get_or_insert(command);
     }
 

@@ -10,6 +10,7 @@
 use super::proxy::Proxy;
 use crate::simulation::SECOND;
 use crate::simulation::combined::Exemption;
+use crate::simulation::combined::features::Bug;
 use crate::simulation::combined::features::FeatureCount;
 use crate::simulation::process::Process;
 use crate::simulation::values::Values;
@@ -36,7 +37,6 @@ enum Stage {
 }
 
 pub(super) struct RestoredData {
-    merges: bool,
     /// By key.
     slots: Vec<Slot>,
     stage: Stage,
@@ -114,7 +114,7 @@ fn check_old_data(world: &mut World, node: usize, markers: &Values) -> Result<()
 
 impl World {
     /// Returns the writes of each group's part.
-    pub(super) fn create_backup(&mut self, merges: bool) -> Vec<Vec<u64>> {
+    pub(super) fn create_backup(&mut self) -> Vec<Vec<u64>> {
         let (mut parts, mut slots, now_us) = (vec![Vec::new(); self.group_count()], Vec::new(), self.now_us);
         // If a failover discards one of these, the proxy sends it again, and it runs after the restore.
         let unanswered = self.features().proxy.as_ref().map(Proxy::unanswered_writes).unwrap_or_default();
@@ -128,12 +128,14 @@ impl World {
             let marker = self.checker().begin_write(key, now_us);
             let in_backup: Values = older.iter().copied().filter(is_old).chain([marker]).collect();
             parts[group].extend(in_backup.newest());
-            let replaced = newer.iter().copied().filter(|id| !merges && is_old(id)).collect();
+            let replaced = newer.iter().copied().filter(is_old).collect();
+            if self.has_bug(Bug::RestoreKeepsOldKeys) {
+                parts[group].extend(newer);
+            }
             slots.push(Slot { group: Some(group), marker, in_backup, replaced });
         }
         let newest_write = slots.last().map_or(0, |slot| slot.marker);
         self.features().restored_data = Some(RestoredData {
-            merges,
             slots,
             stage: Stage::Uploaded,
             newest_write,
@@ -166,7 +168,7 @@ impl World {
             return;
         };
         data.stage = Stage::Switching;
-        for id in (1..=data.newest_write).filter(|_| !data.merges) {
+        for id in 1..=data.newest_write {
             if !data.slots[combined.checker.key_of(id)].in_backup.contains(id) {
                 combined.checker.exempt(id, Exemption::Deleted);
             }
@@ -177,7 +179,7 @@ impl World {
     pub(in crate::simulation::world::cluster::combined) fn note_write_during_restore(&mut self, id: u64) {
         let Some(data) = &mut self.features().restored_data else { return };
         data.newest_write = id;
-        if data.stage == Stage::Switching && !data.merges {
+        if data.stage == Stage::Switching {
             self.checker().exempt(id, Exemption::Deleted);
         }
     }
