@@ -77,10 +77,6 @@ messages! {
     DurabilityNotInForce { mode, reason } = "durability {mode} is not in force" ": {reason}";
     StateFileFailed { reason } = "ERR cannot write the state file" ": {reason}";
 
-    // Only older servers send these two.
-    SupervisionDenied = "NOPERM supervisor commands" "";
-    StateNotSaved { reason } = "ERR cannot keep" " what it was told: {reason}";
-
     // These begin with a field. They come last, because a reason in a message above may quote them.
     NoSuchReplica { address, group } = "ERR {address} is not a known replica of " "'{group}'";
     CannotPauseMaster { address, group } = "ERR {address} is the master; pause "

@@ -6,7 +6,6 @@
 use super::cluster::status::MoveState;
 use super::event::{Event, EventKind};
 use super::incident::{Incident, Step};
-use super::problems::{self, Problem, ProblemKind};
 use super::restore::{RestorePhase, RestoreStatus, Served};
 use super::status::{DeadLetterStatus, Status, WebhookStatus};
 use serde::de::{DeserializeOwned, Error};
@@ -85,17 +84,6 @@ pub(super) fn or_default<'de, D: Deserializer<'de>, T: DeserializeOwned + Defaul
     input: D,
 ) -> Result<T, D::Error> {
     if_known(&Value::deserialize(input)?).map(Option::unwrap_or_default)
-}
-
-/// Sentinels of 0.3.0 list any difference between their files as a warning, which would stop a rolling restart.
-pub(super) fn problems<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<Problem>, D::Error> {
-    let mut listed = Vec::<Problem>::deserialize(input)?;
-    let kind = ProblemKind::SentinelsDiffer.listed();
-    if let Some(problem) = listed.iter_mut().find(|problem| problem.key == kind.name) {
-        problem.severity = kind.severity;
-        problems::sort(&mut listed);
-    }
-    Ok(listed)
 }
 
 /// A move in an unknown state counts as running, so that backups and restores do not overlap with it.

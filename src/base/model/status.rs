@@ -5,7 +5,7 @@ use super::tolerance::{GroupTolerance, Tolerance};
 use crate::base::model::archive_status::ArchiveStatus;
 use crate::base::model::certificate::{CertificateFile, ServerCertificate};
 use crate::base::model::cluster::status::ClusterStatus;
-use crate::base::model::condition::{CHOSEN_DATA, DIFFERENT_DATA, IDENTICAL_DATA, MissingCondition};
+use crate::base::model::condition::MissingCondition;
 use crate::base::model::differences::Differences;
 use crate::base::model::drill::DrillsStatus;
 use crate::base::model::durability_status::DurabilityStatus;
@@ -68,7 +68,7 @@ pub struct Status {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reached_client_limit: Option<usize>,
     /// Most severe first. Read it through `problems::of`, because earlier releases do not report it.
-    #[serde(default, deserialize_with = "reply::problems")]
+    #[serde(default)]
     pub problems: Vec<Problem>,
     pub peers: Vec<PeerStatus>,
     /// The sentinels that a recovery dropped and that have no replacement yet.
@@ -284,14 +284,7 @@ pub struct GroupStatus {
 impl GroupStatus {
     /// Why the data of this server should not be copied, as the rest of a sentence that begins with its address.
     pub(crate) fn copy_obstacle(&self, address: &Address) -> Option<&str> {
-        let reported = self.servers().find(|server| server.address == *address)?.copy_obstacle.as_deref();
-        // The sentinels of 0.3.0 report only the condition.
-        let differs = self.missing_conditions.iter().any(|it| {
-            let is_chosen = it.problem == CHOSEN_DATA;
-            it.name == IDENTICAL_DATA
-                && if is_chosen { *address != self.master.address } else { it.servers.contains(address) }
-        });
-        reported.or(differs.then_some(DIFFERENT_DATA))
+        self.servers().find(|server| server.address == *address)?.copy_obstacle.as_deref()
     }
 
     /// Whether a server runs a Redis before 7.0, into which no backup or archive can be restored.

@@ -68,9 +68,6 @@ enum Action {
         /// What the name refers to, if a group and a cluster share it
         #[arg(long, value_enum)]
         scope: Option<set::NamedScope>,
-        /// Has no effect; release 0.3.0 asked before a change that evicts keys
-        #[arg(id = "yes", long = "yes", short = 'y', hide = true)]
-        _yes: bool,
     },
     /// Stop sharing settings of the data servers, so that each server's own file applies again
     #[command(override_usage = "vedette config unset [OPTIONS] [NAME] KEY [KEY ...]")]
@@ -81,9 +78,6 @@ enum Action {
         /// Settings such as maxmemory
         #[arg(value_name = "KEY")]
         keys: Vec<String>,
-        /// Has no effect; release 0.3.0 asked before a change that may evict keys
-        #[arg(id = "yes", long = "yes", short = 'y', hide = true)]
-        _yes: bool,
     },
     /// Give all bundled servers of a group or cluster the ACL users of one of them
     Adopt(adopt::Options),
@@ -111,10 +105,10 @@ pub(in crate::cli) fn run(ConfigOptions { action, json, to }: &ConfigOptions) ->
         Action::Show { name, file } => show::show(session, name.as_deref(), file.as_deref(), *json),
         Action::Diff { file } => show::diff(session, file.as_deref(), *json),
         Action::Get { name, setting } => get::run(session, name.as_deref(), setting.as_deref(), *json),
-        Action::Set { name, words, auth_pass_file, scope, .. } => {
+        Action::Set { name, words, auth_pass_file, scope } => {
             set::run(session, &joined(name, words), *scope, auth_pass_file.as_deref(), *json)
         }
-        Action::Unset { name, keys, .. } => data::unset(session, &joined(name, keys), *json),
+        Action::Unset { name, keys } => data::unset(session, &joined(name, keys), *json),
         Action::Adopt(options) => adopt::run(session, options, to, *json),
         Action::Apply { file, dry_run, restore_removed } => {
             let options =

@@ -84,64 +84,12 @@ fn ask(server: &mut Connection) -> Result<Answer, String> {
         // An empty state needs no permission.
         Some(report) if report.revision == 0 => return Ok(Answer::State(SharedState::default())),
         // This form also answers `masteruser`.
-        Some(report) if report.takes_updates => vec!["REPLCONF", REPLCONF_OPTION, "0"],
-        // Release 0.2.0 has only the sentinels' command.
-        Some(_) => match (info.text("vedette_group"), info.text("vedette_group_id")) {
-            ("", _) => return Err(format!("{} is not supervised", server.address)),
-            (group, "") => vec!["VEDETTE", "GETSHARED", group],
-            (group, id) => vec!["VEDETTE", "GETSHARED", group, "GROUPID", id],
-        },
+        Some(_) => ["REPLCONF", REPLCONF_OPTION, "0"],
     };
     match server.exchange(&request)? {
         Reply::Error(error) if RedisError::of(&error).is_permanent() => Ok(Answer::Denied),
         Reply::Error(error) => Err(server.describe_refusal(&request, &error)),
         reply if reply.is_ok() => Err(format!("{} is not supervised", server.address)),
         reply => SharedState::decode(reply.as_bytes().unwrap_or_default()).map(Answer::State),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::base::model::Address;
-    use std::io::{BufRead, BufReader, Write};
-    use std::net::TcpListener;
-
-    fn bulk(text: &str) -> String {
-        format!("${}\r\n{text}\r\n", text.len())
-    }
-
-    /// Asks a server that answers as release 0.2.0 does, and gives `reply` to GETSHARED.
-    fn ask_release_0_2(reply: String) -> Result<Answer, String> {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
-        std::thread::spawn(move || {
-            let (mut socket, _) = listener.accept().unwrap();
-            let mut lines = BufReader::new(socket.try_clone().unwrap()).lines().map_while(Result::ok);
-            while let Some(header) = lines.next() {
-                let count: usize = header[1..].parse().unwrap();
-                let words = Vec::from_iter(lines.by_ref().take(2 * count).filter(|it| !it.starts_with('$')));
-                let reply = match words.join(" ").as_str() {
-                    "INFO vedette" => {
-                        bulk("vedette_group:g\r\nvedette_group_id:ab\r\nvedette_shared:{\"revision\":7}\r\n")
-                    }
-                    "VEDETTE GETSHARED g GROUPID ab" => reply.clone(),
-                    _ => "-ERR Unrecognized REPLCONF option: vedette-shared\r\n".to_owned(),
-                };
-                socket.write_all(reply.as_bytes()).unwrap();
-            }
-        });
-        let access = Arc::new(Access { user: None, password: None, tls: None, flag_prefix: "--server-" });
-        ask(&mut Connection::new(&address, &access))
-    }
-
-    #[test]
-    fn server_of_release_0_2_gives_its_state_or_denies_it() {
-        let state = SharedState { revision: 7, ..SharedState::default() };
-        let answer = ask_release_0_2(bulk(std::str::from_utf8(&state.encode()).unwrap()));
-        assert!(matches!(answer.unwrap(), Answer::State(state) if state.revision == 7));
-        for refusal in ["-NOPERM this user has no permissions\r\n", "-ERR unknown command 'VEDETTE'\r\n"] {
-            assert!(matches!(ask_release_0_2(refusal.to_owned()).unwrap(), Answer::Denied), "{refusal}");
-        }
     }
 }

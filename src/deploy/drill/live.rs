@@ -5,7 +5,6 @@ use super::DrillOptions;
 use crate::base::model::drill::{Scenario, Scorecard};
 use crate::base::model::event::{Event, EventKind};
 use crate::base::model::message::Message;
-use crate::base::model::software::Software;
 use crate::base::model::status::Status;
 use crate::base::stdx::calendar::rfc3339;
 use crate::base::stdx::time::Wall;
@@ -17,7 +16,7 @@ use crate::client::progress;
 use crate::client::sentinel::client::Client;
 use crate::client::{Failure, SentinelOptions, print, print_json};
 use crate::ops::drill::run::require_survival;
-use crate::ops::drill::scoring::{application, figure};
+use crate::ops::drill::scoring::figure;
 use std::io::{BufRead, IsTerminal};
 use std::time::{Duration, Instant};
 
@@ -48,52 +47,14 @@ pub(super) fn run(
         };
         // Do a dry run first, so that the user is not asked to confirm a drill that would be refused.
         start(&mut sentinels, options, &group, scenario, true)?;
-        if let Some(warning) = loss_warning(&sentinels.status()?, &group, scenario) {
-            progress::warn(&warning);
-        }
         if !options.live_only.yes {
             confirm(options, &status, &group, scenario)?;
         }
         let before = sentinels.status()?;
         start(&mut sentinels, options, &group, scenario, false)?;
-        let card = follow(&mut sentinels, options, &group, scenario, &before)?;
-        warn_of_unscored_loss(&mut sentinels, &card);
-        cards.push(card);
+        cards.push(follow(&mut sentinels, options, &group, scenario, &before)?);
     }
     Ok(cards)
-}
-
-/// A warning unless the scenario is known to lose no acknowledged write of this group.
-fn loss_warning(status: &Status, name: &str, scenario: Scenario) -> Option<String> {
-    let group = status.groups.iter().find(|group| group.name == name)?;
-    let software = group.master.stats.as_ref().and_then(|stats| stats.software.as_ref());
-    let is_safe = scenario == Scenario::Planned
-        || !group.durability.mode.is_async()
-        || software.is_some_and(waits_for_replicas);
-    (!is_safe).then(|| {
-        format!(
-            "this drill can lose the application's last writes, because {name} is asynchronous and its master is not \
-             known to run 0.4.0 or later; upgrade it first, or use 'planned'"
-        )
-    })
-}
-
-/// Since 0.4.0, a master lets its replicas catch up before it crashes or hangs for a drill.
-fn waits_for_replicas(software: &Software) -> bool {
-    let numbers = software.version.split('.').map(|number| number.parse::<u32>().unwrap_or(0));
-    numbers.take(2).ge([0, 4])
-}
-
-/// Sentinels up to 0.3.0 score only the canary's writes.
-fn warn_of_unscored_loss(sentinels: &mut FleetClient, card: &Scorecard) {
-    if card.checks.iter().all(|check| check.name != application::CHECK_NAME)
-        && let Ok(status) = sentinels.status_once()
-    {
-        let check = application::check(&status.incidents, &card.group, card.started_ms);
-        if !check.passed {
-            progress::warn(&format!("the scorecard omits the application's writes: {}", check.detail));
-        }
-    }
 }
 
 /// Fails unless the fleet is forecast to survive the loss of the zone of this group's master.
@@ -316,19 +277,4 @@ pub(super) fn list(to: &SentinelOptions, json: bool) -> Result<(), Failure> {
         text.push_str("no drills have been run or scheduled\n");
     }
     print(text)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn servers_before_0_4_do_not_wait_for_their_replicas() {
-        for (version, waits) in
-            [("0.3.0", false), ("0.4.0-rc.1", true), ("0.10.2", true), ("1.0.0", true), ("x", false)]
-        {
-            let software = Software { name: "vedette".to_owned(), version: version.to_owned() };
-            assert_eq!(waits_for_replicas(&software), waits, "{version}");
-        }
-    }
 }

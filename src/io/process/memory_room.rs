@@ -37,29 +37,13 @@ fn from_sysinfo() -> Totals {
     }
 }
 
-/// The units of 0.3.0 and earlier hide `/proc/meminfo`, and a host may keep them after an upgrade.
+/// A sandbox may hide `/proc/meminfo`.
 fn of_machine(root: &Path, totals: Totals) -> MemoryRoom {
     let known = number(&root.join("proc/meminfo"), "MemAvailable:").map(|kilobytes| kilobytes * 1024);
-    let known = known.or_else(|| of_numa_nodes(root));
     MemoryRoom {
         available: known.unwrap_or(totals.free),
         limit: known.unwrap_or(totals.elsewhere).saturating_add(totals.free_swap),
     }
-}
-
-/// Free and reclaimable memory. A kernel with NUMA support lists at least one node.
-fn of_numa_nodes(root: &Path) -> Option<u64> {
-    const COUNTED: [&str; 4] = ["MemFree:", "Active(file):", "Inactive(file):", "SReclaimable:"];
-    let nodes = std::fs::read_dir(root.join("sys/devices/system/node")).ok()?.flatten();
-    let text: String =
-        nodes.filter_map(|node| std::fs::read_to_string(node.path().join("meminfo")).ok()).collect();
-    // A line is `Node 0 MemFree: 1024 kB`.
-    let kilobytes = text.lines().filter_map(|line| {
-        let mut words = line.split_whitespace().skip(2);
-        words.next().filter(|name| COUNTED.contains(name))?;
-        words.next()?.parse::<u64>().ok()
-    });
-    kilobytes.reduce(u64::saturating_add).map(|kilobytes| kilobytes.saturating_mul(1024))
 }
 
 /// `None` if no control group sets a limit.
@@ -88,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_source_replaces_a_hidden_better_one() {
+    fn sysinfo_replaces_a_hidden_meminfo() {
         let root = tempfile::tempdir().unwrap();
         let write = |path: &str, text: &str| {
             let path = root.path().join(path);
@@ -97,15 +81,6 @@ mod tests {
         };
         let room = || of_machine(root.path(), Totals { free: 5, elsewhere: 1 << 30, free_swap: 7 });
         assert_eq!(room(), MemoryRoom { available: 5, limit: (1 << 30) + 7 });
-
-        for node in 0..2 {
-            let lines =
-                ["MemTotal: 900", "MemFree: 1", "Active(anon): 500", "Active(file): 2", "Inactive(file): 3"];
-            let text = lines.map(|line| format!("Node {node} {line} kB\n")).concat();
-            write(&format!("sys/devices/system/node/node{node}/meminfo"), &text);
-        }
-        write("sys/devices/system/node/online", "0-1\n");
-        assert_eq!(room(), MemoryRoom { available: 12 << 10, limit: (12 << 10) + 7 });
 
         write("proc/meminfo", "MemFree: 2 kB\nMemAvailable:   10 kB\n");
         assert_eq!(room(), MemoryRoom { available: 10 << 10, limit: (10 << 10) + 7 });

@@ -111,18 +111,6 @@ fn split_lists_are_joined_in_order() {
     assert_eq!(read, json!(status));
 }
 
-#[test]
-fn differing_files_do_not_fail_the_status_of_an_earlier_sentinel() {
-    let status_with = |key: &str| {
-        let problem = json!({ "key": key, "kind": "sentinels-differ", "severity": "warning" });
-        let mut reply = reply_of(status_with_every_kind());
-        reply["problems"] = json!([problem]);
-        serde_json::from_value::<Status>(reply).unwrap()
-    };
-    assert!(problems::is_healthy(&status_with("sentinels-differ")));
-    assert!(!problems::is_healthy(&status_with("sentinels-differ/3")));
-}
-
 /// A reply that has every part with an enum.
 fn full_reply() -> Value {
     let mut status = status_with_every_kind();

@@ -9,7 +9,6 @@ mod actions;
 mod checks;
 mod freshness;
 mod plaintext;
-pub(crate) mod process_metrics;
 mod routes;
 mod snapshots;
 mod stream;

@@ -152,8 +152,9 @@ fn render(form: Form, status: &Status, counts: &EventCounts) -> Result<String, S
             serde_json::to_string(&status_page::tree(status)).map_err(|error| error.to_string())
         }
         Form::Metrics => {
-            let process =
-                prometheus::core::Collector::collect(&super::process_metrics::ProcessMetrics::new());
+            let process = prometheus::core::Collector::collect(
+                &prometheus::process_collector::ProcessCollector::for_self(),
+            );
             crate::monitoring::status::prometheus::text(status, counts, &process)
                 .map_err(|error| error.to_string())
         }

@@ -1,8 +1,8 @@
 //! The shell's counters, and the Prometheus text of these and the core's.
 
 use super::Context;
-use crate::io::net::http::process_metrics::ProcessMetrics;
 use crate::proxy::{CloseReason, Counter, Shared};
+use prometheus::process_collector::ProcessCollector;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
@@ -81,7 +81,7 @@ fn registry(
     page.by_reason("clients_refused", "Clients that were refused.", refused)?;
     let closed = CloseReason::ALL.iter().map(|reason| reason.name()).zip(&metrics.closed);
     page.by_reason("clients_closed", "Client connections that have ended.", closed)?;
-    page.0.register(Box::new(ProcessMetrics::new()))?;
+    page.0.register(Box::new(ProcessCollector::for_self()))?;
     Ok(page.0)
 }
 

@@ -13,7 +13,6 @@ pub(super) mod reply_cache;
 mod request;
 mod save;
 mod switch_wait;
-mod unnamed_proxy;
 mod users;
 
 use crate::base::config::Secret;
@@ -35,7 +34,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use switch_wait::{SwitchWait, wait_max};
-use unnamed_proxy::UnnamedProxy;
 
 /// An action that a client request needs from the core or the process.
 #[derive(Debug)]
@@ -142,7 +140,6 @@ struct Client {
     switch_deadline: Option<Instant>,
     /// The newest event at the last SENTINEL STATUS.
     last_event_sent: Option<u64>,
-    unnamed_proxy: UnnamedProxy,
 }
 
 impl Clients {
@@ -387,9 +384,6 @@ impl Clients {
                     client.switch_deadline = Some(deadline);
                     self.switch_wait.hold(id, deadline);
                     break;
-                }
-                if session.authenticated && session.name.is_empty() && client.unnamed_proxy.observe(&argv) {
-                    requests.push(ClientRequest::ReportProxies);
                 }
                 self.commands_total += 1;
                 self.errors_total += u64::from(out.get(mark) == Some(&b'-'));

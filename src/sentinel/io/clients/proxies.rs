@@ -39,8 +39,6 @@ impl Clients {
     /// The groups and clusters whose transparent proxy is among the clients.
     pub(in crate::sentinel::io) fn proxied_groups(&self) -> BTreeSet<String> {
         let named = self.hub.others().filter_map(|session| ProxyStatus::from_client_name(&session.name));
-        let named = named.filter(|proxy| proxy.mode == "transparent").map(|proxy| proxy.name);
-        let unnamed = self.clients.values().filter_map(|client| client.unnamed_proxy.group());
-        named.chain(unnamed.map(str::to_owned)).collect()
+        named.filter(|proxy| proxy.mode == "transparent").map(|proxy| proxy.name).collect()
     }
 }

@@ -38,11 +38,6 @@ pub(super) enum Outcome {
 pub(super) fn outcome(right: &'static str, reply: &Reply) -> Outcome {
     let Some(error) = reply.error() else { return Outcome::Accepted };
     let why = match (RedisError::of(error), Message::parse(error)) {
-        (_, Some(Message::SupervisionDenied)) => {
-            "not permitted: this older server accepts it only over loopback or with requirepass; upgrade it, \
-             or set requirepass"
-                .to_owned()
-        }
         (RedisError::NoPerm, _) if right == "publish" => {
             "not permitted: the sentinel's ACL user needs +publish and &__sentinel__:hello".to_owned()
         }
@@ -55,7 +50,7 @@ pub(super) fn outcome(right: &'static str, reply: &Reply) -> Outcome {
              directory writable ({})",
             quoted(error)
         ),
-        (_, Some(Message::StateFileFailed { .. } | Message::StateNotSaved { .. })) => {
+        (_, Some(Message::StateFileFailed { .. })) => {
             format!("failed; make the server's dir writable ({})", quoted(error))
         }
         (RedisError::Loading | RedisError::Busy | RedisError::NoAuth | RedisError::MasterDown, _) => {
@@ -120,12 +115,8 @@ mod tests {
     }
 
     #[test]
-    fn an_unwritable_state_file_is_a_refusal_in_every_release() {
-        for error in
-            ["ERR cannot write the state file: disk full", "ERR cannot keep what it was told: disk full"]
-        {
-            assert!(matches!(of("vedette", error), Outcome::Refused(_)), "{error}");
-        }
+    fn an_unwritable_state_file_is_a_refusal() {
+        assert!(matches!(of("vedette", "ERR cannot write the state file: disk full"), Outcome::Refused(_)));
     }
 
     #[test]
