@@ -4,7 +4,6 @@
 use super::encode;
 use super::proxy::{COMMAND, Notice, RequestError, SessionToken};
 use crate::base::stdx::number::parse_i64;
-use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SubscriptionKind {

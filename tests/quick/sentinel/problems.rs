@@ -297,3 +297,28 @@ fn a_switchover_never_shows_the_new_master_as_a_replica() {
         assert_ne!(world.group_status().master.address, at(6379));
     }
 }
+
+#[test]
+fn servers_that_are_too_old_are_one_critical_problem() {
+    let mut world = World::new(3, 2, true, "safe", 1, 0);
+    world.nodes.values_mut().for_each(|node| node.older_release = true);
+    world.run(6000);
+    let status = snapshot(&world);
+    let listed = problems::of(&status);
+    let failing = Vec::from_iter(listed.iter().filter(|problem| problem.fails_status()));
+    let [problem] = failing[..] else { panic!("{failing:?}") };
+    assert_well_formed(problem);
+    assert_eq!((problem.kind.as_str(), problem.severity), ("server-version", Severity::Critical));
+    assert_eq!(problem.servers.len(), 3);
+    assert!(status.groups[0].master.bundled);
+}
+
+/// `vedette recover` would replace a majority that still works.
+#[test]
+fn refused_sentinels_lead_to_an_upgrade_and_not_to_a_recovery() {
+    let status = Status { node: 1, too_old_sentinels: vec![2, 3], ..Status::default() };
+    let [problem] = &problems::of(&status)[..] else { panic!("{:?}", problems::of(&status)) };
+    assert_well_formed(problem);
+    assert!(problem.evidence.ends_with("a release before 0.4.0: 2 and 3."), "{problem:?}");
+    assert!(problem.remedy.contains("upgrade confirm") && !problem.remedy.contains("recover"), "{problem:?}");
+}
