@@ -8,7 +8,6 @@ use crate::base::stdx::Rng;
 use crate::base::stdx::buffer::BufferCounter;
 use crate::base::stdx::time::{Duration, Now};
 use crate::data::store::Keyspace;
-use crate::server::common::logins::{self, Logins};
 use crate::server::common::table::Table;
 use crate::server::metrics::{Metrics, Recorder};
 use crate::server::proxied::records::Completions;
@@ -19,7 +18,6 @@ use std::sync::Arc;
 pub(crate) struct Context {
     pub config: ServerConfig,
     pub hub: Hub,
-    pub logins: Logins,
     pub keyspace: Keyspace,
     pub gate: Arc<Gate>,
     pub buffers: BufferCounter,
@@ -62,14 +60,13 @@ impl Context {
         hub.auth.acl.log.entries_max = config.stock.acl_log_max;
         hub.auth.acl.channels_open = config.stock.channels_open;
         hub.auth.acl.has_latest_forms = config.compatibility.has_latest_forms();
-        hub.auth.acl.fleet_users.cluster = logins::cluster_user(&config);
+        hub.auth.acl.cluster_user = config.cluster_user();
         let table = Table::new();
         let (metrics, run_id) = (Metrics::new(&table), RunId::random(&mut rng));
         let completions = Completions::default();
         Context {
             config,
             hub,
-            logins: Logins::default(),
             keyspace,
             gate,
             buffers,

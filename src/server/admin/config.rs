@@ -7,7 +7,6 @@ use crate::base::resp::command::prelude::*;
 use crate::base::stdx::{byte_text, glob};
 use crate::data::commands::CommandError;
 use crate::server::Level;
-use crate::server::common::logins;
 use crate::server::context::Context;
 
 /// The current configuration and its proposed replacement.
@@ -160,7 +159,7 @@ pub(crate) fn install(cx: &mut Context, next: ServerConfig) -> ServerConfig {
     cx.hub.settings.output_bytes_max = config.output_bytes_max();
     cx.hub.settings.output_soft = config.output_soft();
     cx.hub.auth.acl.channels_open = config.stock.channels_open;
-    cx.hub.auth.acl.fleet_users.cluster = logins::cluster_user(config);
+    cx.hub.auth.acl.cluster_user = config.cluster_user();
     cx.hub.auth.acl.log.entries_max = config.stock.acl_log_max;
     cx.hub.auth.acl.log.entries.truncate(config.stock.acl_log_max);
     cx.hub.tracking.keys_max = config.tracking_keys_max;

@@ -1,7 +1,6 @@
 //! Types that several parts of the server use. This folder imports no other folder of the server.
 
 pub mod gate;
-pub(crate) mod logins;
 pub(crate) mod master;
 pub(crate) mod pacer;
 pub mod table;

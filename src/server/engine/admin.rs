@@ -88,7 +88,6 @@ impl Server {
         let mut next = self.cx.config.clone();
         if secrets.requirepass.is_some() {
             next.requirepass = secrets.requirepass;
-            self.cx.logins.on_password_file_changed();
         }
         if secrets.masterauth.is_some() {
             next.masterauth = secrets.masterauth;

@@ -1,12 +1,12 @@
 //! Opens and closes sessions, and defines the users that they log in as.
 
+use crate::base::config::Secret;
 use crate::base::resp::Writer;
 use crate::base::resp::proxy::{Request, RequestError};
 use crate::base::session::acl::{Order, definitions_in};
 use crate::base::session::{Outbox, Refusal, Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant, Now};
 use crate::data::commands::CommandError;
-use crate::server::common::logins::{LastRun, LoginRecord, Logins};
 use crate::server::proxied::link;
 use crate::server::shared_state::{Change, Files, Lines, Peers, ReadOnDisk};
 use crate::server::{Level, Server};
@@ -141,13 +141,14 @@ impl Server {
         self.cx.hub.settings.port.entropy = Some(fill);
     }
 
-    /// Call it before the users are defined.
-    pub(crate) fn restore_logins(&mut self, last_run: LastRun) {
-        self.cx.logins = Logins::restore(&self.cx.config, &mut self.cx.hub.auth.acl, last_run);
+    /// Whether this user exists and may not exchange the shared users and settings, as a sentinel does.
+    pub(crate) fn user_cannot_share(&self, name: &str) -> bool {
+        self.cx.hub.auth.acl.user(name).is_some_and(|user| !user.may_run("vedette|setshared"))
     }
 
-    pub(crate) fn take_unstored_logins(&mut self) -> Option<LoginRecord> {
-        self.cx.logins.take_unstored(self.replication.is_supervised())
+    /// The password of `requirepass-file`, if it replaces the passwords in the line of `default`.
+    pub(crate) fn overriding_password(&self) -> Option<&Secret> {
+        self.cx.config.requirepass.as_ref().filter(|_| self.group_state.has_stale_default(&self.cx))
     }
 
     /// Defines the initial users from `user` directives.

@@ -42,7 +42,6 @@ pub(super) struct Workers {
     /// `None` outside cluster mode.
     pub(super) map: Option<FileWriter>,
     pub(super) shared_state: FileWriter,
-    pub(super) logins: FileWriter,
     pub(super) garbage: Sender<Vec<Garbage>>,
     /// Runs a function on every I/O thread.
     pub(super) on_io_threads: Box<dyn Fn(fn()) + Send>,

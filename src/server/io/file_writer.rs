@@ -1,4 +1,4 @@
-//! A thread that writes one file: the slot map, the logins, or the group's users and settings. It is separate from
+//! A thread that writes one file: the slot map, or the group's users and settings. It is separate from
 //! the state writer, so that a failover never waits for these files. Queued writes are combined into one.
 
 use bytes::Bytes;

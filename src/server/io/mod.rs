@@ -118,6 +118,7 @@ pub fn run(mut config: ServerConfig, logger: Logger) -> Result<(), ServerError> 
         // The group may have turned the AOF on.
         claims.take(&config).map_err(|(_, why)| ServerError(why))?;
     }
+    start::warn_of_ended_exemptions(&server, &state.login_file(), &logger);
     if config.cluster.enabled {
         restore_map(&mut server, &state.map_file(), &logger)?;
     }
@@ -254,9 +255,6 @@ async fn run_loop(
             }
             let (wakeup, oom) = (server.next_wakeup(now), server.oom_standing());
             is_ending = server.is_ending();
-            if let Some(record) = server.take_unstored_logins() {
-                workers.logins.store(Some(record.encode().into()));
-            }
             engine.snapshot_in_progress.store(server.is_walking(), Relaxed);
             snapshot_yielder =
                 (server.is_walking() && !is_ending).then(|| snapshot_yielder.unwrap_or_else(Yielder::begin));

@@ -15,8 +15,8 @@ use crate::io::process::machine::{self, machine_bytes};
 use crate::io::process::{clock, logging, memory_meter};
 use crate::io::secrets::acl_file;
 use crate::server::admin::ProcessInfo;
-use crate::server::common::logins::LastRun;
 use crate::server::io::disk::aof::writer_file::WriterFile;
+use crate::server::io::disk::login_file::LoginFile;
 use crate::server::io::disk::map_file::{MapFile, MapFileError};
 use crate::server::io::disk::state_file::StateFile;
 use crate::server::io::net::io_threads::IoThreads;
@@ -44,7 +44,6 @@ pub(super) fn build_server(
     let meter = Meter { used: memory_meter::allocated_bytes, peak: memory_meter::take_peak_bytes };
     server.set_meter(meter, machine_bytes());
     server.set_entropy(|bytes| getrandom::fill(bytes).is_ok());
-    server.restore_logins(last_run(config, state, saved_record.is_some())?);
     load_users(&mut server, config)?;
     if let Some(read) = super::user_lines::reader(config) {
         server.set_user_file_reader(read);
@@ -57,16 +56,28 @@ pub(super) fn build_server(
     Ok((server, progress))
 }
 
-fn last_run(config: &ServerConfig, state: &StateFile, is_supervised: bool) -> Result<LastRun, ServerError> {
-    Ok(match state.login_file().read().map_err(ServerError)? {
-        Some(record) => LastRun::Recorded(record),
-        None if state.has_state() => LastRun::Unrecorded {
-            is_supervised,
-            may_have_used_line: state.position_file().lacks_proof()
-                && super::user_lines::are_newer_than_password(config),
-        },
-        None => LastRun::Unsupervised,
-    })
+/// Warns of each login that worked only through an exemption in `file`. Call it once the shared users are restored,
+/// because the remedy may be among them.
+pub(super) fn warn_of_ended_exemptions(server: &Server, file: &LoginFile, logger: &Logger) {
+    let exemptions = match file.read() {
+        Ok(exemptions) => exemptions,
+        Err(why) => return warn!(logger, "{why}; it has no effect, so you can remove it"),
+    };
+    if let Some(user) = exemptions.sentinel_user.as_ref().filter(|user| server.user_cannot_share(user)) {
+        warn!(
+            logger,
+            "the sentinels' user '{user}' is no longer exempt from the ACL conditions of VEDETTE, so ACL changes get \
+             TRYAGAIN and failovers may be refused; give it +vedette on every server, in the files or after CONFIG \
+             SET share-users no"
+        );
+    }
+    if server.overriding_password().is_some_and(|password| exemptions.ignores(&password.expose_bytes())) {
+        warn!(
+            logger,
+            "the line of the default user no longer wins over requirepass-file, so clients with the line's passwords \
+             are refused; write the password that they use into requirepass-file"
+        );
+    }
 }
 
 fn load_users(server: &mut Server, config: &ServerConfig) -> Result<(), ServerError> {
@@ -201,14 +212,6 @@ pub(super) fn start_workers(
         })
         .map_err(cannot_start("shared state"))?
     };
-    let logins = {
-        let file = state.login_file();
-        FileWriter::start("logins", engine.logger.clone(), move |write| match write {
-            Write::Replace(Some(content)) => file.store(content),
-            _ => Err("it can only be replaced".to_owned()),
-        })
-        .map_err(cannot_start("logins"))?
-    };
     let state = {
         let engine = engine.clone();
         state_writer::StateWriter::start(state, move |input| engine.send_input(input))
@@ -241,7 +244,6 @@ pub(super) fn start_workers(
         state,
         map,
         shared_state,
-        logins,
         garbage,
         on_io_threads: Box::new(threads.everywhere()),
         aclfile: config.aclfile.as_ref().map(|path| config.dir.join(path)),

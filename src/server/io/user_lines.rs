@@ -36,18 +36,6 @@ pub(crate) fn default_line_lacks_password(config: &ServerConfig) -> Option<bool>
     Some(!users.ok()?.get("default")?.lists_password(&password.expose_bytes()))
 }
 
-/// Whether a file with users is at least as recent as `requirepass-file`, so that no rotation has followed it.
-pub(super) fn are_newer_than_password(config: &ServerConfig) -> bool {
-    let paths = match (&config.aclfile, &config.file) {
-        (Some(path), _) => vec![config.dir.join(path)],
-        (None, Some(path)) => read_configuration(path).map(|(_, paths)| paths).unwrap_or_default(),
-        (None, None) => Vec::new(),
-    };
-    let modified = |path: &PathBuf| path.metadata().and_then(|file| file.modified()).ok();
-    let password = config.requirepass_file.as_ref().and_then(modified);
-    password.is_some() && paths.iter().any(|path| modified(path) >= password)
-}
-
 /// The `user` lines of a configuration file, and the paths of that file and those that it includes.
 fn read_configuration(path: &Path) -> Option<(Vec<Secret>, Vec<PathBuf>)> {
     let paths = std::cell::RefCell::new(Vec::new());

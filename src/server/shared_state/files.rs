@@ -3,7 +3,6 @@
 use crate::base::config::Secret;
 use crate::base::session::acl::user::hash;
 use crate::base::session::acl::{User, UserTable};
-use crate::server::common::logins::lacks_file_password;
 use crate::server::context::Context;
 use std::collections::BTreeMap;
 
@@ -89,15 +88,11 @@ impl Files {
         Some(user)
     }
 
-    pub(super) fn default_line(&self) -> Option<&User> {
-        self.users.get("default")
-    }
-
     /// Whether the password of `requirepass-file` replaces those of the line of `default`, which lacks it.
     pub(super) fn has_stale_default(&self, cx: &Context) -> bool {
-        self.default_line().is_some_and(|line| {
-            lacks_file_password(&cx.config, line) && !cx.logins.line_wins(&cx.config, line)
-        })
+        let password = cx.config.requirepass.as_ref().filter(|_| cx.config.requirepass_file.is_some());
+        let line = self.users.get("default");
+        line.zip(password).is_some_and(|(line, password)| !line.lists_password(&password.expose_bytes()))
     }
 
     /// As in Redis, an `aclfile` cancels an inline `requirepass`.

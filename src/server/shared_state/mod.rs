@@ -30,7 +30,6 @@ use crate::base::session::login::Login;
 use crate::base::session::{Session, SessionId};
 use crate::base::stdx::time::{Duration, Instant};
 use crate::server::Level;
-use crate::server::common::logins::lacks_file_password;
 use crate::server::context::Context;
 use crate::server::replication::Replicator;
 use crate::server::supervision::orders::Supervisor;
@@ -361,15 +360,9 @@ impl GroupState {
         if peers.replication.is_supervised() {
             self.users.note_reload(cx, &files);
         }
-        cx.logins.on_users_loaded(&cx.config, files.default_line());
         if files.has_stale_default(cx) {
             let message = "the line of the default user lacks the password of requirepass-file, which replaces the \
                            line's passwords; list further ones in requirepass-extra-file";
-            cx.log(Level::Warning, message);
-        } else if files.default_line().is_some_and(|line| lacks_file_password(&cx.config, line)) {
-            let message = "the line of the default user lacks the password of requirepass-file, which has no effect, as \
-                           in release 0.2.0; a new server would accept only that one, so write the current password \
-                           into the file";
             cx.log(Level::Warning, message);
         }
         self.users.reload(cx, &self.state, files);
@@ -379,6 +372,10 @@ impl GroupState {
         if !self.users.known().is_empty() {
             self.users.log_overridden(cx);
         }
+    }
+
+    pub(crate) fn has_stale_default(&self, cx: &Context) -> bool {
+        self.users.files().has_stale_default(cx)
     }
 
     /// On a released server, ACL LOAD and ACL SAVE end the effect of the former group's users.

@@ -6,7 +6,6 @@ use super::definition::{Definition, Passwords};
 use crate::base::config::Secret;
 use crate::base::config::server::share_users::ShareUsers;
 use crate::base::config::server::{Directive, ServerConfig, directives};
-use crate::base::session::acl::User;
 use crate::server::context::Context;
 use std::path::Path;
 
@@ -54,10 +53,8 @@ impl GroupState {
                 && shared.passwords.apply_to(&next)
                 && shared.user.has_passwords_of(default)
         };
-        let is_kept = |user: &User| {
-            !user.enabled || user.lists_password(&password.expose_bytes()) || cx.logins.line_wins(&next, user)
-        };
-        if is_kept(default) || Definition::find(&self.state, "default").is_some_and(is_shared) {
+        let is_kept = !default.enabled || default.lists_password(&password.expose_bytes());
+        if is_kept || Definition::find(&self.state, "default").is_some_and(is_shared) {
             return Ok(());
         }
         Err(refusal(

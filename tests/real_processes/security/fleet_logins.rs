@@ -1,33 +1,30 @@
-//! Logins that worked on release 0.2.0: limited users of the fleet itself, and a line for `default` beside
-//! `requirepass-file`.
+//! The logins of the fleet itself, and a line for `default` beside `requirepass-file`.
 
-use super::shared_users::{accepts, ask, ok, ports, query};
-use crate::support::fleet::{Builder, Fleet, GROUP, info_field};
+use super::shared_users::{accepts, ask, await_stored, ok, ports, query};
+use crate::support::fleet::{Builder, Fleet, GROUP};
 use crate::support::{DEADLINE, Process, vedette};
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, SystemTime};
 use tempfile::NamedTempFile;
 
 const LIMITED: &str = "on >secret ~* &* +@all -acl";
+/// Exempts the user `watch`, and lets the line of `default` win over the password `filed`.
+const EXEMPTIONS: &str = include_str!("../../released/logins-1/server.logins");
 
-fn server_file(fleet: &Fleet, index: usize, extension: &str) -> PathBuf {
-    let server = &fleet.data[index];
-    fleet.dir.path().join(&server.name).join(format!("vedette-{}.{extension}", server.port))
+fn login_file(fleet: &Fleet) -> PathBuf {
+    let server = &fleet.data[0];
+    fleet.dir.path().join(&server.name).join(format!("vedette-{}.logins", server.port))
 }
 
-fn await_record(fleet: &Fleet, index: usize, text: &str) {
-    fleet.wait("the logins are stored", DEADLINE, || {
-        fs::read_to_string(server_file(fleet, index, "logins")).is_ok_and(|record| record.contains(text))
-    });
-}
-
-/// Leaves the directory as an earlier release does after a crash.
-fn kill_as_earlier_release(fleet: &mut Fleet, index: usize) {
-    await_record(fleet, index, "version");
-    fleet.data[index].kill();
-    fs::remove_file(server_file(fleet, index, "logins")).unwrap();
+/// Restarts the first server, and returns what it has logged during the start.
+fn restart(fleet: &mut Fleet) -> String {
+    fleet.data[0].kill();
+    let known = fleet.data[0].log().len();
+    fleet.data[0].start();
+    let log = || fleet.data[0].log().split_off(known);
+    fleet.wait("the server is ready", DEADLINE, || log().contains("ready to accept connections"));
+    log()
 }
 
 /// The sentinels log in as `watch`, which has the same rules as the application's user `app`.
@@ -57,56 +54,37 @@ fn passes_as_sentinel(port: u16, user: &str) -> bool {
 }
 
 #[test]
-fn limited_sentinel_user_shares_users_after_an_upgrade_and_an_application_cannot() {
-    let (mut fleet, _secret) = limited_sentinels(Fleet::builder().nodes(2));
-    let [master, replica] = ports(&fleet);
-    // These servers did not wait for sentinels, so any client could have been the first.
-    let refusal = ask(master, "ACL SETUSER early on");
-    assert!(refusal.contains("'watch'") && refusal.contains("+vedette"), "{refusal}");
-
-    for index in 0..2 {
-        kill_as_earlier_release(&mut fleet, index);
-        fleet.data[index].start();
-        await_record(&fleet, index, "watch");
-        fleet.wait("the server is back in its group", DEADLINE, || {
-            let follows = info_field(fleet.data[index].port, "master_link_status").as_deref() == Some("up");
-            let group = fleet.group_status();
-            (follows || group.master.address.port == fleet.data[index].port)
-                && group.situation == "ok"
-                && group.failover.is_none()
-        });
-    }
-    share(&fleet, master, "shop");
-    assert!(!passes_as_sentinel(master, "app") && !passes_as_sentinel(replica, "app"));
-    assert!(ask(master, "ACL SETUSER watch -vedette|setshared").contains("lock out the sentinels"));
-
-    fleet.sentinels[0].kill();
-    fleet.data[1].kill();
-    fleet.data[1].start();
-    assert!(!passes_as_sentinel(replica, "app"), "a restart lets nobody else be the first");
-    assert!(passes_as_sentinel(replica, "watch"));
-}
-
-#[test]
-fn new_server_exempts_the_sentinel_user_until_its_rules_are_enough() {
+fn first_sentinel_has_only_the_rights_of_its_rules() {
     let (fleet, _secret) =
         limited_sentinels(Fleet::builder().nodes(1).directive("require-supervision", "yes"));
     let [master] = ports(&fleet);
-    share(&fleet, master, "shop");
-    await_record(&fleet, 0, "watch");
-    ok(master, "ACL SETUSER watch +vedette");
-    await_record(&fleet, 0, r#""sentinel_user":null"#);
-    assert!(!passes_as_sentinel(master, "app"));
+    let refusal = ask(master, "ACL SETUSER early on");
+    assert!(refusal.starts_with("TRYAGAIN") && refusal.contains("'watch'"), "{refusal}");
+    assert!(!passes_as_sentinel(master, "watch"));
+    assert!(!login_file(&fleet).exists());
 }
 
 #[test]
-fn application_cannot_pose_as_the_first_sentinel() {
-    let user = format!("app {LIMITED}");
-    assert!(!passes_as_sentinel(Process::vedette(&["--user", &user]).port, "app"));
+fn stored_exemption_of_the_sentinels_is_a_warning_until_their_rules_are_enough() {
+    const WARNING: &str = "'watch' is no longer exempt";
+    let (mut fleet, _secret) = limited_sentinels(Fleet::builder().nodes(1).directive("appendonly", "yes"));
+    let [master] = ports(&fleet);
+    fs::write(login_file(&fleet), EXEMPTIONS).unwrap();
+    let log = restart(&mut fleet);
+    assert!(log.contains(WARNING) && log.contains("+vedette"), "{log}");
+    assert!(!passes_as_sentinel(master, "watch"));
 
-    let builder = Fleet::builder().nodes(1).sentinels(1).directive("require-supervision", "yes");
-    let fleet = builder.directive("user", &user).start();
-    assert!(!passes_as_sentinel(fleet.data[0].port, "app"));
+    for line in ["CONFIG SET share-users no", "ACL SETUSER watch +vedette", "CONFIG SET share-users yes"] {
+        fleet.wait(line, DEADLINE, || query(master, &[line]) == "OK");
+    }
+    share(&fleet, master, "shop");
+    assert!(passes_as_sentinel(master, "watch") && !passes_as_sentinel(master, "app"));
+    assert!(ask(master, "ACL SETUSER watch -vedette|setshared").contains("lock out the sentinels"));
+
+    await_stored(&fleet, 0, &[]);
+    let log = restart(&mut fleet);
+    assert!(!log.contains(WARNING), "{log}");
+    assert_eq!(fs::read_to_string(login_file(&fleet)).unwrap(), EXEMPTIONS, "a rollback needs the file");
 }
 
 #[test]
@@ -123,70 +101,37 @@ fn masteruser_of_a_cluster_needs_no_keys_or_channels() {
     }
 }
 
-fn write_at(path: &Path, text: &str, age_s: u64) {
-    fs::write(path, text).unwrap();
-    let file = File::options().write(true).open(path).unwrap();
-    file.set_modified(SystemTime::now() - Duration::from_secs(age_s)).unwrap();
-}
-
-/// A server that release 0.2.0 has shut down, with `filed` in its password file and `lined` in the line of `default`.
-fn server_with_two_passwords(line_age_s: u64, login: &[&str]) -> Fleet {
+#[test]
+fn password_file_wins_over_the_line_of_default_despite_a_stored_exemption() {
     let mut fleet = Fleet::builder().nodes(1).sentinels(1).start();
+    let [port] = ports(&fleet);
     fleet.sentinels[0].kill();
-    kill_as_earlier_release(&mut fleet, 0);
-    let position = format!("vedette-position 1\n0 rdb {} 0\n", "a".repeat(40));
-    fs::write(server_file(&fleet, 0, "position"), position).unwrap();
+    fs::write(login_file(&fleet), EXEMPTIONS).unwrap();
     let [password, users] = ["password", "users.acl"].map(|name| fleet.dir.path().join(name));
-    write_at(&password, "filed\n", 100);
-    write_at(&users, "user default on >lined ~* &* +@all\n", line_age_s);
     let files = ["--requirepass-file", password.to_str().unwrap(), "--aclfile", users.to_str().unwrap()];
-    fleet.data[0].add_arguments(&[&files, login].concat());
-    fleet
-}
-
-fn passwords(fleet: &Fleet) -> Vec<&'static str> {
-    ["filed", "lined", "rotated"].into_iter().filter(|it| accepts(fleet.data[0].port, it)).collect()
-}
-
-fn restart(fleet: &mut Fleet) {
-    fleet.data[0].kill();
-    fleet.data[0].start();
-}
-
-const OWN_LOGIN: [&str; 4] = ["--masteruser", "copy", "--masterauth", "secret"];
-
-#[test]
-fn line_of_default_keeps_its_password_after_an_upgrade_until_a_rotation() {
-    let mut fleet = server_with_two_passwords(50, &OWN_LOGIN);
-    let password = fleet.dir.path().join("password");
-    fleet.data[0].start();
-    assert_eq!(passwords(&fleet), ["lined"]);
-
-    await_record(&fleet, 0, r#""unused_password":""#);
-    write_at(&password, "filed\n", 0);
-    restart(&mut fleet);
-    assert_eq!(passwords(&fleet), ["lined"], "the same password in a newer file is no rotation");
-
-    write_at(&password, "rotated\n", 100);
-    fleet.wait("the rotation takes effect", DEADLINE, || passwords(&fleet) == ["rotated"]);
-    await_record(&fleet, 0, r#""unused_password":null"#);
-    restart(&mut fleet);
-    assert_eq!(passwords(&fleet), ["rotated"]);
-}
-
-#[test]
-fn upgrade_keeps_a_password_file_that_was_in_effect() {
-    let rotated = server_with_two_passwords(200, &OWN_LOGIN);
-    let used_by_replicas = server_with_two_passwords(50, &["--masterauth", "filed"]);
-    let stopped_by_later_release = server_with_two_passwords(50, &OWN_LOGIN);
-    fs::write(server_file(&stopped_by_later_release, 0, "saved"), "vedette-saved-by 1\n").unwrap();
-    let crashed = server_with_two_passwords(50, &OWN_LOGIN);
-    fs::remove_file(server_file(&crashed, 0, "position")).unwrap();
-    let fleets = [rotated, used_by_replicas, stopped_by_later_release, crashed];
-    for (case, mut fleet) in fleets.into_iter().enumerate() {
-        fleet.data[0].start();
-        assert_eq!(passwords(&fleet), ["filed"], "case {case}");
+    fleet.data[0].add_arguments(&files);
+    for (in_file, in_line, accepted, warns) in [
+        ("filed", ">lined", &["filed"][..], true),
+        ("filed", ">lined >filed", &["filed", "lined"], false),
+        ("lined", ">lined", &["lined"], false),
+        ("rotated", ">lined", &["rotated"], false),
+    ] {
+        fs::write(&password, format!("{in_file}\n")).unwrap();
+        fs::write(&users, format!("user default on {in_line} ~* &* +@all\n")).unwrap();
+        let log = restart(&mut fleet);
+        assert_eq!(log.contains("no longer wins over requirepass-file"), warns, "{in_file} {in_line}: {log}");
+        let passwords = ["filed", "lined", "rotated"].into_iter().filter(|it| accepts(port, it));
+        assert_eq!(Vec::from_iter(passwords), accepted, "{in_file} {in_line}");
     }
+    assert_eq!(fs::read_to_string(login_file(&fleet)).unwrap(), EXEMPTIONS, "a rollback needs the file");
+}
+
+#[test]
+fn damaged_login_file_does_not_stop_the_start() {
+    let mut fleet = Fleet::builder().nodes(1).sentinels(1).start();
+    fs::write(login_file(&fleet), &EXEMPTIONS[..20]).unwrap();
+    let log = restart(&mut fleet);
+    assert!(log.contains(".logins cannot be read: it is damaged"), "{log}");
 }
 
 #[test]

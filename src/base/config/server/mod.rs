@@ -252,6 +252,11 @@ impl Default for ServerConfig {
 }
 
 impl ServerConfig {
+    /// The user as which the other servers of a cluster log in, given that they are configured like this one.
+    pub(crate) fn cluster_user(&self) -> Option<String> {
+        self.cluster.enabled.then(|| self.masteruser.as_deref().unwrap_or("default").to_owned())
+    }
+
     /// The port to announce. A server that replicates over TLS announces its TLS port, because masters and
     /// sentinels then connect to it over TLS.
     pub fn announced_port(&self) -> u16 {

@@ -2,35 +2,21 @@
 //! options of `REPLCONF`.
 //!
 //! Rules written for Redis, such as `+@all -acl`, include these commands without their author knowing. So a
-//! selector that does not name one may run it only if it could do the same with ordinary commands. The logins of the
-//! fleet itself are exempt, because such rules were enough for them in release 0.2.0.
+//! selector that does not name one may run it only if it could do the same with ordinary commands. The login of a
+//! cluster's servers to each other is exempt for `REPLCONF`, so that it needs no key or channel rules.
 
 use super::catalogue::{self, R, RW};
 use super::selector::Selector;
 use super::user::User;
 use crate::base::resp::command::acl::ADMIN;
 
-/// The users for whose internal commands the command rules alone decide.
-#[derive(Debug, Default)]
-pub(crate) struct FleetUsers {
-    /// The login of the sentinels, which is exempt for `VEDETTE`.
-    pub(crate) sentinel: Option<String>,
-    /// The login of a cluster's servers to each other, which is exempt for `REPLCONF`.
-    pub(crate) cluster: Option<String>,
-}
-
-impl FleetUsers {
-    pub(super) fn allow(&self, user: &User, index: Option<usize>, argv: &[&[u8]]) -> bool {
-        let is = |name: &Option<String>| name.as_ref() == Some(&user.name);
-        let mut selectors = std::iter::once(user.root())
+/// Whether a request is a `REPLCONF` that the command rules allow together with `PSYNC`. That is enough for the login of a
+/// cluster's servers to each other.
+pub(super) fn allows_cluster_user(user: &User, index: Option<usize>, argv: &[&[u8]]) -> bool {
+    index.is_some_and(|index| catalogue::entries()[index].name.split('|').next() == Some("replconf"))
+        && std::iter::once(user.root())
             .chain(user.selectors())
-            .filter(|selector| selector.allows_command(index, argv));
-        match index.and_then(|index| catalogue::entries()[index].name.split('|').next()) {
-            Some("vedette") => is(&self.sentinel) && selectors.next().is_some(),
-            Some("replconf") => is(&self.cluster) && selectors.any(|it| it.has_command("psync")),
-            _ => false,
-        }
-    }
+            .any(|selector| selector.allows_command(index, argv) && selector.has_command("psync"))
 }
 
 struct Row {

@@ -17,7 +17,6 @@ pub mod user;
 
 use crate::base::config::limits::USERS_MAX;
 pub(crate) use databases::DbContext;
-use internal::FleetUsers;
 pub use log::Log;
 pub use selector::{Denied, Selector};
 use std::collections::BTreeMap;
@@ -74,7 +73,8 @@ pub struct Acl {
     pub(crate) has_latest_forms: bool,
     /// The file operation requested by the current command.
     pub order: Option<Order>,
-    pub(crate) fleet_users: FleetUsers,
+    /// The user as which a cluster's servers log in to each other.
+    pub(crate) cluster_user: Option<String>,
     /// Incremented on every change to any user.
     version: u64,
 }
@@ -89,7 +89,7 @@ impl Default for Acl {
             channels_open: false,
             has_latest_forms: false,
             order: None,
-            fleet_users: FleetUsers::default(),
+            cluster_user: None,
             version: 1,
         }
     }
@@ -118,7 +118,7 @@ impl Acl {
         &self.users
     }
 
-    /// [`User::check`], with the exemptions of the fleet's own logins.
+    /// [`User::check`], with the exemption of the cluster's user.
     pub(crate) fn check(
         &self,
         user: &User,
@@ -127,15 +127,19 @@ impl Acl {
         keys: impl Iterator<Item = usize> + Clone,
         context: DbContext,
     ) -> Option<Denied> {
-        user.check(index, argv, keys, context).filter(|_| !self.fleet_users.allow(user, index, argv))
+        user.check(index, argv, keys, context).filter(|_| !self.is_exempt(user, index, argv))
     }
 
-    /// [`User::may_run`], with the exemptions of the fleet's own logins.
+    /// [`User::may_run`], with the exemption of the cluster's user.
     pub(crate) fn may_run(&self, user: &User, command: &str) -> bool {
         user.may_run(command) || {
             let argv = Vec::from_iter(command.split('|').map(str::as_bytes));
-            self.fleet_users.allow(user, catalogue::of_request(&argv), &argv)
+            self.is_exempt(user, catalogue::of_request(&argv), &argv)
         }
+    }
+
+    fn is_exempt(&self, user: &User, index: Option<usize>, argv: &[&[u8]]) -> bool {
+        self.cluster_user.as_ref() == Some(&user.name) && internal::allows_cluster_user(user, index, argv)
     }
 
     /// Whether a user of this name exists and may run the command.

@@ -58,11 +58,6 @@ impl PositionFile {
         Ok(())
     }
 
-    /// Whether the last shutdown was clean and left no proof, as in release 0.2.0. A crash shows no release.
-    pub(crate) fn lacks_proof(&self) -> bool {
-        self.path.exists() && !self.proof_path().exists()
-    }
-
     fn proof_path(&self) -> PathBuf {
         self.path.with_extension("saved")
     }

@@ -2,7 +2,7 @@
 //!
 //! Each sentinel names its fleet on its connection, and renews a claim while it has a majority. The claim ends
 //! when it expires or its connection closes. Nothing is stored, so reinstalled sentinels take over by themselves.
-//! A connection that names no fleet, such as that of an operator or an earlier release, is always obeyed.
+//! A connection that names no fleet, such as that of an operator, is always obeyed.
 
 use super::Supervisor;
 use crate::base::model::GroupId;
@@ -137,25 +137,11 @@ impl Supervisor {
         };
         let ttl_ms: u64 = String::from_utf8_lossy(ttl).parse().map_err(|_| CommandError::NotInteger)?;
         self.fleets.identify(session.id, &fleet);
-        note_login(cx, session, false);
         // Sentinels also watch unsupervised servers that turn out not to be theirs.
         if ttl_ms == 0 || !replication.is_supervised() {
             return Ok(());
         }
         self.check_identity(replication, &group, group_id.and_then(GroupId::parse).as_ref())?;
-        self.fleets.renew(now, session.id, Duration::from_millis(ttl_ms).min(CLAIM_MAX))?;
-        note_login(cx, session, true);
-        Ok(())
-    }
-}
-
-fn note_login(cx: &mut Context, session: &Session, is_obeyed: bool) {
-    let user = &session.user;
-    if cx.logins.on_fleet_named(&mut cx.hub.auth.acl, user, is_obeyed) {
-        let message = format!(
-            "the sentinels log in as '{user}', so that user may now run every VEDETTE subcommand that its rules \
-             include, and can change users with those; do not give it to applications"
-        );
-        cx.log(Level::Warning, message);
+        self.fleets.renew(now, session.id, Duration::from_millis(ttl_ms).min(CLAIM_MAX))
     }
 }
