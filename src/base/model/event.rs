@@ -46,8 +46,7 @@ pub struct Row {
     pub summary: &'static str,
 }
 
-// A second string after the summary says what the payload explains. Add new kinds at the end, because
-// `reply.rs` tells by the position which kinds release 6960f0bb can read.
+// A second string after the summary says what the payload explains.
 catalogue! {
     Monitor            "+monitor"                       Warning "a group is being watched";
     MonitorEnd         "-monitor"                       Warning "a group is no longer watched";

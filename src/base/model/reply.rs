@@ -4,60 +4,15 @@
 //! where a skipped value would make sentinels diverge.
 
 use super::cluster::status::MoveState;
-use super::event::{Event, EventKind};
+use super::event::Event;
 use super::incident::{Incident, Step};
 use super::restore::{RestorePhase, RestoreStatus, Served};
-use super::status::{DeadLetterStatus, Status, WebhookStatus};
+use super::status::{DeadLetterStatus, WebhookStatus};
 use serde::de::{DeserializeOwned, Error};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serializer};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// Releases up to 0.2.0 reject a status with an unknown event kind, and all send the same request. The catalogue of
-/// release 6960f0bb ends with `DurabilityRefusedEnd`. An earlier limit would keep more of the first release working,
-/// but would hide `+degraded` and the cluster events from the scripts of the next two.
-fn needs_newer_key(kind: EventKind) -> bool {
-    kind > EventKind::DurabilityRefusedEnd
-}
-
-impl Status {
-    /// The reply to a connection's first `SENTINEL STATUS`. Deserializing it gives this status again.
-    pub fn into_reply(self) -> Vec<u8> {
-        self.into_reply_after(u64::MAX)
-    }
-
-    /// The reply to a connection that has been sent the events up to `last_sent`.
-    ///
-    /// All later ones are in `events`, because `watch` of 0.2.0 reads only that key. An earlier `watch` rejects
-    /// this one reply, reconnects and misses nothing. No event is in both lists, because 0.3.0 concatenates them.
-    pub(crate) fn into_reply_after(mut self, last_sent: u64) -> Vec<u8> {
-        #[derive(Serialize)]
-        struct Reply {
-            #[serde(flatten)]
-            status: Status,
-            #[serde(skip_serializing_if = "Vec::is_empty")]
-            newer_events: Vec<Event>,
-            #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-            newer_dead_letters: BTreeMap<String, Vec<DeadLetterStatus>>,
-        }
-        let newer_events = self
-            .events
-            .extract_if(.., |event| event.id <= last_sent && needs_newer_key(event.kind))
-            .collect();
-        let mut newer_dead_letters = BTreeMap::<_, Vec<_>>::new();
-        for webhook in &mut self.webhooks {
-            for letter in webhook.dead.iter_mut().filter(|letter| needs_newer_key(letter.kind)) {
-                newer_dead_letters.entry(webhook.name.clone()).or_default().push(letter.clone());
-                // Without a substitute, earlier releases would report that no delivery has failed.
-                letter.why = format!("{}: {}", letter.kind.row().name, letter.why);
-                letter.kind = EventKind::WebhookDropped;
-            }
-        }
-        // All map keys in a status are strings or numbers, so serialization cannot fail.
-        serde_json::to_vec(&Reply { status: self, newer_events, newer_dead_letters }).unwrap_or_default()
-    }
-}
 
 /// `None` if the value contains an unknown variant. Any other error is a malformed reply.
 fn if_known<T: DeserializeOwned, E: Error>(value: &Value) -> Result<Option<T>, E> {
@@ -128,7 +83,7 @@ pub(super) fn write_events<S: Serializer>(events: &[Event], output: S) -> Result
     output.collect_map([("events", events)])
 }
 
-/// Joins the lists that [`Status::into_reply`] has split.
+/// Joins the two lists in which a sentinel of 0.4.0 sends its events.
 pub(super) fn read_events<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<Event>, D::Error> {
     #[derive(Deserialize)]
     struct Keys {
@@ -150,7 +105,7 @@ pub(super) fn write_webhooks<S: Serializer>(
     output.collect_map([("webhooks", webhooks)])
 }
 
-/// Replaces the substitutes that [`Status::into_reply`] has put among the dead letters.
+/// A sentinel of 0.4.0 sends some dead letters separately, and a substitute with the same `id` in their place.
 pub(super) fn read_webhooks<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<WebhookStatus>, D::Error> {
     #[derive(Deserialize)]
     struct Letters(#[serde(deserialize_with = "known_items")] Vec<DeadLetterStatus>);

@@ -11,9 +11,6 @@ use vedette::base::model::{
     archive_status, drill, durability, incident, problems, restore, settings, shared_state,
 };
 
-/// The oldest release that can read every event under the key `events`.
-const EVENTS_RELEASE: &str = "6960f0bb";
-
 fn readable_values(release: &str) -> BTreeMap<String, Vec<String>> {
     released_json(&format!("{release}/reply-values.json"))
 }
@@ -22,10 +19,10 @@ fn variants<T: DeserializeOwned>() -> Vec<String> {
     expected_variants(&serde_json::from_value::<T>(json!("?")).err().unwrap().to_string()).unwrap()
 }
 
-/// A status with an event and a dead letter of every kind. Old and new kinds alternate.
+/// A status with an event and a dead letter of every kind.
 fn status_with_every_kind() -> Status {
     let mut status: Status = released_json("34b65939/status.json");
-    let kinds = CATALOGUE.iter().flat_map(|row| [row.kind, CATALOGUE[0].kind]);
+    let kinds = CATALOGUE.iter().map(|row| row.kind);
     status.events =
         (1..).zip(kinds).map(|(id, kind)| Event { id, kind, ..status.events[0].clone() }).collect();
     let dead = status.events.iter().map(|&Event { id, at_ms, kind, .. }| DeadLetterStatus {
@@ -39,19 +36,24 @@ fn status_with_every_kind() -> Status {
     status
 }
 
-fn reply_of(status: Status) -> Value {
-    serde_json::from_slice(&status.into_reply()).unwrap()
+/// The reply of a sentinel of 0.4.0, with every second event and dead letter under a key of its own.
+fn split_reply(status: &Status) -> Value {
+    let mut reply = json!(status);
+    let (events, newer): (Vec<_>, Vec<_>) = status.events.iter().partition(|event| event.id % 2 == 0);
+    (reply["events"], reply["newer_events"]) = (json!(events), json!(newer));
+    let mut letters = Vec::new();
+    for letter in reply["webhooks"][0]["dead"].as_array_mut().unwrap().iter_mut().skip(1).step_by(2) {
+        letters.push(letter.clone());
+        letter["kind"] = json!("-webhook-dropped");
+    }
+    reply["newer_dead_letters"] = json!({ "hook": letters });
+    reply
 }
 
 /// The values of an enum that can appear under a released key.
 fn sent_values(name: &str) -> Vec<String> {
     match name {
-        "EventKind" => {
-            let reply = reply_of(status_with_every_kind());
-            let lists =
-                [&reply["events"], &reply["webhooks"][0]["dead"]].map(|list| list.as_array().unwrap());
-            lists.into_iter().flatten().map(|item| item["kind"].as_str().unwrap().to_owned()).collect()
-        }
+        "EventKind" => CATALOGUE.iter().map(|row| row.name.to_owned()).collect(),
         // Sentinels refuse the other scenarios.
         "Scenario" => drill::SCENARIOS.iter().filter(|row| row.live).map(|row| row.name.to_owned()).collect(),
         "ArchiveState" => variants::<archive_status::ArchiveState>(),
@@ -76,36 +78,22 @@ fn sent_values(name: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_release_knows_every_enum_value_that_it_is_sent() {
-    // The first release cannot read these, and the scripts of the next two need them.
-    let kept = &readable_values(EVENTS_RELEASE)["EventKind"];
-    for release in releases() {
-        for (name, readable) in readable_values(release) {
-            let is_exempt = |value| name == "EventKind" && release == releases()[0] && kept.contains(value);
-            let sent = sent_values(&name);
-            let unknown =
-                Vec::from_iter(sent.iter().filter(|value| !readable.contains(value) && !is_exempt(*value)));
-            assert!(
-                unknown.is_empty(),
-                "release {release} rejects a reply with {unknown:?} of {name}; send new values under a new key \
-                 (docs/internals/formats.md, \"JSON replies\")"
-            );
-        }
-    }
-}
-
-#[test]
-fn readable_events_keep_their_key() {
-    let sent = sent_values("EventKind");
-    for kind in &readable_values(EVENTS_RELEASE)["EventKind"] {
-        assert!(sent.contains(kind), "{kind}");
+fn the_last_release_knows_every_enum_value_that_it_is_sent() {
+    let release = releases().pop().unwrap();
+    for (name, readable) in readable_values(release) {
+        let sent = sent_values(&name);
+        let unknown = Vec::from_iter(sent.iter().filter(|value| !readable.contains(value)));
+        assert!(
+            unknown.is_empty(),
+            "release {release} does not know {unknown:?} of {name} (docs/internals/formats.md, \"JSON replies\")"
+        );
     }
 }
 
 #[test]
 fn split_lists_are_joined_in_order() {
     let status = status_with_every_kind();
-    let read = json!(serde_json::from_slice::<Status>(&status.clone().into_reply()).unwrap());
+    let read = json!(serde_json::from_value::<Status>(split_reply(&status)).unwrap());
     assert_eq!(read["events"], json!(status.events));
     assert_eq!(read["webhooks"], json!(status.webhooks));
     assert_eq!(read, json!(status));
@@ -116,7 +104,7 @@ fn full_reply() -> Value {
     let mut status = status_with_every_kind();
     status.clusters = released_json("34b65939/clusters.json");
     status.drills = released_json::<Status>("6960f0bb/status.json").drills;
-    let mut reply = reply_of(status);
+    let mut reply = split_reply(&status);
     let drill = json!({
         "id": 1, "name": "", "group": "", "scenario": "kill", "by": 1, "started_ms": 1, "schedule": "", "skipped": ""
     });

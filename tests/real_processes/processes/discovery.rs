@@ -98,27 +98,18 @@ fn requests_to_a_new_fleet_wait_for_its_first_leader() {
 }
 
 #[test]
-fn a_connection_that_polls_the_status_gets_each_new_event_under_the_released_key() {
+fn the_status_has_all_events_in_one_list() {
     let fleet = Fleet::start();
-    let port = fleet.sentinels[0].port;
-    let keys_with_event = |wire: &mut Wire| {
-        let status: Value = serde_json::from_str(wire.line("SENTINEL STATUS").as_str().unwrap()).unwrap();
-        let has_event = |key: &&str| {
-            status[*key].as_array().into_iter().flatten().any(|event| event["kind"] == "+data-differs")
-        };
-        Vec::from_iter(["events", "newer_events"].into_iter().filter(has_event))
-    };
-    let [mut watch, mut command] = [port; 2].map(Wire::connect);
-    assert!(keys_with_event(&mut watch).is_empty() && keys_with_event(&mut command).is_empty());
+    let mut wire = Wire::connect(fleet.sentinels[0].port);
     let group = fleet.group_status();
     let report = json!({ "epoch": group.epoch, "different": [group.replicas[0].address], "unverified": [] });
-    assert_eq!(command.ask(&["SENTINEL", "VERIFIED", GROUP, &report.to_string()]).as_str(), Some("OK"));
-    fleet.wait("a first reply has the event", PATIENCE, || {
-        keys_with_event(&mut Wire::connect(port)) == ["newer_events"]
+    assert_eq!(wire.ask(&["SENTINEL", "VERIFIED", GROUP, &report.to_string()]).as_str(), Some("OK"));
+    fleet.wait("the status has the event", PATIENCE, || {
+        let reply = Wire::connect(fleet.sentinels[0].port).line("SENTINEL STATUS");
+        let status: Value = serde_json::from_str(reply.as_str().unwrap()).unwrap();
+        assert_eq!(status.get("newer_events"), None);
+        status["events"].as_array().unwrap().iter().any(|event| event["kind"] == "+data-differs")
     });
-    assert_eq!(keys_with_event(&mut command), ["newer_events"]);
-    assert_eq!(keys_with_event(&mut watch), ["events"]);
-    assert_eq!(keys_with_event(&mut watch), ["newer_events"]);
 }
 
 #[test]

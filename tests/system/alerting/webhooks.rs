@@ -20,12 +20,7 @@ fn status(fleet: &Fleet) -> Option<Value> {
 
 fn committed_events(fleet: &Fleet) -> Vec<Value> {
     let status = status(fleet).unwrap_or_default();
-    ["events", "newer_events"]
-        .into_iter()
-        .filter_map(|key| status[key].as_array())
-        .flatten()
-        .cloned()
-        .collect()
+    status["events"].as_array().cloned().unwrap_or_default()
 }
 
 /// IDs of the recent committed events that the webhook should receive.

@@ -78,8 +78,8 @@ pub(super) trait Source {
     fn awaits_first_leader(&self) -> bool;
     /// Whether the master of this group (`None`: of any group) is about to change in a switchover.
     fn awaits_switch(&self, group: Option<&[u8]>) -> bool;
-    /// The reply to SENTINEL STATUS, for a client that has been sent the events up to `last_sent`.
-    fn status_json(&mut self, last_sent: Option<u64>) -> Vec<u8>;
+    /// The reply to SENTINEL STATUS.
+    fn status_json(&self) -> Vec<u8>;
     /// `INFO rotation`, without the fields that describe the sentinel port.
     fn rotation_info(&self) -> RotationInfo;
     fn ledger(&self) -> &Ledger;
@@ -138,8 +138,6 @@ struct Client {
     waiting: Option<Waiting>,
     /// When the current request stops waiting for a switch.
     switch_deadline: Option<Instant>,
-    /// The newest event at the last SENTINEL STATUS.
-    last_event_sent: Option<u64>,
 }
 
 impl Clients {
@@ -361,18 +359,11 @@ impl Clients {
             client.parser.words(rest, &mut argv);
             if !argv.is_empty() {
                 let mark = out.len();
-                let last_event_sent = &mut client.last_event_sent;
                 let deadline =
                     client.switch_deadline.take().unwrap_or_else(|| now.mono + wait_max(&argv, source));
                 let may_await_switch = now.mono < deadline;
-                let mut request = Request {
-                    hub: &mut self.hub,
-                    session: &mut session,
-                    last_event_sent,
-                    may_await_switch,
-                    now,
-                    requests,
-                };
+                let mut request =
+                    Request { hub: &mut self.hub, session: &mut session, may_await_switch, now, requests };
                 client.waiting = request.run(&argv, &mut out, source);
                 self.waiting += usize::from(client.waiting.is_some());
                 if matches!(client.waiting, Some(Waiting::Majority)) {

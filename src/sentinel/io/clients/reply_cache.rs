@@ -226,11 +226,9 @@ impl Source for ReplySource<'_> {
         info
     }
 
-    fn status_json(&mut self, last_sent: Option<u64>) -> Vec<u8> {
-        match last_sent {
-            None => self.status().into_reply(),
-            Some(id) => self.status().into_reply_after(id),
-        }
+    fn status_json(&self) -> Vec<u8> {
+        // All map keys in a status are strings or numbers, so serialization cannot fail.
+        serde_json::to_vec(&self.status()).unwrap_or_default()
     }
 
     fn forecast_json(&self, lost: &[String]) -> Result<Vec<u8>, String> {

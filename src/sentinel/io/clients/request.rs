@@ -34,7 +34,6 @@ pub(super) enum Waiting {
 pub(super) struct Request<'a> {
     pub(super) hub: &'a mut Hub,
     pub(super) session: &'a mut Session,
-    pub(super) last_event_sent: &'a mut Option<u64>,
     pub(super) may_await_switch: bool,
     pub(super) now: Now,
     pub(super) requests: &'a mut Vec<ClientRequest>,
@@ -155,8 +154,7 @@ impl Request<'_> {
                 None
             }
             Outcome::Status => {
-                reply.bulk(&source.status_json(*self.last_event_sent));
-                *self.last_event_sent = (*self.last_event_sent).max(Some(source.ledger().last_event_id));
+                reply.bulk(&source.status_json());
                 None
             }
             Outcome::Incidents { group } => {
@@ -231,8 +229,6 @@ impl Request<'_> {
                 None
             }
             Outcome::Submit { command, count } => {
-                // Unlike `watch`, a command of an earlier release may give up on a status that it cannot read.
-                *self.last_event_sent = Some(u64::MAX);
                 self.requests.push(ClientRequest::Submit { session: self.session.id, command });
                 Some(Waiting::Answer { count })
             }
